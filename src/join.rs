@@ -15,6 +15,7 @@ use sitegate_member::daemon::init::init;
 use crate::bundle::{Bundle, is_private};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::print;
 use crate::{drafts, workload};
 
 mod args;
@@ -174,8 +175,8 @@ impl<'a> Join<'a> {
     fn install(&mut self) -> Result<(), Failure> {
         let directory = &self.args.config;
         self.installation.write().map_err(failed)?;
-        for path in &self.report.written {
-            errln!("wrote {}", path.display());
+        for path in self.report.written.iter().filter(|_| !self.args.json) {
+            print(&format!("wrote {}\n", path.display()))?;
         }
         let member_file = self.installation.member_file.file();
         if self.installation.local.has_secret()

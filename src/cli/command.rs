@@ -161,11 +161,6 @@ impl NewHost {
         // One notification is enough, so a full or closed channel is no error.
         let _ = self.recorded.try_send(());
     }
-
-    /// The instructions are a heading and indented steps.
-    fn hides(&self, note: &str) -> bool {
-        self.has_bundle && (note.ends_with("To set up its host:") || note.starts_with("  "))
-    }
 }
 
 impl Change {
@@ -198,7 +193,8 @@ impl Change {
     }
 
     async fn follow(mut self, args: &WaitArgs, host: Option<NewHost>) -> Result<Outcome, Failure> {
-        let client = client_of(args.place.resolve()?);
+        let client =
+            client_of(args.place.resolve()?).with_bundle(host.as_ref().is_some_and(|it| it.has_bundle));
         let timeout = args.timeout.get();
         let (Self::Command(CommandRequest { request, timeout_ms, .. })
         | Self::Members(MembersRequest { request, timeout_ms, .. })
@@ -400,12 +396,8 @@ impl Running {
         if self.json {
             print_json_line(json)?;
         }
-        if let Some(host) = &self.host {
-            match &progress {
-                Progress::Recorded => host.notify(),
-                Progress::Note { text } if host.hides(text) => return Ok(ControlFlow::Continue(())),
-                _ => {}
-            }
+        if let (Some(host), Progress::Recorded) = (&self.host, &progress) {
+            host.notify();
         }
         match progress {
             Progress::Accepted { .. } => {

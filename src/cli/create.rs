@@ -61,7 +61,7 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
 
     let mut warnings = checked.warnings.clone();
     if draft.is_manual() {
-        warnings.retain(|warning| !warning.starts_with("with 2 members"));
+        warnings = checked.clone().without(sitegate_check::Topic::TwoMembers).warnings;
         warnings.push(
             "two members cannot fail over automatically, so the tickets are manual; add --arbitrator"
                 .to_owned(),

@@ -9,7 +9,6 @@ use sitegate_api::{
     StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
 };
 use sitegate_config::parse_ticket;
-use sitegate_fence_client::wire::Reason;
 use sitegate_host::clock::length;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
@@ -217,7 +216,7 @@ impl<'a> Drill<'a> {
             let is_same = ticket.token == self.token;
             if is_same && local.state == LocalState::Held && !local.drill {
                 let text = format!(
-                    "{holder} has cancelled the drill, and keeps {name}: a member was lost, or a command came"
+                    "{holder} has cancelled the drill, and keeps {name}: a member was lost or is not ready, or a command came"
                 );
                 return Err(Failure::new(Exit::Refused, text).hint("see `sitegate history`"));
             }
@@ -259,7 +258,7 @@ impl<'a> Drill<'a> {
         let mut own = entries.into_iter().filter(|entry| entry.detail["token"] == self.token);
         Ok(own.find_map(|entry| match entry.kind.as_str() {
             "fence-level-failed" => Some(entry.text),
-            "fencing" if entry.text.ends_with(Reason::stray().as_str()) => {
+            "fencing" if entry.detail["stray"] == true => {
                 Some(format!("the fence plan reported success, but `status` showed that {name} still ran"))
             }
             _ => None,

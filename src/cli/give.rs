@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use sitegate_api::{Client, CommandRequest, EventKind, Starts, StartsQuery, StatusQuery};
+use sitegate_api::{Client, Command, CommandRequest, EventKind, Starts, StartsQuery, StatusQuery};
 use sitegate_host::clock::length;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
@@ -20,7 +20,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 use crate::terminal::progress::Waiting;
 
-/// How long a command for one ticket watches the start unasked. Most starts that fail do so at once.
+/// How long a grant of one ticket watches the start unasked. Most starts that fail do so at once.
 const WATCH_FOR: Duration = Duration::from_secs(1);
 /// The pause between two polls grows from the first of these to the second.
 const POLL_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(200));
@@ -53,6 +53,7 @@ impl GiveArgs {
 pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArgs) -> Result<(), Failure> {
     let tickets: Vec<String> = request.ticket.iter().chain(&request.tickets).cloned().collect();
     let (is_one, named) = (request.tickets.is_empty(), request.ticket.clone());
+    let is_move = request.command == Command::Move;
     let request = CommandRequest { dry_run: args.dry_run, ..request };
     let holder = give_to_site(request, wait).await?;
     let client = client_of(wait.place.resolve()?);
@@ -66,8 +67,17 @@ pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArg
     // A promotion can be refused after the site has the ticket, and scripts must not take that for a move.
     let is_strict = args.wait_started || (!args.wait_commit && start.is_promotion().await);
     if !is_strict && !args.wait_commit {
-        start.watch(if is_one { WATCH_FOR } else { Duration::ZERO }).await;
-        return Ok(());
+        let unasked = if is_one { WATCH_FOR } else { Duration::ZERO };
+        return match start.watch(if is_move { wait.timeout.get() } else { unasked }).await {
+            // A move has stopped a service, and has failed unless that runs again.
+            Some(failed) if is_move => {
+                Err(Failure::new(Exit::Failed, text(&failed)).hint(start.hint(&failed)))
+            }
+            failed => {
+                failed.inspect(|failed| errln!("warning: {}\nhint: {}", text(failed), start.hint(failed)));
+                Ok(())
+            }
+        };
     }
     match start.wait(is_strict, wait.timeout.get()).await {
         Err(failure) if failure.is_not_found => commit::wait(&tickets, &wait.place, wait.timeout.get()).await,
@@ -113,19 +123,25 @@ impl Start {
         patterns.any(|pattern| status.databases.iter().any(|database| pattern.matches(&database.ticket)))
     }
 
-    /// Warns of a start that fails within `patience`. The site holds the tickets, so the command has succeeded in any case.
-    async fn watch(&self, patience: Duration) {
+    /// The state of the starts, if one fails within `patience`.
+    async fn watch(&self, patience: Duration) -> Option<Starts> {
         let until = Instant::now() + patience;
-        let mut pause = POLL_EVERY.0;
-        while let Ok(Ok(starts)) = timeout_at(until + WATCH_FOR, self.poll()).await {
+        let (mut shown, mut pause) = (Waiting::new(), POLL_EVERY.0);
+        loop {
+            let starts = timeout_at(until + WATCH_FOR, self.poll()).await.ok()?.ok()?;
             if starts.failed + starts.given_up > 0 {
-                return errln!("warning: {}\nhint: {}", text(&starts), self.hint(&starts));
+                return Some(starts);
             }
             if starts.starting == 0 {
-                return;
+                return None;
             }
             if Instant::now() >= until {
-                return errln!("{}; --wait-started waits for the start", text(&starts));
+                shown.clear();
+                errln!("{}; --wait-started waits for the start", text(&starts));
+                return None;
+            }
+            if patience > WATCH_FOR {
+                shown.waits_for(&text(&starts));
             }
             back_off(&mut pause).await;
         }

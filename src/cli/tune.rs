@@ -48,6 +48,11 @@ struct Record {
     gaps_ms: Vec<u64>,
     /// How long fencing took after each lost lease. After a hand-over, nothing is left to fence.
     fences_ms: Vec<u64>,
+    /// How often the site has lost the lease, for any cause but a drill.
+    losses: usize,
+    /// Whether the last lease has neither been handed over nor drilled.
+    #[serde(skip)]
+    is_open: bool,
     /// The last token that was handed over.
     #[serde(skip)]
     given_up: Option<u64>,
@@ -98,7 +103,11 @@ pub(super) async fn run(args: &TuneArgs) -> Result<(), Failure> {
             format!("{stops}{now}"),
         ]);
     }
-    print(&format!("{}\n{table}{}\n", one_line(&record.outages(&site)), record.fences(fencing_ms)))
+    let others = match record.other_losses(expire_ms) {
+        0 => String::new(),
+        count => format!("Leases lost for other causes, such as a restart: {count}. Each row counts them.\n"),
+    };
+    print(&format!("{}\n{others}{table}{}\n", one_line(&record.outages(&site)), record.fences(fencing_ms)))
 }
 
 impl Record {
@@ -109,9 +118,12 @@ impl Record {
         let (detail, token) = (&entry["detail"], entry["detail"]["token"].as_u64());
         match entry["kind"].as_str() {
             Some("renewal-gap") => self.gaps_ms.extend(detail["gap_ns"].as_u64().map(|ns| ns / 1_000_000)),
-            Some("relinquishing") if entry["ticket"] == ticket => self.given_up = token,
-            // A receipt may be told again after a restart.
-            Some("receipt") if entry["ticket"] == ticket && self.given_up < token => {
+            _ if entry["ticket"] != ticket => {}
+            Some("acquired") => self.losses += usize::from(std::mem::replace(&mut self.is_open, true)),
+            Some(kind @ ("drill-began" | "drill-cancelled")) => self.is_open = kind == "drill-cancelled",
+            Some("relinquishing") => (self.given_up, self.is_open) = (token, false),
+            // A receipt may be told again after a restart. One without a level says nothing about the plan.
+            Some("receipt") if self.given_up < token && detail["level"].as_u64() > Some(0) => {
                 let at = |moment: &str| detail[moment]["boot_ns"].as_u64();
                 self.fences_ms.extend(
                     at("ended")
@@ -134,10 +146,20 @@ impl Record {
         let lease = |expire_ms| Lease {
             expire_ms,
             failover_ms: expire_ms + rest_ms,
-            stops: self.gaps_ms.iter().filter(|gap| **gap + RENEWAL_MS >= expire_ms).count(),
+            stops: self.outlasting(expire_ms) + self.other_losses(current_ms),
             current: expire_ms == current_ms,
         };
         all.into_iter().map(lease).collect()
+    }
+
+    /// How many gaps would have outlasted a lease of `expire_ms`.
+    fn outlasting(&self, expire_ms: u64) -> usize {
+        self.gaps_ms.iter().filter(|gap| **gap + RENEWAL_MS >= expire_ms).count()
+    }
+
+    /// The losses that no gap explains. Nothing shows how long a lease would have outlasted them.
+    fn other_losses(&self, current_ms: u64) -> usize {
+        self.losses.saturating_sub(self.outlasting(current_ms))
     }
 
     fn outages(&self, site: &str) -> String {
@@ -190,13 +212,25 @@ mod tests {
     }
 
     #[test]
+    fn a_loss_without_a_gap_is_a_stop_and_an_empty_plan_is_no_fence() {
+        let mut record = Record::default();
+        for kind in
+            ["acquired", "receipt", "acquired", "relinquishing", "acquired", "drill-began", "acquired"]
+        {
+            let detail = json!({"token": 1, "level": 0, "began": {"boot_ns": 0}, "ended": {"boot_ns": 1}});
+            record.add("db", &json!({"kind": kind, "ticket": "db", "detail": detail}));
+        }
+        assert!(record.leases(6000, 0).iter().all(|lease| lease.stops == 1) && record.fences_ms.is_empty());
+    }
+
+    #[test]
     fn only_five_fences_after_a_loss_lead_to_advice() {
         let mut record = Record::default();
         for token in 1..=10 {
             assert!(record.fences(9000).contains("needs 5"));
             let kind = if token % 2 == 0 { "lost" } else { "relinquishing" };
             record.add("db", &json!({"kind": kind, "ticket": "db", "detail": {"token": token}}));
-            let detail = json!({"token": token, "began": {"boot_ns": 0}, "ended": {"boot_ns": 400_000_000}});
+            let detail = json!({"token": token, "level": 1, "began": {"boot_ns": 0}, "ended": {"boot_ns": 400_000_000}});
             record.add("db", &json!({"kind": "receipt", "ticket": "db", "detail": detail}));
         }
         assert!(record.fences(9000).contains("within = \"2s\"") && record.fences(2000).contains("Keep"));

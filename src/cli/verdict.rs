@@ -55,13 +55,7 @@ impl Verdict {
 
     /// The gist of the worst problem, or else what runs.
     pub(super) fn headline(&self, status: &Status) -> String {
-        let Some(worst) = self.problems.first() else { return counts(status) };
-        let sentence = worst.text.split("; ").next().unwrap_or_default();
-        sentence
-            .split_once(": ")
-            .filter(|(gist, _)| gist.split(' ').count() > 2)
-            .map_or(sentence, |(gist, _)| gist)
-            .to_owned()
+        self.problems.first().map_or_else(|| counts(status), Problem::headline)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sitegate_api::{Command, CommandRequest, FreeReason, Progress, RefusalCode, Wanted};
+use sitegate_api::{Command, CommandRequest, FreeReason, Progress, RefusalCode, TicketStatus, Wanted};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use tokio::time::{sleep, timeout};
@@ -17,6 +17,15 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_millis(500);
 const GRANT_WITHIN: Duration = Duration::from_secs(10);
 /// On top of two leases: one to overrule a dead winner, and the victim's.
 const MARGIN: Duration = Duration::from_secs(30);
+
+/// How the reason begins that the agent records with its commands. It tells the agent's revokes from an operator's.
+const MARK: &str = "fence_sitegate at ";
+
+/// The reason of an operator's revoke that is in force.
+fn operators_reason(ticket: TicketStatus) -> Option<String> {
+    let reason = ticket.intent_reason;
+    (ticket.wanted == Wanted::Revoked && !reason.starts_with(MARK)).then_some(reason)
+}
 
 /// A node that has never held its ticket may run all the same, if somebody has started it by hand.
 fn is_proof(proof: Option<&FreeReason>) -> bool {
@@ -82,8 +91,9 @@ async fn attempt(
     if node.name != nodes.me {
         condemn(nodes, node, token).await?;
     }
-    let revoke =
+    let mut revoke =
         CommandRequest { token: Some(token), no_stop: true, ..request(nodes, node, Command::Revoke) };
+    revoke.reason = operators_reason(nodes.read(&node.ticket).await?).or(revoke.reason);
     match follow(nodes, &revoke, |_| false).await? {
         Progress::Done { proof: Some(proof), .. } if is_proof(Some(&proof)) => {
             Ok(format!("is off (token {token}, proof: {proof})"))
@@ -98,8 +108,13 @@ async fn attempt(
     }
 }
 
-/// A grant that waits would wait for the node to boot.
+/// Undoes [`off`], but not an operator's revoke. It does not wait for the node to boot.
 pub(super) async fn on(nodes: &Nodes, node: &Node) -> Result<(), Failure> {
+    let Node { name, ticket, .. } = node;
+    if operators_reason(nodes.read(ticket).await?).is_some() {
+        let hint = format!("`sitegate grant {ticket} --site {name}` brings it back");
+        return Err(refusal(format!("an operator has revoked {ticket}"), &hint));
+    }
     let grant = CommandRequest { site: Some(node.name.clone()), ..request(nodes, node, Command::Grant) };
     let answer = timeout(GRANT_WITHIN, follow(nodes, &grant, |line| *line == Progress::Recorded)).await;
     match answer
@@ -111,7 +126,7 @@ pub(super) async fn on(nodes: &Nodes, node: &Node) -> Result<(), Failure> {
 }
 
 fn request(nodes: &Nodes, node: &Node, command: Command) -> CommandRequest {
-    let reason = format!("fence_sitegate at {}", nodes.me);
+    let reason = format!("{MARK}{}", nodes.me);
     CommandRequest { ticket: Some(node.ticket.clone()), reason: Some(reason), ..CommandRequest::new(command) }
 }
 

@@ -41,14 +41,14 @@ pub(crate) async fn edit_site(
     let before = workload::check_on_host(directory)?;
     let put_in_force = || {
         writes.iter().try_for_each(Write::carry_out).map_err(failed)?;
-        let checked = workload::check_on_host(directory)?;
+        // The formation gets the ticket next.
+        let checked = workload::check_on_host(directory)?.without(sitegate_check::Topic::UnusedResource);
         if let Some(problem) = checked.problems.iter().find(|problem| !before.problems.contains(problem)) {
             return Err(
                 Failure::new(Exit::Configuration, format!("{problem}; nothing was changed")).hint(REPEAT)
             );
         }
-        // The formation gets the ticket next.
-        let is_new = |warning: &&String| !before.warnings.contains(warning) && !warning.contains("no ticket");
+        let is_new = |warning: &&String| !before.warnings.contains(warning);
         checked.warnings.iter().filter(is_new).for_each(|warning| errln!("warning: {warning}"));
         // Also without a change: an earlier run may have been interrupted here.
         if is_running { reload(directory) } else { Ok(()) }

@@ -369,32 +369,32 @@ fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
         say_pack(out, &pack)?;
         note_if_without_hosts(&pack, talk)?;
         warn_if_cut_short(&authority, &pack, days, talk)?;
-        let advice = deliver(&authority, &pack, &args.directory.pki);
-        if !args.ssh.is_on() || !advice.contains("sitegate join") {
+        if let Some(advice) = deliver(&authority, &pack, &args.directory.pki, args.ssh.is_on()) {
             say(talk, &advice)?;
         }
     }
     say(talk, "note: the previous files are kept as .old")
 }
 
-/// Writes a member's bundle, and says how the renewed certificate gets to its owner. The renewal stands even without a bundle.
-fn deliver(authority: &Authority, pack: &Pack, pki: &Path) -> String {
+/// Writes a member's bundle, and says how the renewed certificate gets to its owner, unless ssh takes it there. The renewal stands even without a bundle.
+fn deliver(authority: &Authority, pack: &Pack, pki: &Path, uses_ssh: bool) -> Option<String> {
     let directory = pack.directory.display();
     if let Principal::Deputy(site) = &pack.principal {
-        return format!(
+        return Some(format!(
             "hint: copy the files in {directory} to the nodes of {site}; for a Kubernetes cluster, run `sitegate bundle`"
-        );
+        ));
     }
     let Principal::Member(member) = &pack.principal else {
-        return format!("hint: give the files in {directory} to their owner");
+        return Some(format!("hint: give the files in {directory} to their owner"));
     };
-    match SetupDirectory::around(pki).write_renewal(authority, member, &pack.directory) {
+    Some(match SetupDirectory::around(pki).write_renewal(authority, member, &pack.directory) {
         Ok(written) if written.is_for_helm() => {
             format!(
                 "wrote {}, which holds private keys (mode 0600)\nhint: {HELM_UPGRADE}",
                 written.path.display()
             )
         }
+        Ok(_) if uses_ssh => return None,
         Ok(written) => format!(
             "wrote {}, which holds a private key (mode 0600)\n\
              hint: run `sitegate join {member}.bundle` on {member}, or copy the files in {directory} there and run `sitegate reload`",
@@ -404,7 +404,7 @@ fn deliver(authority: &Authority, pack: &Pack, pki: &Path) -> String {
             "warning: no bundle was written: {}\nhint: copy the files in {directory} to {member}, and run `sitegate reload` there",
             one_line(&error.to_string())
         ),
-    }
+    })
 }
 
 fn read_formation(path: &Path) -> Result<Formation, PkiError> {

@@ -1,14 +1,12 @@
 //! Installs bundles with `sitegate join` on their hosts.
 
+use serde_json::Value;
 use sitegate_config::{Member, MemberName};
 
 use super::args::SshArgs;
 use super::{Host, checked};
 use crate::pki::SetupDirectory;
 use crate::terminal::failure::Failure;
-
-/// How a dry run of `join` ends if there is nothing to do.
-const UP_TO_DATE: &str = "is set up already; nothing was changed";
 
 /// What a bundle is to change on its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +27,10 @@ impl Host {
     /// # Errors
     /// `join` would refuse.
     pub(crate) fn try_bundle(&self, bundle: &[u8], purpose: Purpose) -> Result<bool, Failure> {
-        let is_changed = !self.run(self.words(purpose)[0], bundle)?.out.ends_with(UP_TO_DATE);
+        let out = self.run(self.words(purpose)[0], bundle)?.out;
+        // A login script may have printed something before.
+        let json = out.match_indices('{').find_map(|(at, _)| serde_json::from_str::<Value>(&out[at..]).ok());
+        let is_changed = json.is_none_or(|summary| summary["changed"] != false);
         self.tell(if is_changed { "ready" } else { "up to date" });
         Ok(is_changed)
     }
@@ -38,7 +39,7 @@ impl Host {
     /// `join` fails.
     pub(crate) fn install_bundle(&self, bundle: &[u8], purpose: Purpose) -> Result<(), Failure> {
         let said = self.run(self.words(purpose)[1], bundle)?;
-        said.messages.lines().filter(|line| !line.starts_with("wrote ")).for_each(|line| self.tell(line));
+        self.tell(&said.messages);
         self.tell(said.out.lines().last().unwrap_or_default());
         Ok(())
     }
@@ -48,7 +49,10 @@ impl Host {
     const fn words(&self, purpose: Purpose) -> [&'static str; 2] {
         macro_rules! join {
             ($options:literal) => {
-                [concat!("join - --any-host --dry-run ", $options), concat!("join - --any-host ", $options)]
+                [
+                    concat!("join - --any-host --dry-run --json ", $options),
+                    concat!("join - --any-host ", $options),
+                ]
             };
         }
         match (purpose, self.is_further) {

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Command, CommandRequest, RefusalCode};
+use crate::command::RefusalCode;
+#[cfg(feature = "client")]
+use crate::command::{Command, CommandRequest};
 use crate::status::AttributeStatus;
 
 /// The query of `GET /v1/attributes/TICKET`.
@@ -93,6 +95,7 @@ impl AttributeWrite {
         }
     }
 
+    #[cfg(feature = "client")]
     pub(crate) fn request(&self) -> CommandRequest {
         let Self { ticket, site, name, value, token, if_version, reason, timeout } = self.clone();
         let command = if value.is_some() { Command::SetAttribute } else { Command::DeleteAttribute };

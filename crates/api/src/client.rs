@@ -73,6 +73,7 @@ impl Client {
         Self(Transport {
             connector: Arc::new(connector),
             keep_alive: true,
+            has_bundle: false,
             sudo_user: None,
             reply_bytes_max: REPLY_BYTES_MAX,
         })
@@ -88,6 +89,12 @@ impl Client {
     #[must_use]
     pub fn with_reply_limit(self, reply_bytes_max: usize) -> Self {
         Self(Transport { reply_bytes_max, ..self.0 })
+    }
+
+    /// For a caller that sets new hosts up itself: see [`BUNDLE_HEADER`](crate::BUNDLE_HEADER).
+    #[must_use]
+    pub fn with_bundle(self, has_bundle: bool) -> Self {
+        Self(Transport { has_bundle, ..self.0 })
     }
 
     /// Whether the member accepts a connection.
@@ -209,6 +216,12 @@ impl Client {
     /// `POST /v1/commands/check`.
     pub fn check_command(&self, request: &CommandRequest) -> Call<'_, SiteVerdict> {
         self.call(Request::post("/v1/commands/check", request).within(SLOW_REPLY_WITHIN))
+    }
+
+    /// `POST /v1/site/stand-down`, which members send each other. The reply is why the site has no receipts, if it has none.
+    #[doc(hidden)]
+    pub fn stand_down(&self) -> Call<'_, Option<String>> {
+        self.call(Request::post("/v1/site/stand-down", &()).within(SLOW_REPLY_WITHIN))
     }
 
     /// `GET /v1/starts`.

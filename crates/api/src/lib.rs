@@ -10,6 +10,7 @@ mod command;
 mod event;
 mod forecast;
 mod formation;
+mod headline;
 mod http;
 mod open_enum;
 pub mod postgres;
@@ -30,7 +31,7 @@ pub use formation::{
 };
 #[cfg(feature = "client")]
 pub use formation::{ReloadAnswer, Reloaded};
-pub use http::{ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, ROLL_PATH, SUDO_HEADER};
+pub use http::{BUNDLE_HEADER, ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, ROLL_PATH, SUDO_HEADER};
 pub use problem::*;
 pub use query::{
     ConfigQuery, HistoryQuery, MetricsQuery, StatusQuery, TicketFilter, TicketMetricsQuery, WatchQuery,

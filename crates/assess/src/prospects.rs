@@ -62,6 +62,12 @@ impl Prospects {
         }
     }
 
+    /// Whether `member` answers, and reports that it cannot commit.
+    #[must_use]
+    pub fn cannot_commit(&self, member: MemberId) -> bool {
+        self.member(member).is_some_and(|it| it.state.cannot_commit)
+    }
+
     pub(crate) fn member(&self, id: MemberId) -> Option<&Participant> {
         self.members.iter().find(|member| member.id == id)
     }

@@ -88,6 +88,9 @@ pub struct ReportedProblem {
     pub is_summary: bool,
     /// One sentence.
     pub text: String,
+    /// See [`Symptom::handover_after_ms`](crate::Symptom::handover_after_ms). Since version 6 of the wire, which sends it last.
+    #[serde(skip)]
+    pub handover_after_ms: Option<u64>,
 }
 
 /// A value for each ticket, as runs of equal values in the order of the names. Ten thousand tickets that are alike take one entry.

@@ -287,7 +287,7 @@ impl Facts<'_> {
     }
 
     fn occasion(&self, ticket: &TicketName, intent: &Intent, site: MemberId) -> Occasion {
-        Occasion::of(intent, site, self.ownership(ticket).token())
+        Occasion::of(intent, site, self.ownership(ticket).token(), self.rests(site, ticket))
     }
 
     /// The site that acquires a ticket without a leader, and its rank.
@@ -321,7 +321,11 @@ impl Facts<'_> {
         let preferred = intent.wanted.preferred().flatten();
         let ranked = allowed().filter(|site| hindrance(*site).is_none());
         let ranked = ranked.map(|site| {
-            (site, self.settings.candidate_rank(ticket, preferred, site, self.rests(site, ticket)))
+            let rests = self.rests(site, ticket);
+            let returns = !rests
+                && intent.displaces(site, self.ownership(ticket).token())
+                && preferred.is_some_and(|target| hindrance(target).is_some());
+            (site, if returns { 0 } else { self.settings.candidate_rank(ticket, preferred, site, rests) })
         });
         match ranked.min_by_key(|(site, rank)| (!self.has_quorum(*site), *rank)) {
             None => {

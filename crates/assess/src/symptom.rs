@@ -35,6 +35,8 @@ pub struct Symptom {
     pub linger: Duration,
     /// The Unix time in ms at which it began, if that is known better than by its first sighting.
     pub since_ms: Option<u64>,
+    /// For a service that is down: after how many milliseconds its site gives the ticket up.
+    pub handover_after_ms: Option<u64>,
     /// Which members see it.
     pub scope: Scope,
 }
@@ -48,6 +50,15 @@ pub struct Finding {
     pub ticket: Option<TicketName>,
     /// One sentence that names the site, because other members show it too.
     pub text: String,
+    /// See [`Symptom::handover_after_ms`].
+    pub handover_after_ms: Option<u64>,
+}
+
+impl Finding {
+    /// A finding without a hand-over.
+    pub const fn new(id: ProblemId, ticket: Option<TicketName>, text: String) -> Self {
+        Self { id, ticket, text, handover_after_ms: None }
+    }
 }
 
 /// Which members see a symptom.
@@ -75,6 +86,7 @@ impl Symptom {
             grace: Duration::ZERO,
             linger: Duration::ZERO,
             since_ms: None,
+            handover_after_ms: None,
             scope: Scope::Reported,
         }
     }

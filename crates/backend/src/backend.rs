@@ -4,6 +4,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use sitegate_fence_client::status::Found;
+pub use sitegate_types::Health;
 
 use crate::attempt::Attempt;
 use crate::check::{CheckContext, Findings, LevelSpans, Usage};
@@ -27,6 +28,12 @@ pub trait Backend: Send + Sync + 'static {
     /// Starts the resource, and ends when it is up.
     fn start(&self, _hook: &Self::Settings, _attempt: Attempt) -> Outcome<()> {
         unsupported::<Self::Settings, _>(Verb::Start)
+    }
+
+    /// Why [`start`](Self::start) would fail now, beyond a program or a user that is missing. It is asked every few seconds while the
+    /// site does not hold the ticket, so it must be cheap and change nothing. May block; never runs in the daemon's loop.
+    fn why_unready(&self, _hook: &Self::Settings) -> Option<String> {
+        None
     }
 
     /// Stops the resource gracefully, and fails if it still runs.
@@ -89,19 +96,6 @@ pub enum Presence {
     Running,
     /// None of it runs.
     Stopped,
-}
-
-/// The state of a started resource.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Health {
-    /// It runs.
-    Up,
-    /// Its service manager is stopping or starting it; the text names the part.
-    Changing(String),
-    /// It does not run, and why.
-    Down(String),
-    /// It does not run, and nothing on the host is going to restart it.
-    Ended(String),
 }
 
 pub(crate) fn unsupported<S: Settings, T: Send + 'static>(verb: Verb) -> Outcome<T> {

@@ -75,6 +75,7 @@ pub trait AnyDriver: Send + Sync {
     fn user(&self) -> Option<&str>;
     fn programs_at_once(&self) -> usize;
     fn start(&self, attempt: Attempt) -> Outcome<()>;
+    fn why_unready(&self) -> Option<String>;
     fn stop(&self, attempt: Attempt) -> Outcome<()>;
     fn status(&self, attempt: Attempt) -> Outcome<Presence>;
     fn monitor(&self, attempt: Attempt) -> Outcome<Health>;
@@ -129,6 +130,10 @@ impl<B: Backend> AnyDriver for Bound<B> {
 
     fn start(&self, attempt: Attempt) -> Outcome<()> {
         self.backend.start(&self.settings, attempt)
+    }
+
+    fn why_unready(&self) -> Option<String> {
+        self.backend.why_unready(&self.settings)
     }
 
     fn stop(&self, attempt: Attempt) -> Outcome<()> {

@@ -1,5 +1,6 @@
 //! What was found, as types.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -35,9 +36,37 @@ pub struct Checked {
     /// Those of the problems that would make a receipt untrue, each with its ticket.
     #[serde(skip)]
     pub voiding: Vec<(TicketName, String)>,
+    /// The warnings that a caller may know better about.
+    #[serde(skip)]
+    pub topics: Vec<(Topic, String)>,
+}
+
+/// What a warning is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Topic {
+    /// The formation has two members.
+    TwoMembers,
+    /// A resource in fenced.toml matches no ticket.
+    UnusedResource,
+    /// A program of one of sitegate's own packages is not installed.
+    MissingPackage,
 }
 
 impl Checked {
+    pub(crate) fn warn_about(&mut self, topic: Topic, warning: String) {
+        self.topics.push((topic, warning.clone()));
+        self.warnings.push(warning);
+    }
+
+    /// This result without the warnings about `topic`.
+    #[must_use]
+    pub fn without(mut self, topic: Topic) -> Self {
+        let dropped: BTreeSet<&String> =
+            self.topics.iter().filter(|(it, _)| *it == topic).map(|(_, text)| text).collect();
+        self.warnings.retain(|warning| !dropped.contains(warning));
+        self
+    }
+
     /// Adds a problem that voids this site's proof that `ticket` has stopped.
     pub(crate) fn void(&mut self, ticket: &TicketName, cause: &str) {
         let problem = format!("ticket {ticket}: {cause}");

@@ -21,7 +21,7 @@ use sitegate_config::{
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_host::program::programs;
-use sitegate_host::spawn::{check_kernel, inspect};
+use sitegate_host::spawn::{SpawnError, check_kernel, inspect};
 use sitegate_member::reload::member_list;
 use sitegate_member::state::settings::failover_max;
 use sitegate_member::tls::{MemberTls, Standing};
@@ -33,7 +33,7 @@ mod postgres;
 mod render;
 
 use checked::millis;
-pub use checked::{Checked, CheckedFencing, CheckedRenewal, CheckedTicket};
+pub use checked::{Checked, CheckedFencing, CheckedRenewal, CheckedTicket, Topic};
 use files::{Files, read_if_there};
 
 /// Checks the files in a directory: formation.toml, and member.toml and fenced.toml if they are there. `path` may also be one of the
@@ -62,12 +62,8 @@ pub fn check_sources(
     let formation = Formation::parse_candidate(formation)?;
     let local = member.map(|file| Local::parse(file, Some(&formation))).transpose()?;
     let fence = fenced.map(parse_fenced).transpose()?;
-    let mut checked = Host::new(&formation, local.as_ref(), fence.as_ref()).check();
     // The files may be for another host, and a workstation need not have every package.
-    checked.warnings.retain(|warning| {
-        !(warning.contains(": /usr/sbin/sitegate-") && warning.contains(" does not exist"))
-    });
-    Ok(checked)
+    Ok(Host::new(&formation, local.as_ref(), fence.as_ref()).check().without(Topic::MissingPackage))
 }
 
 /// The same of what a daemon has loaded from there. Without `looks_at_host` the warnings are incomplete, but no program or user is
@@ -115,7 +111,7 @@ pub fn check_on_host(
             checked.problems.extend(other_socket(local, fence));
         }
         // What `sitegate-fenced --check` and its reload refuse.
-        let unusable: BTreeSet<String> = unusable_programs(fence).collect();
+        let unusable: BTreeSet<String> = unusable_programs(fence).map(|(text, _)| text).collect();
         checked.warnings.retain(|warning| !unusable.contains(warning));
         checked.problems.extend(unusable);
         checked.problems.extend(fence.findings(source.file()).errors.iter().map(render::in_one_line));
@@ -148,8 +144,8 @@ fn other_socket(local: &Local, fence: &FenceConfig) -> Option<String> {
     })
 }
 
-fn unusable_programs(fence: &FenceConfig) -> impl Iterator<Item = String> {
-    fence.unusable_programs().into_iter().map(|(name, error)| format!("resource {name}: {error}"))
+fn unusable_programs(fence: &FenceConfig) -> impl Iterator<Item = (String, SpawnError)> {
+    fence.unusable_programs().into_iter().map(|(name, error)| (format!("resource {name}: {error}"), error))
 }
 
 /// What was loaded for one host.
@@ -189,9 +185,11 @@ impl<'a> Host<'a> {
             recovery_wait_ms: millis(formation.recovery_wait),
             tickets: formation.tickets.iter().map(|(name, terms)| self.ticket(name, terms)).collect(),
             problems: Vec::new(),
-            warnings: self.shape_warnings(),
+            warnings: Vec::new(),
             voiding: Vec::new(),
+            topics: Vec::new(),
         };
+        self.check_shape(&mut checked);
         self.check_fencing(&mut checked);
         if let Some(fence) = self.fence {
             postgres::check(formation, self.local, fence, &mut checked);
@@ -201,7 +199,7 @@ impl<'a> Host<'a> {
     }
 
     fn add_program_warnings(&self, checked: &mut Checked) {
-        checked.warnings.extend(self.program_warnings());
+        self.check_programs(checked);
         let group = self.local.and_then(|local| local.socket_group.as_ref());
         checked.warnings.extend(group.and_then(|group| group.id().err()).map(|error| error.to_string()));
     }
@@ -312,7 +310,7 @@ impl<'a> Host<'a> {
             if !self.formation.tickets.contains_key(name) {
                 let warning =
                     format!("[resource.{name}] in {FENCED_FILE} matches no ticket of the formation");
-                checked.warnings.push(warning);
+                checked.warn_about(Topic::UnusedResource, warning);
             }
         }
     }
@@ -322,10 +320,10 @@ impl<'a> Host<'a> {
         self.formation.member(&local.name).map(|me| me.role)
     }
 
-    fn shape_warnings(&self) -> Vec<String> {
+    fn check_shape(&self, checked: &mut Checked) {
         let formation = self.formation;
         let members = formation.members.len();
-        let mut warnings = Vec::new();
+        let warnings = &mut checked.warnings;
         let is_cluster = self.fence.is_some_and(|fence| fence.roster.is_shared());
         if is_cluster && members == 3 {
             warnings.push(
@@ -340,11 +338,9 @@ impl<'a> Host<'a> {
                     .to_owned(),
             );
         } else if members == 2 {
-            warnings.push(
-                "with 2 members, quorum needs both: if either fails, the other loses its tickets; \
-                 add an arbitrator"
-                    .to_owned(),
-            );
+            let warning = "with 2 members, quorum needs both: if either fails, the other loses its tickets; add an arbitrator";
+            checked.topics.push((Topic::TwoMembers, warning.to_owned()));
+            warnings.push(warning.to_owned());
         } else if members.is_multiple_of(2) && !is_cluster {
             let survives = members - formation.majority();
             warnings.push(format!(
@@ -365,12 +361,12 @@ impl<'a> Host<'a> {
         if formation.tickets.is_empty() {
             warnings.push(format!("{FORMATION_FILE} has no [ticket.…], so there is nothing to grant"));
         }
-        warnings
     }
 
     /// Programs that could not run here. Elsewhere than on the host itself, that means nothing.
-    fn program_warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+    fn check_programs(&self, checked: &mut Checked) {
+        let mut unusable = Vec::new();
+        let warnings = &mut checked.warnings;
         for (name, ticket) in self.local.iter().flat_map(|local| &local.tickets) {
             let checks = ticket.checks.iter().map(|check| &check.hook);
             // One that runs again is the same.
@@ -383,16 +379,23 @@ impl<'a> Host<'a> {
                     warnings
                         .push(format!("ticket {name}: {} contains no executable program", path.display()));
                 }
-                let unusable = found.iter().filter_map(|program| inspect(program).err());
-                warnings.extend(unusable.map(|error| format!("ticket {name}: {error}")));
+                let errors = found.iter().filter_map(|program| inspect(program).err());
+                unusable.extend(errors.map(|error| (format!("ticket {name}: {error}"), error)));
             }
         }
         warnings.extend(
             self.local.into_iter().flat_map(|local| sitegate_member::notify::warnings(&local.notify)),
         );
         warnings.extend(self.local.into_iter().flat_map(|local| local.attribute_writers.warnings()));
-        warnings.extend(self.fence.into_iter().flat_map(unusable_programs));
-        warnings
+        for (warning, error) in unusable.into_iter().chain(self.fence.into_iter().flat_map(unusable_programs))
+        {
+            match error {
+                SpawnError::Missing(path) if path.to_string_lossy().starts_with("/usr/sbin/sitegate-") => {
+                    checked.warn_about(Topic::MissingPackage, warning);
+                }
+                _ => checked.warnings.push(warning),
+            }
+        }
     }
 
     /// What the daemon would refuse to start with is a problem; but certificates that are not here may well be on the host that this

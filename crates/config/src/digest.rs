@@ -6,10 +6,7 @@ use ring::digest::{SHA256, digest};
 
 use super::address::Address;
 use super::formation::Formation;
-use super::keys::TICKET;
-
-/// The keys of a ticket that have a place of their own in the text.
-const PLACED: &str = "expire acquire-after takeover failback takeover-limit order never manual granted-twice with after prerequisites";
+use super::terms::WithoutQuorum;
 
 /// A SHA-256 over the meaning of a formation file: not over its bytes, so comments, order and defaults written out make no
 /// difference.
@@ -78,8 +75,6 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
             writeln!(text, "address {} {address}", member.id)?;
         }
     }
-    let is_placed = |name| PLACED.split(' ').any(|placed| placed == name);
-    let later: Vec<_> = TICKET.keys.iter().filter(|key| !is_placed(key.row.name)).collect();
     for (name, terms) in &formation.tickets {
         write!(text, "ticket {name} {} {}", terms.expire.as_millis(), terms.acquire_after.as_millis())?;
         write!(text, " {} {} {} order", terms.takeover, terms.failback, terms.takeover_limit)?;
@@ -103,12 +98,25 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
             writeln!(text, "prerequisite {name} {prerequisite}")?;
         }
         // At its default, a key leaves the digest as earlier releases have it.
-        for key in &later {
-            let value = (key.show)(terms);
-            if value != key.row.default.trim_matches(['`', '"']) {
-                writeln!(text, "{} {name} {value}", key.row.name)?;
-            }
+        if terms.without_quorum != WithoutQuorum::Stop {
+            writeln!(text, "without-quorum {name} {}", terms.without_quorum)?;
+        }
+        if let Some(site) = &terms.only {
+            writeln!(text, "only {name} {site}")?;
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::keys::TICKET;
+
+    /// A new key has to be added to `describe`, and then here.
+    #[test]
+    fn every_key_of_a_ticket_has_its_place() {
+        let placed = "expire acquire-after takeover without-quorum order failback never only prerequisites with after \
+                      takeover-limit manual granted-twice";
+        assert_eq!(TICKET.keys.iter().map(|key| key.row.name).collect::<Vec<_>>().join(" "), placed);
+    }
 }

@@ -17,7 +17,7 @@
  *   holder: ?string, holders?: string[], token: number, takeover: string, expire_ms: number, acquire_after_ms: number,
  *   local: ?{state: string, fence_failing: boolean}, attributes: {site: string, name: string, value: string}[],
  *   service: ?string, forecast: ?Forecast}} Ticket
- * @typedef {{status: Status, stranded: Ticket[], now_ms: number, failure: ?string, chosen: ?string, has_fallback: boolean,
+ * @typedef {{status: Status, headline: ?string, stranded: Ticket[], now_ms: number, failure: ?string, chosen: ?string, has_fallback: boolean,
  *   is_fallback: boolean, is_host_certificate: boolean, operate: boolean}} Overview
  * @typedef {{tickets: Ticket[], more: ?string}} Page
  * @typedef {{headline: string, reasons: string[], next: {what: string, in_ms: ?number}[], status: Ticket}} Explanation

@@ -40,14 +40,14 @@ export function showVerdict(overview, allProblems) {
 }
 
 /** @param {Overview} overview @returns {Verdict} */
-function judge({ status, stranded }) {
+function judge({ status, headline, stranded }) {
   const { members, summary, problems } = status;
   const reachable = members.filter((member) => member.reachable).length;
   const tickets = (summary.running ?? summary.tickets - summary.free).toLocaleString("en");
   const detail =
     `${tickets} of ${count(summary.tickets, "ticket")} ${summary.running === undefined ? "held" : "running"} · ` +
     `${reachable} of ${count(members.length, "member")} reachable`;
-  const worst = gist(problems?.[0]?.text ?? status.warnings[0] ?? "");
+  const worst = (headline ?? status.warnings[0] ?? "").replaceAll("`", "");
   const critical = problems?.filter((problem) => problem.severity === "critical").length ?? 0;
   const warnings = (problems ?? status.warnings).length - critical;
   if (critical > 0 || stranded.length > 0) {
@@ -64,13 +64,6 @@ function judge({ status, stranded }) {
     };
   }
   return { tone: "ok", title: "Healthy", detail: `No problems · ${detail}` };
-}
-
-/** A problem without its causes and advice. @param {string} text */
-function gist(text) {
-  const [sentence] = text.replaceAll("`", "").split("; ");
-  const [first] = sentence.split(": ");
-  return first.split(" ").length > 2 ? first : sentence;
 }
 
 /** @param {Feed<Overview>} overview @returns {Verdict} */

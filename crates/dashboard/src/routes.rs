@@ -81,6 +81,7 @@ async fn overview(State(shared): App) -> Json<Value> {
     let Latest { reply, chosen, has_fallback, failure } = shared.latest.borrow().clone();
     let overview = json!({
         "status": reply.status,
+        "headline": reply.status.problems.iter().flatten().next().map(sitegate_api::Problem::headline),
         "stranded": reply.stranded,
         "now_ms": unix_ms(),
         "failure": failure,

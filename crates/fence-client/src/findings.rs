@@ -66,6 +66,10 @@ pub enum Kind {
     ConfigError,
     /// The plan in force is an old one whose programs are gone, so a fence would fail or reset the host.
     PlanBroken,
+    /// The resource is not armed, and its start would fail.
+    NotReady,
+    /// The fence of this token waits only for nodes that do not contact the seat.
+    AwaitsNodes,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,
@@ -99,13 +103,16 @@ pub struct Finding {
     pub why: String,
     /// The armed token, if the finding is about a lease.
     pub token: Option<Token>,
+    /// For a service that is down: how many milliseconds the site waits before it gives the ticket up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_after_ms: Option<u64>,
 }
 
 impl Finding {
     /// A finding with these fields.
     #[must_use]
     pub fn new(why: String, token: Option<Token>) -> Self {
-        Self { why, token }
+        Self { why, token, failover_after_ms: None }
     }
 }
 

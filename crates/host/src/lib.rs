@@ -9,7 +9,6 @@ pub mod diagnostic;
 pub mod durable;
 pub mod few;
 pub mod format;
-pub mod handover;
 pub mod input;
 pub mod instance;
 pub mod journald;

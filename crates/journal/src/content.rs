@@ -12,9 +12,9 @@ mod formation;
 mod vote;
 
 pub use detail::{
-    Acquiring, Armed, Ballot, Changes, Command, Count, Drilled, EpochDetail, FenceLevel, Gap, GivingUp,
-    Holders, Intent, Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process, Receipt,
-    Silence, TokenDetail, Until, Wanted, Witnesses,
+    Acquiring, Armed, Ballot, Changes, Command, Count, Drilled, EpochDetail, Failed, Fence, FenceLevel, Gap,
+    GivingUp, Holders, Intent, Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process,
+    Receipt, Silence, TokenDetail, Until, Wanted, Witnesses,
 };
 pub use formation::{Configured, ListedMember, MemberList, MemberState};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
@@ -138,7 +138,7 @@ contents! {
     /// The health check failed too often.
     "unhealthy" Unhealthy(TokenDetail),
     /// What the health check said last, before that.
-    "check-failed-too-often" CheckFailedTooOften(Nothing),
+    "check-failed-too-often" CheckFailedTooOften(Failed),
     /// No other site takes it: restarts it here.
     "restarts-here" RestartsHere(TokenDetail),
     /// Stops renewing, to rehearse a failover.
@@ -158,7 +158,7 @@ contents! {
     /// It does not answer any more.
     "fence-down" FenceDown(Nothing),
     /// It has begun to fence.
-    "fencing" Fencing(TokenDetail),
+    "fencing" Fencing(Fence),
     /// A level of a fence plan failed.
     "fence-level-failed" FenceLevelFailed(FenceLevel),
     /// Its receipt.

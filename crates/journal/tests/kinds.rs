@@ -7,15 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use sitegate_journal::content::{
-    Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, Drilled, EpochDetail,
-    FenceLevel, Gap, GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState, Mode,
-    Nothing, Offset, Parked, Problem, Process, Proposal, Receipt, Register, Renewal, Silence, TokenDetail,
-    Until, Vote, Wanted, Witnesses,
+    Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, Drilled, EpochDetail, Failed,
+    Fence, FenceLevel, Gap, GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState,
+    Mode, Nothing, Offset, Parked, Problem, Process, Proposal, Receipt, Register, Renewal, Silence,
+    TokenDetail, Until, Vote, Wanted, Witnesses,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
 use sitegate_protocol::{Bar, Boot, FreeReason, GiveUp, Incarnation, Now, Raw, StandbyMode, Token};
 
 const GOLDEN: &str = include_str!("kinds.jsonl");
+const GIVING_UP: GivingUp =
+    GivingUp { token: TOKEN, until: None, why: None, follows: false, before_reset: false };
 const TOKEN: Token = Token(257);
 const UNTIL: Until = Until { deadline_boot_ns: 5_000_000_000, deadline_raw_ns: 5_000_000_007 };
 
@@ -103,8 +105,8 @@ fn all() -> Vec<Content> {
         Content::Candidate(Acquiring { ballot: ballot(3) }),
         Content::Held(Armed { token: TOKEN, until: Some(UNTIL), remaining_ms: 3000 }),
         Content::Parked(Parked { remaining_ms: 1234 }),
-        Content::Relinquishing(GivingUp { token: TOKEN, until: None, why: None, follows: false }),
-        Content::Relinquishing(GivingUp { token: TOKEN, until: Some(UNTIL), why: None, follows: false }),
+        Content::Relinquishing(GIVING_UP),
+        Content::Relinquishing(GivingUp { until: Some(UNTIL), ..GIVING_UP }),
         Content::FenceLevelFailed(FenceLevel { token: TOKEN, level: 2 }),
         Content::Receipt(Receipt { token: TOKEN, level: None, began: reading(1), ended: reading(5) }),
         Content::Receipt(Receipt { token: TOKEN, level: Some(2), began: reading(1), ended: reading(5) }),
@@ -124,7 +126,7 @@ fn all() -> Vec<Content> {
             Content::StartFailed,
             Content::Unhealthy,
             Content::RestartsHere,
-            Content::Fencing,
+            |TokenDetail { token }| Content::Fencing(Fence { token, stray: false }),
         ]
         .map(|of| of(token)),
     );
@@ -133,7 +135,7 @@ fn all() -> Vec<Content> {
             Content::Stopped,
             Content::CheckFailed,
             Content::Flapping,
-            Content::CheckFailedTooOften,
+            |_| Content::CheckFailedTooOften(Failed { why: None }),
             Content::FenceUp,
             Content::FenceReloaded,
             Content::FenceDown,
@@ -156,12 +158,7 @@ fn all() -> Vec<Content> {
     all.extend(intents());
     all.push(Content::GrantedTwice(Holders { holders: vec!["paris".into(), "lyon".into()] }));
     all.extend(changes());
-    all.push(Content::Relinquishing(GivingUp {
-        token: TOKEN,
-        until: None,
-        why: Some(GiveUp::Standby),
-        follows: false,
-    }));
+    all.push(Content::Relinquishing(GivingUp { why: Some(GiveUp::Standby), ..GIVING_UP }));
     all.extend([Content::ProblemBegan, Content::ProblemEnded].map(|kind| kind(problem())));
     all.push(Content::HostReset(TokenDetail { token: TOKEN }));
     all.push(Content::RenewalGap(Gap { gap_ns: 6_200_000_000 }));

@@ -41,6 +41,7 @@ mod refusal;
 mod selection;
 mod series;
 mod serve;
+mod stand_down;
 mod standing;
 mod starts;
 mod state;
@@ -84,6 +85,7 @@ impl Api {
             .merge(history::routes())
             .route("/v1/commands", post(commands::give))
             .route(commands::CHECK_PATH, post(commands::check))
+            .route(stand_down::PATH, post(stand_down::stand_down))
             .route("/v1/starts", get(starts::starts))
             .route("/v1/drill", post(drill::drill))
             .route("/v1/reload", post(reload))
@@ -122,7 +124,8 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
         }
         _ => {}
     }
-    let checks = [configuration::CHECK_PATH, commands::CHECK_PATH].contains(&request.uri().path())
+    let checks = [configuration::CHECK_PATH, commands::CHECK_PATH, stand_down::PATH]
+        .contains(&request.uri().path())
         && who.is_some_and(Who::is_member);
     let looks = checks || matches!(*request.method(), Method::GET | Method::HEAD);
     let Some(who) = who.filter(|who| looks || reports || who.may_command()) else {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::{Alarm, boot_ns, duration_ns, length, raw_ns, unix_ms};
 use sitegate_protocol::{
     Boot, Caller, Command, CommandId, Committing, Date, Durable, Effects, Event, Fatal, FenceEvent, Frame,
@@ -97,6 +98,8 @@ pub struct EventLoop {
     boot_began: Option<u64>,
     /// When the newest heartbeat left that a majority has answered.
     last_quorum: Option<Boot>,
+    /// The commit that has failed, while this member stays up for the tickets that need none.
+    failed: Option<CommitError>,
     stopping: bool,
 }
 
@@ -144,6 +147,7 @@ impl EventLoop {
             flushes: Vec::new(),
             boot_began: None,
             last_quorum: None,
+            failed: None,
             stopping: false,
         };
         Ok((driver, handle))
@@ -176,6 +180,9 @@ impl EventLoop {
         if self.pump.is_settled() && !has_input {
             self.flushes.clear();
         }
+        if let Some(failed) = self.failed.take_if(|_| self.stopping) {
+            return Err(failed.into());
+        }
         if self.stopping && self.pump.is_settled() {
             return Err(Ended::Stopped);
         }
@@ -190,7 +197,8 @@ impl EventLoop {
         tokio::select! {
             biased;
             _ = self.look.tick() => self.look_around(),
-            done = self.disk.done() => self.committed(done)?,
+            () = self.shared.stand_down.notified() => return Err(Ended::StoodDown),
+            done = self.disk.done(), if self.failed.is_none() => self.committed(done)?,
             Some(frame) = self.frames.prompt.recv(), if room(Lane::Prompt) => self.offer(Event::Frame(frame)),
             Some(event) = next_event(&mut self.site), if room(Lane::Site) => self.offer(event),
             Some(request) = self.requests.recv(), if room_for_requests => self.request(request),
@@ -315,7 +323,19 @@ impl EventLoop {
 
     /// The running commit has ended.
     fn committed(&mut self, done: Option<Result<Committing, CommitError>>) -> Result<(), Ended> {
-        let committed = done.ok_or(Ended::DiskGone)??;
+        let committed = match done.ok_or(Ended::DiskGone)? {
+            Ok(committed) => committed,
+            // To the pump, the commit hangs: nothing that rests on it is ever done.
+            Err(failed) if self.pump.member().runs_alone() => {
+                error!(
+                    "{}; staying up for the tickets that run alone, and voting no more",
+                    with_causes(&failed)
+                );
+                self.failed = Some(failed);
+                return Ok(());
+            }
+            Err(failed) => return Err(failed.into()),
+        };
         if let Some(running) = self.committing.take() {
             self.shared.metrics.commits.took(running.since.elapsed());
             let shared = Arc::clone(&self.shared);

@@ -75,6 +75,11 @@ mutants! {
         ManualHolderReplaced = "manual-holder-replaced": "a reinstalled site withdraws the claim of a manual ticket that its old host may run";
         AttestedClaimKept = "attested-claim-kept": "an attestation of a manual ticket stays in force although its holder is back";
         LoneHolderReadmitted = "lone-holder-readmitted": "the receipt of a reinstalled site ends what its old host runs alone";
+        LeavesWithoutReceipt = "leaves-without-receipt": "a holder begins a failback although it could give no receipt";
+        DroppedTargetAwaited = "dropped-target-awaited": "the last holder waits for the target of a move that has refused the ticket";
+        ReturnIsTakeover = "return-is-takeover": "`auto` prerequisites keep the last holder from resuming a ticket";
+        SilentNodeAwaited = "silent-node-awaited": "a timed holder renews its lease for ever while it waits for a silent node";
+        ResetWithoutHandOver = "reset-without-hand-over": "a failed stop resets the host before its other tickets are handed over";
         DrillNeverEnds = "drill-never-ends": "a holder waits for ever for a successor in a drill";
         ForecastCountsLostVote = "forecast-counts-lost-vote": "a forecast counts the vote of the member that is lost";
         ForecastAwaitsAttestation = "forecast-awaits-attestation": "a forecast says that no site takes a timed ticket over";

@@ -196,7 +196,7 @@ pub enum Occasion {
     Granted,
     /// It would take the ticket by itself.
     Takeover,
-    /// It holds the ticket.
+    /// It holds the ticket, or returns to it.
     Held,
 }
 

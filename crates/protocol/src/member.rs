@@ -862,7 +862,7 @@ impl Member {
 
     fn on_reviewed(&mut self, now: Now, reviews: &Arc<Reviews>) {
         let before = core::mem::replace(&mut self.cx.reviews, Arc::clone(reviews));
-        if before.cannot_arm != reviews.cannot_arm {
+        if (before.cannot_arm, before.is_reset_due) != (reviews.cannot_arm, reviews.is_reset_due) {
             return self.cx.drive_all_soon(now);
         }
         for ticket in before.tickets.keys().chain(reviews.tickets.keys()) {
@@ -1020,14 +1020,20 @@ impl Member {
         request: RequestId,
         refusal: Option<Refusal>,
     ) {
-        let willing = refusal.is_none();
         let (mut site, tickets) = self.site();
         if let Some(local) = tickets.get_mut(ticket) {
-            site.on_successor(now, ticket, local, from, request, willing);
-            let tenure = local.state.tenure().filter(|t| t.failback == Some(request) && willing);
-            if let Some(token) = tenure.map(|tenure| tenure.terms.token) {
-                let aim = Aim::Failback(from, token);
-                self.proposer.begin(&mut self.cx, now, &Key::Intent(ticket.clone()), 0, aim);
+            site.on_successor(now, ticket, local, from, request, refusal.is_none());
+        }
+        let leader = self.cx.settings.dependencies.leaders(ticket).last().unwrap_or(ticket).clone();
+        if let Some(Local { poll: Some(poll), state, .. }) = self.tickets.get_mut(&leader)
+            && poll.record((from, request), (ticket, &leader), refusal)
+        {
+            self.cx.drive_soon(now, &leader);
+            if let Some(tenure) =
+                state.tenure().filter(|it| it.failback == Some(request) && poll.has_agreed(from))
+            {
+                let aim = Aim::Failback(from, tenure.terms.token);
+                self.proposer.begin(&mut self.cx, now, &Key::Intent(leader), 0, aim);
             }
         }
         if let Some(id) = self.commands.on_willingness(&mut self.cx, from, ticket, request, refusal) {
@@ -1503,7 +1509,7 @@ impl Member {
             membership: self.cx.memory.durable().membership.clone(),
             obstacle: self.changes.obstacle.clone(),
             revisions: status::revisions(&self.cx),
-            departing: self.cx.departing,
+            departing: self.cx.departs(),
             heartbeats: self.acceptor.support().heartbeats().collect(),
             cohorts: self
                 .cx
@@ -1640,6 +1646,14 @@ impl Member {
             }
             _ => None,
         }
+    }
+
+    /// Whether this site renews a lease without a quorum, and so without a commit.
+    #[must_use]
+    pub fn runs_alone(&self) -> bool {
+        let renews_itself =
+            |ticket: &TicketName| self.tickets.get(ticket)?.state.tenure().map(|it| it.renews_itself);
+        self.tickets.names().iter().any(|ticket| renews_itself(ticket) == Some(true))
     }
 
     /// The value in force of the tenure that this site renews.

@@ -115,6 +115,8 @@ pub enum GiveUp {
     Unmet,
     /// The ticket that it is held with is being stopped here, or is not held here.
     Follows,
+    /// Another ticket did not stop, so the host is about to be reset.
+    Reset,
 }
 
 /// Why a holder's heartbeats stop: it sends pings instead.

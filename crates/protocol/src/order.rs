@@ -108,3 +108,17 @@ impl FenceReport {
         self.fencing.is_some() && self.fencing <= self.receipt
     }
 }
+
+impl From<FenceReason> for sitegate_types::Reason {
+    fn from(reason: FenceReason) -> Self {
+        let word = match reason {
+            FenceReason::Release => "release",
+            FenceReason::Revoked => "revoked",
+            FenceReason::Lost => "lost",
+            FenceReason::Unknown => "unknown",
+            FenceReason::Attested => "attested",
+            FenceReason::Unhealthy => "unhealthy",
+        };
+        Self::new(word).unwrap_or_else(|_| unreachable!("these words are reasons"))
+    }
+}

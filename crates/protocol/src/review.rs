@@ -10,6 +10,8 @@ use crate::ids::{TicketName, Token};
 pub struct Reviews {
     /// Whether the fence daemon could not arm any ticket.
     pub cannot_arm: bool,
+    /// Whether a stop has failed, and the host is reset once its other tickets are handed over.
+    pub is_reset_due: bool,
     /// The tickets that have a finding.
     pub tickets: Table<TicketName, Review>,
 }

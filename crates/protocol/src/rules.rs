@@ -153,10 +153,18 @@ impl Hindrance {
 }
 
 impl Occasion {
-    /// Why `site` would acquire a ticket whose last lease had the token `last`.
+    /// Why `site` would acquire a ticket whose last lease had the token `last`. `has_yielded`: if that lease was its own, the site
+    /// has lost it in a drill or an outage, or has given it up for a healthier site.
+    ///
+    /// The return of such a holder is no takeover: no other site has run the ticket since.
     #[must_use]
-    pub fn of(intent: &Intent, site: MemberId, last: Token) -> Self {
-        if intent.gives(site, last) { Self::Granted } else { Self::Takeover }
+    pub fn of(intent: &Intent, site: MemberId, last: Token, has_yielded: bool) -> Self {
+        let returns = intent.displaces(site, last) || (has_yielded && Ballot::of(last).is_of(site));
+        match () {
+            () if intent.gives(site, last) => Self::Granted,
+            () if returns && !planted!(ReturnIsTakeover) => Self::Held,
+            () => Self::Takeover,
+        }
     }
 }
 
@@ -308,7 +316,7 @@ impl<'r> Rules<'r> {
         } else {
             Wanted::Given { to: site, after: ownership.token() }
         };
-        let given = Intent { wanted, ..current.clone() };
+        let given = Intent { wanted, vacate: current.vacated(), ..current.clone() };
         // A follower goes where its leader goes, without being told to.
         let follows = self.settings().dependencies.leader(ticket).is_some();
         match held {

@@ -9,7 +9,7 @@ use sitegate_types::Span;
 
 use crate::attributes::{Attributes, Writers};
 use crate::author::Author;
-use crate::ids::{Incarnation, MemberId, Token};
+use crate::ids::{Ballot, Incarnation, MemberId, Token};
 use crate::key::Key;
 use crate::membership::{Identities, Membership};
 use crate::ownership::{Ownership, Takeover, Takeovers, Tenancy};
@@ -235,7 +235,13 @@ impl Intent {
         self.vacate.filter(|_| self.vacate != Self::NO_STOP)
     }
 
-    /// The same after a revoke. A plain one does not bring back the `stop` hook that an earlier one has skipped.
+    /// Whether a move or a failback has asked `site` to give up its lease with the token `last`.
+    #[must_use]
+    pub fn displaces(&self, site: MemberId, last: Token) -> bool {
+        self.vacated() == Some(last) && Ballot::of(last).is_of(site)
+    }
+
+    /// This desired state after a revoke. A plain one does not bring back the `stop` hook that an earlier one has skipped.
     pub(crate) fn revoked(&self, skips_stop: bool) -> Self {
         let kept = if planted!(StopSkippedAgain) { self.vacate } else { self.vacated() };
         let vacate = if skips_stop || self.skips_stop() { Self::NO_STOP } else { kept };

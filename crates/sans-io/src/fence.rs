@@ -2,6 +2,8 @@
 
 mod action;
 mod asker;
+mod edit;
+mod hand_over;
 mod publication;
 #[cfg(test)]
 mod tests;
@@ -9,6 +11,7 @@ mod waiting;
 
 pub use self::action::{End, Extended, FenceAction, FenceReply};
 pub use self::asker::{Asker, ClientId};
+pub use self::edit::Edit;
 pub use self::waiting::WAITING_MAX;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -22,10 +25,11 @@ use sitegate_deadman::{
 };
 use sitegate_mutant::planted;
 use sitegate_types::{
-    Arming, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Receipt, Refusal, Token, Whose,
+    Arming, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Receipt, Refusal, Span, Token, Whose,
 };
 
 use self::action::no_receipt;
+use self::hand_over::{Failure, HandOver};
 use self::publication::{Held, Publication};
 use self::waiting::{Awaited, Waiting};
 
@@ -61,6 +65,7 @@ pub struct FencePump<A> {
     store_failed: Option<String>,
     /// Kills whose success would prove nothing, and why.
     unproven: BTreeMap<RunId, String>,
+    hand_over: HandOver,
     actions: VecDeque<FenceAction<A>>,
 }
 
@@ -75,6 +80,7 @@ impl<A: Asker> FencePump<A> {
             publication: Publication::new(),
             store_failed: None,
             unproven: BTreeMap::new(),
+            hand_over: HandOver::default(),
             actions: VecDeque::new(),
         }
     }
@@ -136,7 +142,8 @@ impl<A: Asker> FencePump<A> {
     /// When [`tick`](Self::tick) is due: the earliest on each clock.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Deadline> {
-        self.publication.kills_begin_by().chain(self.deadman.next_timeout()).reduce(Deadline::earlier)
+        let own = self.publication.kills_begin_by().chain(self.hand_over.timeouts());
+        own.chain(self.deadman.next_timeout()).reduce(Deadline::earlier)
     }
 
     /// Lets time pass.
@@ -147,6 +154,9 @@ impl<A: Asker> FencePump<A> {
                 "the lease is not withdrawn yet: the runtime directory is slow, or hangs".into(),
             );
             self.begin(kill);
+        }
+        for Failure { resource, run, why, .. } in self.hand_over.take_due(now) {
+            self.deadman.level_done(now, &resource, run, Err(why));
         }
         self.deadman.tick(now);
     }
@@ -184,12 +194,26 @@ impl<A: Asker> FencePump<A> {
         self.deadman.remove(resource)
     }
 
-    /// Gives a resource another plan, as [`Deadman::reschedule`] does.
+    /// Puts an edit of a resource in force, with its new `schedule` if the plan has changed.
     ///
     /// # Errors
-    /// [`InUse`]; then the plan is the old one.
-    pub fn reschedule(&mut self, resource: &Name, schedule: &Schedule, armed_too: bool) -> Result<(), InUse> {
-        self.deadman.reschedule(resource, schedule, armed_too)
+    /// [`InUse`] if the edit has to wait; then the plan is the old one.
+    pub fn edit(&mut self, resource: &Name, edit: Edit, schedule: Option<&Schedule>) -> Result<(), InUse> {
+        if self.view(resource).is_some_and(|view| edit.waits(&view.state)) {
+            return Err(InUse);
+        }
+        schedule.map_or(Ok(()), |schedule| self.deadman.reschedule(resource, schedule, edit.suits_lease()))
+    }
+
+    /// The level that has just begun as `run` may take `within`, and its failure resets the site's only host. If the lease is safe,
+    /// the site gets that time to hand its other tickets over.
+    pub fn precedes_reset(&mut self, now: Now, resource: &Name, run: RunId, within: Span) {
+        let state = self.view(resource).map(|view| view.state);
+        if matches!(state, Some(State::Fencing { rounds: 0, reason, .. }) if reason.is_voluntary())
+            && !planted!(ResetWithoutHandOver)
+        {
+            self.hand_over.level_begins(run, now.after(within));
+        }
     }
 
     /// What was begun has ended.
@@ -200,7 +224,16 @@ impl<A: Asker> FencePump<A> {
                 let result = result.and_then(|proof| unproven.map_or(Ok(proof), Err));
                 self.deadman.kill_done(now, resource, run, result);
             }
-            End::Level(result) => self.deadman.level_done(now, resource, run, result),
+            End::Level(result) => {
+                let is_held =
+                    self.hand_over.holds_back(now, (resource, run), result.as_ref().err(), &self.deadman);
+                match result {
+                    Err(why) if is_held => {
+                        self.actions.push_back(FenceAction::ResetDue(resource.clone(), why));
+                    }
+                    result => self.deadman.level_done(now, resource, run, result),
+                }
+            }
             End::Start(result) => self.deadman.start_done(now, resource, run, result.err()),
             End::Stop(result) => self.deadman.stop_done(now, resource, run, result.err()),
         }
@@ -265,6 +298,7 @@ impl<A: Asker> FencePump<A> {
                 Directive::Cancel { run } if self.publication.cancel(run) => {}
                 Directive::Cancel { run } => {
                     self.unproven.remove(&run);
+                    self.hand_over.cancel(run);
                     self.actions.push_back(FenceAction::Cancel(run));
                 }
                 level @ Directive::Level { .. } => self.actions.push_back(FenceAction::Begin(level)),
@@ -276,6 +310,7 @@ impl<A: Asker> FencePump<A> {
         }
         for notice in acts.notices {
             let notice = self.brought_up_to_date(notice);
+            self.hand_over.notice(&notice);
             for (asker, answer) in self.waiting.settle(&notice) {
                 self.publication.hold(Held::Reply(asker, answer));
             }

@@ -11,6 +11,7 @@ extern crate alloc;
 pub mod deputy;
 pub mod fence;
 pub mod member;
+pub mod monitor;
 pub mod node;
 pub mod roll;
 pub mod site;

@@ -43,7 +43,7 @@ pub enum Next {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MemberAction {
     /// Make this turn durable, and say its proposals meanwhile: they bind nobody before it is. Answer: [`MemberPump::committed`]. If it
-    /// fails, the process ends without another word.
+    /// fails, there is no answer: the process ends, or goes on as if the commit hung.
     Commit(Box<Turn>, Vec<(MemberId, Frame)>),
     /// Do this. What it rests on is durable.
     Effects(Effects),

@@ -295,10 +295,11 @@ impl Roll {
         silent
     }
 
-    /// Whether a receipt for `ticket` needs a silent node, or an operator.
+    /// Whether a receipt for `ticket` needs a silent node, an operator, or the end of the doubt.
     #[must_use]
     pub fn is_blocked(&self, now: Now, ticket: &Name) -> bool {
         self.stored.is_lost
+            || !self.is_settled(now)
             || self.enrolled(ticket).iter().any(|enrolment| self.is_silent(now, &enrolment.node))
     }
 

@@ -12,10 +12,12 @@ use sitegate_protocol::{
 };
 
 mod deadlines;
+mod findings;
 
 use deadlines::Deadlines;
 
 pub use deadlines::{Renewal, Renewed};
+pub use findings::Finding;
 
 /// Numbers the connections to the fence daemon: what an older one still has to say does not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,6 +41,8 @@ pub enum SiteAction {
     Watch(TicketName, Token),
     /// End the health checks of a ticket.
     Unwatch(TicketName),
+    /// A [`Finding::FailoverDue`] has been acted on. Leave it out from now on: after a restart here, only a new failure counts.
+    FailsOver(TicketName),
     /// For the log: the fence daemon did not do what it was asked to, and why.
     Complain(Order, String),
 }
@@ -93,6 +97,8 @@ pub struct SitePump {
     strays: Table<TicketName, ()>,
     /// The results of the site's tests of itself that the protocol has.
     reviews: Arc<Reviews>,
+    /// The failovers that are due, but whose services this site does not know to have started yet.
+    failovers: Table<TicketName, Token>,
     actions: VecDeque<SiteAction>,
 }
 
@@ -172,11 +178,23 @@ impl SitePump {
         self.tell(Event::Reload(settings));
     }
 
-    /// The site has tested itself. The protocol is told of results that differ from the last ones.
-    pub fn reviewed(&mut self, reviews: Reviews) {
+    /// The findings have changed, and these are all that hold now.
+    pub fn found(&mut self, findings: impl IntoIterator<Item = Finding>) {
+        let (reviews, failovers) = findings::sort(findings);
         if *self.reviews != reviews {
             self.reviews = Arc::new(reviews);
             self.tell(Event::Reviewed(Arc::clone(&self.reviews)));
+        }
+        let due: Vec<TicketName> = failovers.keys().cloned().collect();
+        self.failovers = failovers;
+        due.iter().for_each(|ticket| self.fail_over_if_due(ticket));
+    }
+
+    /// Treats a service that has been down for `failover-after` like one that fails its health check.
+    fn fail_over_if_due(&mut self, ticket: &TicketName) {
+        if self.failovers.get(ticket).copied().is_some_and(|token| self.ill(ticket, token)) {
+            self.failovers.remove(ticket);
+            self.actions.push_back(SiteAction::FailsOver(ticket.clone()));
         }
     }
 
@@ -225,7 +243,8 @@ impl SitePump {
             }
             (Order::Arm(asked), OrderOutcome::Ready(deadline)) => {
                 self.watch(&asked.resource, asked.token);
-                self.tell(Event::Fence(FenceEvent::Ready(Arming { deadline, ..asked })));
+                self.tell(Event::Fence(FenceEvent::Ready(Arming { deadline, ..asked.clone() })));
+                self.fail_over_if_due(&asked.resource);
             }
             (Order::Arm(..), _) if planted!(ArmRefusalUntold) => {}
             (Order::Arm(asked), _) => {
@@ -236,7 +255,8 @@ impl SitePump {
                 if well {
                     self.watch(&ticket, token);
                 }
-                self.tell(Event::Fence(FenceEvent::Started(ticket, token, well)));
+                self.tell(Event::Fence(FenceEvent::Started(ticket.clone(), token, well)));
+                self.fail_over_if_due(&ticket);
             }
             // The fence plan comes next in any case: it makes certain.
             (Order::Stop(ticket, token), answer) => {

@@ -41,6 +41,7 @@ const EXPECTED: [(&str, &[&str]); 9] = [
             "SlowDisk",
             "Ill",
             "Unhealthy",
+            "ServiceDies",
             "Stuck",
             "Reload",
             "Abandon",
@@ -72,7 +73,7 @@ const EXPECTED: [(&str, &[&str]); 9] = [
             "Configure",
         ],
     ),
-    ("fence", &["Interrupted", "Hangs", "Leaves", "KillFails"]),
+    ("fence", &["Interrupted", "Hangs", "Leaves", "KillFails", "FailoverDue", "ResetDue"]),
     ("disk", &["Wiped", "PutBack", "BeforeBirth", "Unproven"]),
     (
         "note",

@@ -49,6 +49,8 @@ pub(crate) enum Fault {
     Ill,
     /// A health check has failed too often.
     Unhealthy,
+    /// A service dies under its ticket.
+    ServiceDies,
     /// All levels of a site's fence plans fail.
     Stuck,
     /// An administrator edits the configuration of one member and has it read.
@@ -107,7 +109,7 @@ impl Slow {
 }
 
 /// How often each strikes.
-const WEIGHTS: [(u64, Fault); 29] = [
+const WEIGHTS: [(u64, Fault); 30] = [
     (18, Fault::Kill),
     (12, Fault::Freeze),
     (5, Fault::Suspend),
@@ -124,7 +126,8 @@ const WEIGHTS: [(u64, Fault); 29] = [
     (2, Fault::SlowLine),
     (4, Fault::SlowDisk),
     (3, Fault::Ill),
-    (12, Fault::Unhealthy),
+    (8, Fault::Unhealthy),
+    (4, Fault::ServiceDies),
     (3, Fault::Stuck),
     (4, Fault::Reload),
     (2, Fault::Abandon),

@@ -33,7 +33,7 @@ impl World {
                 SiteAction::Check(ticket, check) => self.run_check(i, ticket, check),
                 SiteAction::Complain(order, why) => self.trace(i, || format!("{order:?}: {why}")),
                 // Whoever finds something ill asks whether it is watched.
-                SiteAction::Watch(..) | SiteAction::Unwatch(..) => {}
+                SiteAction::Watch(..) | SiteAction::Unwatch(..) | SiteAction::FailsOver(_) => {}
             }
         }
     }
@@ -55,7 +55,12 @@ impl World {
                 let reports = reports(deadman);
                 self.hang_up(i);
                 self.nodes[i].fence.line.connected = Some((generation, line));
-                return self.tell_site_pump(i, Message::Linked(reports));
+                self.tell_site_pump(i, Message::Linked(reports));
+                let findings = self.findings(i);
+                if !findings.is_empty() {
+                    self.tell_site_pump(i, Message::Found(findings));
+                }
+                return;
             }
             Some(_) => self.time + ARMING_PAUSE,
             // Asked for again and again; only the time matters at which somebody answers.
@@ -113,14 +118,15 @@ impl World {
             return;
         };
         match message {
-            Message::Replanned => {}
             Message::Linked(reports) => site_pump.linked(line, reports),
-            Message::Unlinked => drop(site_pump.unlinked(line)),
+            Message::Unlinked if site_pump.unlinked(line) => site_pump.found([]),
+            Message::Found(findings) if site_pump.line() == line => site_pump.found(findings),
             Message::Answer(order, answer) => site_pump.answered(line, order, answer),
             Message::Renewed(renewals, answer) => site_pump.renewed(line, renewals, answer),
             Message::Notice(notice) => site_pump.notice(line, notice),
             Message::Checked(ticket, check, result) => site_pump.checked(ticket, check, result),
             Message::Ill(ticket, token) => drop(site_pump.ill(&ticket, token)),
+            Message::Replanned | Message::Unlinked | Message::Found(_) => {}
         }
         self.work_site_pump(i);
     }

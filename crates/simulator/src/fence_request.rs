@@ -4,7 +4,7 @@ use sitegate_protocol::{CheckId, CheckResult, FenceReport, Order, TicketName, To
 use sitegate_sans_io::FencePump;
 use sitegate_sans_io::fence::{self, Asker, ClientId, Extended};
 use sitegate_sans_io::site::{Notice, OrderOutcome, Renewal, Renewed};
-use sitegate_types::{self as wire, Incarnation, Now, Reason};
+use sitegate_types::{self as wire, Incarnation, Now};
 
 /// Who has asked, and for what.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -38,6 +38,7 @@ pub(crate) enum Message {
     Notice(Notice),
     Checked(TicketName, CheckId, CheckResult),
     Ill(TicketName, Token),
+    Found(Vec<sitegate_sans_io::site::Finding>),
 }
 
 impl Asker for Asked {
@@ -67,9 +68,7 @@ pub(crate) fn ask(pump: &mut FencePump<Asked>, now: Now, request: Request, incar
         Order::Extend(_) => unreachable!("deadlines are renewed"),
         Order::Start(ticket, token) => pump.start(now, asker, ticket, token),
         Order::Stop(ticket, token) => pump.stop(now, asker, ticket, token),
-        Order::Fence(ticket, token, _) => {
-            pump.fence(now, asker, ticket, token, Reason::deadline());
-        }
+        Order::Fence(ticket, token, why) => pump.fence(now, asker, ticket, token, why.into()),
     }
 }
 

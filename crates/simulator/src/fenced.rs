@@ -2,6 +2,7 @@
 
 mod actions;
 mod process;
+pub(crate) mod supervision;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,6 +22,7 @@ pub(crate) struct FenceHost {
     pub(crate) pump: Option<FencePump<Asked>>,
     pub(crate) generation: u64,
     pub(crate) wake: Option<Time>,
+    supervision: supervision::Supervision,
     /// Its end of the line to the member's site pump.
     pub(crate) line: FencedEnd,
     /// Its process is stopped until then.
@@ -52,6 +54,8 @@ pub(crate) struct FenceHost {
     interrupted: bool,
     /// Plans fail, for a while, until somebody looks after what they should end.
     pub(crate) stuck_until: Time,
+    /// In a scene: the ticket that only a reset stops. All levels end at once then.
+    pub(crate) unstoppable: Option<Name>,
     /// Start hooks that have not come to their exec yet: they outlive the fence daemon.
     pub(crate) starting: Vec<(RunId, Name, Token)>,
 }
@@ -77,6 +81,8 @@ pub(crate) struct FencedEnd {
 #[derive(Debug)]
 pub(crate) enum Fencing {
     Wake(Time),
+    /// The monitor may have a check to run.
+    Check,
     Saved(Vec<Saved>),
     /// A publication has ended, or a withdrawal.
     Published,

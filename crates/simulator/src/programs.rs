@@ -2,7 +2,7 @@
 
 use sitegate_deadman::{Directive, Phase, RunId, State, may_exec};
 use sitegate_protocol::{Takeover, Token};
-use sitegate_types::{Name, Proof};
+use sitegate_types::{Name, Proof, Span};
 
 use crate::clock::{MS, SECOND, Time};
 use crate::fenced::Fencing;
@@ -31,7 +31,16 @@ impl World {
                     return; // until the deadman gives up on it, and kills it with all that it has started
                 }
                 let within = self.plan.fence.stretched(self.nodes[i].edits.long_plan).levels[level];
-                (self.fence_time(i, within), Fencing::Level(run, resource, level))
+                let now = self.nodes[i].now(self.time);
+                let is_staged = self.nodes[i].fence.unstoppable.is_some();
+                if self.is_last(level + 1) && (self.is_stuck(i) || is_staged) {
+                    let pump = self.nodes[i].fence.pump.iter_mut();
+                    pump.for_each(|pump| pump.precedes_reset(now, &resource, run, Span::from_nanos(within)));
+                }
+                (
+                    if is_staged { MS } else { self.fence_time(i, within) },
+                    Fencing::Level(run, resource, level),
+                )
             }
             Directive::Start { run, resource, token, .. } => {
                 let hangs = self.rng_percent(5) && !self.prompt_starts;
@@ -40,6 +49,7 @@ impl World {
                 (takes, Fencing::Start(run, resource, token))
             }
             Directive::Stop { run, resource, .. } => {
+                self.forget_service(i, &resource);
                 (self.rng_range(MS, self.plan.faults.stop_max), Fencing::Stop(run, resource))
             }
             Directive::Cancel { run } => return self.cancel(i, run),
@@ -106,6 +116,7 @@ impl World {
             (true, true) if self.is_confirmed(name) => LevelEnd::Failed,
             (true, true) if self.may_lose_power(i) => LevelEnd::Restarted,
             (false, true) => LevelEnd::Failed,
+            (false, false) if self.nodes[i].fence.unstoppable.as_ref() == Some(name) => LevelEnd::Failed,
             (false, false) if !usual => LevelEnd::Failed,
             _ if self.leaves(i, name) => LevelEnd::Leaves,
             _ => LevelEnd::Well,

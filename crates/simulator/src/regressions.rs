@@ -27,6 +27,7 @@ mod rounds;
 mod seats;
 mod site;
 mod survivors;
+mod voluntary;
 mod waiting;
 mod wishes;
 

@@ -86,6 +86,6 @@ impl Errors {
         let other = self.others.first().map(|error| {
             (None, format!("{site} runs with an error in its configuration: {}", one_line(error)))
         });
-        void.chain(other).map(|(ticket, text)| Finding { id: ProblemId::ConfigError, ticket, text })
+        void.chain(other).map(|(ticket, text)| Finding::new(ProblemId::ConfigError, ticket, text))
     }
 }

@@ -1,20 +1,7 @@
 //! The protocol's words in the fence daemon's, and back.
 
 use sitegate_fence_client::status::{ResourceState, Status};
-use sitegate_fence_client::wire;
-use sitegate_protocol::{FenceReason, FenceReport};
-
-pub(super) fn reason(reason: FenceReason) -> wire::Reason {
-    let word = match reason {
-        FenceReason::Release => "release",
-        FenceReason::Revoked => "revoked",
-        FenceReason::Lost => "lost",
-        FenceReason::Unknown => "unknown",
-        FenceReason::Attested => "attested",
-        FenceReason::Unhealthy => "unhealthy",
-    };
-    wire::Reason::new(word).expect("these words are reasons")
-}
+use sitegate_protocol::FenceReport;
 
 /// What the fence daemon says of the resources that are tickets.
 pub(super) fn reports(status: &Status) -> Vec<FenceReport> {

@@ -10,7 +10,8 @@ use sitegate_api::ProblemId;
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::findings::{self as fenced, Change, Kind, Subscription};
 use sitegate_member::site::Finding;
-use sitegate_protocol::{NoReceipt, Reviews, TicketName, Token};
+use sitegate_protocol::{NoReceipt, TicketName, Token};
+use sitegate_sans_io::site::Finding as Cause;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -103,34 +104,32 @@ impl FenceFindings {
     /// The findings in the words of `site`.
     pub(super) fn problems(&self, site: &str) -> Vec<Finding> {
         let current = self.current.borrow();
-        let silence = current.is_silent.then(|| Finding {
-            id: ProblemId::FenceDaemonDown,
-            ticket: None,
-            text: format!("the fence daemon at {site} hangs: it is connected, but does not answer"),
+        let silence = current.is_silent.then(|| {
+            let text = format!("the fence daemon at {site} hangs: it is connected, but does not answer");
+            Finding::new(ProblemId::FenceDaemonDown, None, text)
         });
-        let found = current
-            .found
-            .iter()
-            .filter_map(|((kind, ticket), found)| problem(*kind, ticket.as_ref(), site, &found.why));
+        let found = current.found.iter().filter_map(|((kind, ticket), found)| {
+            let problem = problem(*kind, ticket.as_ref(), site, &found.why)?;
+            Some(Finding { handover_after_ms: found.failover_after_ms, ..problem })
+        });
         silence.into_iter().chain(found).collect()
     }
 
-    /// The findings that the protocol acts on.
-    pub(super) fn reviews(&self) -> Reviews {
-        let mut reviews = Reviews::default();
-        for (kind, ticket) in self.current.borrow().found.keys() {
-            match (kind, ticket.clone()) {
-                (Kind::CannotPublish | Kind::WatchdogFails, _) => reviews.cannot_arm = true,
-                (Kind::NoReceipt, Some(ticket)) => {
-                    reviews.tickets.or_default(ticket).no_receipt = Some(NoReceipt::Nodes);
-                }
-                (Kind::PlanBroken, Some(ticket)) => {
-                    reviews.tickets.or_default(ticket).no_receipt = Some(NoReceipt::BrokenPlan);
-                }
-                _ => {}
-            }
-        }
-        reviews
+    /// The findings that the site acts on.
+    pub(super) fn causes(&self) -> Vec<Cause> {
+        let cause = |((kind, ticket), found): (&(Kind, Option<TicketName>), &fenced::Finding)| {
+            Some(match kind {
+                Kind::CannotPublish | Kind::WatchdogFails => Cause::CannotArm,
+                Kind::ResetDue => Cause::ResetDue,
+                Kind::NotReady => Cause::NotReady(ticket.clone()?),
+                Kind::NoReceipt => Cause::NoReceipt(ticket.clone()?, NoReceipt::Nodes),
+                Kind::PlanBroken => Cause::NoReceipt(ticket.clone()?, NoReceipt::BrokenPlan),
+                Kind::AwaitsNodes => Cause::AwaitsNodes(ticket.clone()?, found.token?),
+                Kind::FailoverDue => Cause::FailoverDue(ticket.clone()?, found.token?),
+                _ => return None,
+            })
+        };
+        self.current.borrow().found.iter().filter_map(cause).collect()
     }
 
     /// The tickets that have a finding of this kind.
@@ -211,6 +210,7 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
                 "{site} can neither acquire nor keep tickets: its fence daemon cannot publish leases: {why}"
             ),
         ),
+        Kind::NotReady => (ProblemId::CannotAcquire, format!("{site} could not start {name}: {why}")),
         Kind::ResetHost => (
             ProblemId::CannotAcquire,
             format!(
@@ -239,5 +239,5 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         ),
         _ => return None,
     };
-    Some(Finding { id, ticket: ticket.cloned(), text })
+    Some(Finding::new(id, ticket.cloned(), text))
 }

@@ -4,9 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use sitegate_fence_client::request::Request;
-use sitegate_fence_client::status::Status;
+use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_client::{Client, ClientError, Events};
+use sitegate_host::causes::with_causes;
+use sitegate_protocol::FenceReason;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -75,4 +78,30 @@ async fn hello(path: &Path, site: &str) -> Result<Linked, ClientError> {
         status = client.status().await?;
     }
     Ok(Linked { client, events, status })
+}
+
+/// Fences all that is armed or being fenced, and waits for the receipts.
+pub(super) async fn fence_all(socket: &Path) -> Result<(), String> {
+    /// Less than the member that has asked for this waits.
+    const WITHIN: Duration = Duration::from_secs(35);
+    let fencing = async {
+        let (client, mut fences) = (Client::open(socket).await?, JoinSet::new());
+        for resource in client.status().await?.resources {
+            let (ResourceState::Arming { token }
+            | ResourceState::Armed { token, .. }
+            | ResourceState::Fencing { token, .. }) = resource.state
+            else {
+                continue;
+            };
+            let client = client.clone();
+            fences.spawn(async move {
+                client.fence(resource.name, token, FenceReason::Attested.into()).await.map(drop)
+            });
+        }
+        fences.join_all().await.into_iter().collect::<Result<(), _>>()
+    };
+    timeout(WITHIN, fencing)
+        .await
+        .map_err(|_| format!("no receipt within {WITHIN:?}"))?
+        .map_err(|error| with_causes(&error))
 }

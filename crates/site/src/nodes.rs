@@ -31,12 +31,18 @@ impl Nodes {
 impl SiteNodes for Nodes {
     fn status(&self, facts: &SiteFacts, findings: &mut Vec<Finding>) -> Vec<NodeStatus> {
         let nodes = self.deputies.of(&facts.nodes, &facts.node);
-        findings.extend(deputies::warnings(&self.site, &nodes).map(|text| Finding {
-            id: ProblemId::DeputySilent,
-            ticket: None,
-            text,
-        }));
+        findings.extend(
+            deputies::warnings(&self.site, &nodes)
+                .map(|text| Finding::new(ProblemId::DeputySilent, None, text)),
+        );
         nodes
+    }
+
+    fn fence_all(
+        &self,
+        configuration: Arc<Configuration>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> {
+        Box::pin(async move { crate::link::fence_all(&configuration.local.fence_socket).await })
     }
 
     fn hand_over(&self, configuration: Arc<Configuration>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {

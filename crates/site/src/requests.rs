@@ -6,8 +6,6 @@ use sitegate_protocol::{Arming, Incarnation, Order};
 use sitegate_sans_io::site::{OrderOutcome, Renewal, Renewed};
 use tracing::{debug, error, warn};
 
-use super::convert::reason;
-
 /// The request that carries out `order`.
 pub(super) fn request(order: Order, incarnation: Incarnation) -> Request {
     match order {
@@ -16,7 +14,7 @@ pub(super) fn request(order: Order, incarnation: Incarnation) -> Request {
         }
         Order::Start(resource, token) => Request::Start { resource, token },
         Order::Stop(resource, token) => Request::Stop { resource, token },
-        Order::Fence(resource, token, why) => Request::Fence { resource, token, reason: reason(why) },
+        Order::Fence(resource, token, why) => Request::Fence { resource, token, reason: why.into() },
         Order::Extend(_) => unreachable!("deadlines are set by `renewal`"),
     }
 }

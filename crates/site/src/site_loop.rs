@@ -14,14 +14,18 @@ use sitegate_fence_client::wire::{Notice, Reason, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
 use sitegate_host::program::Runner;
 use sitegate_member::event_loop::now;
-use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
+use sitegate_member::journal::content::{
+    Failed, Fence, FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail,
+};
 use sitegate_member::journal::{Content, Draft, Moment};
 use sitegate_member::site::{Finding, SiteFacts, SitePort, SiteTask};
 use sitegate_member::state::settings::late_plans;
 use sitegate_member::state::shared::TrialCheck;
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
 use sitegate_sans_io::SitePump;
-use sitegate_sans_io::site::{Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction};
+use sitegate_sans_io::site::{
+    Finding as Cause, Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction,
+};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking, yield_now};
 use tracing::{error, info, warn};
@@ -30,7 +34,6 @@ use super::attributes::{SiteAttributes, forward};
 use super::budget::{self, Errors};
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
-use super::departure::is_marked;
 use super::findings::FenceFindings;
 use super::health_check::Started;
 use super::hooks::{Run, complaint};
@@ -78,8 +81,6 @@ pub(super) struct SiteLoop {
     examined: Channel<(u64, Errors, oneshot::Sender<()>)>,
     /// The tickets whose stop has reset this host, as of the last status.
     barred: Vec<TicketName>,
-    /// Whether the site is handing its tickets over because its host is about to be reset.
-    is_reset_due: bool,
     findings: FenceFindings,
     /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for it.
     fencing: BTreeSet<TicketName>,
@@ -129,7 +130,6 @@ impl SiteLoop {
             examinations: 0,
             examined: mpsc::channel(1),
             barred: Vec::new(),
-            is_reset_due: false,
             findings: FenceFindings::new(),
             fencing: BTreeSet::new(),
             attributes: watch::Sender::default(),
@@ -232,7 +232,12 @@ impl SiteLoop {
             Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
             Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
             Some(trial) = self.trials.recv() => self.try_check(trial),
-            Some(unhealthy) = self.unhealthy.1.recv() => drop(self.found_unhealthy(&unhealthy)),
+            Some(unhealthy) = self.unhealthy.1.recv() => {
+                // The service may have been stopped meanwhile.
+                if self.pump.ill(&unhealthy.ticket, unhealthy.token) {
+                    self.note_unhealthy(&unhealthy.ticket, &unhealthy.why);
+                }
+            }
             () = self.findings.changed() => self.findings_changed(),
             () = self.nodes.deputies.plans_changed() => {
                 // Without a link the plans are compared at the next one.
@@ -265,7 +270,11 @@ impl SiteLoop {
             SiteAction::Watch(ticket, token) => {
                 self.started.set(&ticket, Some(token));
                 self.begin_checking(&ticket, token);
-                self.fail_over_if_due(&ticket);
+            }
+            SiteAction::FailsOver(ticket) => {
+                let why = self.findings.about(Kind::FailoverDue, &ticket).unwrap_or_default().1;
+                self.findings.dismiss(Kind::FailoverDue, &ticket);
+                self.note_unhealthy(&ticket, &why);
             }
             SiteAction::Unwatch(ticket) => {
                 self.started.set(&ticket, None);
@@ -385,7 +394,7 @@ impl SiteLoop {
         let disk = status.store_failed.iter().map(|why| {
             (None, format!("{site} cannot acquire tickets: its fence daemon cannot write its state: {why}"))
         });
-        let finding = |(ticket, text)| Finding { id: ProblemId::CannotAcquire, ticket, text };
+        let finding = |(ticket, text)| Finding::new(ProblemId::CannotAcquire, ticket, text);
         self.obstacles = disk.chain(per_ticket).map(finding).collect();
         self.barred = self.findings.tickets_with(Kind::ResetHost);
         runnable.retain(|name, _| self.barred.binary_search(name).is_err());
@@ -401,12 +410,11 @@ impl SiteLoop {
         self.review();
     }
 
-    /// Passes the site's findings about itself on to the protocol.
+    /// Passes the findings on to the pump, which decides what follows from them.
     fn review(&mut self) {
-        let mut reviews = self.findings.reviews();
-        reviews.cannot_arm |= self.is_store_failed;
-        self.late.keys().for_each(|ticket| reviews.tickets.or_default(ticket.clone()).is_unready = true);
-        self.pump.reviewed(reviews);
+        let late = self.late.keys().cloned().map(Cause::NotReady);
+        let own = late.chain(self.is_store_failed.then_some(Cause::CannotArm));
+        self.pump.found(self.findings.causes().into_iter().chain(own));
     }
 
     fn all_findings(&self) -> Vec<Finding> {
@@ -431,14 +439,6 @@ impl SiteLoop {
         for ticket in self.findings.tickets_with(Kind::WasReset) {
             self.note_reset(&ticket);
         }
-        let is_reset_due = !self.findings.tickets_with(Kind::ResetDue).is_empty();
-        if std::mem::replace(&mut self.is_reset_due, is_reset_due) != is_reset_due {
-            let has_left = is_marked(&self.port.shared.configuration.get().local.runtime_dir);
-            self.outbox.push_back(Event::Departing(is_reset_due || has_left));
-        }
-        for ticket in self.findings.tickets_with(Kind::FailoverDue) {
-            self.fail_over_if_due(&ticket);
-        }
     }
 
     fn note_reset(&self, ticket: &TicketName) {
@@ -447,16 +447,6 @@ impl SiteLoop {
             self.note(Some(ticket), text, Content::HostReset(TokenDetail { token }));
         }
         self.findings.dismiss(Kind::WasReset, ticket);
-    }
-
-    /// Treats a service that has been down for `failover-after` like one that fails its health check.
-    fn fail_over_if_due(&mut self, ticket: &TicketName) {
-        if let Some((token, why)) = self.findings.about(Kind::FailoverDue, ticket)
-            && self.found_unhealthy(&Unhealthy { ticket: ticket.clone(), token, why })
-        {
-            // If the service is restarted here, the fence daemon has to report a new failure.
-            self.findings.dismiss(Kind::FailoverDue, ticket);
-        }
     }
 
     fn unlinked(&mut self, line: Line) {
@@ -515,7 +505,11 @@ impl SiteLoop {
             }
             Notice::Fencing { token, reason, .. } => {
                 let text = format!("fencing {name} (token {token}): {}", reason.as_str());
-                self.note(Some(name), text, Content::Fencing(TokenDetail { token: *token }));
+                self.note(
+                    Some(name),
+                    text,
+                    Content::Fencing(Fence { token: *token, stray: *reason == Reason::stray() }),
+                );
             }
             Notice::LevelFailed { token, level, why, .. } => {
                 let text = format!("level {level} of the fence plan of {name} (token {token}) failed: {why}");
@@ -600,17 +594,11 @@ impl SiteLoop {
         }
     }
 
-    /// Returns whether the protocol was told: the service may have been stopped meanwhile.
-    fn found_unhealthy(&mut self, unhealthy: &Unhealthy) -> bool {
-        let Unhealthy { ticket, token, why } = unhealthy;
-        if !self.pump.ill(ticket, *token) {
-            return false;
-        }
+    fn note_unhealthy(&mut self, ticket: &TicketName, why: &str) {
         self.checking.remove(ticket);
         self.started.set(ticket, None);
         let text = format!("{ticket} failed its health check: {why}");
-        self.note(Some(ticket), text, Content::CheckFailedTooOften(Nothing {}));
-        true
+        self.note(Some(ticket), text, Content::CheckFailedTooOften(Failed { why: Some(why.to_owned()) }));
     }
 
     /// Checks go on by the new configuration, which may also fit the fence daemon better, or worse: the protocol gets it when that

@@ -22,7 +22,7 @@ pub use arming::Arming;
 pub use attribute::is_foreign;
 pub use extension::{CohortId, Extension, Whose};
 pub use name::{NAME_BYTES_MAX, Name, NameError, REASON_BYTES_MAX, Reason};
-pub use resource::{Activity, Notice, Phase, Proof, Receipt, Refusal, State};
+pub use resource::{Activity, Health, Notice, Phase, Proof, Receipt, Refusal, State};
 pub use table::Table;
 pub use time::{Boot, Deadline, Drift, Guard, Now, Raw, Span};
 pub use timers::{Timeouts, Timers};

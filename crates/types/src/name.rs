@@ -177,6 +177,12 @@ impl Reason {
         Self("runs-without-ticket".into())
     }
 
+    /// Whether the site gives the ticket up by itself or by command, so that its lease is safe.
+    #[must_use]
+    pub fn is_voluntary(&self) -> bool {
+        ["release", "unhealthy"].contains(&self.as_str())
+    }
+
     /// As text.
     #[must_use]
     pub fn as_str(&self) -> &str {

@@ -258,3 +258,16 @@ pub enum Phase {
     /// All levels have failed; resting before starting over.
     Paused,
 }
+
+/// The state of a started resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// It runs.
+    Up,
+    /// Its service manager is stopping or starting it; the text names the part.
+    Changing(String),
+    /// It does not run, and why.
+    Down(String),
+    /// It does not run, and nothing on the host is going to restart it.
+    Ended(String),
+}

@@ -88,6 +88,7 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
 /// Has the whole site stop its resources and release its tickets.
 async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
     host.mark(true)?;
+    host.warn_of_stops().await;
     let (mut stopped_at, mut refused_at, mut announced) = (None, None::<Instant>, false);
     loop {
         // Every time: sitegated may have moved to another node.

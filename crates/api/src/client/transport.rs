@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::connect::{Connect, Connection};
 use super::error::Error;
 use super::lines::Lines;
-use crate::http::{ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, SUDO_HEADER};
+use crate::http::{BUNDLE_HEADER, ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, SUDO_HEADER};
 
 /// How long a plain reply may take: the member may have to ask a quorum first.
 const REPLY_WITHIN: Duration = Duration::from_secs(10);
@@ -53,6 +53,7 @@ pub(super) struct Transport {
     pub(super) connector: Arc<dyn Connect>,
     /// Whether to ask for keep-alive lines. A Unix socket needs none: the kernel reports the end of the peer.
     pub(super) keep_alive: bool,
+    pub(super) has_bundle: bool,
     pub(super) sudo_user: Option<String>,
     pub(super) reply_bytes_max: usize,
 }
@@ -102,6 +103,9 @@ impl Transport {
         }
         if let Some(user) = &self.sudo_user {
             head = head.header(SUDO_HEADER, user);
+        }
+        if self.has_bundle {
+            head = head.header(BUNDLE_HEADER, "1");
         }
         if self.keep_alive {
             head = head.header(KEEP_ALIVE_HEADER, "1");

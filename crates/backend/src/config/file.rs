@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::log::Log;
-use sitegate_host::spawn::{SpawnError, inspect};
-use sitegate_host::user::User;
+use sitegate_host::spawn::SpawnError;
 
 use crate::config::plan::{Level, Plan};
 use crate::config::resource::Resource;
@@ -212,15 +211,8 @@ impl Config {
     pub fn unusable_programs(&self) -> Vec<(Name, SpawnError)> {
         let (mut unusable, mut users) = (Vec::new(), BTreeMap::new());
         for (name, resource) in &self.resources {
-            let problems = resource
-                .drivers()
-                .flat_map(|driver| driver.programs())
-                .filter_map(|program| inspect(&program).err());
-            unusable.extend(problems.map(|problem| (name.clone(), problem)));
-            for user in resource.drivers().filter_map(|driver| driver.user()).collect::<BTreeSet<_>>() {
-                let problem = users.entry(user).or_insert_with(|| User::find(user).err());
-                unusable.extend(problem.clone().map(|problem| (name.clone(), problem.into())));
-            }
+            unusable
+                .extend(resource.unusable_programs(&mut users).into_iter().map(|why| (name.clone(), why)));
         }
         unusable
     }

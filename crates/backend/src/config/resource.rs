@@ -1,9 +1,13 @@
 //! A resource: how it is started, stopped, looked at, joined and fenced.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::Duration;
 
 use sitegate_fence_client::wire::Name;
+use sitegate_host::causes::with_causes;
+use sitegate_host::spawn::{SpawnError, inspect};
+use sitegate_host::user::{User, UserError};
 
 use crate::config::plan::Plan;
 use crate::{Driver, Reach, Step};
@@ -103,6 +107,33 @@ impl Resource {
     fn steps(&self) -> impl Iterator<Item = &Driver> {
         let steps = self.start.iter().flat_map(|start| start.parts());
         steps.filter(|step| !step.is_announcement()).map(|step| &step.driver)
+    }
+
+    /// Its programs that cannot be run, and its users that do not exist. `users` keeps the lookups. Blocks as long as file systems and
+    /// the name service do.
+    pub(crate) fn unusable_programs<'r>(
+        &'r self,
+        users: &mut BTreeMap<&'r str, Option<UserError>>,
+    ) -> Vec<SpawnError> {
+        let programs = self.drivers().flat_map(|driver| driver.programs());
+        let mut unusable: Vec<SpawnError> = programs.filter_map(|program| inspect(&program).err()).collect();
+        for user in self.drivers().filter_map(|driver| driver.user()).collect::<BTreeSet<_>>() {
+            unusable
+                .extend(users.entry(user).or_insert_with(|| User::find(user).err()).clone().map(Into::into));
+        }
+        unusable
+    }
+
+    /// Why this host could not start it, or could not stop it afterwards. May block.
+    #[must_use]
+    pub fn why_unready(&self) -> Option<String> {
+        let mut starts =
+            self.start.iter().flat_map(|start| start.parts()).filter(|step| !step.is_announcement());
+        let unusable = self.unusable_programs(&mut BTreeMap::new());
+        unusable
+            .first()
+            .map(|error| with_causes(error))
+            .or_else(|| starts.find_map(|step| step.driver.why_unready()))
     }
 
     /// The drivers of its single hooks, then those of its single levels.

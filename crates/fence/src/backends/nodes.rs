@@ -19,6 +19,7 @@ pub mod file;
 
 /// How often a condition is tested that can change without any report.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+const NO_NODE: &str = "no node is in contact with the seat";
 pub(crate) const LOST: &str = "the roll of enrolled nodes is missing or older than it was; once every node is either in contact or \
                                known to be off, run `sitegate fence attest-nodes --all`";
 
@@ -64,6 +65,17 @@ impl Backend for NodesBackend {
     fn start(&self, hook: &Nodes, attempt: Attempt) -> Outcome<()> {
         let at_least = hook.at_least;
         self.wait(attempt, move |roll, now, ticket, token| not_running(roll, now, ticket, token, at_least))
+    }
+
+    fn why_unready(&self, hook: &Nodes) -> Option<String> {
+        let (roll, now) = (self.0.borrow(), leases::now());
+        match roll.in_contact(now).count() {
+            _ if !roll.knows_contacts(now) => None,
+            0 => Some(NO_NODE.to_owned()),
+            nodes => (nodes < hook.at_least).then(|| {
+                format!("it needs {} nodes, and the seat is in contact with {nodes}", hook.at_least)
+            }),
+        }
     }
 
     /// A silent node is left to the fence.
@@ -117,7 +129,7 @@ impl Backend for NodesBackend {
 fn not_running(roll: &Roll, now: Now, ticket: &Name, token: Token, at_least: usize) -> Option<String> {
     let started = roll.started(now, ticket, token);
     if roll.in_contact(now).next().is_none() {
-        return Some("no node is in contact with the seat".to_owned());
+        return Some(NO_NODE.to_owned());
     }
     (started < at_least).then(|| format!("it runs on {started} nodes, and needs {at_least}"))
 }

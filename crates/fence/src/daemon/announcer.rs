@@ -11,6 +11,8 @@ use sitegate_backend::program::Role;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Activity, Name, Token};
 use sitegate_host::clock::boot_ns;
+use sitegate_sans_io::monitor::{Schedule, Turn};
+use sitegate_types::Boot;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{error, info};
@@ -18,8 +20,8 @@ use tracing::{error, info};
 use super::completion::{Completion, tell};
 use super::findings::Findings;
 use super::launcher::Launcher;
+use super::monitor::{instant, span};
 use super::pump::{Pump, activity};
-use super::schedule::{Schedule, Turn};
 
 /// The pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -71,7 +73,7 @@ impl Announcer {
         }
         self.remove(name, findings);
         if let Some((token, hooks)) = wanted {
-            let turn = Turn { at: Instant::now(), is_urgent: true };
+            let turn = Turn { at: Boot(boot_ns()), is_urgent: true };
             let announced = Announced { token, hooks: hooks.clone(), progress: Progress::Waiting(turn) };
             self.resources.insert(name.clone(), announced);
             self.schedule.add(turn, name.clone());
@@ -89,12 +91,12 @@ impl Announcer {
 
     /// When [`begin`](Self::begin) is due.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.schedule.due()
+        self.schedule.due().map(instant)
     }
 
     /// Runs the hooks of the resource that is due, one after the other.
     pub(super) fn begin(&mut self, launcher: &Launcher, done: &mpsc::Sender<Completion>) {
-        let Some(resource) = self.schedule.pop(Instant::now()) else { return };
+        let Some(resource) = self.schedule.pop(Boot(boot_ns())) else { return };
         let Some(announced) = self.resources.get_mut(&resource) else { return self.schedule.ended() };
         let run = boot_ns();
         let prepare = |hook: &Hook| {
@@ -125,7 +127,7 @@ impl Announcer {
             return;
         }
         let pause = if failure.is_some() { RETRY_AFTER } else { REPEAT_AFTER };
-        let turn = Turn { at: Instant::now() + pause, is_urgent: false };
+        let turn = Turn { at: Boot(boot_ns()).plus(span(pause)), is_urgent: false };
         announced.progress = Progress::Waiting(turn);
         self.schedule.add(turn, ticket.clone());
         if let Some(why) = failure {

@@ -8,6 +8,7 @@ use sitegate_fence_client::status::TestedResource;
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_host::process::Process;
 use sitegate_sans_io::fence::{ClientId, End};
+use sitegate_sans_io::monitor::Check;
 use tokio::sync::mpsc;
 
 use super::joined::NotJoined;
@@ -25,7 +26,7 @@ pub(super) enum Completion {
     /// The end of a `status` hook.
     Status { resource: Name, run: RunId, found: Result<Presence, BackendError> },
     /// The end of a check by the monitor.
-    Monitored { resource: Name, run: u64, result: Result<Health, BackendError> },
+    Monitored(Check, Result<Health, BackendError>),
     /// The end of a resource's announcements, with the first failure.
     Announced { resource: Name, run: u64, failure: Option<String> },
     /// Something was observed in a cluster.
@@ -36,6 +37,8 @@ pub(super) enum Completion {
     Roll(ClientId, roll::Reply),
     /// The end of a review, unless it could not be done.
     Reviewed(Option<Reviewed>),
+    /// The resources whose readiness was tested, each with why it could not start.
+    Readiness(Vec<(Name, Option<String>)>),
     /// The end of a test.
     Tested(Requester, Vec<TestedResource>),
     /// Answers to these readers are written down.

@@ -35,18 +35,18 @@ use super::completion::{Completion, Joining, tell};
 use super::connection::FromClient;
 use super::failed_tests::FailedTests;
 use super::findings::Findings;
-use super::hand_over::HandOver;
 use super::history::{History, is_news};
 use super::joined::{JoinedProcesses, NotJoined, killable};
 use super::machine::{Machine, Switches};
-use super::monitor::Monitor;
+use super::monitor::{Monitor, span};
 use super::open_files::raise_open_files;
 use super::plan_test::test_plans;
 use super::plans::{NeedsRestart, Plans};
 use super::pump::{self, Pump};
 use super::queries::{EACH_MAX, Queries, Question};
+use super::readiness::Readiness;
 use super::requester::Requester;
-use super::resets::{Resets, is_voluntary};
+use super::resets::Resets;
 use super::review::Review;
 use super::roll::SeatRoll;
 use super::room::Room;
@@ -77,7 +77,7 @@ pub(super) struct Core {
     pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
     pub(super) resets: Resets,
-    pub(super) hand_over: HandOver,
+    pub(super) readiness: Readiness,
     pub(super) room: Room,
     pub(super) review: Review,
     pub(super) findings: Findings,
@@ -127,17 +127,12 @@ impl Core {
 
     pub(super) fn done(&mut self, done: Completion) {
         match done {
-            Completion::Run { resource, run, end } => self.run_ended(resource, run, end),
+            Completion::Run { resource, run, end } => self.run_ended(&resource, run, end),
             Completion::Status { resource, run, found } => {
                 self.status_checks.end(&mut self.pump, &mut self.findings, &resource, run, found);
             }
-            Completion::Monitored { resource, run, result } => {
-                self.monitor.end(
-                    (&resource, run, result),
-                    &self.plans.config,
-                    &self.pump,
-                    &mut self.findings,
-                );
+            Completion::Monitored(check, result) => {
+                self.monitor.end(&check, result, &self.plans.config, &self.pump, &mut self.findings);
             }
             Completion::Announced { resource, run, failure } => {
                 self.announcer.end(&resource, run, failure, &mut self.findings);
@@ -150,40 +145,24 @@ impl Core {
                 self.close_if_finished(client);
             }
             Completion::Reviewed(reviewed) => self.review.end(reviewed, &self.plans, &mut self.findings),
+            Completion::Readiness(tested) => self.readiness.end(tested, &self.pump, &mut self.findings),
             Completion::Tested(requester, resources) => self.tested(requester, resources),
             Completion::Read(requesters, lines) => self.queries_answered(&requesters, lines),
         }
     }
 
-    fn run_ended(&mut self, resource: Name, run: RunId, mut end: End) {
-        let failure = if let End::Level(Err(why)) = &end { Some(why.as_str()) } else { None };
-        if let Some(why) = failure {
-            self.resets.level_failed(&resource, why);
-        }
-        // Listing all resources is too much for the end of every run.
-        let in_use = || {
-            let views = self.pump.deadman().views();
-            views.filter(|(_, view)| view.state != State::Unarmed).map(|(name, _)| name.clone()).collect()
-        };
-        if let Some(handed_over) =
-            self.hand_over.run_ends((&resource, run), failure, in_use, &mut self.findings)
-        {
-            warn!(ticket = %resource, "the stop has failed; the host is reset once the other tickets are handed over");
-            let done = self.runs.done.clone();
-            tokio::spawn(async move {
-                handed_over.await;
-                tell(&done, Completion::Run { resource, run, end }).await;
-            });
-            return;
+    fn run_ended(&mut self, resource: &Name, run: RunId, mut end: End) {
+        if let End::Level(Err(why)) = &end {
+            self.resets.level_failed(resource, why);
         }
         if let End::Level(Ok(proof)) = &mut end
-            && let Some(State::Fencing { token, .. }) = self.pump.view(&resource).map(|view| view.state)
-            && let Some(remark) = self.resets.remark(&resource, token)
+            && let Some(State::Fencing { token, .. }) = self.pump.view(resource).map(|view| view.state)
+            && let Some(remark) = self.resets.remark(resource, token)
         {
             proof.what = format!("{}; {remark}", proof.what);
         }
         self.runs.ended(run);
-        self.pump.ended(leases::now(), &resource, run, end);
+        self.pump.ended(leases::now(), resource, run, end);
     }
 
     pub(super) fn written(&mut self, outcome: store::Outcome) {
@@ -234,6 +213,10 @@ impl Core {
                 FenceAction::Reply(requester, answer) => self.answer(requester, answer),
                 FenceAction::Tell(notice) => self.notice(&notice),
                 FenceAction::TellExtended(cohorts) => self.tell_extended(&cohorts),
+                FenceAction::ResetDue(ticket, why) => {
+                    warn!(%ticket, "the stop has failed; the host is reset once the other tickets are handed over");
+                    self.findings.begin(Kind::ResetDue, Some(&ticket), None, &why);
+                }
             }
         }
         self.runs.programs.containment.striker().release();
@@ -273,14 +256,9 @@ impl Core {
                 let resets = |level| {
                     levels.get(level).is_some_and(|it: &Level| it.driver.descriptor().restarts_machine())
                 };
-                let is_first_round = matches!(
-                    self.pump.view(&resource).map(|view| view.state),
-                    Some(State::Fencing { rounds: 0, .. })
-                );
                 // In a cluster, the site outlives this host.
-                let ends_site = resets(level + 1) && !has_restarted && !config.roster.is_shared();
-                if ends_site && is_first_round && is_voluntary(&reason) {
-                    self.hand_over.level_begins(run, levels[level].within);
+                if resets(level + 1) && !has_restarted && !config.roster.is_shared() {
+                    self.pump.precedes_reset(leases::now(), &resource, run, span(levels[level].within));
                 }
                 let boot = match (resets(level), has_restarted) {
                     (true, false) => {
@@ -375,7 +353,14 @@ impl Core {
     }
 
     fn notice(&mut self, notice: &Notice) {
-        self.hand_over.notice(notice, &mut self.findings);
+        match notice {
+            Notice::Receipt(_) => {
+                self.findings.end(&[Kind::ResetDue, Kind::AwaitsNodes], Some(notice.resource()))
+            }
+            Notice::FenceFailed { .. } => self.findings.end(&[Kind::ResetDue], Some(notice.resource())),
+            Notice::Armed { .. } => self.findings.end(&[Kind::NotReady], Some(notice.resource())),
+            _ => false,
+        };
         if let Notice::Receipt(receipt) = notice {
             self.watchdog.spare(&receipt.resource);
             self.resets.receipted(&receipt.resource);
@@ -505,7 +490,10 @@ impl Core {
             };
         }
         self.review.step(&self.plans, &self.pump, &self.runs.done);
-        self.roll.review(&self.plans.config, &mut self.findings);
+        self.roll.review(&self.plans.config, &self.pump, &mut self.findings);
+        if self.machine.role.is_seat {
+            self.readiness.step(&self.plans.config, &self.pump, &self.runs.done);
+        }
         self.room.review(&self.plans.config.runtime_dir, &mut self.findings);
         self.publish_findings();
     }
@@ -1005,6 +993,7 @@ impl Core {
     }
 
     fn resources_changed(&mut self) {
+        self.readiness.reloaded(&self.plans.config, &mut self.findings);
         self.reconcile_findings();
         raise_open_files(&self.plans.config);
         self.runs.programs.accounts.refresh(self.plans.config.users());

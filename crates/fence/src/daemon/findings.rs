@@ -28,7 +28,13 @@ impl Findings {
         token: Option<Token>,
         why: &str,
     ) -> bool {
-        !self.current.contains_key(&(resource.cloned(), kind)) && self.restate(kind, resource, token, why)
+        self.begin_with(kind, resource, Finding::new(why.to_owned(), token))
+    }
+
+    /// Like [`begin`](Self::begin), for a finding with further fields.
+    pub(super) fn begin_with(&mut self, kind: Kind, resource: Option<&Name>, finding: Finding) -> bool {
+        let key = (resource.cloned(), kind);
+        !self.current.contains_key(&key) && self.set(key, finding)
     }
 
     /// Begins a finding or replaces its cause, and returns whether that is a change. For causes that are worded alike each time.
@@ -39,8 +45,11 @@ impl Findings {
         token: Option<Token>,
         why: &str,
     ) -> bool {
-        let key = (resource.cloned(), kind);
-        let finding = Finding::new(shortened(&one_line(why), WHY_CHARS_MAX).into_owned(), token);
+        self.set((resource.cloned(), kind), Finding::new(why.to_owned(), token))
+    }
+
+    fn set(&mut self, key: Key, mut finding: Finding) -> bool {
+        finding.why = shortened(&one_line(&finding.why), WHY_CHARS_MAX).into_owned();
         let has_changed = self.current.insert(key.clone(), finding.clone()) != Some(finding);
         self.changed.extend(has_changed.then_some(key));
         has_changed

@@ -23,13 +23,13 @@ use super::connection::{Line, OUT_BYTES_MAX, Outbox};
 use super::core::{Core, Writers};
 use super::failed_tests::FailedTests;
 use super::findings::Findings;
-use super::hand_over::HandOver;
 use super::history::History;
 use super::machine::Machine;
 use super::monitor::Monitor;
 use super::node_role::NodeRole;
 use super::plans::Plans;
 use super::queries::Queries;
+use super::readiness::Readiness;
 use super::requester::Requester;
 use super::resets::Resets;
 use super::review::Review;
@@ -82,7 +82,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(dir, &mut findings),
-        hand_over: HandOver::default(),
+        readiness: Readiness::default(),
         resets: Resets::load(dir, "this boot", &mut findings),
         room: Room::default(),
         review: Review::new(&dir.join("fenced.toml")),

@@ -2,35 +2,28 @@
 //!
 //! The monitor only reports. It never fences, and no fence waits for a check.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use sitegate_backend::config::{Config, Plan, Resource};
 use sitegate_backend::program::{Abort, ProgramError, Role};
 use sitegate_backend::{BackendError, Health, Verb};
-use sitegate_fence_client::findings::Kind;
+use sitegate_fence_client::findings::{Finding, Kind};
 use sitegate_fence_client::status::Resetting;
-use sitegate_fence_client::wire::{Activity, Name, Notice, Token};
-use sitegate_host::clock::boot_ns;
-use sitegate_host::handover;
+use sitegate_fence_client::wire::{Activity, Boot, Name, Notice, Span};
+use sitegate_host::clock::{boot_ns, duration_ns};
 use sitegate_host::reload::period;
 use sitegate_host::text::shortened;
+use sitegate_sans_io::monitor::{self, Check, Terms, Verdict};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
-
-mod record;
-
-use record::{Record, Verdict};
 
 use super::completion::{Completion, tell};
 use super::findings::Findings;
 use super::pump::{Pump, activity};
 use super::runs::Runs;
-use super::schedule::{Schedule, Turn};
 
-/// The longest wait before a first failure is checked again.
-const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 /// How long a service without a `start` hook may take to restart.
 const RESTART_WITHIN: Duration = Duration::from_secs(60);
 /// Leaves room for the forecast in a finding.
@@ -38,55 +31,42 @@ const CAUSE_CHARS_MAX: usize = 160;
 /// The findings that checks raise.
 const CHECKED: [Kind; 3] = [Kind::ServiceDown, Kind::StatusFails, Kind::FailoverDue];
 
-/// The started resources that have a `status` hook. Other resources cost nothing.
+/// Runs the checks that [`monitor::Monitor`] asks for.
 #[derive(Debug, Default)]
 pub(super) struct Monitor {
-    services: BTreeMap<Name, Service>,
-    schedule: Schedule,
+    services: monitor::Monitor,
+    /// Dropping a sender cancels its check.
+    running: BTreeMap<Name, oneshot::Sender<()>>,
+    /// The services whose last check has left processes that would not die. No check starts while they live, or they would pile up.
+    survivors: BTreeSet<Name>,
 }
 
-#[derive(Debug)]
-struct Service {
-    token: Token,
-    stage: Stage,
-    record: Record,
-    /// Processes of the last check would not die. No check starts while they live, or they would pile up.
-    has_survivors: bool,
+pub(super) fn span(duration: Duration) -> Span {
+    Span::from_nanos(duration_ns(duration))
 }
 
-#[derive(Debug)]
-enum Stage {
-    Waiting(Turn),
-    /// Dropping the sender cancels the check.
-    Checking {
-        run: u64,
-        _cancel: oneshot::Sender<()>,
-    },
+/// The time `at` on the clock of the runtime's timers.
+pub(super) fn instant(at: Boot) -> Instant {
+    Instant::now() + Duration::from_nanos(at.0.saturating_sub(boot_ns()))
 }
 
 impl Monitor {
     /// Monitors exactly the started resources that have a `status` hook. Called at startup and after a reload.
     pub(super) fn reconcile(&mut self, config: &Config, pump: &Pump, findings: &mut Findings) {
         let has_status = |name: &Name| config.resources.get(name).is_some_and(|r| r.status.is_some());
-        let dropped: Vec<Name> = self.services.keys().filter(|name| !has_status(name)).cloned().collect();
+        let dropped: Vec<Name> = self.services.services().filter(|name| !has_status(name)).cloned().collect();
         dropped.iter().for_each(|name| self.remove(name));
         findings.end_where(|kind, name| match kind {
             Kind::FailoverDue => config.resources.get(name).is_none_or(|r| r.failover_after.is_none()),
             Kind::ServiceDown | Kind::StatusFails | Kind::RunsWithoutTicket => !has_status(name),
             _ => false,
         });
-        let turn = Turn { at: Instant::now(), is_urgent: false };
-        for (name, _) in config.resources.iter().filter(|(_, resource)| resource.status.is_some()) {
-            match self.services.get_mut(name) {
-                None => self.add(name, pump, turn),
-                // The interval may have become shorter.
-                Some(Service { stage: Stage::Waiting(waiting), .. }) if !waiting.is_urgent => {
-                    self.schedule.remove(std::mem::replace(waiting, turn), name.clone());
-                    self.schedule.add(turn, name.clone());
-                }
-                Some(_) => {}
-            }
-        }
+        // At once, because the interval may have become shorter.
+        config
+            .resources
+            .keys()
+            .filter(|name| has_status(name))
+            .for_each(|name| self.add(name, pump, Duration::ZERO));
     }
 
     /// Follows a resource through its start and its fence.
@@ -109,13 +89,8 @@ impl Monitor {
                     Kind::StartFailed
                 };
                 findings.end(&[ends], Some(name));
-                let has_status = config.resources.get(name).is_some_and(|r| r.status.is_some());
-                if has_status && !self.services.contains_key(name) {
-                    self.add(
-                        name,
-                        pump,
-                        Turn { at: Instant::now() + config.monitor_every, is_urgent: false },
-                    );
+                if config.resources.get(name).is_some_and(|r| r.status.is_some()) {
+                    self.add(name, pump, config.monitor_every);
                 }
             }
             Notice::Fencing { .. } => {
@@ -135,93 +110,107 @@ impl Monitor {
 
     /// When [`begin`](Self::begin) is due.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.schedule.due()
+        self.services.due().map(instant)
     }
 
     /// Begins the check that is due.
     pub(super) fn begin(&mut self, config: &Config, runs: &Runs, site: Option<Name>) {
-        let Some(name) = self.schedule.pop(Instant::now()) else { return };
-        let resource = config.resources.get(&name);
-        let (Some(service), Some(resource @ Resource { status: Some(hook), .. })) =
-            (self.services.get_mut(&name), resource)
-        else {
-            self.services.remove(&name);
-            return self.schedule.ended();
+        let Some(check) = self.services.begin(Boot(boot_ns())) else { return };
+        let name = &check.resource;
+        let Some(resource @ Resource { status: Some(hook), .. }) = config.resources.get(name) else {
+            return self.abandon(&check);
         };
-        let (run, driver) = (boot_ns(), hook.with_levels(resource.plan.drivers()));
-        let (mut attempt, cancel) =
-            runs.launcher(site).attempt(Verb::Status, name.clone(), run, Role::Monitor, hook.within);
-        attempt.token = service.token;
-        service.stage = Stage::Checking { run, _cancel: cancel };
-        let (survivors, done) = (service.has_survivors.then(|| runs.programs.clone()), runs.done.clone());
+        let driver = hook.with_levels(resource.plan.drivers());
+        let (mut attempt, cancel) = runs.launcher(site).attempt(
+            Verb::Status,
+            name.clone(),
+            check.began.0,
+            Role::Monitor,
+            hook.within,
+        );
+        attempt.token = check.token;
+        self.running.insert(name.clone(), cancel);
+        let (survivors, done) =
+            (self.survivors.remove(name).then(|| runs.programs.clone()), runs.done.clone());
         tokio::spawn(async move {
-            let check = async {
+            let result = async {
                 if let Some(programs) = survivors {
-                    programs.kill(&name, &Role::Monitor.name()).await.map_err(ProgramError::EarlierRun)?;
+                    programs
+                        .kill(&check.resource, &Role::Monitor.name())
+                        .await
+                        .map_err(ProgramError::EarlierRun)?;
                 }
                 driver.monitor(attempt).await
             };
-            let result = check.await;
-            tell(&done, Completion::Monitored { resource: name, run, result }).await;
+            let result = result.await;
+            tell(&done, Completion::Monitored(check, result)).await;
         });
     }
 
-    /// Takes the result of a check, and schedules the next one.
+    /// Takes the result of a check.
     pub(super) fn end(
         &mut self,
-        (name, run, result): (&Name, u64, Result<Health, BackendError>),
+        check: &Check,
+        result: Result<Health, BackendError>,
         config: &Config,
         pump: &Pump,
         findings: &mut Findings,
     ) {
-        self.schedule.ended();
-        let is_current = |service: &&mut Service| matches!(service.stage, Stage::Checking { run: current, .. } if current == run);
-        let Some(service) = self.services.get_mut(name).filter(is_current) else { return };
-        let is_started = activity(pump, name) == Some((service.token, Activity::Started));
-        let Some(resource) = config.resources.get(name).filter(|_| is_started) else {
-            return self.remove(name);
+        let name = &check.resource;
+        let counts =
+            self.services.awaits(check) && activity(pump, name) == Some((check.token, Activity::Started));
+        let Some(resource) = config.resources.get(name).filter(|_| counts) else {
+            return self.abandon(check);
         };
+        self.running.remove(name);
         let failure = result.as_ref().err().and_then(BackendError::program);
-        service.has_survivors =
-            matches!(failure, Some(ProgramError::Survivors { .. } | ProgramError::EarlierRun(_)));
-        let timed_out = matches!(failure, Some(ProgramError::Aborted { how: Abort::Overrun(_), .. }));
-        let (now, start_within) =
-            (Instant::now(), resource.start.as_ref().map_or(RESTART_WITHIN, |start| start.within));
-        let result = result.map_err(|error| error.to_string());
-        if let Some(verdict) = service.record.add(now, result, timed_out, start_within) {
-            report(verdict, name, service.token, resource, findings);
+        if matches!(failure, Some(ProgramError::Survivors { .. } | ProgramError::EarlierRun(_))) {
+            self.survivors.insert(name.clone());
         }
-        let is_urgent = service.record.needs_confirmation();
-        let wait = if is_urgent { config.monitor_every.min(CONFIRM_AFTER) } else { config.monitor_every };
-        let turn = Turn { at: now + wait, is_urgent };
-        service.stage = Stage::Waiting(turn);
-        self.schedule.add(turn, name.clone());
+        let timed_out = matches!(failure, Some(ProgramError::Aborted { how: Abort::Overrun(_), .. }));
+        let terms = Terms {
+            every: span(config.monitor_every),
+            start_within: span(resource.start.as_ref().map_or(RESTART_WITHIN, |start| start.within)),
+            failover_after: resource.failover_after.map(span),
+        };
+        let result = (result.map_err(|error| error.to_string()), timed_out);
+        if let Some(verdict) = self.services.end(Boot(boot_ns()), check, result, terms) {
+            report(verdict, check, &resource.plan, findings);
+        }
+    }
+
+    fn abandon(&mut self, check: &Check) {
+        if self.services.awaits(check) {
+            self.remove(&check.resource);
+        }
+        self.services.abandon();
     }
 
     /// Does nothing unless the resource is started.
-    fn add(&mut self, name: &Name, pump: &Pump, turn: Turn) {
+    fn add(&mut self, name: &Name, pump: &Pump, after: Duration) {
         if let Some((token, Activity::Started)) = activity(pump, name) {
-            let service = Service {
-                token,
-                stage: Stage::Waiting(turn),
-                record: Record::default(),
-                has_survivors: false,
-            };
-            self.services.insert(name.clone(), service);
-            self.schedule.add(turn, name.clone());
+            self.services.watch(name, token, Boot(boot_ns()).plus(span(after)));
         }
     }
 
     fn remove(&mut self, name: &Name) {
-        if let Some(Service { stage: Stage::Waiting(turn), .. }) = self.services.remove(name) {
-            self.schedule.remove(turn, name.clone());
-        }
+        self.services.forget(name);
+        self.running.remove(name);
+        self.survivors.remove(name);
     }
 }
 
 /// Why a service is down, and what may follow. The site acts on a failed start at once, and on a dead service `after` a time.
-fn with_forecast(why: &str, after: Option<&Duration>, plan: &Plan) -> String {
-    let next = after.copied().map(handover::clause);
+fn with_forecast(why: &str, after: Option<Duration>, plan: &Plan) -> String {
+    // Members of release 0.2.0 count down from these words.
+    let next = after.map(|after| {
+        let when = if after.is_zero() {
+            "now".to_owned()
+        } else {
+            format!("after {} (failover-after)", period(&after))
+        };
+        format!("; {when} the site hands the ticket over, or else restarts the service")
+    });
     let reset = Resetting::of(plan.levels.len(), plan.certain()).map(|when| format!("; {when}"));
     let (next, reset) = (next.unwrap_or_default(), reset.unwrap_or_default());
     if next.is_empty() && reset.is_empty() {
@@ -231,30 +220,25 @@ fn with_forecast(why: &str, after: Option<&Duration>, plan: &Plan) -> String {
 }
 
 /// Updates the findings, and logs only what has changed.
-fn report(verdict: Verdict, ticket: &Name, token: Token, resource: &Resource, findings: &mut Findings) {
-    let (name, token) = (Some(ticket), Some(token));
+fn report(verdict: Verdict, check: &Check, plan: &Plan, findings: &mut Findings) {
+    let ticket = &check.resource;
+    let (name, token) = (Some(ticket), Some(check.token));
     match verdict {
         Verdict::Up => {
             if findings.end(&CHECKED, name) {
                 info!(%ticket, "the service is running again");
             }
         }
-        Verdict::Down(ref why, _) | Verdict::Ended(ref why) => {
-            let (after, lasted) = match verdict {
-                Verdict::Down(_, lasted) => (resource.failover_after, lasted),
-                _ => (resource.failover_after.map(|_| Duration::ZERO), Duration::ZERO),
-            };
+        Verdict::Down { why, failover_after, is_due } => {
+            let after = failover_after.map(|after| Duration::from_nanos(after.as_nanos()));
+            let mut finding = Finding::new(with_forecast(&why, after, plan), token);
+            finding.failover_after_ms = failover_after.map(Span::as_millis);
             findings.end(&[Kind::StatusFails], name);
-            if findings.begin(
-                Kind::ServiceDown,
-                name,
-                token,
-                &with_forecast(why, after.as_ref(), &resource.plan),
-            ) {
+            if findings.begin_with(Kind::ServiceDown, name, finding) {
                 error!(%ticket, "the service is down: {why}");
             }
-            if let Some(after) = after.filter(|after| lasted >= *after)
-                && findings.begin(Kind::FailoverDue, name, token, why)
+            if let Some(after) = after.filter(|_| is_due)
+                && findings.begin(Kind::FailoverDue, name, token, &why)
             {
                 if after.is_zero() {
                     warn!(%ticket, "nothing restarts the service; requesting a failover");
@@ -286,8 +270,15 @@ mod tests {
             sitegate_backend::config::parse(&Source::new("fenced.toml", text), &crate::backends::registry());
         let ((name, resource), mut findings) =
             (config.unwrap().resources.pop_first().unwrap(), Findings::default());
-        report(Verdict::Down("x".repeat(1000), Duration::ZERO), &name, Token(1), &resource, &mut findings);
-        let why = findings.all().remove(0).finding.unwrap().why;
+        let verdict = Verdict::Down {
+            why: "x".repeat(1000),
+            failover_after: resource.failover_after.map(span),
+            is_due: false,
+        };
+        let check = Check { resource: name, token: sitegate_types::Token(1), began: Boot(1) };
+        report(verdict, &check, &resource.plan, &mut findings);
+        let Finding { why, failover_after_ms, .. } = findings.all().remove(0).finding.unwrap();
+        assert_eq!(failover_after_ms, Some(30_000));
         assert!(
             why.contains("after 30s (failover-after)") && why.ends_with("a failed stop resets the host"),
             "{why}"

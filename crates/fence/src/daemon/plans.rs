@@ -19,7 +19,7 @@ use sitegate_fence_client::wire::{Name, Receipt};
 use sitegate_host::causes::with_causes;
 use sitegate_host::keys::LOG;
 use sitegate_host::reload::{Accepted, Changes, list, period};
-use sitegate_sans_io::fence::ClientId;
+use sitegate_sans_io::fence::{ClientId, Edit};
 use tracing::{info, warn};
 
 use super::bound::{Allowed, Bound};
@@ -181,18 +181,18 @@ impl Plans {
                 self.forgotten.extend(receipt.map(|receipt| (name.clone(), receipt)));
             }
             Pending::Steps(mut resource) => {
-                let keeps = bound.admits(&self.config, &resource.plan, 0);
-                let waits = self.waits_for_fence(name, &resource);
+                let fits_others = bound.admits(&self.config, &resource.plan, 0);
+                let loses_track = self.waits_for_fence(name, &resource);
                 let Some(current) = self.config.resources.get_mut(name) else { return Ok(()) };
-                let (old, new) = (current.plan.within(kill_within), resource.plan.within(kill_within));
-                let is_no_longer = new <= old || is_removed(&current.plan);
-                let armed_too = is_no_longer || allowed.is_some_and(|allowed| new <= *allowed);
-                // Replacing a plan whose levels have all failed matters more than any time limit.
-                if !is_unarmed(pump, name) && waits
-                    || !(keeps || is_no_longer || is_fencing(pump, name))
-                    || current.plan != resource.plan
-                        && pump.reschedule(name, &resource.plan.schedule(kill_within), armed_too).is_err()
-                {
+                let within = resource.plan.within(kill_within);
+                let edit = Edit {
+                    loses_track,
+                    is_longer: within > current.plan.within(kill_within) && !is_removed(&current.plan),
+                    fits_lease: allowed.is_some_and(|allowed| within <= *allowed),
+                    fits_others,
+                };
+                let schedule = (current.plan != resource.plan).then(|| resource.plan.schedule(kill_within));
+                if pump.edit(name, edit, schedule.as_ref()).is_err() {
                     return Err(Pending::Steps(resource));
                 }
                 compare_steps(name, [current, &resource], kill_within, None, changes);

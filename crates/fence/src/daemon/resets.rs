@@ -21,11 +21,6 @@ use super::findings::Findings;
 /// In the state directory. Private, because failures quote the output of programs.
 const FILE_NAME: &str = "resets.json";
 
-/// Whether the site gives the ticket up by itself or by command, so that its lease is safe.
-pub(super) fn is_voluntary(reason: &Reason) -> bool {
-    ["release", "unhealthy"].contains(&reason.as_str())
-}
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Reset {
     /// The boot that it has ended, or is about to end.
@@ -101,7 +96,7 @@ impl Resets {
         reason: &Reason,
         failed: usize,
     ) -> impl Future<Output = ()> + use<> {
-        let bars = failed > 0 && is_voluntary(reason);
+        let bars = failed > 0 && reason.is_voluntary();
         let why = match (failed, self.failures.get(resource)) {
             (0, _) => "that is the first level of the fence plan".to_owned(),
             (_, how) => format!(

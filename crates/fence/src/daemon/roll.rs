@@ -139,7 +139,7 @@ impl SeatRoll {
     }
 
     /// Reports what would keep the site from giving a receipt.
-    pub(super) fn review(&self, config: &Config, findings: &mut Findings) {
+    pub(super) fn review(&self, config: &Config, pump: &Pump, findings: &mut Findings) {
         self.trust_silence(config);
         let roll = self.roll.borrow();
         let is_lost = roll.stored().is_lost && config.resources.values().any(|it| it.plan.waits_for_nodes());
@@ -149,10 +149,28 @@ impl SeatRoll {
             config.resources.get(name).is_some_and(|it| it.plan.depends_on_nodes())
                 && roll.is_blocked(now, name)
         };
-        findings.end_where(|kind, name| kind == Kind::NoReceipt && !is_blocked(name));
-        if is_lost || silence.is_some() {
+        let awaiting = |name: &Name| match pump.view(name)?.state {
+            State::Fencing { token, .. } if roll.knows_contacts(now) && !roll.is_stopping(now, name) => {
+                Some(token)
+            }
+            _ => None,
+        };
+        findings.end_where(|kind, name| match kind {
+            Kind::NoReceipt => !is_blocked(name),
+            Kind::AwaitsNodes => !is_blocked(name) || awaiting(name).is_none(),
+            _ => false,
+        });
+        if is_lost || silence.is_some() || !roll.is_settled(now) {
             for name in config.resources.keys().filter(|name| is_blocked(name)) {
                 findings.begin(Kind::NoReceipt, Some(name), None, "the roll is incomplete");
+                if let Some(token) = awaiting(name) {
+                    findings.restate(
+                        Kind::AwaitsNodes,
+                        Some(name),
+                        Some(token),
+                        "all nodes in contact have stopped it",
+                    );
+                }
             }
         }
         for (kind, why) in [(Kind::RollLost, lost), (Kind::NodeSilent, silence)] {

@@ -1,44 +1,55 @@
 //! Whether the runtime directory takes files. Without that, no lease can be published.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use sitegate_backend::on_thread;
 use sitegate_fence_client::findings::Kind;
+use sitegate_host::causes::with_causes;
 use sitegate_host::durable;
+use tokio::time::Instant;
 
 use super::findings::Findings;
+use super::readiness::EVERY;
 
 const PROBE_FILE: &str = "probe";
 
-/// An idle daemon publishes nothing, so after a failure only a probe can tell that there is room again.
+/// An idle daemon publishes nothing, so only a probe can tell whether it could.
 #[derive(Debug, Default)]
 pub(super) struct Room {
-    is_lacking: bool,
-    /// Shared with the probe while that runs, and set if it has succeeded.
-    probe: Arc<AtomicBool>,
+    /// `None` while there is no room: then each review begins a probe.
+    not_before: Option<Instant>,
+    /// Shared with the probe while that runs.
+    probe: Arc<OnceLock<Result<(), String>>>,
 }
 
 impl Room {
     pub(super) fn publication_failed(&mut self, why: &str, findings: &mut Findings) {
-        self.is_lacking = true;
-        self.probe.store(false, Ordering::Relaxed);
+        self.not_before = None;
+        // An earlier probe no longer counts.
+        self.probe.get_or_init(|| Err(why.to_owned()));
         findings.begin(Kind::CannotPublish, None, None, why);
     }
 
-    /// Takes the result of the last probe, and begins the next one.
+    /// Takes the result of the last probe, and begins the next one if it is due.
     pub(super) fn review(&mut self, runtime_dir: &Path, findings: &mut Findings) {
-        if self.probe.swap(false, Ordering::Relaxed) {
-            self.is_lacking = false;
-            findings.end(&[Kind::CannotPublish], None);
+        let Some(probe) = Arc::get_mut(&mut self.probe) else { return };
+        match probe.take() {
+            Some(Ok(())) => {
+                self.not_before = Some(Instant::now() + EVERY);
+                findings.end(&[Kind::CannotPublish], None);
+            }
+            Some(Err(why)) => drop(findings.begin(Kind::CannotPublish, None, None, &why)),
+            None => {}
         }
-        if self.is_lacking && Arc::strong_count(&self.probe) == 1 {
+        if self.not_before.is_none_or(|at| Instant::now() >= at) {
             let (path, probe) = (runtime_dir.join(PROBE_FILE), Arc::clone(&self.probe));
             // The next review tries again.
             let _ = on_thread("probe", move || {
-                let works = durable::replace(&path, b"probe").is_ok() && std::fs::remove_file(&path).is_ok();
-                probe.store(works, Ordering::Relaxed);
+                let written = durable::replace(&path, b"probe").map_err(|error| with_causes(&error));
+                let _ = probe.set(
+                    written.and_then(|()| std::fs::remove_file(&path).map_err(|error| error.to_string())),
+                );
             });
         }
     }

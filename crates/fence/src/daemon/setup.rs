@@ -28,13 +28,13 @@ use super::error::DaemonError;
 use super::failed_tests::FailedTests;
 use super::files::correct_modes;
 use super::findings::Findings;
-use super::hand_over::HandOver;
 use super::history::History;
 use super::machine::Machine;
 use super::monitor::Monitor;
 use super::node_role::{NodeRole, restarted};
 use super::open_files::raise_open_files;
 use super::queries::Queries;
+use super::readiness::Readiness;
 use super::resets::Resets;
 use super::restart::plans_at_start;
 use super::review::Review;
@@ -140,7 +140,7 @@ pub(super) fn set_up(
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(&config.state_dir, &mut findings),
-        hand_over: HandOver::default(),
+        readiness: Readiness::default(),
         resets: Resets::load(&config.state_dir, &boot_id, &mut findings),
         room: Room::default(),
         review: Review::new(path),

@@ -138,6 +138,24 @@ pub struct TokenDetail {
     pub token: Token,
 }
 
+/// A fence that has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fence {
+    /// The token of the tenure.
+    pub token: Token,
+    /// Whether the service was found running after its receipt, or without a ticket.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stray: bool,
+}
+
+/// A check that has failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failed {
+    /// The cause; none in journals of old versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
+
 /// A deadline by both clocks of the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Until {
@@ -180,6 +198,9 @@ pub struct GivingUp {
     /// Whether it only follows the ticket that it is held with. `why` is then `Vacate`, which earlier versions can read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
+    /// Whether the host is about to be reset. `why` is then `Standby`, which earlier versions can read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub before_reset: bool,
 }
 
 /// Whether anybody should hold a ticket.

@@ -91,7 +91,7 @@ pub(super) async fn apply(
 impl Candidate {
     async fn apply(&self, series: &Series) -> Result<Progress, Stop> {
         let api = &series.api;
-        let observed = with_quorum(series).await?;
+        let observed = series.with_quorum().await?;
         let plan = if self.is_rollback {
             Plan::default()
         } else {
@@ -234,16 +234,6 @@ async fn holder_with_other_file(series: &Series) -> Result<Option<String>, Stop>
             }
             differing => return Ok(differing),
         }
-    }
-}
-
-/// Waits until this member has quorum. Without it, the version that it has may be outdated.
-async fn with_quorum(series: &Series) -> Result<Observed, Stop> {
-    loop {
-        let observed = series.voting().await?;
-        let Some(why) = series.lacks_quorum(&observed) else { return Ok(observed) };
-        series.waits_for(why).await;
-        sleep(LOOK_EVERY).await;
     }
 }
 

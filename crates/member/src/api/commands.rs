@@ -137,6 +137,11 @@ pub(super) async fn check(
     body: Result<Json<CommandRequest>, JsonRejection>,
 ) -> Result<Json<SiteVerdict>, ApiError> {
     let Json(asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), SEE_MANUAL))?;
+    if asked.command == Kind::Standby {
+        let command = parse(&asked, &api.shared.names, Date(0))?;
+        let notes = stops::judge(&api, &asked, &[&command]).await?.unwrap_or_default();
+        return Ok(Json(SiteVerdict { refusals: notes, ..SiteVerdict::default() }));
+    }
     verdict::verdict(&api, &asked).await.map(Json)
 }
 

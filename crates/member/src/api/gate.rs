@@ -30,8 +30,13 @@ pub(super) async fn stops(
             before.stops(&after.clone().with(Change::Checked(failed.clone())), tickets.iter().copied());
         let mut open: BTreeMap<MemberId, Vec<String>> = BTreeMap::new();
         for stop in stops.iter().filter(|stop| !is_asked(&stop.ticket)) {
-            let site = stop.then.site().filter(|site| *site != stop.holder && !asked.contains(site));
-            site.into_iter().for_each(|site| open.entry(site).or_default().push(stop.ticket.to_string()));
+            // The check of a ticket that waits for another may need that one to have started.
+            if let Outcome::Starts(Start { site, awaits: None, .. }) = stop.then
+                && site != stop.holder
+                && !asked.contains(&site)
+            {
+                open.entry(site).or_default().push(stop.ticket.to_string());
+            }
         }
         let Some((site, mut tickets)) = open.pop_first() else { return stops };
         asked.insert(site);
@@ -72,7 +77,9 @@ pub(super) fn remedy(api: &Api, stop: &Stop) -> String {
     match why {
         NoReceipt::NoFence => format!("start sitegate-fenced at {holder}"),
         NoReceipt::Disk => {
-            format!("repair the disk at {holder}, or see docs/runbooks.md#disk-fails for how to leave it")
+            format!(
+                "repair the disk at {holder}, or leave that site with `sitegate attest-dead {holder} --reason TEXT`"
+            )
         }
         NoReceipt::VoidPlan => {
             format!("correct what `sitegate check` reports at {holder}, and run `sitegate reload` there")

@@ -12,7 +12,9 @@ use sitegate_api::{MembersChange, MembersRequest, Progress, RefusalCode, Wanted}
 use sitegate_config::{Address, MemberName};
 use sitegate_host::diagnostic::Rejected;
 use sitegate_host::few::few;
-use sitegate_protocol::{Ballot, MemberChange, MemberId, MemberStatus, Membership, Profile, Role};
+use sitegate_protocol::{
+    Ballot, MemberChange, MemberId, MemberStatus, Membership, Profile, Role, StandbyMode,
+};
 
 use super::commands::{caller, no_such_member};
 use super::error::ApiError;
@@ -160,9 +162,10 @@ async fn replace(series: &Series, old: MemberId, profile: Profile, dry_run: bool
     let verb = if dry_run { "would be" } else { "is" };
     let result = format!("{name} {verb} a voter at {}", profile.addresses.join(", "));
     let was_replaced = before.retired.values().any(|retired| retired.name == name);
+    let is_down = !series.down(std::slice::from_ref(&name)).await?.is_empty();
     let must_leave = match before.members.get(&old).map(|entry| (entry.status, entry.profile == profile)) {
         None | Some((MemberStatus::Joining, _)) => false,
-        Some((MemberStatus::Voter, true)) if was_replaced => false,
+        Some((MemberStatus::Voter, true)) if was_replaced && !is_down => false,
         Some((MemberStatus::Voter, true)) => {
             let hint =
                 format!("for a new disk or host at the same address, run `sitegate member readmit {name}`");
@@ -184,6 +187,15 @@ async fn replace(series: &Series, old: MemberId, profile: Profile, dry_run: bool
             series
                 .note(format!(
                     "{name} is still running. Until the new host votes, there are {meanwhile}; {advice}"
+                ))
+                .await;
+        }
+        if observed.snapshot.view.standby.get(&old).is_some_and(|mode| *mode != StandbyMode::Online) {
+            let advice =
+                "start its sitegate-fenced only when it may hold tickets, or put it on standby once it votes";
+            series
+                .note(format!(
+                    "the standby of {name} ends with its old host, and the new one takes tickets: {advice}"
                 ))
                 .await;
         }

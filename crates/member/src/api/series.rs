@@ -46,6 +46,8 @@ impl From<ApiError> for Stop {
 pub(super) struct Series {
     pub(super) api: Arc<Api>,
     pub(super) caller: Caller,
+    /// Whether the client writes a bundle for each new host.
+    pub(super) has_bundle: bool,
     lines: Lines,
     reported: Mutex<Reported>,
 }
@@ -72,7 +74,13 @@ impl Series {
     {
         let (lines, response) = lines();
         lines.keep_alive_if_asked(headers);
-        let series = Arc::new(Self { api, caller, lines, reported: Mutex::default() });
+        let series = Arc::new(Self {
+            api,
+            caller,
+            has_bundle: headers.contains_key(sitegate_api::BUNDLE_HEADER),
+            lines,
+            reported: Mutex::default(),
+        });
         let (work, until) = (work(Arc::clone(&series)), deadline(timeout_ms));
         tokio::spawn(async move {
             let last = tokio::select! {
@@ -130,6 +138,16 @@ impl Series {
             return Ok(observed);
         }
         Err(self.not_voting(&observed))
+    }
+
+    /// Waits until this member has quorum. Without it, its members and its configuration may be outdated.
+    pub(super) async fn with_quorum(&self) -> Result<Observed, Stop> {
+        loop {
+            let observed = self.voting().await?;
+            let Some(why) = self.lacks_quorum(&observed) else { return Ok(observed) };
+            self.waits_for(why).await;
+            sleep(LOOK_EVERY).await;
+        }
     }
 
     /// What to report while this member has no quorum.

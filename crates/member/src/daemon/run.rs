@@ -370,7 +370,7 @@ impl Alive {
         }
         let exit = match ended {
             Ended::Stopped => Exit::Success,
-            Ended::Commit(_) => Exit::Disk,
+            Ended::Commit(_) | Ended::StoodDown => Exit::Disk,
             Ended::StartAgain => Exit::StartAgain,
             Ended::DiskGone | Ended::Alarm(_) => Exit::Failed,
         };

@@ -11,6 +11,9 @@ pub enum Ended {
     /// A commit failed: nothing of this process can be trusted any more.
     #[error("exiting after a failed commit")]
     Commit(#[from] CommitError),
+    /// It cannot commit, and an operator has attested it dead.
+    #[error("exiting: this site cannot commit, and an operator has attested it dead")]
+    StoodDown,
     /// The thread that commits is gone.
     #[error("the commit thread has exited")]
     DiskGone,

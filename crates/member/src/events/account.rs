@@ -132,6 +132,7 @@ pub(super) enum Cause {
     DaemonStopped,
     Restarted,
     Drill,
+    Reset,
     /// The lease ended for no reason that the holder has recorded, or for one that this release does not know.
     #[serde(other)]
     Lost,

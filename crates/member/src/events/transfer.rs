@@ -180,6 +180,7 @@ fn describe(cause: Cause, site: &str) -> String {
         Cause::DaemonStopped => format!("the daemon at {site} was stopped"),
         Cause::Restarted => format!("the lease ended while {site} restarted"),
         Cause::Drill => format!("a drill at {site}"),
+        Cause::Reset => format!("{site} was about to reset its host, because another ticket did not stop"),
         Cause::Lost => format!("{site} lost its lease"),
     }
 }

@@ -98,9 +98,13 @@ fn content(note: &Note, names: &Names, now: Now) -> Content {
         Note::Resumed(_, token) => Content::Resumed(TokenDetail { token: *token }),
         Note::Lost(_, token) => Content::Lost(TokenDetail { token: *token }),
         Note::Relinquishing(_, token, why) => {
-            let follows = *why == GiveUp::Follows;
-            let why = Some(if follows { GiveUp::Vacate } else { *why });
-            Content::Relinquishing(GivingUp { token: *token, until: None, why, follows })
+            let (follows, before_reset) = (*why == GiveUp::Follows, *why == GiveUp::Reset);
+            let why = Some(match why {
+                GiveUp::Follows => GiveUp::Vacate,
+                GiveUp::Reset => GiveUp::Standby,
+                other => *other,
+            });
+            Content::Relinquishing(GivingUp { token: *token, until: None, why, follows, before_reset })
         }
         Note::Fenced(_, token) => Content::Fenced(TokenDetail { token: *token }),
         Note::FenceFailing(_, token) => Content::FenceFailing(TokenDetail { token: *token }),
@@ -189,6 +193,7 @@ fn of_tenure(note: &Note) -> Option<String> {
                 GiveUp::Revoked => "it was revoked",
                 GiveUp::Vacate => "it is being moved",
                 GiveUp::Standby => "this site is on standby, shutting down or leaving",
+                GiveUp::Reset => "another ticket did not stop, so this host is about to be reset",
                 GiveUp::Unhealthy => "its service has failed here",
                 GiveUp::Unconfigured => "it is no longer configured here",
                 GiveUp::GrantedTwice => "it was also granted to another site",

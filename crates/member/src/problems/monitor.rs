@@ -11,7 +11,6 @@ use sitegate_assess::{
     ReportedProblem, ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom, digest, timestamp,
 };
 use sitegate_config::Configuration;
-use sitegate_host::handover;
 use sitegate_protocol::{Date, MemberId, Now, Reviews, Settings, StandingView, TicketName};
 use tokio::sync::watch;
 
@@ -471,12 +470,9 @@ fn merged<'p>(
         text: problem.text.clone(),
         runbook: format!("docs/runbooks.md#{}", problem.id),
         occurrence: format!("{:016x}", problem.occurrence),
-        handover_at: handover::delay(&problem.text).filter(|_| problem.id == ProblemId::ServiceDown).map(
-            |after| {
-                timestamp(problem.started_ms.saturating_add(after.as_millis().try_into().unwrap_or(u64::MAX)))
-                    .to_string()
-            },
-        ),
+        handover_at: problem
+            .handover_after_ms
+            .map(|after| timestamp(problem.started_ms.saturating_add(after)).to_string()),
     };
     all.into_iter().map(problem).collect()
 }

@@ -125,7 +125,8 @@ impl Own<'_> {
 
     fn process(&self) -> impl Iterator<Item = Symptom> {
         let (me, host, lately) = (self.me.name(), self.host, self.lately);
-        let disk = lately.disk_failure.as_deref().or(host.is_commit_stuck.then_some("a commit hangs"));
+        let disk =
+            lately.disk_failure.as_deref().or(host.is_commit_stuck.then_some("a commit hangs or has failed"));
         let restarted = match (lately.has_crashed, lately.has_lost_fence) {
             (true, _) => Some(format!("{me} has restarted after a crash, a kill or a power loss")),
             (_, true) => Some(format!("the fence daemon of {me} has restarted or reconnected")),
@@ -136,7 +137,7 @@ impl Own<'_> {
             (ProblemId::MemberRestarted, restarted),
             (
                 ProblemId::SiteDeparted,
-                self.view.departing.then(|| {
+                (self.view.departing && !self.view.reviews.is_reset_due).then(|| {
                     format!(
                         "{me} has handed its tickets over and takes none: it is shutting down, its Pacemaker was stopped, or \
                          `sitegate site leave` was run; `sitegate site return` ends that"
@@ -266,10 +267,13 @@ pub(super) fn fence_daemon_down(me: &Seen<'_>, here: &TicketSample) -> Symptom {
 /// The findings of the site `me`, a few of each kind.
 pub(super) fn of_findings(findings: &[Finding], me: MemberId) -> Vec<Symptom> {
     let mut kinds: BTreeMap<&str, Folded> = BTreeMap::new();
-    for Finding { id, ticket, text } in findings {
+    for Finding { id, ticket, text, handover_after_ms } in findings {
         kinds.entry(id.as_str()).or_default().add(|| {
-            let symptom =
-                Symptom { ticket: ticket.clone(), ..Symptom::new(id.clone(), text.clone()).of_member(me) };
+            let symptom = Symptom {
+                ticket: ticket.clone(),
+                handover_after_ms: *handover_after_ms,
+                ..Symptom::new(id.clone(), text.clone()).of_member(me)
+            };
             // A site can have several findings of one kind without a ticket, such as one for each node.
             let symptom = if ticket.is_none() { symptom.with_detail(text) } else { symptom };
             symptom.after(if *id == ProblemId::CannotAcquire { DAEMON_GRACE } else { Duration::ZERO })

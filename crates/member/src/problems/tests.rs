@@ -143,7 +143,7 @@ impl Node {
     }
 
     fn find(&mut self, id: ProblemId, ticket: Option<TicketName>) {
-        let findings = vec![Finding { id, ticket, text: "a reason".into() }];
+        let findings = vec![Finding::new(id, ticket, "a reason".into())];
         self.site = Arc::new(SiteFacts { findings, ..SiteFacts::default() });
     }
 }

@@ -93,6 +93,7 @@ impl Tracked {
             started_ms: self.started_ms,
             is_summary: self.symptom.is_summary,
             text: printable_text(&self.symptom.text),
+            handover_after_ms: self.symptom.handover_after_ms,
         };
         Some((problem, self.symptom.scope))
     }

@@ -36,4 +36,10 @@ pub trait SiteNodes: Debug + Send + Sync {
 
     /// Called after the member has stopped cleanly: passes its store to the next active node, if there is one.
     fn hand_over(&self, configuration: Arc<Configuration>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
+
+    /// Has the fence daemon fence all that is armed, past the protocol. Fails with why a receipt is missing.
+    fn fence_all(
+        &self,
+        configuration: Arc<Configuration>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 }

@@ -30,6 +30,8 @@ pub struct Shared {
     pub configuration: Live<Configuration>,
     /// What the quorum has committed and `configuration` does not reflect yet.
     pub following: Following,
+    /// Ends the loop at once, also while a commit hangs and its queues are full.
+    pub(crate) stand_down: tokio::sync::Notify,
     /// Set by a daemon as it starts.
     pub(crate) files: OnceLock<HostFiles>,
     /// What the protocol was told.
@@ -87,6 +89,7 @@ impl Shared {
             suspicion: Suspicion::new(configuration.formation.rtt_max),
             following: Following::new(configuration.version()),
             configuration: Live::new(configuration),
+            stand_down: tokio::sync::Notify::new(),
             files: OnceLock::new(),
             tls: LiveTls::new(tls),
             metrics: Metrics::default(),

@@ -20,7 +20,8 @@ const REPORT_BIT: u32 = 1 << 30;
 /// The message with `report`, with its length in front.
 #[must_use]
 pub fn report_message(report: &Report) -> Vec<u8> {
-    let bytes = encode(&(report, &report.readiness));
+    let handovers: Vec<Option<u64>> = report.problems.iter().map(|it| it.handover_after_ms).collect();
+    let bytes = encode(&(report, &report.readiness, handovers));
     let length = u32::try_from(bytes.len()).expect("every list in a report is bounded");
     [(REPORT_BIT | length).to_be_bytes().as_slice(), &bytes].concat()
 }
@@ -32,7 +33,10 @@ pub fn report_message(report: &Report) -> Vec<u8> {
 pub fn decode_report(message: &[u8]) -> Result<Report, WireError> {
     let (mut report, later) = postcard::take_from_bytes::<Report>(message)?;
     // Before version 6, a report ends here.
-    report.readiness = postcard::take_from_bytes(later).map(|(readiness, _)| readiness).unwrap_or_default();
+    let handovers: Vec<Option<u64>>;
+    (report.readiness, handovers) =
+        postcard::take_from_bytes(later).map(|(tail, _)| tail).unwrap_or_default();
+    report.problems.iter_mut().zip(handovers).for_each(|(problem, after)| problem.handover_after_ms = after);
     let mut report = report.bounded().ok_or(postcard::Error::DeserializeBadEnum)?;
     for problem in &mut report.problems {
         problem.text = printable_text(&problem.text);
@@ -76,6 +80,7 @@ mod tests {
             occurrence: u64::MAX,
             is_summary: false,
             text: printable_text(text),
+            handover_after_ms: Some(u64::MAX),
         }
     }
 

@@ -447,6 +447,7 @@ fn report_of_version_4() -> sitegate_assess::Report {
             occurrence: 11,
             is_summary: false,
             text: "db is down at lyon".into(),
+            handover_after_ms: None,
         }],
         readiness: Readiness::default(),
     }
@@ -465,7 +466,8 @@ fn version_6_is_written_and_read_as_ever() {
         Readiness { cannot_commit: true, quarantined: vec![member(3)], ..Readiness::default() };
     readiness.unready.push(&ticket("web"), Some(()));
     readiness.plan_faults.push(&ticket("db"), Some(sitegate_protocol::NoReceipt::Nodes));
-    let report = sitegate_assess::Report { readiness, ..report_of_version_4() };
+    let mut report = sitegate_assess::Report { readiness, ..report_of_version_4() };
+    report.problems[0].handover_after_ms = Some(30_000);
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
         return write_anew("version-6.txt", VERSION_6, &[("report".into(), wire::report_message(&report))]);
     }

@@ -90,6 +90,17 @@ impl Context {
         member != self.me() && heard.is_none_or(|at| now.boot.since(at.boot) > patience)
     }
 
+    /// Whether another member has missed two heartbeats.
+    pub(super) fn is_lately_unheard(&self, now: Now, member: MemberId) -> bool {
+        let timing = self.settings.timing;
+        self.is_unheard(now, member, timing.heartbeat.times(2).plus(timing.retry()))
+    }
+
+    /// Whether this site hands its tickets over before its host goes down.
+    pub(super) fn departs(&self) -> bool {
+        self.departing || self.reviews.is_reset_due
+    }
+
     pub(super) fn me(&self) -> MemberId {
         self.settings.me
     }
@@ -146,7 +157,7 @@ impl Context {
 
     /// Whether this site is neither about to go down, nor kept from tickets by the membership.
     pub(super) fn takes_tickets(&self) -> bool {
-        !self.departing && self.settings.lets_acquire(self.me())
+        !self.departs() && self.settings.lets_acquire(self.me())
     }
 
     /// The configuration in force, if this member knows which that is.
@@ -162,6 +173,12 @@ impl Context {
     /// Whether this member knows a committed configuration that its settings do not reflect yet.
     pub(super) fn awaits_settings(&self) -> bool {
         self.revision().is_some_and(|revision| self.is_older_than(revision))
+    }
+
+    /// Whether the settings come from formation.toml although the store has a text, because the copy of that was lost. Such settings
+    /// are no reason to give a ticket up.
+    pub(super) fn lacks_settings(&self) -> bool {
+        self.settings.version == 0 && self.value(&Revision::CURRENT).and_then(Value::revision).is_some()
     }
 
     /// The value that this member last accepted or learnt.
@@ -254,7 +271,7 @@ impl Context {
     pub(super) fn own_state(&self, ticket: &TicketName, fence_up: bool) -> SiteState {
         SiteState {
             lacks_vote: !self.votes(),
-            has_departed: self.departing,
+            has_departed: self.departs(),
             lacks_fence: !fence_up,
             ..SiteState::reviewed(&self.settings, &self.reviews, ticket)
         }

@@ -16,5 +16,6 @@ pub(super) mod renewer;
 pub(super) mod rest;
 pub(super) mod silence;
 pub(super) mod site;
+pub(super) mod takers;
 pub(super) mod tenure;
 pub(super) mod ticket;

@@ -29,6 +29,9 @@ pub enum FenceAction<A> {
     Tell(Notice),
     /// Tell those who watch a resource of these cohorts that it has a new deadline.
     TellExtended(Vec<CohortId>),
+    /// Tell the site to hand its other tickets over: this resource did not stop, for this reason, and the host is about to be reset.
+    /// That holds until the resource has a receipt, or its whole plan has failed.
+    ResetDue(Name, String),
 }
 
 /// The answer to a request; each gets one, unless its client has gone.

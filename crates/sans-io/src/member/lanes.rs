@@ -33,14 +33,17 @@ impl Lane {
         match event {
             Event::Frame(_) if event.is_prompt() => Self::Prompt,
             Event::Frame(_) => Self::Other,
-            Event::Fence(_) | Event::Checked(..) | Event::Unhealthy(..) | Event::Reload(_) => Self::Site,
+            Event::Fence(_)
+            | Event::Checked(..)
+            | Event::Unhealthy(..)
+            | Event::Reload(_)
+            | Event::Reviewed(_) => Self::Site,
             Event::Command(..)
             | Event::Abandon(_)
             | Event::Membership(_)
             | Event::Suspect
             | Event::Dated(_)
             | Event::Departing(_)
-            | Event::Reviewed(_)
             | Event::Drill(..)
             | Event::Pulse
             | Event::Tick => Self::Requests,

@@ -326,6 +326,7 @@ impl<'a> Reacting<'a> {
                 }
                 site_pump::SiteAction::Watch(..)
                 | site_pump::SiteAction::Unwatch(..)
+                | site_pump::SiteAction::FailsOver(_)
                 | site_pump::SiteAction::Complain(..) => {}
             }
         }
@@ -342,6 +343,7 @@ impl<'a> Reacting<'a> {
                 Message::Renewed(renewals, answer) => process.site_pump.renewed(line, renewals, answer),
                 Message::Notice(notice) => process.site_pump.notice(line, notice),
                 Message::Unlinked => drop(process.site_pump.unlinked(line)),
+                Message::Found(findings) => process.site_pump.found(findings),
                 Message::Linked(_) | Message::Replanned | Message::Checked(..) | Message::Ill(..) => {}
             }
             self.work_site_pump();
@@ -377,7 +379,10 @@ impl<'a> Reacting<'a> {
         while let Some(action) = self.pump().and_then(FencePump::next) {
             match action {
                 // Blows fall when a kill does.
-                FenceAction::Aim(_) | FenceAction::Cancel(_) | FenceAction::TellExtended(_) => {}
+                FenceAction::Aim(_)
+                | FenceAction::Cancel(_)
+                | FenceAction::TellExtended(_)
+                | FenceAction::ResetDue(..) => {}
                 FenceAction::Write(saves) => self.write(saves),
                 FenceAction::Publish(changes) => {
                     let Some(site) = &mut self.machine.site else { return };

@@ -2,6 +2,7 @@
 
 use sitegate_deadman::State;
 use sitegate_protocol::{Event, Identity, MemberId, Plans, Role, Settings, Span};
+use sitegate_sans_io::fence::Edit;
 
 use super::Sequel;
 use crate::clock::{SECOND, Time};
@@ -93,22 +94,20 @@ impl World {
         self.restart(i);
     }
 
-    /// Switches between the two plans. As in the real fence daemon, a longer one does not apply to what is armed.
+    /// Switches between the two plans, unless the edit would have to wait.
     pub(crate) fn replan(&mut self, i: usize) -> bool {
         let node = &mut self.nodes[i];
         let is_long = !node.edits.long_plan;
         let Some(pump) = node.fence.pump.as_mut() else { return false };
-        let allows = |state: &State| match state {
-            State::Unarmed => true,
-            State::Fencing { .. } => false,
-            State::Arming { .. } | State::Armed { .. } => !is_long,
-        };
+        let edit = Edit { is_longer: is_long, fits_others: true, ..Edit::default() };
+        // A machine has one plan for all its tickets, so none may be in the middle of it.
+        let allows = |state: &State| !edit.waits(state) && !matches!(state, State::Fencing { .. });
         if !pump.deadman().views().all(|(_, view)| allows(&view.state)) {
             return false;
         }
         let schedule = self.plan.fence.stretched(is_long).schedule();
         for name in self.plan.resources() {
-            assert!(pump.reschedule(name, &schedule, true).is_ok(), "nothing is being fenced");
+            assert!(pump.edit(name, edit, Some(&schedule)).is_ok(), "nothing is being fenced");
         }
         node.edits.long_plan = is_long;
         self.trace(i, || format!("the longer fence plan is in force: {is_long}"));

@@ -75,6 +75,7 @@ impl World {
                 is_site
             }
             Fault::Unhealthy => self.find_ill(i),
+            Fault::ServiceDies => self.kill_service(i),
             Fault::Stuck => {
                 self.nodes[i].fence.stuck_until = self.time + span;
                 is_site

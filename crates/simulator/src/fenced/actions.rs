@@ -35,7 +35,9 @@ impl World {
                 }
                 // Others than the site pump ask for nothing that is checked, and watch nothing.
                 FenceAction::Reply(..) | FenceAction::TellExtended(_) => {}
+                FenceAction::ResetDue(name, _) => self.announce_reset(i, name),
                 FenceAction::Tell(notice) => {
+                    self.supervise(i, &notice);
                     if let Some(notice) = notice_of(notice) {
                         self.tell_site_pump(i, Message::Notice(notice));
                     }

@@ -37,6 +37,7 @@ impl World {
         let fence = &mut self.nodes[i].fence;
         fence.generation += 1;
         fence.frozen_until = 0;
+        fence.supervision = super::supervision::Supervision::default();
         for records in std::mem::take(&mut fence.unwritten) {
             if self.calm || self.rng.percent(50) {
                 break;
@@ -133,6 +134,7 @@ impl World {
                 pump.tick(now);
             }
             Fencing::Saved(saved) => pump.written(now, Ok(saved)),
+            Fencing::Check => return self.check_service(i),
             Fencing::Published => return self.published(i),
             Fencing::Withdrawn => return self.withdrawn(i),
             Fencing::Killed(run, name) => {

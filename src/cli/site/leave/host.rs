@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use sitegate_api::{Client, StatusQuery};
+use sitegate_api::{Client, Command, CommandRequest, Progress, StatusQuery};
 use sitegate_backend::config::{Config, load};
 use sitegate_config::{DEPUTY_FILE, Local, MEMBER_FILE};
 use sitegate_fence::accepted::in_force;
@@ -13,8 +13,10 @@ use sitegate_fence_client::wire::{Name, Reason, Token};
 use sitegate_fence_client::{Client as FenceClient, ClientError};
 use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::Source;
+use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;
+use sitegate_host::text::one_line;
 use sitegate_site::departure;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -80,6 +82,21 @@ impl Host {
     /// Tells the site's running `sitegated`.
     pub(super) async fn announce(&self, departing: bool) -> Result<(), Failure> {
         Ok(self.member.set_departing(departing).await.map(drop)?)
+    }
+
+    /// Warns of the tickets that no other site would start. Nothing may hold a shutdown up, so a failure to find out is ignored.
+    pub(super) async fn warn_of_stops(&self) {
+        let asked = async {
+            let site = Some(self.member.status(&StatusQuery::first(1)).await?.member);
+            self.member.check_command(&CommandRequest { site, ..CommandRequest::new(Command::Standby) }).await
+        };
+        for note in
+            timeout(Duration::from_secs(1), asked).await.into_iter().flatten().flat_map(|it| it.refusals)
+        {
+            if let Progress::Note { text } = note {
+                errln!("{}", one_line(&text));
+            }
+        }
     }
 
     /// How many tickets the site has not released; none if `sitegated` is gone, since nobody is left to wait for.

@@ -1,6 +1,7 @@
 //! Commands that the protocol refuses because there is nothing left to do. To the caller they have succeeded, so that a script can
 //! repeat any command whose answer it missed.
 
+use sitegate_api::Standing;
 use sitegate_protocol::{Ballot, Change, Command, CommandRefusal, MemberId, TicketName};
 use tokio::time::{Instant, sleep};
 
@@ -58,7 +59,12 @@ async fn is_readmitted(api: &Api, member: MemberId) -> bool {
         let Some(peer) = observed.snapshot.view.peers.get(&member).filter(|peer| peer.readmitted) else {
             break;
         };
-        if !peer.stranger && peer.heard.is_some_and(|heard| heard > asked) {
+        // It sends nothing while it waits for old leases to expire, and only a new installation does that.
+        let mut members = api.members(&observed).into_iter().filter(|it| it.id == member.get());
+        let is_settling = members.any(|it| {
+            it.reachable && it.report.and_then(|it| it.standing).is_some_and(|it| it != Standing::Voting)
+        });
+        if !peer.stranger && (is_settling || peer.heard.is_some_and(|heard| heard > asked)) {
             return true;
         }
         if Instant::now() >= until {

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::error::ApiError;
 use crate::api::gate::{self, REPORTS_TRAIL};
+use crate::api::stand_down;
 use crate::api::state::Api;
 
 /// The notes about `commands`, or their refusal.
@@ -18,6 +19,9 @@ pub(super) async fn judge(
     asked: &CommandRequest,
     commands: &[&Command],
 ) -> Result<Result<Vec<Progress>, Progress>, ApiError> {
+    if let Command::AttestDead(site, None, _) = commands[0] {
+        return stand_down::before_attestation(api, *site).await;
+    }
     if !matches!(
         commands[0],
         Command::Move(..)

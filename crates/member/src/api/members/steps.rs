@@ -169,6 +169,12 @@ impl Series {
                     if step != Step::DryRun && after.rank() > current.rank() {
                         self.until_applied(|observed| self.api.follows(observed, &after)).await?;
                     }
+                    // No quorum was asked about a change that seems to be in force already.
+                    let is_unasked =
+                        after.rank() == current.rank() && matches!(change, MemberChange::Add(..));
+                    if is_unasked && self.api.membership(&self.with_quorum().await?).rank() > after.rank() {
+                        return Box::pin(self.attempt(change, step)).await;
+                    }
                     return Ok(Ok(after));
                 }
                 Reply::Refused(CommandRefusal::Members(obstacle)) => return Ok(Err(obstacle)),
@@ -219,7 +225,7 @@ impl Series {
             };
             let membership = self.api.membership(&observed);
             let is_new = |id| !membership.identities.of.contains_key(&id) && !has_connected(id);
-            if membership.named(&profile.name).is_some_and(is_new) {
+            if !self.has_bundle && membership.named(&profile.name).is_some_and(is_new) {
                 for line in set_up(profile) {
                     self.note(line).await;
                 }

@@ -107,7 +107,11 @@ impl Ticket {
                 self.lease(of.token).end.cause = None;
             }
             Content::Relinquishing(of) => {
-                let why = if of.follows { Some(GiveUp::Follows) } else { of.why };
+                let why = of
+                    .follows
+                    .then_some(GiveUp::Follows)
+                    .or(of.before_reset.then_some(GiveUp::Reset))
+                    .or(of.why);
                 let cause = self.cause_of(why.or_else(|| why_in(&entry.text)), cx);
                 self.stop(of.token, cause, cx);
             }
@@ -118,8 +122,8 @@ impl Ticket {
                 self.free(of.token, cx);
             }
             Content::Released(of) => self.free(of.token, cx),
-            Content::CheckFailedTooOften(_) => {
-                let output = entry.text.split_once(": ").map_or(&*entry.text, |(_, output)| output);
+            Content::CheckFailedTooOften(failed) => {
+                let output = failed.why.as_ref().unwrap_or(&entry.text);
                 self.failure = Some(shortened(&one_line(output), FAILURE_CHARS_MAX).into_owned());
             }
             Content::StartFailed(of) => {
@@ -301,6 +305,7 @@ impl Ticket {
             Some(GiveUp::GrantedTwice) => Cause::GrantedTwice,
             Some(GiveUp::Unmet) => Cause::Prerequisite,
             Some(GiveUp::Follows) => Cause::Followed,
+            Some(GiveUp::Reset) => Cause::Reset,
             None => Cause::Lost,
         }
     }

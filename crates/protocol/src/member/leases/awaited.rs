@@ -11,6 +11,8 @@ use crate::ids::{MemberId, Nonce, TicketName, Token};
 pub(crate) struct Awaited {
     /// What the dependent tickets have last seen: its presence here, and its token while some site holds it.
     pub(crate) seen: Option<(Presence, Option<Token>)>,
+    /// Whether its followers have been told that it is revoked with `--no-stop`.
+    pub(crate) skips_stop: bool,
     /// The follower that was last found running. The next search begins there, so that thousands of followers are passed only once.
     pub(crate) follower: usize,
     /// The open question to its holder.

@@ -35,7 +35,7 @@ pub(crate) fn set(
         let bound =
             cx.settings.timing.failover_max(terms.expire, terms.acquire_after, false, last_rank, tickets);
         local.drill = Some((token, now.boot.plus(bound).plus(PATIENCE)));
-        tenure.is_forgone = true;
+        (tenure.is_forgone, local.poll) = (true, None);
         deadlines::leave_cohort(cx, ticket, tenure);
         cx.note(Note::DrillBegan(ticket.clone(), token));
     }
@@ -62,14 +62,12 @@ pub(crate) fn step(
         State::Fencing { .. } | State::Stopped { .. } => true,
         _ => false,
     };
-    let timing = cx.settings.timing;
-    let patience = timing.heartbeat.times(2).plus(timing.retry());
-    let is_complete = cx.settings.members.keys().all(|member| !cx.is_unheard(now, *member, patience));
+    let is_complete = cx.settings.members.keys().all(|member| !cx.is_lately_unheard(now, *member));
     let is_due = now.boot >= until && !planted!(DrillNeverEnds);
     if is_due || !is_on_course || !is_complete || !has_successor || !local.waiters.is_empty() {
         return cancel(cx, ticket, local);
     }
-    soonest.boot(now.boot.plus(timing.heartbeat.divided(2)));
+    soonest.boot(now.boot.plus(cx.settings.timing.heartbeat.divided(2)));
 }
 
 /// Cancels the drill, if there is one, because the service has not stopped.

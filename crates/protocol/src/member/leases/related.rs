@@ -14,7 +14,9 @@ use super::ticket::{Local, Locals, Stage, State};
 use crate::ids::{MemberId, Nonce, TicketName, Token};
 use crate::member::context::Context;
 use crate::message::Body;
+use crate::ownership::Takeover;
 use crate::timer::Soonest;
+use crate::value::Intent;
 
 /// Later than any deadline.
 const UNBOUNDED: Deadline = Deadline { boot: Boot(u64::MAX), raw: Raw(u64::MAX) };
@@ -111,7 +113,7 @@ impl Related {
         }
         let waits = |ticket: &TicketName| tickets.get(ticket).is_some_and(waits_for_followers);
         for leader in dependencies.leaders(ticket).filter(|leader| waits(leader)) {
-            if !may_run(cx, tickets, ticket) {
+            if !may_run(cx, tickets, ticket, true) {
                 cx.drive_soon(now, leader);
             }
         }
@@ -179,19 +181,27 @@ fn have_followers_stopped(cx: &Context, tickets: &mut Locals, ticket: &TicketNam
     let followers = cx.settings.dependencies.followers(ticket);
     let first = awaited(tickets, ticket).follower.min(followers.len());
     let mut places = (first..followers.len()).chain(0..first);
-    let running = places.find(|&place| may_run(cx, tickets, &followers[place]));
+    // A timed leader may stop while silent nodes still run a follower: it releases nothing then, and its lease outlasts theirs.
+    let excuses_silence = tickets.get(ticket).is_some_and(|local| {
+        matches!(&local.state, State::Leaving(tenure, ..) if tenure.terms.takeover == Takeover::Timed)
+    });
+    let running = places.find(|&place| may_run(cx, tickets, &followers[place], excuses_silence));
     awaited(tickets, ticket).follower = running.unwrap_or(0);
     running.is_none()
 }
 
-/// Whether anything of `ticket` or of its followers may run here.
-fn may_run(cx: &Context, tickets: &Locals, ticket: &TicketName) -> bool {
+/// Whether anything of `ticket` or of its followers may run here; with `excuses_silence`, other than on silent nodes.
+fn may_run(cx: &Context, tickets: &Locals, ticket: &TicketName, excuses_silence: bool) -> bool {
     let itself = tickets.get(ticket).is_some_and(|local| match local.state {
         State::Idle => local.report.as_ref().is_some_and(|it| it.armed.is_some() || it.fencing.is_some()),
         State::Stopped { .. } => false,
+        State::Fencing { .. } | State::Leaving(.., Stage::Fencing) if excuses_silence => {
+            cx.reviews.of(ticket).awaits_silent_nodes != Some(cx.ownership(ticket).token())
+        }
         _ => true,
     });
-    itself || cx.settings.dependencies.followers(ticket).iter().any(|follower| may_run(cx, tickets, follower))
+    let followers = cx.settings.dependencies.followers(ticket);
+    itself || followers.iter().any(|follower| may_run(cx, tickets, follower, excuses_silence))
 }
 
 // `after`: the holder of a ticket is asked whether it has started.
@@ -253,6 +263,12 @@ fn serve_dependents(
     let own = tickets.get(ticket).and_then(|local| local.state.tenure()).map(|tenure| tenure.terms.token);
     let awaited = awaited(tickets, ticket);
     let seen = Some((presence, cx.ownership(ticket).held().map(|tenancy| tenancy.token)));
+    let skips_stop = cx.intent(ticket).is_some_and(Intent::skips_stop);
+    if core::mem::replace(&mut awaited.skips_stop, skips_stop) != skips_stop {
+        for follower in Arc::clone(&cx.settings.dependencies).with_followers(ticket).skip(1) {
+            cx.drive_soon(now, follower);
+        }
+    }
     if core::mem::replace(&mut awaited.seen, seen) != seen {
         for dependent in Arc::clone(&cx.settings.dependencies).dependents(ticket) {
             cx.drive_soon(now, dependent);

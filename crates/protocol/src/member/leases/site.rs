@@ -16,6 +16,7 @@ use super::heartbeats::Heartbeats;
 use super::readiness::{self, CHECK_AGAIN};
 use super::related::{Related, Started};
 use super::rest;
+use super::takers;
 use super::tenure::{FORGIVEN_AFTER, Progress, START_AGAIN, Tenure};
 use super::ticket::{Delay, Local, Readiness, Stage, State, Waiter};
 use crate::attributes::Occasion;
@@ -58,7 +59,12 @@ impl Site<'_> {
     pub(crate) fn step(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Soonest {
         let mut soonest = Soonest::default();
         if local.drill.is_some() {
-            let has_successor = !self.successors(now, ticket).is_empty();
+            let mut successors = self.successors(now, ticket);
+            successors.retain(|site| {
+                local.state.tenure().is_none()
+                    || takers::may_hand_over(self.cx, now, ticket, *site, self.fence_up)
+            });
+            let has_successor = takers::has_taker(self.cx, now, ticket, local, &successors);
             drill::step(self.cx, now, ticket, local, has_successor, &mut soonest);
         }
         let state = core::mem::take(&mut local.state);
@@ -93,7 +99,12 @@ impl Site<'_> {
             State::Held(tenure) => self.step_held(now, ticket, tenure, local, soonest),
             State::Leaving(tenure, why, stage) => {
                 let deadline = deadlines::leaving_until(self.cx, ticket, &tenure, stage);
-                if deadline.has_passed(now) {
+                // Silent nodes fence by their own deadlines, so only the expiry of the lease can end this wait.
+                let is_hopeless = stage == Stage::Fencing
+                    && tenure.terms.takeover == Takeover::Timed
+                    && self.cx.reviews.of(ticket).awaits_silent_nodes == Some(tenure.terms.token)
+                    && !planted!(SilentNodeAwaited);
+                if deadline.has_passed(now) || is_hopeless {
                     return self.lose(ticket, tenure, FenceReason::Lost);
                 }
                 soonest.deadline(deadline);
@@ -216,8 +227,10 @@ impl Site<'_> {
         if self.skips_stop(ticket) { FenceReason::Revoked } else { FenceReason::Release }
     }
 
+    /// A leader is fenced only after its followers, so `--no-stop` covers those too.
     fn skips_stop(&self, ticket: &TicketName) -> bool {
-        self.cx.intent(ticket).is_some_and(Intent::skips_stop)
+        let mut covering = self.cx.settings.dependencies.leaders(ticket).chain([ticket]);
+        covering.any(|name| self.cx.intent(name).is_some_and(Intent::skips_stop))
     }
 
     /// The tenure is over for good: whatever arrives later revives nothing.
@@ -364,15 +377,15 @@ impl Site<'_> {
         // It may run where it was held as a manual ticket.
         let is_free = self.cx.claimants(ticket).next().is_none();
         let token = self.cx.ownership(ticket).token();
-        let occasion = self.occasion(ticket, intent, local.last_tenure(token).unwrap_or(token));
+        let occasion = self.occasion(ticket, local, intent, local.last_tenure(token).unwrap_or(token));
         let is_able = || self.cx.firm_hindrance(now, ticket, self.fence_up, occasion).is_none();
         (is_wanted && is_free && !self.cx.awaits_settings() && is_able()).then_some(preferred)
     }
 
     /// Why this site would acquire the ticket, whose last lease had the token `last`.
-    fn occasion(&self, ticket: &TicketName, intent: Option<&Intent>, last: Token) -> Occasion {
+    fn occasion(&self, ticket: &TicketName, local: &Local, intent: Option<&Intent>, last: Token) -> Occasion {
         match intent.filter(|_| !self.proposer.grants(ticket)) {
-            Some(intent) => Occasion::of(intent, self.cx.me(), last),
+            Some(intent) => Occasion::of(intent, self.cx.me(), last, local.lapsed || local.resting.is_some()),
             // The quorum's attributes are tested when the grant is written.
             None => {
                 if intent.is_some() {
@@ -402,7 +415,10 @@ impl Site<'_> {
         let is_behind = local.resting.is_some() || self.cx.own_state(ticket, self.fence_up).is_unready;
         let rank = self.cx.settings.candidate_rank(ticket, preferred, self.cx.me(), is_behind);
         // A follower has no other candidate than the site of its leader.
-        let rank = if self.related.leader.is_some() || local.lapsed { 0 } else { rank };
+        let is_first = self.related.leader.is_some()
+            || local.lapsed
+            || (!is_behind && takers::has_target_dropped_out(self.cx, now, ticket, local, soonest));
+        let rank = if is_first { 0 } else { rank };
         // All ranks begin to look at `after` together, so that all of them wait for it, or none.
         let first = if self.cx.settings.dependencies.needs(ticket).after.is_empty() { rank } else { 0 };
         if self.is_hindered(now, ticket, local, first, soonest)
@@ -504,7 +520,8 @@ impl Site<'_> {
         let checking = ahead.saturating_sub(u64::from(self.better_site_gave_up(ticket, rank)));
         let checks = self.cx.check_within(ticket).times(checking);
         let since = *local.eligible.get_or_insert(now);
-        let ranked = steps.plus(checks).plus(self.courtesy(ticket, local));
+        let ranked =
+            steps.plus(checks).plus(if rank == 0 { Span::ZERO } else { self.courtesy(ticket, local) });
         let at = since.boot.plus(match self.flap_delay(ticket, local) {
             None => ranked,
             Some(delay) if local.resting.is_none() && rest::was_last_holder(self.cx, ticket) => delay,
@@ -533,9 +550,6 @@ impl Site<'_> {
     /// How much longer another site has for a ticket that a command or this site has just given it: the network may be slower than
     /// expected.
     fn courtesy(&self, ticket: &TicketName, local: &Local) -> Span {
-        if self.related.leader.is_some() {
-            return Span::ZERO;
-        }
         let (me, last) =
             (self.cx.me(), local.last_tenure(self.cx.ownership(ticket).token()).unwrap_or_default());
         let given = |intent: &Intent| {
@@ -596,7 +610,13 @@ impl Site<'_> {
             return;
         }
         let is_listed = self.cx.settings.tickets.contains_key(ticket);
-        let hindrance = self.cx.hindrance(now, ticket, self.fence_up, Occasion::Held);
+        // The asker knows whether a command overrides prerequisites, until the ticket is free for this site.
+        let (intent, ownership) = (self.cx.intent(ticket), self.cx.ownership(ticket));
+        let is_awaited = ownership.held().is_none()
+            && intent.is_some_and(|it| it.wanted.preferred() == Some(Some(self.cx.me())));
+        let occasion =
+            if is_awaited { self.occasion(ticket, local, intent, ownership.token()) } else { Occasion::Held };
+        let hindrance = self.cx.hindrance(now, ticket, self.fence_up, occasion);
         let rests = local.resting.is_some() && !rest::may_end_early(self.cx, now, ticket);
         let after = self.related.consult(soonest);
         let depends = after == Started::No || self.cx.rules(now).check_leader(ticket, self.cx.me()).is_err();
@@ -608,7 +628,10 @@ impl Site<'_> {
             (Some(refusal), _) => Some(refusal),
             (None, Readiness::Failed(at)) if failed(at) => Some(Refusal::CheckFailed),
             (None, _) => {
-                readiness::forget_old_pass(now, local);
+                // A new check would interrupt the acquisition that is under way.
+                if !is_awaited || self.proposer.round_for(ticket).is_none() {
+                    readiness::forget_old_pass(now, local);
+                }
                 let is_ready = readiness::is_ready(self.cx, now, ticket, local, &mut Soonest::default());
                 if !is_ready || after == Started::Unknown {
                     return;
@@ -675,7 +698,8 @@ impl Site<'_> {
                     .last_tenure(found.token())
                     .filter(|_| !planted!(GrantUsedUp))
                     .unwrap_or(found.token());
-                let (occasion, today) = (self.occasion(ticket, Some(&wish), last), self.cx.rules(now).today);
+                let (occasion, today) =
+                    (self.occasion(ticket, local, Some(&wish), last), self.cx.rules(now).today);
                 if self
                     .cx
                     .settings
@@ -899,6 +923,7 @@ impl Site<'_> {
             }
             (State::Stopped { token, .. }, Ownership::Free { .. }) if aim == Aim::Release(token) => {
                 self.cx.note(Note::Released(ticket.clone(), token));
+                local.poll = None;
                 if self.flap_delay(ticket, local).is_some() {
                     self.cx.note(Note::Flapping(ticket.clone()));
                 }
@@ -1129,7 +1154,7 @@ impl Site<'_> {
         let aim = if local.drill.is_some() {
             None
         } else if local.waiters.is_empty() {
-            self.reason_to_renew(now, ticket, &mut tenure, soonest)
+            self.reason_to_renew(now, ticket, &mut tenure, local, soonest)
         } else {
             Some(Aim::Settle)
         };
@@ -1148,9 +1173,11 @@ impl Site<'_> {
     ) -> Option<(GiveUp, Option<Key>)> {
         let (me, state) = (self.cx.me(), self.cx.own_state(ticket, self.fence_up));
         let why = self.cx.rules(now).reason_to_leave(ticket, me, tenure.terms.token, state)?;
-        let is_ordered = !self.cx.departing && self.cx.settings.status(me) != MemberStatus::Leaving;
+        let is_ordered = !self.cx.departs() && self.cx.settings.status(me) != MemberStatus::Leaving;
         let key = match why {
             GiveUp::Revoked | GiveUp::Vacate => Some(Key::Intent(ticket.clone())),
+            GiveUp::Unconfigured | GiveUp::Unmet if self.cx.lacks_settings() => return None,
+            GiveUp::Standby if self.cx.reviews.is_reset_due => return Some((GiveUp::Reset, None)),
             GiveUp::Standby => is_ordered.then_some(Key::Standby(me)),
             GiveUp::Unmet => self.cx.attributes(ticket, me).map(|_| Key::Attributes(ticket.clone(), me)),
             _ => None,
@@ -1189,6 +1216,7 @@ impl Site<'_> {
         now: Now,
         ticket: &TicketName,
         tenure: &mut Tenure,
+        local: &mut Local,
         soonest: &mut Soonest,
     ) -> Option<Aim> {
         if self.heartbeats.is_barred() || self.proposer.round_for(ticket).is_some() {
@@ -1226,7 +1254,7 @@ impl Site<'_> {
         if self.should_widen(now, ticket, tenure, soonest) {
             return Some(Aim::Renew);
         }
-        self.ask_failback(now, ticket, tenure, soonest);
+        self.ask_failback(now, ticket, tenure, local, soonest);
         None
     }
 
@@ -1252,7 +1280,14 @@ impl Site<'_> {
     }
 
     /// Asks the preferred site now and then whether it would take the ticket back.
-    fn ask_failback(&mut self, now: Now, ticket: &TicketName, tenure: &mut Tenure, soonest: &mut Soonest) {
+    fn ask_failback(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        tenure: &mut Tenure,
+        local: &mut Local,
+        soonest: &mut Soonest,
+    ) {
         let wanted = self.cx.intent(ticket).and_then(|intent| intent.wanted.preferred());
         let Some(Some(site)) = wanted else { return };
         let failback = self.cx.settings.tickets.get(ticket).is_some_and(|t| t.failback);
@@ -1261,10 +1296,8 @@ impl Site<'_> {
         if !failback || idle || !conditions::could_take(self.cx, now, ticket, site) {
             return;
         }
-        if tenure.is_failback_due(now) {
-            let id = self.cx.request_id();
-            self.cx.send(site, Body::Willing { ticket: ticket.clone(), id });
-            tenure.failback = Some(id);
+        if tenure.is_failback_due(now) && takers::may_hand_over(self.cx, now, ticket, site, self.fence_up) {
+            tenure.failback = Some(takers::ask(self.cx, now, ticket, local, site));
         }
         soonest.boot(tenure.failback_at());
     }
@@ -1544,7 +1577,9 @@ impl Site<'_> {
         if self.outbid_receipt(now, ticket, local, soonest) {
             return true;
         }
-        let unfinished = self.is_unfinished(ticket) && self.would_hold(now, ticket, local).is_none();
+        let is_unused = local.never_armed.is_some() && local.never_armed == self.own_tenure(ticket);
+        let unfinished =
+            (is_unused || self.is_unfinished(ticket)) && self.would_hold(now, ticket, local).is_none();
         let unsettled = unfinished || self.is_abandoned(ticket);
         if !unsettled {
             local.unsettled = None;
@@ -1650,7 +1685,8 @@ impl Site<'_> {
             || self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token))
     }
 
-    /// What a settling round chooses: what it finds, but a revoked ticket whose holder has gone is freed.
+    /// What a settling round chooses: what it finds. It frees a revoked ticket whose holder has gone, and a lease that this site has
+    /// proposed and no longer wants.
     fn settlement(&self, ticket: &TicketName, local: &Local, found: Ownership, intent: &Intent) -> Ownership {
         let Some(tenancy) = found.held() else { return found };
         let free = |proof| Ownership::Free {
@@ -1658,15 +1694,17 @@ impl Site<'_> {
             proof,
             takeovers: tenancy.takeovers.under(intent.version),
         };
-        if intent.wanted != Wanted::Revoked {
+        let is_revoked = intent.wanted == Wanted::Revoked;
+        let is_unused = tenancy.site == self.cx.me() && local.never_armed == Some(tenancy.token);
+        if is_unused && (is_revoked || local.unsettled.is_some()) {
+            return free(FreeReason::Never);
+        }
+        if !is_revoked {
             return found;
         }
         if tenancy.site == self.cx.me() {
             if planted!(WritesOffOwn) {
                 return free(FreeReason::Waited);
-            }
-            if local.never_armed == Some(tenancy.token) {
-                return free(FreeReason::Never);
             }
             // A leader is freed by its release alone, which waits for its followers.
             let leads = !self.cx.settings.dependencies.followers(ticket).is_empty();

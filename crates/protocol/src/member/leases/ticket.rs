@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use sitegate_types::{Boot, Deadline, Now, Table};
 
 use super::awaited::Awaited;
+use super::takers::Poll;
 use super::tenure::Tenure;
 use crate::event::CheckId;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};
@@ -66,6 +67,8 @@ pub(crate) struct Local {
     pub(crate) waiters: Vec<Waiter>,
     /// Who waits to hear whether this site would take it.
     pub(crate) askers: Vec<(MemberId, Nonce, RequestId)>,
+    /// This site's open question to the sites that might take the ticket from it.
+    pub(crate) poll: Option<Box<Poll>>,
     /// Whether this site has had to wait for a ticket of `after` as a candidate.
     pub(crate) delay: Delay,
     /// What is kept for the tickets that depend on it.

@@ -38,7 +38,10 @@ pub(crate) struct ManualSite<'a> {
 
 impl ManualSite<'_> {
     fn reason_to_disclaim(&self, now: Now, ticket: &TicketName) -> Option<GiveUp> {
-        self.cx.rules(now).reason_to_disclaim(ticket, self.cx.me(), self.cx.own_state(ticket, self.fence_up))
+        self.cx
+            .rules(now)
+            .reason_to_disclaim(ticket, self.cx.me(), self.cx.own_state(ticket, self.fence_up))
+            .filter(|_| !self.cx.lacks_settings())
     }
 
     /// Does whatever is to be done about the ticket now, and says when to look at it next. Idempotent.

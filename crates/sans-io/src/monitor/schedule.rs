@@ -1,62 +1,66 @@
 //! Which service is checked next, and when.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use alloc::collections::BTreeSet;
 
-use sitegate_fence_client::wire::Name;
-use tokio::time::Instant;
+use sitegate_types::{Boot, Name, Span};
 
 /// The shortest time between the beginnings of two checks: 40 a second, however many services there are.
-const GAP: Duration = Duration::from_millis(25);
+const GAP: Span = Span::from_millis(25);
 /// How many checks run at once. Only hooks that hang reach this limit.
 const AT_ONCE: usize = 32;
 
 /// A place in the schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Turn {
-    pub(super) at: Instant,
+pub struct Turn {
+    /// When the check is due.
+    pub at: Boot,
     /// The check does not queue behind overdue routine checks: it confirms a first failure, or follows a start.
-    pub(super) is_urgent: bool,
+    pub is_urgent: bool,
 }
 
+/// The checks that wait for their turn.
 #[derive(Debug, Default)]
-pub(super) struct Schedule {
-    routine: BTreeSet<(Instant, Name)>,
-    urgent: BTreeSet<(Instant, Name)>,
-    not_before: Option<Instant>,
+pub struct Schedule {
+    routine: BTreeSet<(Boot, Name)>,
+    urgent: BTreeSet<(Boot, Name)>,
+    not_before: Option<Boot>,
     running: usize,
 }
 
 impl Schedule {
-    pub(super) fn add(&mut self, turn: Turn, resource: Name) {
+    /// Schedules a check.
+    pub fn add(&mut self, turn: Turn, resource: Name) {
         self.queue(turn).insert((turn.at, resource));
     }
 
-    pub(super) fn remove(&mut self, turn: Turn, resource: Name) {
+    /// Withdraws a check that has not begun.
+    pub fn remove(&mut self, turn: Turn, resource: Name) {
         self.queue(turn).remove(&(turn.at, resource));
     }
 
     /// When [`pop`](Self::pop) returns a service; `None` if none waits, or too many checks run.
-    pub(super) fn due(&self) -> Option<Instant> {
+    #[must_use]
+    pub fn due(&self) -> Option<Boot> {
         let first = self.routine.first().into_iter().chain(self.urgent.first()).map(|(at, _)| *at).min();
         first.filter(|_| self.running < AT_ONCE).map(|at| self.not_before.map_or(at, |limit| limit.max(at)))
     }
 
     /// The service to check now. Each must be followed by one call of [`ended`](Self::ended).
-    pub(super) fn pop(&mut self, now: Instant) -> Option<Name> {
+    pub fn pop(&mut self, now: Boot) -> Option<Name> {
         self.due().filter(|due| *due <= now)?;
         let is_urgent = self.urgent.first().is_some_and(|(at, _)| *at <= now);
         let (_, resource) = self.queue(Turn { at: now, is_urgent }).pop_first()?;
-        self.not_before = Some(now + GAP);
+        self.not_before = Some(now.plus(GAP));
         self.running += 1;
         Some(resource)
     }
 
-    pub(super) fn ended(&mut self) {
+    /// Frees the place of a check that has ended.
+    pub fn ended(&mut self) {
         self.running -= 1;
     }
 
-    fn queue(&mut self, turn: Turn) -> &mut BTreeSet<(Instant, Name)> {
+    fn queue(&mut self, turn: Turn) -> &mut BTreeSet<(Boot, Name)> {
         if turn.is_urgent { &mut self.urgent } else { &mut self.routine }
     }
 }
@@ -65,20 +69,20 @@ impl Schedule {
 mod tests {
     use super::*;
 
-    fn all_due(at: Instant) -> Schedule {
+    fn all_due(at: Boot) -> Schedule {
         let mut schedule = Schedule::default();
         for number in 0..10_000 {
-            schedule.add(Turn { at, is_urgent: false }, Name::new(&format!("t{number}")).unwrap());
+            schedule.add(Turn { at, is_urgent: false }, Name::new(&alloc::format!("t{number}")).unwrap());
         }
         schedule
     }
 
     /// How many checks begin in `ms`, if each ends at once or never.
     fn begun(ms: u64, ends: bool) -> usize {
-        let start = Instant::now();
+        let start = Boot(1);
         let mut schedule = all_due(start);
         let begins = |elapsed: &u64| {
-            let begins = schedule.pop(start + Duration::from_millis(*elapsed)).is_some();
+            let begins = schedule.pop(start.plus(Span::from_millis(*elapsed))).is_some();
             if begins && ends {
                 schedule.ended();
             }
@@ -95,9 +99,9 @@ mod tests {
 
     #[test]
     fn a_failure_is_confirmed_before_overdue_routine_checks() {
-        let start = Instant::now();
+        let start = Boot(1);
         let (mut schedule, db, at) =
-            (all_due(start), Name::new("db").unwrap(), start + Duration::from_secs(2));
+            (all_due(start), Name::new("db").unwrap(), start.plus(Span::from_secs(2)));
         schedule.add(Turn { at, is_urgent: true }, db.clone());
         assert_ne!(schedule.pop(start), Some(db.clone()));
         assert_eq!(schedule.pop(at), Some(db));

@@ -1,0 +1,150 @@
+//! What a series of checks says about one service.
+
+use alloc::string::String;
+
+use sitegate_types::{Boot, Health, Span};
+
+/// How one service is monitored.
+#[derive(Clone, Copy, Debug)]
+pub struct Terms {
+    /// The time between two checks.
+    pub every: Span,
+    /// How long the service may take to come up again.
+    pub start_within: Span,
+    /// How long it may be down before the site gives the ticket up; `None` to keep the ticket.
+    pub failover_after: Option<Span>,
+}
+
+/// A result that is certain enough to report.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The service runs.
+    Up,
+    /// The service is down.
+    Down {
+        /// The cause.
+        why: String,
+        /// How long the site waits before it gives the ticket up. It does not wait for a service that nothing restarts.
+        failover_after: Option<Span>,
+        /// Whether that time is over.
+        is_due: bool,
+    },
+    /// Why the check gives no answer.
+    Unknown(String),
+}
+
+/// The recent checks of one service.
+#[derive(Debug, Default)]
+pub(super) struct Record {
+    /// Checks that have failed since the service was last up.
+    failures: u32,
+    down_since: Option<Boot>,
+    changing_since: Option<Boot>,
+    /// Whether the last check has found it ended.
+    has_ended: bool,
+}
+
+impl Record {
+    /// Adds the result of a check. One failure proves nothing, except that a hook has timed out: the service may be restarting.
+    pub(super) fn add(
+        &mut self,
+        now: Boot,
+        result: Result<Health, String>,
+        timed_out: bool,
+        terms: Terms,
+    ) -> Option<Verdict> {
+        let had_ended = core::mem::replace(&mut self.has_ended, matches!(result, Ok(Health::Ended(_))));
+        let down = |why, failover_after: Option<Span>, lasted| Verdict::Down {
+            why,
+            failover_after,
+            is_due: failover_after.is_some_and(|after| lasted >= after),
+        };
+        let (verdict, is_first_down) = match result {
+            Ok(Health::Up) => {
+                *self = Self::default();
+                return Some(Verdict::Up);
+            }
+            Ok(Health::Changing(_))
+                if now.since(*self.changing_since.get_or_insert(now)) < terms.start_within =>
+            {
+                return None;
+            }
+            Ok(Health::Ended(why)) if had_ended => {
+                (down(why, terms.failover_after.map(|_| Span::ZERO), Span::ZERO), false)
+            }
+            Ok(Health::Changing(why) | Health::Down(why) | Health::Ended(why)) => {
+                let lasted = now.since(*self.down_since.get_or_insert(now));
+                (down(why, terms.failover_after, lasted), lasted == Span::ZERO)
+            }
+            Err(why) => {
+                self.down_since = None;
+                (Verdict::Unknown(why), false)
+            }
+        };
+        self.failures = self.failures.saturating_add(1);
+        (timed_out || self.failures > 1 && !is_first_down).then_some(verdict)
+    }
+
+    /// Whether the last check was the first to fail.
+    pub(super) fn needs_confirmation(&self) -> bool {
+        self.failures == 1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The verdicts on checks a second apart, a letter each: up, changing, down, ended (`x`), error, timeout. `-` is no verdict, and
+    /// `F` a failover that is due after 2 s.
+    fn verdicts(checks: &str) -> String {
+        let mut record = Record::default();
+        let terms = Terms {
+            every: Span::from_secs(1),
+            start_within: Span::from_secs(3),
+            failover_after: Some(Span::from_secs(2)),
+        };
+        let verdict = |(second, check)| {
+            let result = match check {
+                'u' => Ok(Health::Up),
+                'c' => Ok(Health::Changing(String::new())),
+                'd' => Ok(Health::Down(String::new())),
+                'x' => Ok(Health::Ended(String::new())),
+                _ => Err(String::new()),
+            };
+            match record.add(Boot(1).plus(Span::from_secs(second)), result, check == 't', terms) {
+                None => '-',
+                Some(Verdict::Up) => 'u',
+                Some(Verdict::Down { failover_after: Some(Span::ZERO), is_due: true, .. }) => 'x',
+                Some(Verdict::Down { is_due: true, .. }) => 'F',
+                Some(Verdict::Down { .. }) => 'd',
+                Some(Verdict::Unknown(_)) => '?',
+            }
+        };
+        (0..).zip(checks.chars()).map(verdict).collect()
+    }
+
+    #[test]
+    fn one_failure_raises_nothing_and_one_success_ends_everything() {
+        assert_eq!(verdicts("ududddu"), "u-u-dFu");
+        assert_eq!(verdicts("eueeu"), "-u-?u");
+    }
+
+    #[test]
+    fn a_service_has_ended_only_if_two_checks_in_a_row_say_so() {
+        assert_eq!(verdicts("xuxxudxdxx"), "-u-xu-dFFx");
+    }
+
+    #[test]
+    fn a_check_without_an_answer_never_counts_as_down() {
+        assert_eq!(verdicts("t"), "?");
+        assert_eq!(verdicts("ddtedd"), "-d??-d");
+    }
+
+    #[test]
+    fn a_restart_may_take_as_long_as_a_start_and_a_crash_loop_is_down() {
+        assert_eq!(verdicts("cccu"), "---u");
+        assert_eq!(verdicts("ccccc"), "----d");
+        assert_eq!(verdicts("dcd"), "--F");
+    }
+}

@@ -1,0 +1,41 @@
+//! What a site does about the findings of its fence daemon, and about its own.
+
+use sitegate_protocol::{NoReceipt, Reviews, Table, TicketName, Token};
+
+/// A finding that the site acts on.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Finding {
+    /// The fence daemon could not arm any ticket.
+    CannotArm,
+    /// A stop has failed, and the host is about to be reset.
+    ResetDue,
+    /// A start of the ticket would fail.
+    NotReady(TicketName),
+    /// A fence of the ticket would end without a receipt.
+    NoReceipt(TicketName, NoReceipt),
+    /// The fence of this token waits only for nodes that do not contact the seat.
+    AwaitsNodes(TicketName, Token),
+    /// The service has been down for its `failover-after`.
+    FailoverDue(TicketName, Token),
+}
+
+/// Sorts `findings` into the protocol's part, and the failovers that are due.
+pub(super) fn sort(findings: impl IntoIterator<Item = Finding>) -> (Reviews, Table<TicketName, Token>) {
+    let (mut reviews, mut failovers) = (Reviews::default(), Table::default());
+    for finding in findings {
+        match finding {
+            Finding::CannotArm => reviews.cannot_arm = true,
+            Finding::ResetDue => reviews.is_reset_due = true,
+            Finding::NotReady(ticket) => reviews.tickets.or_default(ticket).is_unready = true,
+            Finding::NoReceipt(ticket, why) => {
+                let known = &mut reviews.tickets.or_default(ticket).no_receipt;
+                *known = Some(known.map_or(why, |known| known.min(why)));
+            }
+            Finding::AwaitsNodes(ticket, token) => {
+                reviews.tickets.or_default(ticket).awaits_silent_nodes = Some(token);
+            }
+            Finding::FailoverDue(ticket, token) => drop(failovers.insert(ticket, token)),
+        }
+    }
+    (reviews, failovers)
+}

@@ -1,0 +1,115 @@
+//! The fence daemon's monitor and findings. Only services that have died are monitored, so healthy ones cost a run nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sitegate_deadman::State;
+use sitegate_sans_io::monitor::{Monitor, Terms, Verdict};
+use sitegate_sans_io::site::Finding;
+use sitegate_types::{Activity, Health, Name, Notice, Span, Token};
+
+use super::Fencing;
+use crate::fence_request::Message;
+use crate::world::{Happening, World};
+
+pub(crate) const TERMS: Terms = Terms {
+    every: Span::from_secs(1),
+    start_within: Span::from_secs(2),
+    failover_after: Some(Span::from_secs(3)),
+};
+
+/// The state of one process of the fence daemon.
+#[derive(Default)]
+pub(crate) struct Supervision {
+    monitor: Monitor,
+    failovers: BTreeMap<Name, Token>,
+    resets: BTreeSet<Name>,
+}
+
+impl World {
+    /// A service that has started at `i` dies. False if there is none.
+    pub(crate) fn kill_service(&mut self, i: usize) -> bool {
+        let started = |(name, view): (&Name, sitegate_deadman::View<'_>)| match view.state {
+            State::Armed { token, activity: Activity::Started, .. } => Some((name.clone(), token)),
+            _ => None,
+        };
+        let services: Vec<_> =
+            self.nodes[i].fence.deadman().iter().flat_map(|it| it.views()).filter_map(started).collect();
+        if services.is_empty() {
+            return false;
+        }
+        let (name, token) = self.rng.pick(&services);
+        let now = self.nodes[i].now(self.time).boot;
+        self.nodes[i].fence.supervision.monitor.watch(name, *token, now);
+        self.check_service(i);
+        true
+    }
+
+    /// Runs the check that is due, if one is.
+    pub(super) fn check_service(&mut self, i: usize) {
+        let now = self.nodes[i].now(self.time).boot;
+        if let Some(check) = self.nodes[i].fence.supervision.monitor.begin(now) {
+            let result = match if self.calm { 9 } else { self.rng.range(0, 10) } {
+                0 => Ok(Health::Up),
+                1 => Ok(Health::Changing(String::new())),
+                2 => Ok(Health::Ended(String::new())),
+                3 => Err(String::new()),
+                _ => Ok(Health::Down(String::new())),
+            };
+            let supervision = &mut self.nodes[i].fence.supervision;
+            match supervision.monitor.end(now, &check, (result, false), TERMS) {
+                Some(Verdict::Up) => self.forget_service(i, &check.resource),
+                Some(Verdict::Down { is_due: true, .. })
+                    if !supervision.failovers.contains_key(&check.resource) =>
+                {
+                    supervision.failovers.insert(check.resource, check.token);
+                    self.coverage.met("fence", &"FailoverDue");
+                    self.report_findings(i);
+                }
+                _ => {}
+            }
+        }
+        let node = &self.nodes[i];
+        if let Some(due) = node.fence.supervision.monitor.due() {
+            let (at, generation) = (node.clocks.boot.when(due.0).max(self.time + 1), node.fence.generation);
+            self.schedule(at, Happening::Fenced { node: i, generation, fencing: Fencing::Check });
+        }
+    }
+
+    /// The service has recovered, or is being stopped.
+    pub(crate) fn forget_service(&mut self, i: usize, name: &Name) {
+        let supervision = &mut self.nodes[i].fence.supervision;
+        supervision.monitor.forget(name);
+        if supervision.failovers.remove(name).is_some() {
+            self.report_findings(i);
+        }
+    }
+
+    pub(super) fn announce_reset(&mut self, i: usize, name: Name) {
+        self.coverage.met("fence", &"ResetDue");
+        self.nodes[i].fence.supervision.resets.insert(name);
+        self.report_findings(i);
+    }
+
+    pub(super) fn supervise(&mut self, i: usize, notice: &Notice) {
+        match notice {
+            Notice::Fencing { resource, .. } => self.forget_service(i, resource),
+            Notice::Receipt(_) | Notice::FenceFailed { .. }
+                if self.nodes[i].fence.supervision.resets.remove(notice.resource()) =>
+            {
+                self.report_findings(i);
+            }
+            _ => {}
+        }
+    }
+
+    /// The fence daemon's current findings.
+    pub(crate) fn findings(&self, i: usize) -> Vec<Finding> {
+        let Supervision { failovers, resets, .. } = &self.nodes[i].fence.supervision;
+        let failovers = failovers.iter().map(|(name, token)| Finding::FailoverDue(name.clone(), *token));
+        failovers.chain(resets.first().map(|_| Finding::ResetDue)).collect()
+    }
+
+    fn report_findings(&mut self, i: usize) {
+        self.tell_site_pump(i, Message::Found(self.findings(i)));
+    }
+}
