@@ -12,3 +12,4 @@ mod history;
 mod members;
 mod on_call;
 mod recover;
+mod stops;

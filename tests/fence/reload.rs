@@ -356,10 +356,12 @@ async fn a_start_with_a_missing_program_is_a_finding_until_a_reload_passes() {
     fs::remove_dir_all(site.path("old")).unwrap();
     let _connected = site.up().await;
     let mut findings = crate::findings::Findings::of(&site).await;
-    assert!(findings.are(&[Kind::ConfigError]).await.contains("old/start"));
+    assert!(findings.are(&[Kind::ConfigError, Kind::NotReady]).await.contains("old/start"));
     configure_version(&site, "new");
     site.reload().await;
     findings.are(&[]).await;
+    fs::remove_dir_all(site.path("new")).unwrap();
+    assert!(findings.are(&[Kind::NotReady]).await.contains("new/start"), "an idle site keeps testing");
 }
 
 #[tokio::test]

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_protocol::{
-    Attributes, Hindrance, Intent, MemberId, Occasion, Ownership, Refusal, Registers, Rules, Settings,
-    SiteState, StandbyMode, StandingView, TicketName,
+    Attributes, Hindrance, Intent, MemberId, NoReceipt, Occasion, Ownership, Refusal, Registers, Rules,
+    Settings, SiteState, StandbyMode, StandingView, TicketName,
 };
 
 use crate::prospects::Prospects;
@@ -102,6 +102,15 @@ impl<'f> Facts<'f> {
         let hindrance = self.rules().hindrance(ticket, view.me, state, Occasion::Held);
         let refusal = hindrance.map(|why| why.refusal()).filter(|why| *why != Refusal::Unmet);
         refusal.or(local.resting.then_some(Refusal::Resting))
+    }
+
+    /// Why this site could not prove that it has stopped `ticket` and its followers. Its own state is newer than its last report.
+    #[must_use]
+    pub fn own_lack_of_receipt(&self, ticket: &TicketName) -> Option<NoReceipt> {
+        let view = &self.snapshot.view;
+        let is_here = |name: &&TicketName| self.ownership(name).held().is_some_and(|it| it.site == view.me);
+        let group = self.settings.dependencies.with_followers(ticket).filter(is_here);
+        group.filter_map(|name| SiteState::reviewed(self.settings, &view.reviews, name).no_receipt()).min()
     }
 
     pub(crate) fn ticket(&self, name: &TicketName) -> Option<&'f Ticket> {

@@ -110,8 +110,10 @@ impl Formation<'_> {
         let is_up = |member: &Seen<'_>| {
             member.is_reachable || self.members.iter().any(|witness| witness.reaches(member.id) == Some(true))
         };
+        // A member that cannot commit sends no heartbeats, and its links are not at fault.
+        let is_mute = |member: &Seen<'_>| member.readiness().is_some_and(|it| it.cannot_commit);
         let text = match (one.reaches(other.id), other.reaches(one.id)) {
-            _ if !is_up(one) || !is_up(other) => return None,
+            _ if !is_up(one) || !is_up(other) || is_mute(one) || is_mute(other) => return None,
             (Some(false), Some(true)) => format!("{} receives nothing from {}", one.name(), other.name()),
             (Some(true), Some(false)) => format!("{} receives nothing from {}", other.name(), one.name()),
             (Some(false), _) | (_, Some(false)) => {

@@ -68,6 +68,12 @@ impl Prospects {
         self.member(member).is_some_and(|it| it.state.cannot_commit)
     }
 
+    /// Whether `member` is reachable. One that does not vote sends no heartbeats, so its connections count.
+    #[must_use]
+    pub fn is_reachable(&self, member: MemberId) -> bool {
+        self.member(member).is_some_and(|it| it.is_reachable)
+    }
+
     pub(crate) fn member(&self, id: MemberId) -> Option<&Participant> {
         self.members.iter().find(|member| member.id == id)
     }
@@ -94,7 +100,8 @@ impl Participant {
         let is_offered = |other: &Seen<'_>| {
             let is_stuck = other.readiness().is_some_and(|it| it.cannot_commit);
             let is_refused = member.reaches(other.id) == Some(false)
-                || report.is_some_and(|it| it.readiness.quarantined.contains(&other.id));
+                || member.quarantines(other.id)
+                || other.quarantines(member.id);
             (other.is_reachable || relays(other)) && !is_stuck && !is_refused
         };
         let quorum = Quorum::count(

@@ -73,7 +73,7 @@ pub const TICKET: Table<Terms> = Table {
             "Takeover order, after the site named in the last grant or move. Unlisted sites come last.",
             [], it => it.order => |all| list(all)),
         key!("failback", "`false`",
-            "Move the ticket back when the preferred site can take it again.",
+            "Move the ticket back when the preferred site can take it and its followers again, and the holder can prove its stop.",
             [], it => it.failback => ToString::to_string),
         key!("never", "none", "Sites that may not hold the ticket.", [], it => it.never => |all| list(all)),
         key!("only", "none",

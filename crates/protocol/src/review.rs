@@ -40,6 +40,8 @@ pub enum NoReceipt {
     BrokenPlan,
     /// A node that may run the ticket does not contact the seat, or the seat does not trust its roll.
     Nodes,
+    /// The holder says so when it is asked, and its report does not have the reason.
+    Unstated,
 }
 
 impl Reviews {

@@ -17,6 +17,8 @@ pub const SILENT_AFTER: Span = Span::from_secs(5);
 pub const NODES_MAX: usize = 5000;
 /// The leases of manual tickets never end, and there is no waiting for that.
 pub const HORIZON_MAX: Span = Span::from_secs(600);
+/// A doubt that ends within this only delays a receipt, as a slow stop would.
+const BRIEF_DOUBT: Span = Span::from_secs(15);
 
 /// The enrolments, and what the nodes have said last.
 #[derive(Clone, Debug)]
@@ -295,11 +297,11 @@ impl Roll {
         silent
     }
 
-    /// Whether a receipt for `ticket` needs a silent node, an operator, or the end of the doubt.
+    /// Whether a receipt for `ticket` needs a silent node, an operator, or the end of a long doubt.
     #[must_use]
     pub fn is_blocked(&self, now: Now, ticket: &Name) -> bool {
         self.stored.is_lost
-            || !self.is_settled(now)
+            || self.doubt(now).is_some_and(|doubt| doubt.remaining(now) > BRIEF_DOUBT)
             || self.enrolled(ticket).iter().any(|enrolment| self.is_silent(now, &enrolment.node))
     }
 

@@ -21,10 +21,14 @@ pub(crate) enum LevelEnd {
 impl World {
     pub(crate) fn begin_order(&mut self, i: usize, order: Directive) {
         let generation = self.nodes[i].fence.generation;
+        let is_staged = self.nodes[i].fence.unstoppable.is_some();
         let (takes, fencing) = match order {
             Directive::Kill { run, resource, until, .. } => {
                 let left = until.remaining(self.nodes[i].clocks.now(self.time));
-                (self.fence_time(i, left.as_nanos()), Fencing::Killed(run, resource))
+                (
+                    if is_staged { MS } else { self.fence_time(i, left.as_nanos()) },
+                    Fencing::Killed(run, resource),
+                )
             }
             Directive::Level { run, resource, level, .. } => {
                 if self.hangs(i, &resource, level) {
@@ -32,7 +36,6 @@ impl World {
                 }
                 let within = self.plan.fence.stretched(self.nodes[i].edits.long_plan).levels[level];
                 let now = self.nodes[i].now(self.time);
-                let is_staged = self.nodes[i].fence.unstoppable.is_some();
                 if self.is_last(level + 1) && (self.is_stuck(i) || is_staged) {
                     let pump = self.nodes[i].fence.pump.iter_mut();
                     pump.for_each(|pump| pump.precedes_reset(now, &resource, run, Span::from_nanos(within)));

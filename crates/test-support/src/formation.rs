@@ -6,6 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -180,9 +181,27 @@ impl Formation {
         } else {
             self.path(host)
         };
-        let mut command = installed(name);
+        // With SIGXFSZ ignored, `break_disk` makes writes fail.
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]).arg(installed(name).get_program());
         command.arg("--config").arg(file).env_remove("NOTIFY_SOCKET");
         command
+    }
+
+    /// From now on, every write of the member at `host` to a file fails.
+    pub fn break_disk(&self, host: &str) {
+        let member = Pid::from_child(&self.daemons[host].last().unwrap().0);
+        prlimit(Some(member), Resource::Fsize, Rlimit { current: Some(0), maximum: None }).unwrap();
+    }
+
+    /// Kills the member at `host`, and starts it again once `meanwhile` has returned. Its fence daemon goes on.
+    pub fn restart_member(&mut self, host: &str, meanwhile: impl FnOnce(&Self)) {
+        self.daemons.get_mut(host).unwrap().pop();
+        meanwhile(self);
+        let member =
+            Process::logging(&mut self.daemon(host, "sitegated"), &self.path(&format!("{host}/log")));
+        self.daemons.get_mut(host).unwrap().push(member);
+        wait_for(host, || (self.run(host, "status").code == Some(0)).then_some(()));
     }
 
     pub fn kill(&mut self, host: &str) {

@@ -88,6 +88,18 @@ fn it_follows_the_fence_agent_api() {
 }
 
 #[test]
+fn no_reboot_undoes_the_revoke_of_an_operator() {
+    let formation = formation("8s");
+    NODES.iter().for_each(|node| grant(&formation, node));
+    formation.ok("paris", "revoke node/lyon --no-stop --reason disks");
+    for _ in 0..2 {
+        expect(&formation, "action=reboot plug=lyon", 0, "lyon stays off");
+    }
+    expect(&formation, "action=on plug=lyon", 1, "an operator has revoked node/lyon");
+    assert_eq!(ticket(&formation, "lyon")["wanted"], "revoked");
+}
+
+#[test]
 fn of_two_nodes_that_fence_each_other_one_survives() {
     let formation = formation("8s");
     let rounds = std::env::var("DUELS").map_or(5, |rounds| rounds.parse().unwrap());

@@ -123,6 +123,15 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
 }
 
 #[test]
+fn a_standby_without_enough_nodes_is_no_target() {
+    let (fixture, _daemons, [_first, second]) = running();
+    fixture.shown("paris", &["move", "db", "--to", "lyon"]);
+    drop(second);
+    fixture.wait_for_log("lyon", &["no-failover-target", "paris is not ready"]);
+    fixture.wait_for_log("paris", &["cannot-acquire", "it needs 2 nodes"]);
+}
+
+#[test]
 fn a_node_that_has_left_runs_nothing_and_blocks_no_move() {
     let (fixture, _daemons, [first, _second]) = running();
     for (command, is_running) in [("leave", false), ("return", true), ("leave", false)] {

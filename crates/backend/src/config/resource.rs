@@ -133,7 +133,7 @@ impl Resource {
         unusable
             .first()
             .map(|error| with_causes(error))
-            .or_else(|| starts.find_map(|step| step.driver.why_unready()))
+            .or_else(|| starts.find_map(|step| step.with_levels(self.plan.drivers()).why_unready()))
     }
 
     /// The drivers of its single hooks, then those of its single levels.

@@ -40,6 +40,7 @@ mod preview;
 mod purge;
 mod repeated;
 mod stops;
+mod successors;
 
 use many::Many;
 pub(super) use messages::{APPLIED_POLL, LOOK_EVERY};
@@ -469,6 +470,7 @@ impl Watched {
         let observed = self.api.look().await.ok();
         let tickets = observed.as_ref().map(|observed| &observed.snapshot.tickets);
         let last = messages::done(&self.command, self.request, done, tickets, &self.api.shared.names);
+        let last = successors::after(&self.api, &self.command, self.request, last).await;
         purge::after(&self.api, std::iter::once(&self.command), last).await
     }
 

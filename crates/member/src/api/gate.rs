@@ -38,7 +38,7 @@ pub(super) async fn stops(
                 open.entry(site).or_default().push(stop.ticket.to_string());
             }
         }
-        let Some((site, mut tickets)) = open.pop_first() else { return stops };
+        let Some((site, mut tickets)) = open.pop_first() else { return confirmed(api, stops).await };
         asked.insert(site);
         tickets.truncate(ASKED_MAX);
         let request = CommandRequest {
@@ -46,11 +46,36 @@ pub(super) async fn stops(
             site: Some(api.shared.names.name(site)),
             ..CommandRequest::new(Command::Grant)
         };
-        for refusal in verdict_of(api, site, &request).await.unwrap_or_default().refusals {
-            let Progress::TicketRefused { ticket, .. } = refusal else { continue };
-            failed.extend(TicketName::new(&ticket).map(|ticket| (site, ticket)));
+        failed.extend(refused_by(api, site, &request).await.into_iter().map(|ticket| (site, ticket)));
+    }
+}
+
+/// `stops`, once each holder has confirmed that it could give a receipt. Its report trails a reload, and that of an older release does
+/// not say.
+async fn confirmed(api: &Api, mut stops: Vec<Stop>) -> Vec<Stop> {
+    let gives_receipt =
+        |stop: &Stop| matches!(stop.then, Outcome::Starts(Start { route: Route::Receipt(_), .. }));
+    let holders: BTreeSet<MemberId> =
+        stops.iter().filter(|it| gives_receipt(it)).map(|it| it.holder).collect();
+    for holder in holders {
+        let held = stops.iter().filter(|it| it.holder == holder && gives_receipt(it));
+        let tickets = held.take(ASKED_MAX).map(|it| it.ticket.to_string()).collect();
+        let refused =
+            refused_by(api, holder, &CommandRequest { tickets, ..CommandRequest::new(Command::Move) }).await;
+        for stop in stops.iter_mut().filter(|it| refused.contains(&it.ticket)) {
+            stop.then = Outcome::Nowhere(Obstacle::NoReceipt(holder, NoReceipt::Unstated));
         }
     }
+    stops
+}
+
+/// The tickets of `request` that `site` objects to. A site that does not answer is judged by its report.
+async fn refused_by(api: &Api, site: MemberId, request: &CommandRequest) -> BTreeSet<TicketName> {
+    let refusals = verdict_of(api, site, request).await.unwrap_or_default().refusals;
+    let ticket = |line| {
+        if let Progress::TicketRefused { ticket, .. } = line { TicketName::new(&ticket).ok() } else { None }
+    };
+    refusals.into_iter().filter_map(ticket).collect()
 }
 
 /// The first few of `stops`, each with what becomes of it.
@@ -87,6 +112,7 @@ pub(super) fn remedy(api: &Api, stop: &Stop) -> String {
         NoReceipt::BrokenPlan => {
             format!("put the old programs back, or run `sitegate reload --replace-plan {ticket}` at {holder}")
         }
+        NoReceipt::Unstated => format!("clear the problems of {holder}"),
         NoReceipt::Nodes => format!(
             "bring the node back, or make sure that it is off and run `sitegate fence attest-nodes` at {holder}"
         ),

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use sitegate_api::{Command as Kind, CommandRequest, Progress, SiteVerdict};
+use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode, SiteVerdict};
+use sitegate_assess::Obstacle;
 use sitegate_protocol::{Command, CommandRefusal, MemberId, Refusal, TicketName};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -56,6 +57,15 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
             let within_ms = plan.and_then(|plan| u64::try_from(plan.within.as_millis()).ok());
             verdict.fence_within_ms = verdict.fence_within_ms.max(within_ms);
             verdict.resets.extend(facts.resetting.get(name).map(ToString::to_string));
+            if let Some(why) =
+                model.own_lack_of_receipt(name).filter(|_| asked.command == Kind::Move && !is_new_site)
+            {
+                let text = outlook.prospects.describe(&Obstacle::NoReceipt(names.me(), why));
+                verdict.refusals.push(
+                    Progress::Refused { code: RefusalCode::Unwilling, text, hint: String::new() }
+                        .of_ticket(name),
+                );
+            }
             continue;
         }
         if !is_new_site || ticket.view.local.is_none() {

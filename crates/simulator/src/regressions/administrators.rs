@@ -141,6 +141,11 @@ fn a_revoke_without_a_stop_waits_for_no_stop_hook() {
         let is_fenced = |it: &Ownership| matches!(it, Ownership::Free { proof: FreeReason::Receipt, .. });
         assert!(matches!(s.answer(revoke), Some(Reply::Done(Done::Free(it))) if is_fenced(it)));
         s.grant();
+        assert_ne!(
+            s.intent(PARIS).vacate,
+            Some(Token(0)),
+            "a plain revoke by an older member would keep this mark"
+        );
         s.ask(LYON, Command::Revoke(db()));
         s.run(5 * SECOND);
         assert_eq!(s.state(PARIS), LocalState::Stopping, "the next revoke runs the hook again");

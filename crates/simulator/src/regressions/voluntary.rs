@@ -165,6 +165,7 @@ fn the_other_tickets_are_handed_over_before_a_failed_stop_resets_the_host() {
     s.grant();
     s.finish(PARIS, Command::Grant(app(), id_of(PARIS)));
     s.world.nodes[PARIS].fence.unstoppable = Some(db());
+    s.world.calm = true;
     s.ask(PARIS, Command::Revoke(db()));
     s.wait_for(10 * SECOND, "app is released", |s| {
         s.noted(PARIS, |it| matches!(it, Note::Released(name, _) if *name == app()))

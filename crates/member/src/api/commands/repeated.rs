@@ -56,15 +56,17 @@ async fn is_readmitted(api: &Api, member: MemberId) -> bool {
     let mut asked = None;
     while let Ok(observed) = api.look().await {
         let asked = *asked.get_or_insert(observed.now.boot);
-        let Some(peer) = observed.snapshot.view.peers.get(&member).filter(|peer| peer.readmitted) else {
+        let Some(peer) = observed.snapshot.view.peers.get(&member) else { break };
+        // It sends nothing while it waits for old leases to expire, and only a readmitted member does that.
+        let standing = api.members(&observed).into_iter().find(|it| it.id == member.get());
+        let standing = standing.and_then(|it| it.report?.standing);
+        let is_waiting = standing == Some(Standing::Settling)
+            || (peer.readmitted && standing.is_some_and(|it| it != Standing::Voting));
+        if !peer.readmitted && !is_waiting {
             break;
-        };
-        // It sends nothing while it waits for old leases to expire, and only a new installation does that.
-        let mut members = api.members(&observed).into_iter().filter(|it| it.id == member.get());
-        let is_settling = members.any(|it| {
-            it.reachable && it.report.and_then(|it| it.standing).is_some_and(|it| it != Standing::Voting)
-        });
-        if !peer.stranger && (is_settling || peer.heard.is_some_and(|heard| heard > asked)) {
+        }
+        let answers = api.outlook(&observed).is_ok_and(|it| it.prospects.is_reachable(member));
+        if !peer.stranger && ((is_waiting && answers) || peer.heard.is_some_and(|heard| heard > asked)) {
             return true;
         }
         if Instant::now() >= until {

@@ -123,7 +123,9 @@ impl Ticket {
             }
             Content::Released(of) => self.free(of.token, cx),
             Content::CheckFailedTooOften(failed) => {
-                let output = failed.why.as_ref().unwrap_or(&entry.text);
+                // Up to 0.2.0, only the text had the cause.
+                let in_text = || entry.text.split_once(": ").map_or(&*entry.text, |(_, output)| output);
+                let output = failed.why.as_deref().unwrap_or_else(in_text);
                 self.failure = Some(shortened(&one_line(output), FAILURE_CHARS_MAX).into_owned());
             }
             Content::StartFailed(of) => {

@@ -1,0 +1,82 @@
+//! Nothing stops a service that no site would start, and commands report what has come true.
+
+use std::fs;
+
+use sitegate_test_support::formation::{Formation, Setup, TICKETS, free_address, member};
+use sitegate_test_support::wait::wait_for;
+
+fn with_tickets(more: &str) -> Formation {
+    Formation::start_with(Setup { tickets: TICKETS.to_owned() + more, ..Setup::default() })
+}
+
+#[test]
+fn a_move_that_would_strand_a_follower_needs_force_and_a_standby_says_so() {
+    let formation = with_tickets("[ticket.web]\nwith = \"db\"\nnever = \"lyon\"\n");
+    formation.ok("paris", "grant web --site paris");
+    for line in ["move db --to lyon", "move db --to lyon --dry-run"] {
+        formation.fails("lyon", line, 1, &["web at paris", "`never`", "--force"]);
+    }
+    assert!(formation.run("paris", "standby paris").err.contains("no start in sight: web at paris"));
+    formation.ok("paris", "online paris");
+    formation.ok("paris", "move db --to paris");
+    formation.ok("paris", "move db --to lyon --force");
+}
+
+#[test]
+fn a_move_fails_if_the_start_does() {
+    let start = r#"start = { command = ["/bin/sh", "-c", "[ {name} = paris ] || { sleep 2; exit 9; }"], within = "9s" }"#;
+    let resources = format!("[resource.db]\n{start}\nfence = []\nunfenced = true\n");
+    let formation = Formation::start_with(Setup { resources, ..Setup::default() });
+    formation.fails("paris", "move db --to lyon", 7, &["lyon"]);
+}
+
+#[test]
+fn a_lone_holder_outlasts_a_failed_commit_and_can_be_left() {
+    let formation = with_tickets("without-quorum = \"run\"\ntakeover = \"confirmed\"\n");
+    formation.wait_until("lyon", "a lone holder", |status| {
+        status["tickets"][0]["forecast"]["running_alone"] == true
+    });
+    let held = formation.db("lyon");
+    formation.break_disk("paris");
+    formation.ok("lyon", "attr set db lag 1");
+    formation
+        .wait_until("lyon", "the failure", |status| status["problems"].to_string().contains("disk-fails"));
+    formation.fails("lyon", "move db --to lyon", 1, &["cannot write", "attest-dead paris"]);
+    assert_eq!(formation.db("lyon"), held);
+    let attested = formation.run("lyon", "attest-dead paris --reason disk --yes-i-have-seen-it-dead");
+    assert!(attested.code == Some(0) && attested.err.contains("has fenced its tickets"), "{attested:?}");
+    formation.wait_until("lyon", "the takeover", |status| status["tickets"][0]["holder"] == "lyon");
+    assert!(!formation.status("lyon")["problems"].to_string().contains("link-down"));
+}
+
+#[test]
+fn a_holder_keeps_a_ticket_that_only_its_lost_copy_of_the_configuration_had() {
+    let mut formation = Formation::start();
+    formation.write("new.toml", &(formation.ok("paris", "config show") + "[ticket.web]\n"));
+    formation.ok("paris", "config apply new.toml");
+    formation.ok("paris", "grant web --site paris");
+    let token = formation.status("paris")["tickets"][1]["token"].take();
+    formation.restart_member("paris", |it| fs::remove_file(it.path("paris/state/committed.json")).unwrap());
+    formation.wait_until("paris", "the text", |status| status["config_version"] == 2);
+    formation.ok("paris", "grant web --site paris");
+    assert_eq!(formation.status("paris")["tickets"][1]["token"], token);
+}
+
+#[test]
+fn a_replacement_mentions_the_standby_and_is_not_repeated_for_a_dead_host() {
+    let mut formation = Formation::start();
+    formation.ok("paris", "standby lyon");
+    formation.kill("lyon");
+    formation.wait_until_lost("paris", "lyon");
+    let address = free_address();
+    let replace = format!("member replace lyon --address {address}");
+    assert!(formation.run("paris", &format!("{replace} --no-wait")).err.contains("the standby of lyon ends"));
+    let text = wait_for("the new address", || {
+        Some(formation.ok("paris", "config show")).filter(|it| it.contains(&address))
+    });
+    formation.set_up("lyon2", "lyon", "site", &address, &text);
+    formation.ok("paris", &replace);
+    formation.kill("lyon2");
+    formation.wait_until("paris", "the loss", |status| member(status, "lyon")["reachable"] == false);
+    formation.fails("paris", &replace, 1, &["member readmit lyon"]);
+}
