@@ -152,7 +152,10 @@ async fn control(command: &ControlCommand) -> Result<(), Failure> {
             let (request, wait) = about_ticket(Kind::Revoke, &args.ticket, args.site.as_ref());
             (CommandRequest { token: args.token, no_stop: args.no_stop, ..request }, wait)
         }
-        ControlCommand::Pause(args) => about_ticket(Kind::Pause, args, None),
+        ControlCommand::Pause(args) => {
+            let (request, wait) = about_ticket(Kind::Pause, &args.ticket, None);
+            (CommandRequest { unmanaged: args.unmanaged, ..request }, wait)
+        }
         ControlCommand::Resume(args) => about_ticket(Kind::Resume, args, None),
         ControlCommand::Standby(args) => about_site(Kind::Standby, &args.site, args.keep),
         ControlCommand::Online(args) => about_site(Kind::Online, args, false),

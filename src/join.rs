@@ -13,10 +13,12 @@ use sitegate_host::errln;
 use sitegate_member::daemon::init::init;
 
 use crate::bundle::{Bundle, is_private};
+use crate::drop_ins::DropIns;
+use crate::reset_risk::reset_risks;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
-use crate::{drafts, workload};
+use crate::{drafts, systemctl, workload};
 
 mod args;
 mod edit;
@@ -46,6 +48,7 @@ pub(crate) use write::Write;
 pub(crate) async fn run(args: &JoinArgs) -> Result<(), Failure> {
     let bundle = Bundle::read(&args.bundle)?;
     let mut join = Join::prepare(args, &bundle).await?;
+    args.reset.settle(join.report.reset_risks.clone())?;
     join.note_files(&bundle);
     if args.dry_run {
         return join.rehearse();
@@ -59,6 +62,7 @@ pub(crate) async fn run(args: &JoinArgs) -> Result<(), Failure> {
 struct Join<'a> {
     args: &'a JoinArgs,
     installation: Installation,
+    drop_ins: DropIns,
     member: Client,
     last_step: Step,
     /// What is to be done, and then what was done.
@@ -68,7 +72,7 @@ struct Join<'a> {
 impl<'a> Join<'a> {
     /// Decides what to do, and changes nothing.
     async fn prepare(args: &'a JoinArgs, bundle: &Bundle) -> Result<Self, Failure> {
-        if units::suffix(&args.config).is_some() && !rustix::process::geteuid().is_root() {
+        if systemctl::suffix(&args.config).is_some() && !rustix::process::geteuid().is_root() {
             let text = format!("only root can set up {}", args.config.display());
             return Err(Failure::new(Exit::Forbidden, text).hint("run the command as root"));
         }
@@ -112,6 +116,10 @@ impl<'a> Join<'a> {
         if let Some(fenced) = fenced.as_ref().filter(|_| is_running && installation.changes_configuration()) {
             refuse_unless_ready(&only_added(fenced, &args.config), true)?;
         }
+        let drop_ins = fenced.as_ref().map(|fenced| DropIns::of(&args.config, fenced)).unwrap_or_default();
+        let new = fenced
+            .as_ref()
+            .map(|it| if installation.is_installed { only_added(it, &args.config) } else { it.clone() });
         // On a cluster's other nodes, the fence daemon and the deputy read the files too.
         let is_deputy = fenced.is_some_and(|fenced| fenced.roster.is_shared() && fenced.socket.exists())
             && Client::unix(&local.fence_socket).is_listening().await;
@@ -121,15 +129,16 @@ impl<'a> Join<'a> {
             formation: bundle.formation.to_string(),
             member: bundle.member.to_string(),
             role: me.role.to_string(),
-            changed: !written.is_empty() || initialized || !started.is_empty(),
+            reset_risks: new.as_ref().map(reset_risks).unwrap_or_default(),
+            changed: !written.is_empty() || !drop_ins.is_empty() || initialized || !started.is_empty(),
             reloaded: !written.is_empty() && !args.no_reload && (is_running || is_deputy),
             kept: installation.kept.clone(),
-            written,
+            written: written.into_iter().chain(drop_ins.written()).collect(),
             initialized,
             started,
             ..Summary::default()
         };
-        Ok(Self { args, installation, member, last_step, report })
+        Ok(Self { args, installation, drop_ins, member, last_step, report })
     }
 
     fn note_files(&mut self, bundle: &Bundle) {
@@ -175,6 +184,7 @@ impl<'a> Join<'a> {
     fn install(&mut self) -> Result<(), Failure> {
         let directory = &self.args.config;
         self.installation.write().map_err(failed)?;
+        self.drop_ins.install()?;
         for path in self.report.written.iter().filter(|_| !self.args.json) {
             print(&format!("wrote {}\n", path.display()))?;
         }
@@ -188,11 +198,7 @@ impl<'a> Join<'a> {
             ));
         }
         let checked = workload::check_on_host(directory)?;
-        let has_choice = checked.warnings.iter().any(|warning| kill_is_enough::answers(warning));
         checked.warnings.into_iter().for_each(|warning| self.report.warn(warning));
-        if has_choice {
-            errln!("hint: {}", kill_is_enough::OFFER);
-        }
         if !checked.problems.is_empty() {
             let text = format!(
                 "the files are installed, but `sitegate check` fails:\n  {}",

@@ -7,6 +7,7 @@ mod as_booth;
 mod bundle;
 pub mod cli;
 mod drafts;
+mod drop_ins;
 mod fence_agent;
 mod join;
 mod keys;
@@ -14,6 +15,7 @@ pub mod pki;
 mod playground;
 #[cfg(test)]
 mod reference;
+mod reset_risk;
 mod roll;
 mod simulate;
 mod ssh;

@@ -4,6 +4,9 @@ use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use sitegate_config::DIRECTORY_DEFAULT;
+use sitegate_host::instance;
+
 /// What systemd knows of a unit.
 #[derive(Debug)]
 pub(crate) struct UnitState {
@@ -52,4 +55,10 @@ pub(crate) fn last_log_lines(unit: &str) -> String {
     let mut journalctl = Command::new("journalctl");
     let output = journalctl.args(["--lines=10", "--output=cat", "--no-pager", "--unit", unit]).output();
     output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
+}
+
+/// What follows a daemon's name in the unit that reads `directory`; `None` if no shipped unit does.
+pub(crate) fn suffix(directory: &Path) -> Option<String> {
+    let is_default = std::path::absolute(directory).is_ok_and(|path| path == Path::new(DIRECTORY_DEFAULT));
+    if is_default { Some(String::new()) } else { instance::name(directory).map(|name| format!("@{name}")) }
 }

@@ -9,6 +9,8 @@ use sitegate_backend::config::Config as FenceConfig;
 use sitegate_check::Checked;
 use sitegate_host::diagnostic::{ConfigError, Period};
 
+use crate::drop_ins::DropIns;
+
 mod command;
 mod kind;
 pub(crate) mod kubernetes;
@@ -38,9 +40,15 @@ pub(crate) struct Workload {
     pub(crate) kind: &'static Kind,
     /// The value of the kind's flag, as its `parse` returned it.
     pub(crate) subject: String,
+    /// The units that are stopped once their processes are gone.
+    pub(crate) kill_is_enough: Vec<String>,
 }
 
 impl Workload {
+    pub(crate) const fn new(kind: &'static Kind, subject: String) -> Self {
+        Self { kind, subject, kill_is_enough: Vec::new() }
+    }
+
     /// The workload under `ticket`. `fence_within` replaces the kind's usual limit.
     pub(crate) fn gate<'a>(
         &'a self,
@@ -53,6 +61,7 @@ impl Workload {
             ticket,
             is_manual,
             subject: &self.subject,
+            kill_is_enough: &self.kill_is_enough,
             fence_within: fence_within.unwrap_or((self.kind.fence_within)(pace)),
         }
     }
@@ -74,5 +83,7 @@ pub(crate) fn check_on_host(path: &Path) -> Result<Checked, ConfigError> {
         let found = sitegate_postgres::check::check(fenced, false);
         checked.problems.extend(found.problems);
         checked.warnings.extend(found.warnings);
+        let directory = if path.is_dir() { path } else { path.parent().unwrap_or(path) };
+        checked.warnings.extend(DropIns::of(directory, fenced).warnings());
     })
 }

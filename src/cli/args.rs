@@ -184,7 +184,7 @@ pub(crate) enum ControlCommand {
     Move(MoveArgs),
     /// Disable failover of a ticket; the holder keeps it
     #[command(long_about = text::PAUSE_ABOUT, after_long_help = text::PAUSE)]
-    Pause(TicketArgs),
+    Pause(PauseArgs),
     /// Enable failover of a paused ticket again
     #[command(after_long_help = text::RESUME)]
     Resume(TicketArgs),
@@ -253,6 +253,16 @@ pub(crate) struct TicketArgs {
     pub(crate) tickets: Vec<String>,
     #[command(flatten)]
     pub(crate) how: HowArgs,
+}
+
+/// `sitegate pause`.
+#[derive(Debug, Args)]
+pub(crate) struct PauseArgs {
+    /// Also leave the service to you: the holder neither restarts it nor acts on failed checks
+    #[arg(long)]
+    pub(crate) unmanaged: bool,
+    #[command(flatten)]
+    pub(crate) ticket: TicketArgs,
 }
 
 /// `sitegate standby`.

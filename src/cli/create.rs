@@ -126,8 +126,12 @@ fn rehearse(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(bo
     if !is_complete {
         write(&directory, draft, formation)?;
     }
-    let would_join = args.ssh.is_on() && bundles::install(&args.ssh, &directory, &[], Purpose::Join, true)?;
-    Ok((!is_complete || would_join, Vec::new()))
+    if !args.ssh.is_on() {
+        return Ok((!is_complete, Vec::new()));
+    }
+    let rehearsal = bundles::rehearse(&args.ssh, &directory, &[], Purpose::Join)?;
+    args.reset.settle(rehearsal.risks)?;
+    Ok((!is_complete || rehearsal.is_changed, Vec::new()))
 }
 
 fn write(

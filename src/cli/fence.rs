@@ -39,6 +39,12 @@ pub(crate) enum FenceCommand {
     /// systemd. Shows how long the plans would take. Changes nothing, and may be run in production.
     #[command(after_long_help = "Exit codes: 0 no level would fail, 1 a level would fail.")]
     Test(FenceTestArgs),
+    /// Keep the gated systemd units from starting without their ticket
+    ///
+    /// Writes a drop-in for each unit that fenced.toml starts, and removes those of units that it no longer has. `join`, `ticket add`
+    /// and `ticket remove` do that too. Running units are not affected.
+    #[command(after_long_help = "Exit codes: 0 the drop-ins are in place, otherwise as in docs/cli.md.")]
+    DropIns,
     /// At a seat: declare silent nodes dead
     ///
     /// Only do this after you have made sure that the nodes are off, or run nothing of any ticket. Otherwise two sites may run a
@@ -117,7 +123,22 @@ pub(crate) async fn run(command: &FenceCommand) -> Result<(), Failure> {
         FenceCommand::Test(args) if args.kubernetes => canary::run(args.json),
         FenceCommand::Test(args) => test(args).await,
         FenceCommand::AttestNodes(args) => attest_nodes(args).await,
+        FenceCommand::DropIns => drop_ins(),
     }
+}
+
+fn drop_ins() -> Result<(), Failure> {
+    let directory = crate::api::place::directory();
+    let fenced = sitegate_backend::config::load(
+        &directory.join(sitegate_config::FENCED_FILE),
+        &sitegate_fence::backends::registry(),
+    )?;
+    let drop_ins = crate::drop_ins::DropIns::of(&directory, &fenced);
+    drop_ins.install()?;
+    let written = drop_ins.written().map(|file| format!("wrote {}\n", file.display()));
+    let lines: String =
+        written.chain(drop_ins.removed().map(|file| format!("removed {}\n", file.display()))).collect();
+    print(if lines.is_empty() { "nothing was changed\n" } else { &lines })
 }
 
 async fn attest_nodes(args: &AttestNodesArgs) -> Result<(), Failure> {

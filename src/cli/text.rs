@@ -212,6 +212,7 @@ pub(crate) const PAUSE: &str = "\
 Examples:
   sitegate pause db --reason \"storage migration\"
   sitegate pause '*'
+  sitegate pause db --unmanaged
 
 Waits until no site can acquire the ticket. `sitegate resume` ends the pause.
 

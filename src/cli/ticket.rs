@@ -18,6 +18,7 @@ use super::gate::tables::check_label;
 use super::gate::{TimingArgs, Workloads};
 use crate::api::client::client_of;
 use crate::api::place::directory;
+use crate::reset_risk::ResetArgs;
 use crate::ssh::args::SshArgs;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -39,6 +40,8 @@ pub(crate) struct AddTicketArgs {
     workloads: Workloads,
     #[command(flatten)]
     timing: TimingArgs,
+    #[command(flatten)]
+    reset: ResetArgs,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -93,6 +96,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let edit = SiteEdit { ticket: name.to_string(), tables: Some(draft.tables) };
     let is_new = !old.formation.tickets.contains_key(name);
     let is_changed = sites.check(&edit, &change.ssh).await? || is_new;
+    args.reset.settle(std::mem::take(&mut sites.risks))?;
     if !wait.json {
         print(&draft.summary)?;
     }
@@ -178,7 +182,8 @@ pub(super) async fn remove(args: &ChangeArgs) -> Result<(), Failure> {
 pub(super) async fn edit_site(args: &EditSiteArgs) -> Result<(), Failure> {
     let edit: SiteEdit = serde_json::from_reader(std::io::stdin().lock())
         .map_err(|error| Failure::new(Exit::Usage, format!("cannot read the change: {error}")))?;
-    let is_changed = edit.on_host(&directory(), args.dry_run).await?;
+    let (is_changed, risks) = edit.on_host(&directory(), args.dry_run).await?;
+    risks.iter().try_for_each(print_json_line)?;
     print(&format!("{}\n", if is_changed { "edited and reloaded" } else { UNCHANGED }))
 }
 

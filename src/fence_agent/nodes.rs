@@ -89,8 +89,13 @@ impl Nodes {
             (None, None) => return Err(refusal("no node is named".into(), "give `plug`")),
         };
         let is_named = |node: &&Node| names.contains(&node.name);
-        let has_address = |node: &&Node| node.hosts.iter().any(|host| names.contains(host));
+        // Pacemaker and DNS compare names without case.
+        let is_given = |own: &String| names.iter().any(|name| name.eq_ignore_ascii_case(own));
+        let has_address = |node: &&Node| node.hosts.iter().any(is_given);
         let mut found: Vec<&Node> = self.all.iter().filter(is_named).collect();
+        if found.is_empty() {
+            found.extend(self.all.iter().filter(|node| is_given(&node.name)));
+        }
         if found.is_empty() {
             found.extend(self.all.iter().filter(has_address));
         }

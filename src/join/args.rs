@@ -7,6 +7,7 @@ use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::diagnostic::Period;
 
 use crate::api::place::CONFIG_VARIABLE;
+use crate::reset_risk::ResetArgs;
 use crate::terminal::timeout::parse_timeout;
 
 /// `sitegate join`.
@@ -33,6 +34,8 @@ pub(crate) struct JoinArgs {
     /// holds an address, a device or a container
     #[arg(long, value_name = "UNIT")]
     pub(super) kill_is_enough: Vec<String>,
+    #[command(flatten)]
+    pub(super) reset: ResetArgs,
     /// Set `crl` in member.toml if it is not set, so that the bundle's revocation list applies
     #[arg(long)]
     pub(super) use_crl: bool,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use sitegate_api::Client;
-use sitegate_backend::config::parse;
+use sitegate_backend::config::{load, parse};
 use sitegate_config::{Local, Role};
 use sitegate_fence::backends::registry;
 use sitegate_host::diagnostic::Source;
@@ -13,11 +13,14 @@ use super::error::{REPEAT, failed};
 use super::running::{only_added, refuse_unless_ready, reload};
 use super::units;
 use super::write::Write;
+use crate::drop_ins::DropIns;
+use crate::reset_risk::{ResetRisk, reset_risks};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::workload;
 
-/// Puts `member` and `fenced` in force in `directory`, or leaves the old files there. Returns whether they differ from those.
+/// Puts `member` and `fenced` in force in `directory`, or leaves the old files there. Returns whether they differ from those, and the
+/// risks of the new resources.
 ///
 /// # Errors
 /// The host is not ready for a new resource, or its daemons refuse the files.
@@ -26,21 +29,23 @@ pub(crate) async fn edit_site(
     member: &Source,
     fenced: &Source,
     dry_run: bool,
-) -> Result<bool, Failure> {
+) -> Result<(bool, Vec<ResetRisk>), Failure> {
     let (local, resources) = (Local::parse(member, None)?, parse(fenced, &registry())?);
     let mut writes = Vec::new();
     for new in [member, fenced] {
         let old = Source::read(new.file())?;
         writes.extend((old.text() != new.text()).then(|| Write::over(&old, new.text().to_owned())));
     }
-    refuse_unless_ready(&only_added(&resources, directory), true)?;
+    let added = only_added(&resources, directory);
+    refuse_unless_ready(&added, true)?;
     if dry_run {
-        return Ok(!writes.is_empty());
+        return Ok((!writes.is_empty(), reset_risks(&added)));
     }
     let is_running = Client::unix(&local.fence_socket).is_listening().await;
     let before = workload::check_on_host(directory)?;
     let put_in_force = || {
         writes.iter().try_for_each(Write::carry_out).map_err(failed)?;
+        DropIns::of(directory, &resources).install()?;
         // The formation gets the ticket next.
         let checked = workload::check_on_host(directory)?.without(sitegate_check::Topic::UnusedResource);
         if let Some(problem) = checked.problems.iter().find(|problem| !before.problems.contains(problem)) {
@@ -55,6 +60,7 @@ pub(crate) async fn edit_site(
     };
     if let Err(failure) = put_in_force() {
         writes.iter().try_for_each(Write::undo).map_err(failed)?;
+        DropIns::of(directory, &load(fenced.file(), &registry())?).install()?;
         // One daemon may have taken the new files. The first failure is the one to report.
         let _ = is_running.then(|| reload(directory));
         return Err(failure
@@ -66,5 +72,5 @@ pub(crate) async fn edit_site(
         let is_agent = |unit: &&String| agents.iter().any(|agent| unit.starts_with(agent));
         units.iter().filter(is_agent).try_for_each(|unit| units::start(unit))?;
     }
-    Ok(!writes.is_empty())
+    Ok((!writes.is_empty(), Vec::new()))
 }

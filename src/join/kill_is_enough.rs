@@ -4,14 +4,6 @@ use sitegate_backend::drivers::systemd::with_kind;
 use toml_edit::{Array, DocumentMut, Item, TableLike, value};
 
 const KEY: &str = "kill-is-enough";
-/// Follows the warnings that this option answers.
-pub(super) const OFFER: &str =
-    "choose: change the unit as the warning says, or repeat this command with --kill-is-enough UNIT";
-
-/// Whether `warning` is one of those.
-pub(super) fn answers(warning: &str) -> bool {
-    warning.contains(KEY)
-}
 
 /// The text of fenced.toml with `unit` listed in its own levels, or else in the only `systemd` level.
 pub(super) fn list(text: &str, unit: &str) -> Result<String, String> {

@@ -2,19 +2,13 @@
 
 use std::path::Path;
 
-use sitegate_config::{DIRECTORY_DEFAULT, Role};
-use sitegate_host::{errln, instance};
+use sitegate_config::Role;
+use sitegate_host::errln;
 
 use super::error::{failed, refused};
-use crate::systemctl::{UnitState, is_booted, last_log_lines, systemctl};
+use crate::systemctl::{UnitState, is_booted, last_log_lines, suffix, systemctl};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-
-/// What follows a daemon's name in the unit that reads `directory`; `None` if no shipped unit does.
-pub(super) fn suffix(directory: &Path) -> Option<String> {
-    let is_default = std::path::absolute(directory).is_ok_and(|path| path == Path::new(DIRECTORY_DEFAULT));
-    if is_default { Some(String::new()) } else { instance::name(directory).map(|name| format!("@{name}")) }
-}
 
 /// The units for `directory` that are not both enabled and running. A member that `is_running` needs no systemd.
 pub(super) fn to_start(

@@ -240,9 +240,11 @@ impl RootDirectory {
         format!(
             "site = \"{site}\"\nstate-dir = \"{0}/fenced-state\"\nruntime-dir = \"{0}/fenced-run\"\nkill-within = \"200ms\"\n\
              containment = \"tree\"\n\n[resource.db]\nstart = {{ command = {start}, within = \"30s\" }}\n\
-             stop = {{ command = {1}, within = \"5s\" }}\nfence = [\n{levels}]\nlast-level-may-fail = true\n",
+             stop = {{ command = {1}, within = \"5s\" }}\nstatus = {{ command = {2}, within = \"5s\" }}\n\
+             failover-after = \"5s\"\nfence = [\n{levels}]\nlast-level-may-fail = true\n",
             directory.display(),
             hook("stop", &[]),
+            hook("status", &[]),
         )
     }
 }

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::Signal;
+use sitegate_backend::NOT_RUNNING;
 use sitegate_host::clock::boot_ns;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::process::{self, Process};
@@ -49,6 +50,8 @@ pub(crate) enum WriterCommand {
     Start(StartArgs),
     /// Hook: stop the writer gracefully
     Stop(HookArgs),
+    /// Hook: exit with 3 unless the writer runs
+    Status(SiteArgs),
     /// Fence level: kill the writer
     Kill(HookArgs),
     /// Fence level: fail
@@ -110,6 +113,8 @@ pub(crate) fn run(command: &WriterCommand) -> Result<(), Failure> {
         WriterCommand::Run(args) => write_for_ever(args),
         WriterCommand::Start(args) => recorded("start", &args.hook, || start(args)),
         WriterCommand::Stop(args) => recorded("stop", args, || end(&args.at, Signal::TERM)),
+        WriterCommand::Status(at) if writers_of(at).is_empty() => std::process::exit(NOT_RUNNING.into()),
+        WriterCommand::Status(_) => Ok(()),
         WriterCommand::Kill(args) => recorded("kill", args, || end(&args.at, Signal::KILL)),
         WriterCommand::Fail(args) => recorded("fail", args, || {
             sleep(FAIL_AFTER);

@@ -6,6 +6,7 @@ use sitegate_config::{Member, MemberName};
 use super::args::SshArgs;
 use super::{Host, checked};
 use crate::pki::SetupDirectory;
+use crate::reset_risk::ResetRisk;
 use crate::terminal::failure::Failure;
 
 /// What a bundle is to change on its host.
@@ -22,17 +23,22 @@ pub(crate) enum Purpose {
 }
 
 impl Host {
-    /// Returns whether `bundle` would change the host.
+    /// Returns whether `bundle` would change the host, and the risks of its new resources.
     ///
     /// # Errors
     /// `join` would refuse.
-    pub(crate) fn try_bundle(&self, bundle: &[u8], purpose: Purpose) -> Result<bool, Failure> {
+    pub(crate) fn try_bundle(
+        &self,
+        bundle: &[u8],
+        purpose: Purpose,
+    ) -> Result<(bool, Vec<ResetRisk>), Failure> {
         let out = self.run(self.words(purpose)[0], bundle)?.out;
         // A login script may have printed something before.
         let json = out.match_indices('{').find_map(|(at, _)| serde_json::from_str::<Value>(&out[at..]).ok());
-        let is_changed = json.is_none_or(|summary| summary["changed"] != false);
+        let is_changed = json.as_ref().is_none_or(|summary| summary["changed"] != false);
         self.tell(if is_changed { "ready" } else { "up to date" });
-        Ok(is_changed)
+        let risks = json.and_then(|mut summary| serde_json::from_value(summary["reset_risks"].take()).ok());
+        Ok((is_changed, risks.unwrap_or_default()))
     }
 
     /// # Errors
@@ -76,26 +82,51 @@ pub(crate) fn install(
     purpose: Purpose,
     dry_run: bool,
 ) -> Result<bool, Failure> {
-    let all = directory.formation()?.members;
-    let is_chosen = |member: &&Member| members.is_empty() || members.contains(&member.name);
-    let chosen: Vec<&Member> =
-        all.iter().filter(is_chosen).filter(|member| !directory.is_cluster(&member.name)).collect();
-    let mut is_changed = false;
-    let check =
-        |host: &Host| host.try_bundle(&read(directory, host)?, purpose).map(|differs| is_changed |= differs);
-    let hosts = checked(args, chosen.iter().map(|member| (&member.name, &member.addresses[..])), check)?;
+    let Rehearsal { hosts, is_changed, is_whole, .. } = rehearse(args, directory, members, purpose)?;
     if dry_run {
         return Ok(is_changed);
     }
     hosts.iter().try_for_each(|host| host.install_bundle(&read(directory, host)?, purpose))?;
     // Voting begins once all members have connected.
-    for host in
-        hosts.iter().filter(|host| purpose == Purpose::Join && !host.is_further && chosen.len() == all.len())
-    {
+    for host in hosts.iter().filter(|host| purpose == Purpose::Join && !host.is_further && is_whole) {
         host.run("join - --timeout 1m", &read(directory, host)?)?;
         host.tell("votes");
     }
     Ok(is_changed)
+}
+
+/// What the hosts would make of their bundles.
+pub(crate) struct Rehearsal {
+    hosts: Vec<Host>,
+    pub(crate) is_changed: bool,
+    /// Whether the hosts are those of all members.
+    is_whole: bool,
+    pub(crate) risks: Vec<ResetRisk>,
+}
+
+/// Checks the hosts of `members`, or of all if there are none, and changes nothing.
+///
+/// # Errors
+/// A host is not ready.
+pub(crate) fn rehearse(
+    args: &SshArgs,
+    directory: &SetupDirectory,
+    members: &[MemberName],
+    purpose: Purpose,
+) -> Result<Rehearsal, Failure> {
+    let all = directory.formation()?.members;
+    let is_chosen = |member: &&Member| members.is_empty() || members.contains(&member.name);
+    let chosen: Vec<&Member> =
+        all.iter().filter(is_chosen).filter(|member| !directory.is_cluster(&member.name)).collect();
+    let (mut is_changed, mut risks) = (false, Vec::new());
+    let check = |host: &Host| {
+        let (differs, found) = host.try_bundle(&read(directory, host)?, purpose)?;
+        is_changed |= differs;
+        risks.extend(found);
+        Ok(())
+    };
+    let hosts = checked(args, chosen.iter().map(|member| (&member.name, &member.addresses[..])), check)?;
+    Ok(Rehearsal { hosts, is_changed, is_whole: chosen.len() == all.len(), risks })
 }
 
 /// The bundle of `host`.

@@ -62,6 +62,7 @@ pub(crate) struct Kind {
 pub(crate) struct Gate<'a> {
     pub(crate) ticket: &'a str,
     pub(crate) subject: &'a str,
+    pub(crate) kill_is_enough: &'a [String],
     pub(crate) fence_within: Period,
     pub(crate) is_manual: bool,
 }

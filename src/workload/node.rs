@@ -1,7 +1,4 @@
 //! `--node-tickets`: each site is one node of a cluster, and runs its cluster software only under a ticket of its own.
-//!
-//! Killing that software proves nothing: its resources and its locks in the kernel live on. So only a clean stop spares the host a
-//! reset. A marker exists from before the start until the `stop` hook has seen the node leave.
 
 use sitegate_host::diagnostic::Period;
 
@@ -34,25 +31,12 @@ pub(crate) const KIND: Kind = Kind {
     ..unit::KIND
 };
 
-const MARKER: &str = "/run/sitegate-node-ticket";
-/// A shell's test that the unit `$1` has stopped without failing, and that DLM has no lockspace.
-const HAS_LEFT: &str = r#"[ "$(systemctl show --value -p ActiveState "$1")" = inactive ]; [ -z "$(ls /sys/kernel/dlm 2>/dev/null)" ]"#;
-
 fn hooks(gate: &Gate<'_>) -> String {
     let unit = quoted(gate.subject);
-    // At a shutdown, systemd would stop Pacemaker only after the hand-over, which waits for this hook.
-    let mode = if gate.subject == "pacemaker.service" { " --job-mode=ignore-dependencies" } else { "" };
-    // `status` counts what the unit has started, and would have the host reset for it.
-    let rest = if mode.is_empty() { "" } else { "\n  systemctl stop corosync.service" };
     format!(
-        r#"# Leaves a marker ($0), and starts the cluster software ($1).
-start = {{ within = "5m", command = ["/bin/sh", "-ec", ': >"$0"; systemctl start "$1"', "{MARKER}", {unit}] }}
-# Before a revoke, a standby or a shutdown. It removes the marker only if the node has left the cluster cleanly.
-stop = {{ within = "30m", command = ["/bin/sh", "-ec", '''
-  systemctl stop{mode} "$1"
-  {HAS_LEFT}{rest}
-  rm -f "$0"
-''', "{MARKER}", {unit}] }}
+        r#"start = {{ cluster-node = {unit}, within = "5m" }}
+# Before a revoke, a standby or a shutdown. It succeeds only if the node has left the cluster cleanly.
+stop = {{ cluster-node = {unit}, within = "30m" }}
 # Also finds the cluster software if it runs without the ticket.
 status = {{ unit = {unit}, within = "5s" }}
 "#
@@ -62,10 +46,7 @@ status = {{ unit = {unit}, within = "5s" }}
 fn level(Gate { subject, fence_within, .. }: &Gate<'_>) -> String {
     format!(
         r#"  # Stops nothing. It succeeds only if the node has left cleanly, or has not started since the boot.
-  {{ driver = "command", within = "{fence_within}", command = ["/bin/sh", "-ec", '''
-    [ ! -e "$0" ]
-    {HAS_LEFT}
-  ''', "{MARKER}", {}] }},
+  {{ driver = "cluster-node", unit = {}, within = "{fence_within}" }},
 "#,
         quoted(subject)
     )

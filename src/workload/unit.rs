@@ -48,12 +48,17 @@ status = {{ unit = {unit}, within = "5s" }}
     )
 }
 
-fn level(Gate { subject, fence_within, .. }: &Gate<'_>) -> String {
+fn level(Gate { subject, fence_within, kill_is_enough, .. }: &Gate<'_>) -> String {
     let unit = quoted(subject);
+    let level = format!(r#"driver = "systemd", unit = {unit}, within = "{fence_within}""#);
+    if !kill_is_enough.is_empty() {
+        let listed = Vec::from_iter(kill_is_enough.iter().map(|unit| quoted(unit))).join(", ");
+        return format!("  {{ {level}, kill-is-enough = [{listed}] }},\n");
+    }
     format!(
-        r#"  # The unit's ExecStop= must succeed, also after a crash, or the host is reset. If that command only ends the unit's own
-  # processes, add kill-is-enough = [{unit}] (docs/fencing.md, "Stop commands").
-  {{ driver = "systemd", unit = {unit}, within = "{fence_within}" }},
+        r#"  # An ExecStop= that does more than send a signal must succeed, also after a crash, or the host is reset. If it only ends
+  # the unit's own processes, add kill-is-enough = [{unit}] (docs/fencing.md, "Stop commands").
+  {{ {level} }},
 "#
     )
 }

@@ -344,7 +344,7 @@ fn a_command_is_written_as_it_was_given() {
     let line = format!("create acme {MEMBERS} --ticket db --command");
     assert_eq!(desk.run(line.split(' ').chain([command])).0, Some(0));
     let fenced: toml::Table = desk.read("hosts/paris/fenced.toml").parse().unwrap();
-    assert_eq!(fenced["resource"]["db"]["start"]["command"][4].as_str(), Some(command));
+    assert_eq!(fenced["resource"]["db"]["start"]["process"].as_str(), Some(command));
 }
 
 #[test]

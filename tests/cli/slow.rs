@@ -9,6 +9,7 @@ mod drill;
 mod fence_agent;
 mod guided;
 mod history;
+mod hooks;
 mod members;
 mod on_call;
 mod recover;

@@ -36,6 +36,9 @@ pub struct CommandRequest {
     /// For `revoke`: the holder fences without its `stop` hook. An older member refuses the request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_stop: bool,
+    /// With `pause`: the holder neither restarts the service nor acts on failed checks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unmanaged: bool,
     /// For `grant` and `move`: report what would happen, and change nothing. An older member refuses the request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
@@ -75,6 +78,7 @@ impl CommandRequest {
             keep: false,
             force: false,
             no_stop: false,
+            unmanaged: false,
             dry_run: false,
             attribute: None,
             value: None,

@@ -142,6 +142,8 @@ open_enum! {
         ConfigError = "config-error",
         /// The fence plan in force for a held ticket is an old one that can no longer run.
         PlanBroken = "plan-broken",
+        /// A site cannot stop a ticket's service, and keeps the ticket, because that has reset another host already.
+        StopFails = "stop-fails",
     }
 }
 
@@ -162,6 +164,7 @@ impl ProblemId {
             | Self::AutoPaused
             | Self::ConfigError
             | Self::PlanBroken
+            | Self::StopFails
             | Self::RenewalsSuspended => Severity::Critical,
             _ => Severity::Warning,
         }

@@ -212,6 +212,9 @@ pub struct TicketStatus {
     pub preferred: Option<String>,
     /// Whether acquisition is disabled.
     pub paused: bool,
+    /// Whether the holder leaves the service to the operator, after `pause --unmanaged`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unmanaged: bool,
     /// Counts the changes of the desired state; 0 before the first.
     pub intent_version: u64,
     /// Who changed the desired state last.

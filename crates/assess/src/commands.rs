@@ -168,8 +168,11 @@ impl Facts<'_> {
             let state = self.state(*site, ticket);
             state.is_unreachable || state.lacks_vote || state.cannot_commit
         });
-        let hindrance =
-            self.hindrance(ticket, site, Occasion::Granted).filter(|why| *why != Hindrance::NotReady);
+        // The holder acquires nothing, so it runs no check.
+        let counts = |why: &Hindrance| {
+            *why != Hindrance::NotReady && (holder != Some(site) || why.refusal() != Refusal::CheckFailed)
+        };
+        let hindrance = self.hindrance(ticket, site, Occasion::Granted).filter(counts);
         Ok(match (command, other_holder, silent) {
             (Command::Move(..), ..) if holder.is_none() => Err(CommandRefusal::NotHeld),
             _ if let Some(why) = hindrance => Err(why.of_manual(site)),

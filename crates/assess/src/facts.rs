@@ -113,6 +113,27 @@ impl<'f> Facts<'f> {
         group.filter_map(|name| SiteState::reviewed(self.settings, &view.reviews, name).no_receipt()).min()
     }
 
+    /// Why a failed stop of `ticket` must not reset this host: the ticket has reset another, or may have. A host that is still
+    /// rebooting cannot report that, so a silent site counts if the ticket has failed over since an operator's last command.
+    #[must_use]
+    pub fn reason_to_spare_host(&self, ticket: &TicketName) -> Option<String> {
+        let version = self.intent(ticket).map_or(0, |intent| intent.version);
+        let has_failed_over = self.ownership(ticket).takeovers().under(version).count > 0;
+        let others = self
+            .settings
+            .sites()
+            .filter(|site| *site != self.settings.me && !self.settings.excludes(ticket, *site));
+        let others: Vec<_> = others.filter_map(|site| self.prospects.member(site)).collect();
+        if let Some(site) = others.iter().find(|site| site.was_reset_by(ticket)) {
+            return Some(format!("it has reset {} already", site.name));
+        }
+        let silent = others.iter().find(|site| {
+            let is_known = site.is_reachable && site.reports && !site.state.lacks_fence;
+            !is_known && has_failed_over
+        })?;
+        Some(format!("it may have reset {}, which has not reported since", silent.name))
+    }
+
     pub(crate) fn ticket(&self, name: &TicketName) -> Option<&'f Ticket> {
         let read = self.read.filter(|(read, _)| *read == name).map(|(_, ticket)| ticket);
         read.or_else(|| self.snapshot.tickets.get(name).map(|ticket| &**ticket))

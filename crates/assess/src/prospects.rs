@@ -156,6 +156,11 @@ impl Participant {
         }
     }
 
+    /// Whether it reports that a failed stop of `ticket` has reset its host.
+    pub(crate) fn was_reset_by(&self, ticket: &TicketName) -> bool {
+        self.readiness.resets.get(ticket).is_some()
+    }
+
     /// Whether it rests after a failure of `ticket`.
     pub(crate) fn rests(&self, ticket: &TicketName) -> bool {
         self.refusals.get(ticket) == Some(&Refusal::Resting)

@@ -54,6 +54,8 @@ pub struct Readiness {
     pub unready: Runs<()>,
     /// The tickets for which its fence plans would give no valid receipt.
     pub plan_faults: Runs<NoReceipt>,
+    /// The tickets whose failed stop has reset its host.
+    pub resets: Runs<()>,
 }
 
 /// A member's link to another.
@@ -133,6 +135,7 @@ impl Report {
         self.readiness.quarantined.truncate(u8::MAX.into());
         self.readiness.unready.0.truncate(RUNS_MAX);
         self.readiness.plan_faults.0.truncate(RUNS_MAX);
+        self.readiness.resets.0.truncate(RUNS_MAX);
         let is_plain = self.words().all(is_word);
         is_plain.then_some(self)
     }

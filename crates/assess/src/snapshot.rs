@@ -281,6 +281,15 @@ impl Ticket {
         self.view.intent.as_ref().is_some_and(|intent| intent.paused)
     }
 
+    /// Whether its holder leaves the service to the operator.
+    #[must_use]
+    pub fn is_unmanaged(&self) -> bool {
+        let lease = self.view.ownership.held();
+        lease.is_some_and(|it| {
+            sitegate_protocol::is_unmanaged(self.is_paused(), it.token, self.view.attributes_at(it.site))
+        })
+    }
+
     /// Whether it should be held and nobody does.
     #[must_use]
     pub fn is_unserved(&self) -> bool {

@@ -48,6 +48,8 @@ pub struct Survey {
     pub unready: Runs<()>,
     /// See [`Readiness::plan_faults`](crate::Readiness::plan_faults).
     pub plan_faults: Runs<NoReceipt>,
+    /// See [`Readiness::resets`](crate::Readiness::resets).
+    pub resets: Runs<()>,
     /// The PostgreSQL pairs.
     pub databases: Vec<Database>,
     /// Whether there are tickets, and all of them are manual.
@@ -142,6 +144,7 @@ impl Surveyor<'_> {
             let state = SiteState::reviewed(settings, &self.snapshot.view.reviews, name);
             survey.unready.push(name, state.is_unready.then_some(()));
             survey.plan_faults.push(name, state.plan_fault);
+            survey.resets.push(name, self.snapshot.view.reviews.of(name).has_reset_host.then_some(()));
             let refusals = [
                 (state.lacks_plan, Refusal::NotConfigured),
                 (self.failed_checks.contains(name), Refusal::CheckFailed),

@@ -114,6 +114,7 @@ const fn no_receipt(why: NoReceipt) -> &'static str {
         NoReceipt::Disk => "it cannot write to its state-dir",
         NoReceipt::VoidPlan => "its configuration has an error",
         NoReceipt::BrokenPlan => "its fence plan can no longer run",
+        NoReceipt::StopFails => "its stop keeps failing",
         NoReceipt::Unstated => "see its problems in `sitegate status`",
         NoReceipt::Nodes => "its seat has rebooted, or misses a node",
     }

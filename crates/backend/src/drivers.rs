@@ -6,12 +6,14 @@
 use crate::Registry;
 
 pub mod agent;
+pub mod cluster_node;
 pub mod command;
 pub mod dns;
 pub mod kubernetes;
 pub mod nodes;
 pub mod pacemaker;
 pub mod postgres;
+pub mod process;
 pub mod reboot;
 pub mod systemd;
 pub mod watchdog;
@@ -28,6 +30,8 @@ pub fn registry() -> Registry {
         .with(postgres::PostgresBackend)
         .with_settings::<nodes::Nodes>()
         .with_settings::<kubernetes::Kubernetes>()
+        .with_settings::<process::Process>()
+        .with_settings::<cluster_node::ClusterNode>()
         .with(reboot::RebootBackend)
         .with_settings::<watchdog::Watchdog>()
 }

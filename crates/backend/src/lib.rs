@@ -37,7 +37,7 @@ pub use keys::{Keys, Reported, limit};
 pub use machine::{Machine, RebootMethod, WatchdogConfig};
 pub use program::BoxFuture;
 pub use registry::Registry;
-pub use sequence::{STEPS_MAX, Step};
+pub use sequence::{NoMachine, STEPS_MAX, Step};
 pub use settings::{Descriptor, Effect, HookSyntax, Reach, Settings};
 pub use thread::{off_loop, on_thread};
 pub use value::Table;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use sitegate_fence_client::wire::{Deadline, Name, Reason, Token};
+use sitegate_host::process::Stat;
 use sitegate_host::spawn;
 use tokio::sync::oneshot;
 
@@ -17,7 +18,7 @@ mod role;
 
 pub use adopt::AdoptError;
 pub use exit::{Abort, Exited, ProgramError};
-pub use role::{ANNOUNCE, LEVEL_PREFIX, MONITOR, Role};
+pub use role::{ANNOUNCE, CHECK_PREFIX, LEVEL_PREFIX, MONITOR, Role};
 
 /// The program that runs, as whoever runs it sees itself; also when its file has been replaced by an upgrade.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";
@@ -34,6 +35,9 @@ pub trait Runner: fmt::Debug + Send + Sync {
     /// Takes the process that `pid_file` names into the containment of `resource`, with all its descendants, and returns their
     /// number. After a success, the fence that ends `token` kills them. After an error, a fence may kill some of them.
     fn adopt(&self, resource: Name, token: Token, pid_file: PathBuf) -> BoxFuture<Result<usize, AdoptError>>;
+
+    /// The living processes that programs of `resource` have started, with their keepers.
+    fn processes(&self, resource: &Name) -> BoxFuture<io::Result<Vec<Stat>>>;
 }
 
 /// One run of a program.

@@ -265,8 +265,9 @@ impl Walk {
     }
 }
 
-/// For the parts of a level. The configuration allows no part that restarts the machine.
-struct NoMachine;
+/// For levels that do not restart the machine, such as the parts of a list.
+#[derive(Debug)]
+pub struct NoMachine;
 
 impl Machine for NoMachine {
     fn reboot(&self, _resource: &Name, _method: RebootMethod, _within: Duration) -> BoxFuture<BackendError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use sitegate_config::{Address, Host, PORT_DEFAULT};
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, Source, nearest};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, Source, find_lookalike, nearest};
 use sitegate_protocol::TicketName;
 
 use crate::entry::{Entry, entries};
@@ -90,7 +90,11 @@ impl Conf {
     pub fn parse(source: &Source) -> Result<Self, ConfigError> {
         let mut reading = Reading::new(source);
         for entry in entries(source) {
-            if let Err(diagnostic) = entry.and_then(|entry| reading.take(&entry)) {
+            let take = |entry: Entry<'_>| {
+                let line = entry.key_at.start..entry.value_at.end;
+                reading.take(&entry).map_err(|wrong| find_lookalike(source, line).unwrap_or(wrong))
+            };
+            if let Err(diagnostic) = entry.and_then(take) {
                 reading.diagnostics.add(diagnostic);
             }
         }

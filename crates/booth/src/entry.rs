@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use sitegate_host::diagnostic::{Diagnostic, Source};
+use sitegate_host::diagnostic::{Diagnostic, Source, find_lookalike};
 
 /// The longest key or value, in bytes: as long as a whole line of booth's.
 const LENGTH_MAX: usize = 1024;
@@ -25,7 +25,9 @@ pub(crate) fn entries(source: &Source) -> impl Iterator<Item = Result<Entry<'_>,
     lines.filter_map(move |(index, line)| {
         let at = begin;
         begin += line.len();
-        entry(source, index + 1, at, line).transpose()
+        entry(source, index + 1, at, line)
+            .map_err(|wrong| find_lookalike(source, at..begin).unwrap_or(wrong))
+            .transpose()
     })
 }
 

@@ -1,6 +1,7 @@
 //! The rules for the tickets that `fence_sitegate` revokes (docs/clusters.md): `node/NAME` with `only = "NAME"`.
 
 use sitegate_backend::config::{Config as FenceConfig, Resource};
+use sitegate_backend::drivers::cluster_node::ClusterNode;
 use sitegate_backend::drivers::command::Command;
 use sitegate_config::{Formation, Takeover, Terms, WithoutQuorum, node_ticket};
 use sitegate_protocol::TicketName;
@@ -59,7 +60,9 @@ pub(crate) fn check(formation: &Formation, fence: Option<&FenceConfig>, checked:
 fn of_plan(resource: &Resource) -> [(bool, &'static str); 3] {
     let levels = &resource.plan.levels;
     let before_reset = levels.iter().filter(|level| !level.driver.descriptor().restarts_machine());
-    let is_test = before_reset.clone().all(|level| level.driver.settings::<Command>().is_some());
+    let is_test = before_reset.clone().all(|level| {
+        level.driver.settings::<ClusterNode>().is_some() || level.driver.settings::<Command>().is_some()
+    });
     [
         (
             !resource.plan.certain(),
@@ -67,7 +70,7 @@ fn of_plan(resource: &Resource) -> [(bool, &'static str); 3] {
         ),
         (
             before_reset.count() > 1 || !is_test,
-            "only one level may come before the reset: a `command` that tests whether the node has left cleanly",
+            "only one level may come before the reset: `cluster-node`, or a `command` that tests whether the node has left cleanly",
         ),
         (
             resource.status.is_none(),

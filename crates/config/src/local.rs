@@ -120,6 +120,7 @@ impl Local {
 
     /// Reads and checks a member file, also against `formation` if there is one that could be read.
     pub fn parse(source: &Source, formation: Option<&Formation>) -> Result<Self, ConfigError> {
+        let source = &source.with_line_feeds();
         let (file, mut diagnostics) = (LocalFile::parse(source)?, Diagnostics::new());
         let me = formation.and_then(|formation| file.find_me(formation, source, &mut diagnostics));
         file.resolve(source, me, formation, diagnostics)
@@ -131,6 +132,7 @@ impl Local {
         me: &Member,
         formation: Option<&Formation>,
     ) -> Result<Self, ConfigError> {
+        let source = &source.with_line_feeds();
         let (file, mut diagnostics) = (LocalFile::parse(source)?, Diagnostics::new());
         if *file.name.get_ref() != me.name {
             let cause = format!("the store in state-dir belongs to member `{}`", me.name);

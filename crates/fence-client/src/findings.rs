@@ -70,6 +70,8 @@ pub enum Kind {
     NotReady,
     /// The fence of this token waits only for nodes that do not contact the seat.
     AwaitsNodes,
+    /// The plan has failed short of its reset, and the site keeps the ticket, because that has reset another host already.
+    StopFails,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,
@@ -106,13 +108,16 @@ pub struct Finding {
     /// For a service that is down: how many milliseconds the site waits before it gives the ticket up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover_after_ms: Option<u64>,
+    /// For a failover that is due: when the service was last seen running, in nanoseconds of the boot clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_at_ns: Option<u64>,
 }
 
 impl Finding {
     /// A finding with these fields.
     #[must_use]
     pub fn new(why: String, token: Option<Token>) -> Self {
-        Self { why, token, failover_after_ms: None }
+        Self { why, token, failover_after_ms: None, running_at_ns: None }
     }
 }
 

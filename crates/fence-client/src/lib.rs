@@ -9,6 +9,7 @@ pub mod findings;
 pub mod gate;
 pub mod request;
 pub mod roll;
+pub mod site;
 pub mod status;
 pub mod wire;
 

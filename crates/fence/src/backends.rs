@@ -3,8 +3,10 @@
 use sitegate_backend::Registry;
 
 pub mod agent;
+pub mod cluster_node;
 pub mod dns;
 pub mod nodes;
+pub mod process;
 mod secret_file;
 pub mod systemd;
 mod watchdog;
@@ -20,5 +22,7 @@ pub fn registry() -> Registry {
         .with(sitegate_pacemaker::PacemakerBackend::default())
         .with(nodes::NodesBackend::default())
         .with(sitegate_pods::KubernetesBackend)
+        .with(process::ProcessBackend::default())
+        .with(cluster_node::ClusterNodeBackend)
         .with(watchdog::WatchdogBackend)
 }

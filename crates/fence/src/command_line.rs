@@ -18,8 +18,8 @@ use sitegate_host::{errln, outln};
 use sitegate_pacemaker::commands::prove;
 use sitegate_pacemaker::while_armed;
 
-use crate::backends::{self, dns, systemd};
-use crate::{accepted, daemon, guard, keeper};
+use crate::backends::{self, cluster_node, dns, process, systemd};
+use crate::{accepted, daemon, guard, helper, keeper};
 
 const AFTER_HELP: &str = "\
 SIGTERM stops the daemon and fences nothing: armed tickets stay armed, and their resources keep running. The next start resumes \
@@ -64,11 +64,15 @@ enum Command {
 pub fn main(version: &'static str) -> ExitCode {
     // The daemon runs these on the way to a fence. They read back exactly what it wrote, and build no parser.
     let mut words = std::env::args_os().skip(1);
-    match words.next().as_deref().and_then(OsStr::to_str) {
+    let subcommand = words.next();
+    let words = words.chain(helper::own_arguments());
+    match subcommand.as_deref().and_then(OsStr::to_str) {
         Some(keeper::SUBCOMMAND) => return keeper::run(words),
         Some(keeper::LAUNCH) => return keeper::launch(words),
         Some(dns::SUBCOMMAND) => return dns::run(words),
         Some(systemd::SUBCOMMAND) => return systemd::run(words),
+        Some(process::SUBCOMMAND) => return process::run(words),
+        Some(cluster_node::SUBCOMMAND) => return cluster_node::run(words),
         Some(while_armed::SUBCOMMAND) => return while_armed::run(words),
         _ => {}
     }
@@ -121,6 +125,7 @@ fn check(path: &Path) -> ExitCode {
 }
 
 fn serve(path: &Path) -> ExitCode {
+    sitegate_sys::defer_hangup();
     let backends = backends::registry();
     let (kept, _announced) = guard::as_stand_in(path, &backends).unzip();
     // Errors end up in the log, and commands in the file may contain passwords.

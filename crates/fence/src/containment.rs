@@ -13,7 +13,7 @@ use std::{fs, io};
 
 use rustix::io::Errno;
 use sitegate_backend::config::ContainmentChoice;
-use sitegate_backend::program::{ANNOUNCE, LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Role};
+use sitegate_backend::program::{ANNOUNCE, CHECK_PREFIX, LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Role};
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::cgroup::{Cgroup, Killer, ProbeError};
@@ -240,6 +240,17 @@ impl Containment {
         Ok(swept)
     }
 
+    /// Kills all of a resource that stays armed. Unlike [`kill`](Self::kill), it leaves the strike at the deadline in place.
+    pub(crate) async fn kill_while_armed(
+        &self,
+        resource: &Name,
+        within: Duration,
+    ) -> Result<Swept, NotSwept> {
+        let cgroups = self.parents.iter().map(|parent| group(parent, resource, None)).collect();
+        let processes = &self.joined.of(resource) | &self.adopted.of(resource);
+        self.sweeper.kill(Target { mark: self.mark(resource, None), cgroups, processes }, within).await
+    }
+
     /// Kills what is there, and what was just being started then. What begins later finds no lease.
     async fn sweep(&self, resource: &Name, target: &Target, until: Instant) -> Result<Swept, NotSwept> {
         let being_started = self.being_started(resource);
@@ -389,6 +400,7 @@ fn path(resource: &Name, role: Option<&str>) -> impl Iterator<Item = String> {
     let (first, second) = match role {
         // Outside their resources: a routine run that is stuck in the kernel must not fail a fence. No resource has such a file name.
         Some(role @ (MONITOR | ANNOUNCE)) => (format!("%{role}"), Some(resource.file_name())),
+        Some(role) if role.starts_with(CHECK_PREFIX) => ("%checks".to_owned(), Some(role.to_owned())),
         role => (resource.file_name(), role.map(str::to_owned)),
     };
     std::iter::once(first).chain(second)

@@ -44,6 +44,7 @@ mod monitor;
 mod node_role;
 mod open_files;
 mod plan_test;
+mod plan_try;
 mod plans;
 mod pump;
 mod queries;
@@ -59,6 +60,7 @@ mod room;
 mod runs;
 mod setup;
 mod signals;
+mod site_checks;
 mod site_name;
 mod status;
 mod status_checks;
@@ -86,6 +88,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
     // Held until the process ends, since its threads may be in the middle of a kill.
     let _locks = ManuallyDrop::new(locks);
     let mut signals = Signals::new().map_err(DaemonError::machine("handle signals"))?;
+    sitegate_sys::repeat_early_hangup();
     let manager = ServiceManager::from_environment();
     let alarm = Alarm::new().map_err(DaemonError::machine("create a timer"))?;
     core.carry_out(&writers);

@@ -1,4 +1,4 @@
-//! The keeper: a small process between the daemon and each program it runs, `sitegate-fenced keeper …`.
+//! The keeper: a small process between the daemon and each program it runs, `sitegate-fenced keeper`.
 //!
 //! It adopts whatever the program leaves running (it is a subreaper, see prctl(2)), and reads the program's output, so that no pipe
 //! breaks, however often the daemon is restarted.
@@ -27,6 +27,8 @@ use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::process;
 
+use crate::helper;
+
 mod fate;
 mod invocation;
 mod launch;
@@ -48,7 +50,7 @@ const UNREAD_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 /// How long the last output may take to be read once nobody is left to write any.
 const LAST_OUTPUT: Duration = Duration::from_millis(200);
 
-/// Runs an invocation given by command line arguments (those after the subcommand). Reports on stdout, one line, how the
+/// Runs an invocation given by `arguments`. Reports on stdout, one line, how the
 /// program went, and stays until nothing of it is left.
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
@@ -90,7 +92,11 @@ fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Fate> {
     set_child_subreaper(Some(getpid())).map_err(|e| Fate::not_started("cannot become a subreaper", &e))?;
     let (output, stderr) = io::pipe().map_err(|e| Fate::not_started("cannot create a pipe", &e))?;
     let mut command = Command::new(OWN_PROGRAM);
-    command.arg0("sitegate-fenced").arg(LAUNCH).args(invocation.arguments()).process_group(0);
+    command
+        .arg0("sitegate-fenced")
+        .arg(LAUNCH)
+        .envs(helper::variables(invocation.arguments()))
+        .process_group(0);
     command.stdin(if invocation.input { Stdio::inherit() } else { Stdio::null() }).stderr(stderr);
     let child = command.spawn().map_err(|e| Fate::not_started("cannot start a process", &e))?;
     if invocation.stay {

@@ -17,6 +17,7 @@ pub mod containment;
 pub mod daemon;
 mod definition;
 pub mod guard;
+mod helper;
 pub mod journal;
 pub mod keeper;
 pub mod programs;

@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::io;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
+use sitegate_backend::off_loop;
 use sitegate_backend::program::{
-    AdoptError, BoxFuture, Environment, Exited, ProgramError, Role, Run, Runner,
+    AdoptError, BoxFuture, Environment, Exited, OWN_PROGRAM, ProgramError, Role, Run, Runner,
 };
 use sitegate_fence_client::wire::{self, Deadline, Name, Span, Token};
 use sitegate_host::clock::{duration_ns, uptime_seconds};
+use sitegate_host::process::Stat;
 use sitegate_host::spawn::{Running, base_environment};
-use sitegate_host::sweep::NotSwept;
+use sitegate_host::sweep::{self, NotSwept};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::sync::oneshot;
@@ -68,6 +71,11 @@ impl Runner for Programs {
         let lease = Lease { leases: self.leases.clone(), resource, token };
         Box::pin(Adoption { containment: self.containment.clone(), lease, pid_file }.run())
     }
+
+    fn processes(&self, resource: &Name) -> BoxFuture<io::Result<Vec<Stat>>> {
+        let mark = self.containment.mark(resource, None);
+        Box::pin(async { off_loop("processes", move || sweep::marked(mark)).await? })
+    }
 }
 
 impl Programs {
@@ -95,6 +103,7 @@ impl Programs {
             lease: self.lease(run),
             cgroup: None,
             stay: run.role.stays(),
+            is_urgent: is_urgent(run),
             user,
             input: run.input.has_bytes(),
             argv: run.command.iter().map(Into::into).collect(),
@@ -198,10 +207,18 @@ async fn read_report(from: pipe::Receiver) -> Ending {
     Fate::parse(&String::from_utf8_lossy(&line)).map_or(Ending::Died, Ending::Reported)
 }
 
+/// Whether `run` is a level that another site may be counting on to end in time, or one of the daemon's own helpers for a level.
+fn is_urgent(run: &Run) -> bool {
+    run.role.of_plan() && (run.command[0] == OWN_PROGRAM || !run.environment.reason.is_voluntary())
+}
+
 fn environment(run: &Run) -> BTreeMap<String, String> {
     let mut env = base_environment();
     env.extend(run.input.variables().clone());
     env.extend(variables(&run.resource, run.token, &run.environment));
+    if matches!(run.role, Role::Check(_)) && run.token == Token(0) {
+        env.insert("SITEGATE_TOKEN".to_owned(), String::new());
+    }
     env
 }
 

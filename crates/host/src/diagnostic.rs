@@ -26,6 +26,7 @@ mod tables;
 
 pub use diagnostics::{ConfigError, DIAGNOSTICS_MAX, Diagnostics};
 pub use list::List;
+pub use lookalike::find as find_lookalike;
 pub use message::Diagnostic;
 pub use nearest::nearest;
 pub use period::{PERIOD_MAX, Period};

@@ -174,6 +174,7 @@ impl Runner {
         argv.extend_from_slice(&program.arguments);
         let streams = [Stdio::null(), stdout.into(), stderr.into()];
         let running = Running::spawn_as(user.as_ref(), &program.path, &argv, env, streams)?;
+        running.drop_priority();
         let running = Guarded { running: Some(running), sweeper: self.sweeper.clone(), mark: mark.clone() };
 
         let until_end = async {

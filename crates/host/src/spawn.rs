@@ -1,6 +1,6 @@
 //! Starting a program and waiting for its end without a race over its pid.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::os::fd::OwnedFd;
@@ -9,11 +9,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::process::{Pid, PidfdFlags, Signal, getpid, kill_process_group, pidfd_open, pidfd_send_signal};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, getpid, getpriority_process, kill_process_group, pidfd_open, pidfd_send_signal,
+    setpriority_process,
+};
 use tokio::io::unix::AsyncFd;
 
 use crate::readiness::watch;
 use crate::user::{User, UserError};
+
+mod script;
+
+pub use script::ScriptError;
 
 /// Why a program could not be started. Mostly the configuration's fault.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +34,9 @@ pub enum SpawnError {
     /// It names an interpreter that cannot be used.
     #[error("{} has no usable interpreter: check its first line (#!), or that it is built for this machine", .0.display())]
     NoInterpreter(PathBuf),
+    /// It is a script that the kernel cannot execute.
+    #[error("{} cannot be executed: {}", .0.display(), .1)]
+    Script(PathBuf, ScriptError),
     /// It cannot run as its user.
     #[error(transparent)]
     User(#[from] UserError),
@@ -79,7 +89,7 @@ pub fn check_kernel() -> Result<(), KernelError> {
 /// Says what is wrong with a program before it is needed, as far as can be seen from its file.
 ///
 /// # Errors
-/// [`SpawnError::Missing`], [`SpawnError::NotExecutable`], or [`SpawnError::NoInterpreter`] for an empty file.
+/// [`SpawnError::Missing`], [`SpawnError::NotExecutable`], [`SpawnError::Script`], or [`SpawnError::NoInterpreter`] for an empty file.
 pub fn inspect(program: &Path) -> Result<(), SpawnError> {
     let Ok(metadata) = std::fs::metadata(program) else {
         return Err(SpawnError::Missing(program.to_path_buf()));
@@ -90,13 +100,16 @@ pub fn inspect(program: &Path) -> Result<(), SpawnError> {
     } else if metadata.len() == 0 {
         Err(SpawnError::NoInterpreter(program.to_path_buf()))
     } else {
-        Ok(())
+        script::inspect(program).map_err(|why| SpawnError::Script(program.to_path_buf(), why))
     }
 }
 
 /// What [`SpawnError`] an error of exec means for `program`.
 #[must_use]
 pub fn why_not_started(program: &Path, source: io::Error) -> SpawnError {
+    if let Err(script @ SpawnError::Script(..)) = inspect(program) {
+        return script;
+    }
     let program = program.to_path_buf();
     match source.kind() {
         // The file is there: then what is missing is the interpreter that it names.
@@ -125,7 +138,7 @@ impl Running {
     pub fn spawn(
         program: &Path,
         argv: &[OsString],
-        env: impl IntoIterator<Item = (String, String)>,
+        env: impl IntoIterator<Item = (impl AsRef<OsStr>, impl AsRef<OsStr>)>,
         stdin: Stdio,
         stdout: Stdio,
         stderr: Stdio,
@@ -141,7 +154,7 @@ impl Running {
         user: Option<&User>,
         program: &Path,
         argv: &[OsString],
-        env: impl IntoIterator<Item = (String, String)>,
+        env: impl IntoIterator<Item = (impl AsRef<OsStr>, impl AsRef<OsStr>)>,
         [stdin, stdout, stderr]: [Stdio; 3],
     ) -> Result<Self, SpawnError> {
         let mut command = Command::new(program);
@@ -171,6 +184,11 @@ impl Running {
     /// Those of epoll.
     pub async fn ended(&self) -> io::Result<()> {
         self.exit.readable().await.map(|_| ())
+    }
+
+    /// See [`drop_priority`]. What the program has started until now keeps its priority.
+    pub fn drop_priority(&self) {
+        let _ = pid(&self.child).map(|pid| drop_priority(Some(pid)));
     }
 
     /// Kills it and its process group. Must come before [`reap`](Self::reap).
@@ -230,6 +248,21 @@ fn abandon(mut child: Child) {
     let _ = child.wait();
 }
 
+/// Gives up the priority and the protection from the OOM killer that `pid` has inherited from a daemon; `None` is this process.
+pub fn drop_priority(pid: Option<Pid>) {
+    let score = pid.map_or_else(
+        || "/proc/self/oom_score_adj".to_owned(),
+        |pid| format!("/proc/{}/oom_score_adj", pid.as_raw_pid()),
+    );
+    // Giving up an advantage is always allowed.
+    if std::fs::read_to_string(&score).is_ok_and(|score| score.trim_start().starts_with('-')) {
+        let _ = std::fs::write(&score, "0");
+    }
+    if getpriority_process(pid).is_ok_and(|nice| nice < 0) {
+        let _ = setpriority_process(pid, 0);
+    }
+}
+
 /// The variables that programs get from the daemon's own environment; everything else is set on purpose.
 const INHERITED: [&str; 7] =
     ["PATH", "HOME", "LANG", "TZ", "TMPDIR", "XDG_RUNTIME_DIR", "DBUS_SESSION_BUS_ADDRESS"];
@@ -257,7 +290,8 @@ mod tests {
     async fn a_program_is_awaited_without_flags_that_linux_5_3_lacks() {
         check_kernel().unwrap();
         let null = Stdio::null;
-        let running = Running::spawn(Path::new("/bin/true"), &[], [], null(), null(), null()).unwrap();
+        let running =
+            Running::spawn(Path::new("/bin/true"), &[], base_environment(), null(), null(), null()).unwrap();
         assert!(!fcntl_getfl(running.exit.get_ref()).unwrap().contains(OFlags::NONBLOCK));
         running.ended().await.unwrap();
         assert!(running.reap().unwrap().success());

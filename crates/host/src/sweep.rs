@@ -122,6 +122,17 @@ impl Sweeper {
     }
 }
 
+/// The living processes that bear `mark`, and their descendants. Reads all of /proc, which may hang.
+///
+/// # Errors
+/// The list may be incomplete.
+pub fn marked(mark: String) -> io::Result<Vec<Stat>> {
+    let look = Look::take(&mut Marks::default());
+    let found =
+        look.belonging(&Target { mark, cgroups: Vec::new(), processes: BTreeSet::new() }, &BTreeSet::new());
+    look.failed.map_or(Ok(found), |why| Err(io::Error::other(why)))
+}
+
 /// How long one wait for deaths lasts at most before looking again: what can only be seen by looking (a fork that
 /// raced with the last look, a process stopping) is seen this much later.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);

@@ -135,7 +135,7 @@ fn all() -> Vec<Content> {
             Content::Stopped,
             Content::CheckFailed,
             Content::Flapping,
-            |_| Content::CheckFailedTooOften(Failed { why: None }),
+            |_| Content::CheckFailedTooOften(Failed { why: None, running_at_ns: None }),
             Content::FenceUp,
             Content::FenceReloaded,
             Content::FenceDown,

@@ -32,6 +32,7 @@ pub use program::{Program, nothing_to_check};
 /// Does what the command line of this process asks for.
 #[must_use]
 pub fn main(program: &Program) -> ExitCode {
+    sitegate_sys::defer_hangup();
     start(program, std::env::args_os().skip(1)).into()
 }
 

@@ -22,6 +22,7 @@ use tracing::{debug, error};
 
 use crate::daemon::service::Service;
 use crate::journal::content::{Gap, Leap, Until};
+use crate::journal::writes::AttributeWrites;
 use crate::journal::{Content, Draft, Journal, Moment, Voted, describe, describe_command};
 use crate::peers::{Frames, Peers};
 use crate::site::{SiteEnd, SiteTask};
@@ -94,6 +95,7 @@ pub struct EventLoop {
     publisher: Publisher,
     /// Callers that wait until the loop is idle.
     flushes: Vec<oneshot::Sender<()>>,
+    attribute_writes: AttributeWrites,
     /// What time of day it was when the boot clock began, in ms, as the member was told last.
     boot_began: Option<u64>,
     /// When the newest heartbeat left that a majority has answered.
@@ -145,6 +147,7 @@ impl EventLoop {
             commanded: Vec::new(),
             publisher,
             flushes: Vec::new(),
+            attribute_writes: AttributeWrites::default(),
             boot_began: None,
             last_quorum: None,
             failed: None,
@@ -263,7 +266,9 @@ impl EventLoop {
         match request {
             Request::Command(id, command, caller, replies) => {
                 self.shared.metrics.commands.add(1);
-                self.note_command(&command, &caller);
+                if self.attribute_writes.is_recorded(&command, &caller, Instant::now().into()) {
+                    self.note_command(&command, &caller);
+                }
                 self.commands.insert(id, replies);
                 if !command.is_read() {
                     self.batch.begun(id, Instant::now());

@@ -50,6 +50,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         wanted: Wanted::Managed,
         preferred: Some("paris".into()),
         paused: false,
+        unmanaged: false,
         intent_version: 3,
         intent_by: "alice".into(),
         intent_reason: String::new(),

@@ -4,6 +4,7 @@ mod commands;
 pub(crate) mod formation;
 pub(crate) mod notes;
 mod votes;
+pub(crate) mod writes;
 
 pub use commands::describe_command;
 pub(crate) use notes::barred;

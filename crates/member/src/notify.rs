@@ -201,8 +201,10 @@ impl Slot {
             if attempt == 1 {
                 warn!(event = event.id, "cannot notify the {name}, will retry: {error}");
             }
+            let asked = if let SendError::Webhook(error) = &error { error.retry_after() } else { None };
+            let wait = pause.max(asked.unwrap_or_default().min(Duration::from_millis(AGE_MS_MAX)));
             tokio::select! {
-                () = sleep(pause) => pause = (pause * 2).min(PAUSE_MAX),
+                () = sleep(wait) => pause = (pause * 2).min(PAUSE_MAX),
                 () = retry => {}
             }
         }

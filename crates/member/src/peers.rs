@@ -26,7 +26,7 @@ mod round_trips;
 mod serve;
 mod silence;
 pub mod suspicion;
-mod tcp;
+pub(crate) mod tcp;
 
 pub use inbox::{FRAMES_WAITING_MAX, Frames, Inbox};
 pub use link::{BlackHole, Calling, LinkState, Version};

@@ -69,6 +69,43 @@ pub struct SitePort {
     pub directory: PathBuf,
 }
 
+/// Answers a site's questions about the formation.
+#[derive(Clone, Debug)]
+pub struct Lookout {
+    shared: Arc<Shared>,
+    handle: Handle,
+}
+
+impl Lookout {
+    /// For the site at `port`.
+    #[must_use]
+    pub fn new(port: &SitePort) -> Self {
+        Self { shared: Arc::clone(&port.shared), handle: port.handle.clone() }
+    }
+
+    /// Whether the service of `ticket` is left to the operator.
+    #[must_use]
+    pub fn is_unmanaged(&self, ticket: &TicketName) -> bool {
+        self.handle
+            .latest()
+            .is_some_and(|snapshot| snapshot.tickets.get(ticket).is_some_and(|it| it.is_unmanaged()))
+    }
+
+    /// Why a failed stop of `ticket` must not reset this host.
+    #[must_use]
+    pub fn reason_to_spare_host(&self, ticket: &TicketName) -> Option<String> {
+        let (outlook, snapshot) = (self.shared.outlook.get()?.borrow().clone()?, self.handle.latest()?);
+        outlook.facts(&snapshot).reason_to_spare_host(ticket)
+    }
+
+    /// Whether this site has stopped `ticket` only to start it again.
+    pub async fn is_restarting(&self, ticket: &TicketName) -> bool {
+        let snapshot = self.handle.flush().await.ok().and_then(|()| self.handle.latest());
+        let state = snapshot.and_then(|snapshot| Some(snapshot.ticket(ticket)?.local.as_ref()?.state));
+        state == Some(sitegate_protocol::LocalState::Held)
+    }
+}
+
 /// The way to tell a site that the configuration has changed.
 #[derive(Clone, Debug)]
 pub struct SiteReload(mpsc::UnboundedSender<SiteTask>);

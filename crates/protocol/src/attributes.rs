@@ -11,6 +11,16 @@ use sitegate_mutant::planted;
 use crate::ids::{MemberId, Token};
 use sitegate_types::Span;
 
+/// The attribute that `pause --unmanaged` sets at the holder. Its value is the holder's token, so it ends with the lease.
+pub const UNMANAGED: &str = "sitegate-unmanaged";
+
+/// Whether the holder of `token` leaves the service to the operator, given the holder's `attributes`.
+#[must_use]
+pub fn is_unmanaged(is_paused: bool, token: Token, attributes: Option<&Attributes>) -> bool {
+    is_paused
+        && attributes.and_then(|it| it.of.get(UNMANAGED)).is_some_and(|it| it.value.parse() == Ok(token.0))
+}
+
 /// Time of day in ms since 1970, by the clock that people set. Nothing rests on it but the age of attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Date(pub u64);

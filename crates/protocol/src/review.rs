@@ -21,6 +21,8 @@ pub struct Reviews {
 pub struct Review {
     /// Whether a start would fail, for instance for lack of a node or a program.
     pub is_unready: bool,
+    /// Whether a failed stop has reset this host, and no operator has tested the plan since.
+    pub has_reset_host: bool,
     /// Why a fence would end without a receipt.
     pub no_receipt: Option<NoReceipt>,
     /// The token whose fence waits only for nodes that do not contact the seat.
@@ -38,6 +40,8 @@ pub enum NoReceipt {
     VoidPlan,
     /// The fence plan in force can no longer run.
     BrokenPlan,
+    /// Its stop keeps failing, and it does not reset its host.
+    StopFails,
     /// A node that may run the ticket does not contact the seat, or the seat does not trust its roll.
     Nodes,
     /// The holder says so when it is asked, and its report does not have the reason.

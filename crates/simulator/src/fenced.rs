@@ -22,7 +22,7 @@ pub(crate) struct FenceHost {
     pub(crate) pump: Option<FencePump<Asked>>,
     pub(crate) generation: u64,
     pub(crate) wake: Option<Time>,
-    supervision: supervision::Supervision,
+    supervision: Supervision,
     /// Its end of the line to the member's site pump.
     pub(crate) line: FencedEnd,
     /// Its process is stopped until then.
@@ -115,4 +115,12 @@ fn report(name: &Name, view: &View<'_>) -> FenceReport {
         State::Fencing { token, .. } => (None, Some(*token)),
     };
     FenceReport { ticket, armed, fencing, receipt: view.receipt.as_ref().map(|r| r.token) }
+}
+
+/// The monitor and the findings of one process of the fence daemon.
+#[derive(Default)]
+struct Supervision {
+    monitor: sitegate_sans_io::monitor::Monitor,
+    failovers: BTreeMap<Name, Token>,
+    resets: std::collections::BTreeSet<Name>,
 }

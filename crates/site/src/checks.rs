@@ -1,14 +1,15 @@
 //! Health checks: while a tenure's resources run, a program says every so often whether they are well.
 
 use sitegate_config::Check;
-use sitegate_host::program::Runner;
+use sitegate_host::clock::boot_ns;
+use sitegate_member::site::Lookout;
 use sitegate_protocol::{TicketName, Token};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tracing::{debug, warn};
 
-use super::hooks::{Run, complaint};
+use super::hooks::{Launchers, Run};
 
 /// What a check found, if that matters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +18,8 @@ pub(super) struct Unhealthy {
     pub(super) token: Token,
     /// What the last failure said.
     pub(super) why: String,
+    /// When the check last passed, on the boot clock.
+    pub(super) running_at_ns: u64,
 }
 
 /// A check that runs again and again; it ends when this is dropped, and kills what runs.
@@ -38,7 +41,7 @@ impl Checking {
         run: Run,
         token: Token,
         check: Check,
-        runner: Runner,
+        (launchers, lookout): (Launchers, Lookout),
         unhealthy: mpsc::Sender<Unhealthy>,
     ) -> Self {
         let Check { every, failures, .. } = check;
@@ -47,20 +50,26 @@ impl Checking {
             let mut ticks = interval_at(Instant::now() + every, every);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let mut in_a_row = 0;
+            let mut running_at_ns = boot_ns();
             loop {
                 ticks.tick().await;
-                let outcome = run.run(&runner).await;
-                if outcome.succeeded() {
+                let Some(why) = run.run(&launchers).await else {
                     in_a_row = 0;
+                    running_at_ns = boot_ns();
                     debug!(ticket = %run.ticket, "the health check passed");
+                    continue;
+                };
+                if lookout.is_unmanaged(&run.ticket) {
+                    in_a_row = 0;
                     continue;
                 }
                 in_a_row += 1;
-                let why = complaint(&outcome);
                 warn!(ticket = %run.ticket, in_a_row, of = failures, why, "the health check failed");
                 if in_a_row == failures.get() {
                     // The end of the driver is the end of this process.
-                    let _ = unhealthy.send(Unhealthy { ticket: run.ticket.clone(), token, why }).await;
+                    let _ = unhealthy
+                        .send(Unhealthy { ticket: run.ticket.clone(), token, why, running_at_ns })
+                        .await;
                     return;
                 }
             }

@@ -84,6 +84,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 /// Does what the command line says; as a daemon, for ever. `version` is for `--version`.
 #[must_use]
 pub fn main(cluster: &impl Cluster, version: &'static str) -> ExitCode {
+    sitegate_sys::defer_hangup();
     let matches = Arguments::command().version(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let directory = directory_of(&arguments.config);

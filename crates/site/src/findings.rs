@@ -122,6 +122,8 @@ impl FenceFindings {
                 Kind::CannotPublish | Kind::WatchdogFails => Cause::CannotArm,
                 Kind::ResetDue => Cause::ResetDue,
                 Kind::NotReady => Cause::NotReady(ticket.clone()?),
+                Kind::ResetHost => Cause::ResetHost(ticket.clone()?),
+                Kind::StopFails => Cause::NoReceipt(ticket.clone()?, NoReceipt::StopFails),
                 Kind::NoReceipt => Cause::NoReceipt(ticket.clone()?, NoReceipt::Nodes),
                 Kind::PlanBroken => Cause::NoReceipt(ticket.clone()?, NoReceipt::BrokenPlan),
                 Kind::AwaitsNodes => Cause::AwaitsNodes(ticket.clone()?, found.token?),
@@ -143,11 +145,14 @@ impl FenceFindings {
             .collect()
     }
 
+    /// The finding of this kind about `ticket`.
+    pub(super) fn get(&self, kind: Kind, ticket: &TicketName) -> Option<fenced::Finding> {
+        self.current.borrow().found.get(&(kind, Some(ticket.clone()))).cloned()
+    }
+
     /// The token and the cause of a finding about `ticket`.
     pub(super) fn about(&self, kind: Kind, ticket: &TicketName) -> Option<(Token, String)> {
-        let current = self.current.borrow();
-        let found = current.found.get(&(kind, Some(ticket.clone())))?;
-        Some((found.token?, found.why.clone()))
+        self.get(kind, ticket).and_then(|found| Some((found.token?, found.why)))
     }
 
     /// Forgets a finding that has been acted on, until the fence daemon reports it again.
@@ -221,6 +226,12 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
             ProblemId::CannotAcquire,
             format!(
                 "{site} is handing its other tickets over, and then resets its host, because {name} did not stop: {why}"
+            ),
+        ),
+        Kind::StopFails => (
+            ProblemId::StopFails,
+            format!(
+                "{site} cannot stop {name}, and keeps the ticket rather than reset its host, because {why}"
             ),
         ),
         Kind::ConfigError => (

@@ -31,6 +31,8 @@ mod roll;
 mod routes;
 pub mod seat;
 mod site_loop;
+mod spare;
+mod unmanaged;
 
 pub use budget::check;
 pub use node::config::check_deputy_file;

@@ -115,6 +115,7 @@ impl Task {
         self.findings.follow(self.config.fence_socket.clone());
         let mut trouble = Repeats::default();
         let mut hangups = signal(SignalKind::hangup()).map_err(NodeError::Signals)?;
+        sitegate_sys::repeat_early_hangup();
         loop {
             if timeout(Duration::ZERO, hangups.recv()).await.is_ok() {
                 self.reload();

@@ -9,7 +9,7 @@ use sitegate_api::ProblemId;
 use sitegate_backend::on_thread;
 use sitegate_config::{Check, Hook, LocalTicket};
 use sitegate_fence_client::findings::Kind;
-use sitegate_fence_client::status::Status;
+use sitegate_fence_client::status::{Resetting, Status};
 use sitegate_fence_client::wire::{Notice, Reason, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
 use sitegate_host::program::Runner;
@@ -18,7 +18,7 @@ use sitegate_member::journal::content::{
     Failed, Fence, FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail,
 };
 use sitegate_member::journal::{Content, Draft, Moment};
-use sitegate_member::site::{Finding, SiteFacts, SitePort, SiteTask};
+use sitegate_member::site::{Finding, Lookout, SiteFacts, SitePort, SiteTask};
 use sitegate_member::state::settings::late_plans;
 use sitegate_member::state::shared::TrialCheck;
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
@@ -27,7 +27,7 @@ use sitegate_sans_io::site::{
     Finding as Cause, Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction,
 };
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{JoinSet, spawn_blocking, yield_now};
+use tokio::task::{AbortHandle, JoinSet, spawn_blocking, yield_now};
 use tracing::{error, info, warn};
 
 use super::attributes::{SiteAttributes, forward};
@@ -36,11 +36,12 @@ use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
 use super::findings::FenceFindings;
 use super::health_check::Started;
-use super::hooks::{Run, complaint};
+use super::hooks::{Launchers, Run};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
 use super::plans::{in_force, resetting};
-use super::requests;
+use super::unmanaged::Unmanaged;
+use super::{requests, spare};
 
 /// Orders or answers that are dealt with before the member's loop, which shares this thread, has its turn.
 const AT_ONCE: usize = 1024;
@@ -62,7 +63,16 @@ pub(super) struct SiteLoop {
     nodes: Arc<Nodes>,
     /// To the loop.
     events: mpsc::Sender<Event>,
-    runner: Runner,
+    launchers: Launchers,
+    /// Passes the current link's client to `launchers`.
+    client: watch::Sender<Option<Client>>,
+    lookout: Lookout,
+    unmanaged: Unmanaged,
+    /// The tickets whose plans reset the host only after a level has failed.
+    may_reset: BTreeSet<TicketName>,
+    /// The ends of stops that are held back to spare the host.
+    spared: BTreeMap<TicketName, AbortHandle>,
+    released: Replies<(Line, Order, OrderOutcome)>,
     started: Started,
     link: Option<Link>,
     /// What the loop is to be told, as soon as it takes it; [`SitePump`] says why there is never much of it.
@@ -112,13 +122,20 @@ impl SiteLoop {
     pub(super) fn new(port: SitePort, nodes: Arc<Nodes>, runner: Runner, started: Started) -> Self {
         let (ask, trials) = mpsc::channel(WAITING_MAX);
         port.shared.trial_checks.set(ask).expect("a process attaches one site");
+        let (client, fenced) = watch::channel(None);
         Self {
+            lookout: Lookout::new(&port),
             nodes,
             trials,
             pump: SitePump::new(),
             events: port.events.clone(),
             port,
-            runner,
+            launchers: Launchers { fenced, own: runner },
+            client,
+            unmanaged: Unmanaged::default(),
+            may_reset: BTreeSet::new(),
+            spared: BTreeMap::new(),
+            released: mpsc::unbounded_channel(),
             started,
             link: None,
             outbox: VecDeque::new(),
@@ -146,7 +163,7 @@ impl SiteLoop {
 
     /// Works until the loop has ended.
     pub(super) async fn serve(mut self) {
-        if let Err(left) = self.runner.kill_left_over().await {
+        if let Err(left) = self.launchers.own.kill_left_over().await {
             warn!(%left, "hooks from before the restart are still running");
         }
         // Before the fence daemon is asked, so that no void receipt is acted on.
@@ -235,10 +252,12 @@ impl SiteLoop {
             Some(unhealthy) = self.unhealthy.1.recv() => {
                 // The service may have been stopped meanwhile.
                 if self.pump.ill(&unhealthy.ticket, unhealthy.token) {
-                    self.note_unhealthy(&unhealthy.ticket, &unhealthy.why);
+                    self.note_unhealthy(&unhealthy.ticket, &unhealthy.why, Some(unhealthy.running_at_ns));
                 }
             }
+            Some((line, order, answer)) = self.released.1.recv() => self.pump.answered(line, order, answer),
             () = self.findings.changed() => self.findings_changed(),
+            () = self.unmanaged.due() => self.findings_changed(),
             () = self.nodes.deputies.plans_changed() => {
                 // Without a link the plans are compared at the next one.
                 if let Some(link) = &self.link {
@@ -272,9 +291,13 @@ impl SiteLoop {
                 self.begin_checking(&ticket, token);
             }
             SiteAction::FailsOver(ticket) => {
-                let why = self.findings.about(Kind::FailoverDue, &ticket).unwrap_or_default().1;
+                let (why, running_at_ns) = self
+                    .findings
+                    .get(Kind::FailoverDue, &ticket)
+                    .map(|it| (it.why, it.running_at_ns))
+                    .unwrap_or_default();
                 self.findings.dismiss(Kind::FailoverDue, &ticket);
-                self.note_unhealthy(&ticket, &why);
+                self.note_unhealthy(&ticket, &why, running_at_ns);
             }
             SiteAction::Unwatch(ticket) => {
                 self.started.set(&ticket, None);
@@ -285,7 +308,10 @@ impl SiteLoop {
     }
 
     /// Asks in the background.
-    fn ask(&self, line: Line, order: Order) {
+    fn ask(&mut self, line: Line, order: Order) {
+        if let Order::Start(ticket, _) | Order::Stop(ticket, _) | Order::Fence(ticket, ..) = &order {
+            self.spared.remove(ticket).inspect(AbortHandle::abort);
+        }
         let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
         let answers = self.answers.0.clone();
         link.client.send(&requests::request(order.clone(), self.port.incarnation), move |reply| {
@@ -324,6 +350,7 @@ impl SiteLoop {
         self.learn(&status);
         self.findings.follow(self.port.shared.configuration.get().local.fence_socket.clone());
         let forwarding = forward(client.clone(), &self.attributes);
+        self.client.send_replace(Some(client.clone()));
         self.link = Some(Link { line, client, events, forwarding });
         let text = format!("connected to the fence daemon (version {})", status.version);
         self.note(None, text, Content::FenceUp(Nothing {}));
@@ -396,6 +423,14 @@ impl SiteLoop {
         });
         let finding = |(ticket, text)| Finding::new(ProblemId::CannotAcquire, ticket, text);
         self.obstacles = disk.chain(per_ticket).map(finding).collect();
+        let plans = status
+            .resources
+            .iter()
+            .map(|it| (&it.name, Resetting::of(it.plan.levels.len(), it.plan.certain)));
+        self.may_reset = plans
+            .filter(|(_, when)| *when == Some(Resetting::AfterFailure))
+            .map(|(name, _)| name.clone())
+            .collect();
         self.barred = self.findings.tickets_with(Kind::ResetHost);
         runnable.retain(|name, _| self.barred.binary_search(name).is_err());
         self.port.shared.set_site(SiteFacts {
@@ -414,18 +449,25 @@ impl SiteLoop {
     fn review(&mut self) {
         let late = self.late.keys().cloned().map(Cause::NotReady);
         let own = late.chain(self.is_store_failed.then_some(Cause::CannotArm));
-        self.pump.found(self.findings.causes().into_iter().chain(own));
+        let mut causes = self.findings.causes();
+        causes.retain(
+            |cause| !matches!(cause, Cause::FailoverDue(ticket, _) if self.unmanaged.contains(ticket)),
+        );
+        self.pump.found(causes.into_iter().chain(own));
     }
 
     fn all_findings(&self) -> Vec<Finding> {
         let site = self.port.shared.configuration.get().local.name.to_string();
         let mut findings = self.findings.problems(&site);
+        findings.iter_mut().for_each(|finding| self.unmanaged.reword(finding, &site));
         findings.extend(self.errors.problems(&site));
         findings.extend_from_slice(&self.obstacles);
         findings
     }
 
     fn findings_changed(&mut self) {
+        let down = [Kind::ServiceDown, Kind::StartFailed].map(|kind| self.findings.tickets_with(kind));
+        self.unmanaged.update(down.concat(), &self.lookout);
         let (facts, findings) = (self.port.shared.site(), self.all_findings());
         if facts.findings != findings {
             self.port.shared.set_site(SiteFacts { findings, ..(*facts).clone() });
@@ -451,6 +493,8 @@ impl SiteLoop {
 
     fn unlinked(&mut self, line: Line) {
         self.link = None;
+        self.client.send_replace(None);
+        std::mem::take(&mut self.spared).values().for_each(AbortHandle::abort);
         self.findings.unfollow();
         // It may have been asked about them.
         self.renew_settings();
@@ -534,16 +578,15 @@ impl SiteLoop {
     /// The check before acquiring, which returns why it has failed. A ticket without one passes. One that could not be fenced in time,
     /// or with proof, does not.
     fn before_acquire(&self, ticket: &TicketName) -> impl Future<Output = Option<String>> + use<> {
-        let (late, runner) =
-            (self.late.get(ticket).or(self.errors.void.get(ticket)).cloned(), self.runner.clone());
+        let (late, launchers) =
+            (self.late.get(ticket).or(self.errors.void.get(ticket)).cloned(), self.launchers.clone());
         let hook = self.hooks(ticket).and_then(|hooks| hooks.before_acquire);
         let run = hook.map(|hook| self.run(ticket, None, "before-acquire", hook));
         async move {
             if late.is_some() {
                 return late;
             }
-            let outcome = run?.run(&runner).await;
-            (!outcome.succeeded()).then(|| complaint(&outcome))
+            run?.run(&launchers).await
         }
     }
 
@@ -574,6 +617,21 @@ impl SiteLoop {
             let failed = if let OrderOutcome::Failed(why) = &answer { Some(why.as_str()) } else { None };
             self.port.shared.started(ticket, *token, failed);
         }
+        if let (Order::Stop(ticket, token), Some(link)) = (&order, &self.link)
+            && self.may_reset.contains(ticket)
+            && self.lookout.reason_to_spare_host(ticket).is_some()
+        {
+            let held = spare::after_stop(
+                (ticket.clone(), *token),
+                answer,
+                link.client.clone(),
+                self.lookout.clone(),
+            );
+            let (ticket, released) = (ticket.clone(), self.released.0.clone());
+            let task = tokio::spawn(async move { released.send((line, order, held.await)) });
+            self.spared.insert(ticket, task.abort_handle()).inspect(AbortHandle::abort);
+            return;
+        }
         self.pump.answered(line, order, answer);
     }
 
@@ -585,7 +643,13 @@ impl SiteLoop {
             Some(index) => before.swap_remove(index),
             None => {
                 let run = self.run(ticket, Some(token), "check", check.hook.clone());
-                Checking::begin(run, token, check, self.runner.clone(), self.unhealthy.0.clone())
+                Checking::begin(
+                    run,
+                    token,
+                    check,
+                    (self.launchers.clone(), self.lookout.clone()),
+                    self.unhealthy.0.clone(),
+                )
             }
         };
         let checking: Vec<Checking> = checks.into_iter().map(begin).collect();
@@ -594,11 +658,15 @@ impl SiteLoop {
         }
     }
 
-    fn note_unhealthy(&mut self, ticket: &TicketName, why: &str) {
+    fn note_unhealthy(&mut self, ticket: &TicketName, why: &str, running_at_ns: Option<u64>) {
         self.checking.remove(ticket);
         self.started.set(ticket, None);
         let text = format!("{ticket} failed its health check: {why}");
-        self.note(Some(ticket), text, Content::CheckFailedTooOften(Failed { why: Some(why.to_owned()) }));
+        self.note(
+            Some(ticket),
+            text,
+            Content::CheckFailedTooOften(Failed { why: Some(why.to_owned()), running_at_ns }),
+        );
     }
 
     /// Checks go on by the new configuration, which may also fit the fence daemon better, or worse: the protocol gets it when that

@@ -9,6 +9,7 @@ use std::ffi::{CString, OsStr, OsString, c_char, c_int};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{iter, ptr};
 
 use rustix::io;
@@ -52,6 +53,26 @@ pub fn watchdog_support(device: impl AsFd) -> io::Result<(u32, String)> {
     let info = unsafe { ioctl(device, Getter::<GET_SUPPORT, WatchdogInfo>::new()) }?;
     let name = info.identity.split(|byte| *byte == 0).next().unwrap_or_default();
     Ok((info.options, String::from_utf8_lossy(name).into_owned()))
+}
+
+static HAS_HUNG_UP: AtomicBool = AtomicBool::new(false);
+
+/// Keeps SIGHUP from ending a daemon that is still starting. [`repeat_early_hangup`] delivers it later.
+pub fn defer_hangup() {
+    extern "C" fn note(_signal: c_int) {
+        HAS_HUNG_UP.store(true, Ordering::Relaxed);
+    }
+    // SAFETY: the handler only stores an atomic value, which is safe in a signal handler.
+    unsafe {
+        libc::signal(libc::SIGHUP, note as extern "C" fn(c_int) as libc::sighandler_t);
+    }
+}
+
+/// Raises SIGHUP again if one came since [`defer_hangup`]. Call it once the daemon's own handler is in place.
+pub fn repeat_early_hangup() {
+    if HAS_HUNG_UP.swap(false, Ordering::Relaxed) {
+        let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::HUP);
+    }
 }
 
 /// Gives the pages that the allocator has free back to the kernel (malloc_trim(3)); by itself glibc does that only at the end of its

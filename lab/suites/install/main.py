@@ -18,6 +18,7 @@ from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
 from lab.suites.install.clusters import NODES, node_tickets
+from lab.suites.install.deploys import bad_deploy
 from lab.suites.install.outages import Outages, put_state_on_a_disk
 from lab.suites.install.servers import Gated
 from lab.suites.install.workstation import day_two, lost_workstation
@@ -92,8 +93,8 @@ def obstacles(lab: InstallLab) -> None:
     wanting = "printf '[Unit]\\nWants=mydb.service\\n[Install]\\nWantedBy=multi-user.target\\n' >/etc/systemd/system/app.target"
     lab.do(PARIS, f"{wanting} && systemctl enable app.target && {join}", says="mydb.service is started by app.target too")
     lab.do(PARIS, "systemctl disable app.target && rm /etc/systemd/system/app.target && systemctl daemon-reload")
-    stop = "printf '[Service]\\nExecStop=/bin/kill $MAINPID\\n'"
-    lab.do(PARIS, f"mkdir {unit}.d && {stop} >{unit}.d/stop.conf && systemctl daemon-reload && {join}", says="with --kill-is-enough UNIT")
+    stop = "printf '[Service]\\nExecStop=/bin/sync\\n'"
+    lab.do(PARIS, f"mkdir -p {unit}.d && {stop} >{unit}.d/stop.conf && systemctl daemon-reload && {join}", says="`kill-is-enough`")
     private = f"echo PrivateTmp=yes >>{unit}.d/stop.conf && systemctl daemon-reload"
     lab.do(PARIS, f"{private} && {join}", says="cannot reproduce PrivateTmp=")
     if "resets this host" in lab.do(PARIS, f"{join} --kill-is-enough mydb", says="reloaded"):
@@ -210,13 +211,16 @@ def outages(lab: InstallLab) -> None:
 
 SCENARIOS: dict[str, Callable[[InstallLab], None]] = {
     scenario.__name__.replace("_", "-"): scenario
-    for scenario in (verbatim, quick, obstacles, operations, command, pacemaker, by_hand, outages, day_two, lost_workstation, node_tickets)
+    for scenario in (
+        *(verbatim, quick, obstacles, operations, command, pacemaker, by_hand, outages),
+        *(day_two, lost_workstation, node_tickets, bad_deploy),
+    )
 } | {server.package: partial(packaged, server) for server in SERVERS}
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     options.runs = 1
-    more = ["rome"] if options.scenarios in ("operations", "day-two") else []
+    more = ["rome"] if options.scenarios in ("operations", "day-two", "bad-deploy") else []
     lab = InstallLab(options, ground, say, more, NODES if options.scenarios == "node-tickets" else SITES)
     return lab.play(InstallLab.boot, SCENARIOS, [] if any(server.package == options.scenarios for server in SERVERS) else ["db"])
 

@@ -69,6 +69,10 @@ class Gated:
         with self.never_at_both():
             self.at("paris", "sitegate grant db --site paris --wait-started")
             self.expect_at("paris")
+            self.lab.say("  a restart at both sites, as in an upgrade of the package")
+            for site in reversed(SITES):
+                self.at(site, f"systemctl restart {server.package}.service")
+            self.expect_at("paris")
             self.lab.say("  a move")
             self.at("paris", "sitegate move db --to lyon --wait-started")
             self.expect_at("lyon")

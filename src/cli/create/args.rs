@@ -36,6 +36,8 @@ pub(crate) struct CreateArgs {
     pub(super) patroni: Option<String>,
     #[command(flatten)]
     pub(super) timing: TimingArgs,
+    #[command(flatten)]
+    pub(super) reset: crate::reset_risk::ResetArgs,
     /// Start and stop nothing: only record the failovers that would have happened, under the ticket TICKET.shadow
     #[arg(long, conflicts_with = "kubernetes")]
     pub(super) observe: bool,

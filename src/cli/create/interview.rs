@@ -82,7 +82,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             chosen.map(|(_, kind)| kind).ok_or_else(|| Rejected::new("that is not in the list", hint))
         })?;
         let subject = self.ask(&format!("The {}", kind.value_name.to_lowercase()), kind.parse)?;
-        Ok(Workload { kind, subject })
+        Ok(Workload::new(kind, subject))
     }
 
     fn ask<T>(&mut self, question: &str, parse: impl Fn(&str) -> Result<T, Rejected>) -> Result<T, Failure> {

@@ -29,7 +29,7 @@ pub(super) fn completed(mut args: CreateArgs, unit: &str) -> Result<CreateArgs, 
     }
     for site in &args.sites {
         args.tickets.push(parse_ticket(&node_ticket(site.name.as_str()))?);
-        args.workloads.0.push(Workload { kind: &node::KIND, subject: unit.to_owned() });
+        args.workloads.0.push(Workload::new(&node::KIND, unit.to_owned()));
     }
     if args.timing.failover_within.is_none() {
         args.timing.expire.get_or_insert(node::EXPIRE);

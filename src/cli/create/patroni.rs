@@ -11,7 +11,7 @@ pub(super) fn complete(args: &mut CreateArgs, file: String) -> Result<(), Failur
         return Err(Failure::new(Exit::Usage, "--patroni takes one ticket, and nothing else to gate")
             .hint("add further tickets later, with `sitegate ticket add`"));
     }
-    args.workloads.0.push(Workload { kind: &patroni::KIND, subject: file });
+    args.workloads.0.push(Workload::new(&patroni::KIND, file));
     if args.timing.failover_within.is_none() {
         args.timing.expire.get_or_insert(patroni::EXPIRE);
     }

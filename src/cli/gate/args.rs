@@ -1,6 +1,7 @@
 //! The options that say what a ticket gates, and how soon it fails over.
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use sitegate_backend::drivers::systemd::{UnitName, UnitNameError, with_kind};
 use sitegate_host::diagnostic::Period;
 
 use crate::workload::{KINDS, Workload};
@@ -16,6 +17,12 @@ pub(crate) struct TimingArgs {
     /// How long fencing may take before the host is reset [default: depends on what is gated]
     #[arg(long, value_name = "TIME")]
     pub(crate) fence_within: Option<Period>,
+}
+
+const KILL_IS_ENOUGH: &str = "kill-is-enough";
+
+fn member_unit(text: &str) -> Result<String, UnitNameError> {
+    UnitName::of_member(&with_kind(text)).map(|unit| unit.to_string())
 }
 
 /// The flags of all [`KINDS`], in the order in which they were given.
@@ -34,7 +41,10 @@ impl Args for Workloads {
                 }
                 None => flag.help(format!("Gate {}", kind.what)),
             }
-        }))
+        })).arg(
+            Arg::new(KILL_IS_ENOUGH).long(KILL_IS_ENOUGH).value_name("UNIT").action(ArgAction::Append).requires("unit").value_parser(member_unit)
+                .help("Declare that killing this unit's processes stops it; never for a unit that holds an address, a device or a container"),
+        )
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -48,10 +58,25 @@ impl FromArgMatches for Workloads {
         for kind in KINDS {
             let subjects = matches.get_many::<String>(kind.flag).into_iter().flatten().cloned();
             let positions = matches.indices_of(kind.flag).into_iter().flatten();
-            given.extend(positions.zip(subjects.map(|subject| Workload { kind, subject })));
+            given.extend(positions.zip(subjects.map(|subject| Workload::new(kind, subject))));
         }
         given.sort_by_key(|(position, _)| *position);
-        Ok(Self(given.into_iter().map(|(_, workload)| workload).collect()))
+        let mut all: Vec<Workload> = given.into_iter().map(|(_, workload)| workload).collect();
+        for unit in matches.get_many::<String>(KILL_IS_ENOUGH).into_iter().flatten() {
+            // It is gated itself, or belongs to the only unit that is.
+            let mut owners: Vec<&mut Workload> = all.iter_mut().filter(|it| it.kind.flag == "unit").collect();
+            if owners.len() > 1 {
+                owners.retain(|workload| workload.subject == *unit);
+            }
+            let Some(owner) = owners.first_mut() else {
+                let text = format!(
+                    "--{KILL_IS_ENOUGH} {unit} is none of the gated units; list it in fenced.toml instead\n"
+                );
+                return Err(clap::Error::raw(clap::error::ErrorKind::InvalidValue, text));
+            };
+            owner.kill_is_enough.push(unit.clone());
+        }
+        Ok(Self(all))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -355,7 +355,7 @@ fn desired(ticket: &TicketStatus) -> String {
 fn ticket_notes(ticket: &TicketStatus, me: &str) -> Vec<String> {
     let mut notes = Vec::new();
     if ticket.paused {
-        notes.push("PAUSED".to_owned());
+        notes.push(if ticket.unmanaged { "PAUSED, UNMANAGED" } else { "PAUSED" }.to_owned());
     }
     if ticket.takeovers > 0 {
         notes.push(format!("failed over {}×", ticket.takeovers));

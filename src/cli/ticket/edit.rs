@@ -36,7 +36,11 @@ pub(super) struct Tables {
 
 impl SiteEdit {
     /// Edits the files of this host, and reloads its daemons. Returns whether they have changed.
-    pub(super) async fn on_host(&self, directory: &Path, dry_run: bool) -> Result<bool, Failure> {
+    pub(super) async fn on_host(
+        &self,
+        directory: &Path,
+        dry_run: bool,
+    ) -> Result<(bool, Vec<crate::reset_risk::ResetRisk>), Failure> {
         let [member, fenced] = self.own_files(directory)?.map(|(file, text)| Source::new(file.file(), text));
         edit_site(directory, &member, &fenced, dry_run).await
     }

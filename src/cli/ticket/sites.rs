@@ -11,6 +11,7 @@ use super::edit::SiteEdit;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
 use crate::pki::{HELM_UPGRADE, SetupDirectory};
+use crate::reset_risk::ResetRisk;
 use crate::ssh::args::SshArgs;
 use crate::ssh::{self, Host};
 use crate::terminal::exit::Exit;
@@ -25,6 +26,8 @@ pub(super) struct Sites<'a> {
     here: Option<PathBuf>,
     setup: Option<SetupDirectory>,
     hosts: Vec<Host>,
+    /// What the check of an edit has found.
+    pub(super) risks: Vec<ResetRisk>,
 }
 
 impl<'a> Sites<'a> {
@@ -42,7 +45,7 @@ impl<'a> Sites<'a> {
                 Failure::new(Exit::Usage, text).hint("pass the directory that `sitegate create` wrote")
             );
         }
-        Ok(Self { formation, here, setup, hosts: Vec::new() })
+        Ok(Self { formation, here, setup, hosts: Vec::new(), risks: Vec::new() })
     }
 
     /// The fenced.toml of some site, or an empty one.
@@ -56,17 +59,20 @@ impl<'a> Sites<'a> {
     /// # Errors
     /// One of the places would refuse it.
     pub(super) async fn check(&mut self, edit: &SiteEdit, ssh: &SshArgs) -> Result<bool, Failure> {
-        let mut is_changed = self.edit_locally(edit, true).await?;
+        let (mut is_changed, mut risks) = self.edit_locally(edit, true).await?;
         if ssh.is_on() {
             let is_host = |site: &&Member| !self.setup.as_ref().is_some_and(|it| it.is_cluster(&site.name));
             let sites = self.formation.sites().filter(is_host).map(|site| (&site.name, &site.addresses[..]));
             self.hosts = ssh::checked(ssh, sites, |host| {
-                let is_done = host.run("ticket edit-site --dry-run", &json(edit))?.out.ends_with(UNCHANGED);
+                let out = host.run("ticket edit-site --dry-run", &json(edit))?.out;
+                risks.extend(out.lines().filter_map(|line| serde_json::from_str::<ResetRisk>(line).ok()));
+                let is_done = out.ends_with(UNCHANGED);
                 host.tell(if is_done { UNCHANGED } else { "ready" });
                 is_changed |= !is_done;
                 Ok(())
             })?;
         }
+        self.risks = risks;
         Ok(is_changed)
     }
 
@@ -111,15 +117,15 @@ impl<'a> Sites<'a> {
         found
     }
 
-    async fn edit_locally(&self, edit: &SiteEdit, dry_run: bool) -> Result<bool, Failure> {
-        let mut is_changed = match &self.here {
+    async fn edit_locally(&self, edit: &SiteEdit, dry_run: bool) -> Result<(bool, Vec<ResetRisk>), Failure> {
+        let (mut is_changed, risks) = match &self.here {
             Some(directory) => edit.on_host(directory, dry_run).await?,
-            None => false,
+            None => (false, Vec::new()),
         };
         for (_, host) in self.in_setup() {
             is_changed |= edit.in_setup(&host, dry_run)?;
         }
-        Ok(is_changed)
+        Ok((is_changed, risks))
     }
 
     /// The sites that have files in the directory from `create`.

@@ -33,12 +33,7 @@ fn confine(formation: &Formation, host: &str, is_site: bool) {
     if is_site {
         let head = "state-dir = \"fence-state\"\nruntime-dir = \"fence-run\"\ncontainment = \"tree\"\n\
                     [resource.db]\nlast-level-may-fail = true";
-        let lock = formation.path(&format!("{host}.lock"));
-        let changes = [
-            ("[resource.db]", head),
-            ("{ driver = \"reboot\" },", ""),
-            ("/run/sitegate-db.lock", lock.to_str().unwrap()),
-        ];
+        let changes = [("[resource.db]", head), ("{ driver = \"reboot\" },", "")];
         edit(formation, &format!("hosts/{host}/fenced.toml"), &changes);
     }
 }

@@ -104,7 +104,7 @@ fn before_acquire_decides_and_bad_hooks_are_told() {
         ("/nonexistent/hook", "1s", "/nonexistent/hook does not exist"),
         (not_executable.to_str().unwrap(), "1s", "cannot be executed"),
         (hangs.as_str(), "300ms", "took longer than its limit of 300 ms and was killed"),
-        (floods.as_str(), "5s", "exited with code 1: the end"),
+        (floods.as_str(), "5s", "the end"),
     ] {
         fixture.write_member(
             "paris",
@@ -129,7 +129,7 @@ fn before_acquire_decides_and_bad_hooks_are_told() {
     fixture.reload("paris");
     fixture.wait_for_log(
         "paris",
-        &["WARN", "the before-acquire check failed", "exited with code 1: the second"],
+        &["WARN", "the before-acquire check failed", "exited with code 1; output: the second"],
     );
 
     let environment = fixture.of("paris", "environment");

@@ -22,6 +22,7 @@ use crate::config::file::{
 use crate::config::plan::{Level, Plan};
 use crate::config::resource::{DEFAULT_JOIN_WITHIN, Hook, Join, Resource};
 use crate::config::written::Written;
+use crate::drivers::process::Process;
 use crate::{Entry, Keys, LevelSpans, Reach, Registry, Roster, STEPS_MAX, Table, Verb, WatchdogConfig};
 
 /// The table with the nodes that keep deadlines.
@@ -128,6 +129,7 @@ pub fn load(path: &Path, backends: &Registry) -> Result<Config, ConfigError> {
 /// # Errors
 /// As [`load`].
 pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError> {
+    let source = &source.with_line_feeds();
     let raw: RawConfig = source.parse()?;
     let mut check =
         Check { source, backends, diagnostics: Diagnostics::new(), watchdog: None, level_spans: Vec::new() };
@@ -339,6 +341,11 @@ impl Check<'_> {
             statuses.extend(status.and_then(|hook| self.hook(&hook, Verb::Status)));
         }
         stops.reverse();
+        if starts.iter().filter(|hook| hook.driver.settings::<Process>().is_some()).count() > 1 {
+            let cause = format!("resource {name} starts more than one `process`");
+            let hint = "give each command its own ticket, and tie them together with `with`";
+            self.diagnostics.add(Diagnostic::of_file(self.source.file(), cause).hint(hint));
+        }
         let announcements = starts.iter().filter(|hook| hook.is_announcement()).cloned().collect();
         // A start does not wait for an announcement that nothing follows.
         while starts.pop_if(|hook| hook.is_announcement()).is_some() {}

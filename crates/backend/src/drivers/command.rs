@@ -92,7 +92,7 @@ impl Command {
     }
 }
 
-fn user(keys: &mut Keys<'_>) -> Result<Option<String>, Reported> {
+pub(super) fn user(keys: &mut Keys<'_>) -> Result<Option<String>, Reported> {
     match keys.get::<String>("user")? {
         Some(user) if user.get_ref().is_empty() || user.get_ref().contains(char::is_control) => Err(keys
             .problem(user.span(), "invalid user name", "write a name or an id, as in user = \"postgres\"")),

@@ -70,7 +70,7 @@ impl Settings for Systemd {
     }
 }
 
-fn unit_name(written: &Spanned<String>, keys: &mut Keys<'_>) -> Result<UnitName, Reported> {
+pub(super) fn unit_name(written: &Spanned<String>, keys: &mut Keys<'_>) -> Result<UnitName, Reported> {
     let hint = "use the full unit name, such as \"sitegate-ticket@db.target\" or \"mydb.service\"";
     UnitName::new(written.get_ref()).map_err(|error| keys.problem(written.span(), error.to_string(), hint))
 }

@@ -12,6 +12,14 @@ pub enum AdoptError {
     /// The file is missing, or its process has ended.
     #[error("cannot adopt a process: {} does not name a running process", .0.display())]
     NotRunning(PathBuf),
+    /// The file's process has ended, and its id is in use again.
+    #[error("cannot adopt process {pid}: it started after {} was written, so that file is stale", file.display())]
+    Stale {
+        /// The PID file.
+        file: PathBuf,
+        /// The process that has the id now.
+        pid: i32,
+    },
     /// The file cannot be read, or is a symbolic link.
     #[error("cannot adopt a process: cannot read {}: {why}", file.display())]
     Unreadable {

@@ -3,6 +3,9 @@
 /// How the name of every program of a plan begins.
 pub const LEVEL_PREFIX: &str = "fence-";
 
+/// How the name of [`Role::Check`] begins.
+pub const CHECK_PREFIX: &str = "check-";
+
 /// The name of [`Role::Monitor`].
 pub const MONITOR: &str = "monitor";
 
@@ -20,6 +23,8 @@ pub enum Role {
     Stop,
     /// It checks a started resource. It runs outside the resource's containment, and its output is not logged.
     Monitor,
+    /// It is a hook of `member.toml`, numbered among those that run at once. It runs outside the resource's containment.
+    Check(u16),
     /// It is a level of the fence plan; numbered by the run, so that one that would not die is told from the next.
     Level(u64),
     /// It is one of several programs of a level, numbered within the run: each has a place of its own, whether they run at once
@@ -58,6 +63,7 @@ impl Role {
             Self::Announce => ANNOUNCE.to_owned(),
             Self::Stop => "stop".to_owned(),
             Self::Monitor => MONITOR.to_owned(),
+            Self::Check(slot) => format!("{CHECK_PREFIX}{slot}"),
             Self::Level(run) => format!("{LEVEL_PREFIX}{run}"),
             Self::Part { run, part } => format!("{LEVEL_PREFIX}{run}-{part}"),
             Self::Trial { run, part } => format!("trial-{run}-{part}"),

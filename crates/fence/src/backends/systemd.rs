@@ -13,6 +13,7 @@ use std::process::ExitCode;
 mod call;
 mod check;
 mod defects;
+pub mod drop_in;
 mod error;
 mod groups;
 mod health;
@@ -22,6 +23,7 @@ mod manager;
 mod members;
 mod properties;
 mod shutdown;
+mod signals;
 mod skipped;
 mod start;
 mod stop;
@@ -32,6 +34,7 @@ mod version;
 
 use call::Call;
 pub use call::SUBCOMMAND;
+pub use check::{ResetRisk, reset_risks};
 use sitegate_backend::drivers::systemd::Systemd;
 use sitegate_backend::program::Exited;
 use sitegate_backend::{

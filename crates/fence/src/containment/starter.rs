@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::sleep;
 
-use crate::keeper;
+use crate::{helper, keeper};
 
 /// A program under its keeper.
 #[derive(Debug)]
@@ -205,7 +205,8 @@ impl Shared {
         }
         let waiting = queue.waiting.pop_front()?;
         // A trial fences nothing, starts nothing that stays, and may hang in whatever it looks at.
-        let counts = !matches!(waiting.job.role, Role::Trial { .. } | Role::Monitor | Role::Announce);
+        let counts =
+            !matches!(waiting.job.role, Role::Trial { .. } | Role::Monitor | Role::Announce | Role::Check(_));
         queue.under_way = counts.then(|| (waiting.number, waiting.job.resource.clone()));
         Some(waiting)
     }
@@ -236,8 +237,9 @@ impl Job {
         let (output, stderr) = io::pipe().map_err(machine)?;
         let report = pipe::Receiver::from_owned_fd(report.into()).map_err(machine)?;
         let output = pipe::Receiver::from_owned_fd(output.into()).map_err(machine)?;
-        let mut argv = vec!["sitegate-fenced".into(), keeper::SUBCOMMAND.into()];
-        argv.extend(arguments);
+        let argv = ["sitegate-fenced".into(), keeper::SUBCOMMAND.into()];
+        let env =
+            env.into_iter().map(|(name, value)| (name, value.into())).chain(helper::variables(arguments));
         let keeper = Running::spawn(&keeper, &argv, env, stdin, stdout.into(), stderr.into())?;
         Ok(Contained { keeper, report, output })
     }

@@ -3,6 +3,7 @@
 use sitegate_backend::cluster::ClusterEvent;
 use sitegate_backend::{BackendError, Health, Presence};
 use sitegate_deadman::RunId;
+use sitegate_fence_client::request::Reply;
 use sitegate_fence_client::roll;
 use sitegate_fence_client::status::TestedResource;
 use sitegate_fence_client::wire::{Name, Token};
@@ -39,10 +40,24 @@ pub(super) enum Completion {
     Reviewed(Option<Reviewed>),
     /// The resources whose readiness was tested, each with why it could not start.
     Readiness(Vec<(Name, Option<String>)>),
+    /// The end of the site daemon's check with this number.
+    Checked(Requester, u64, Reply),
+    /// The end of a try of a plan.
+    Tried(Requester, Tried),
     /// The end of a test.
     Tested(Requester, Vec<TestedResource>),
     /// Answers to these readers are written down.
     Read(Vec<Requester>, Vec<String>),
+}
+
+/// The result of a plan that was run short of its reset.
+#[derive(Debug)]
+pub(super) struct Tried {
+    pub(super) resource: Name,
+    pub(super) run: u64,
+    /// Why the host is not to be reset.
+    pub(super) why: String,
+    pub(super) failure: Option<String>,
 }
 
 /// What a review has found.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use sitegate_fence_client::request::{
     LINE_BYTES_MAX, REPLY_BYTES_MAX, Reply, Request, parse_request, reply_line,
 };
-use sitegate_fence_client::{findings, roll};
+use sitegate_fence_client::{findings, roll, site};
 use sitegate_host::reload;
 use sitegate_sans_io::fence::ClientId;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, Interest};
@@ -100,6 +100,8 @@ pub(super) enum FromClient {
     Reload { client: ClientId, request: reload::Request, _room: OwnedSemaphorePermit },
     /// A request at the seat or a node of a site of several nodes.
     Roll { client: ClientId, request: roll::Request, room: OwnedSemaphorePermit },
+    /// A request that only the site daemon makes.
+    Site { client: ClientId, line: site::Line },
     /// A subscription to the findings.
     Findings { client: ClientId, _room: OwnedSemaphorePermit },
     /// It will not ask any more, but may still wait for answers.
@@ -199,6 +201,9 @@ impl Connection {
                     return self.to.send(FromClient::Roll { client, request, room }).await.is_ok();
                 }
                 drop(room);
+                if let Ok(line) = serde_json::from_slice(line) {
+                    return self.to.send(FromClient::Site { client, line }).await.is_ok();
+                }
                 debug!(?client, "rejected a request: {error}");
                 answer(outbox, id, &Reply::Error { why: error.to_string() }).await;
                 true

@@ -11,11 +11,11 @@ use sitegate_backend::{leases, on_thread};
 use sitegate_deadman::{Directive, Leases, RunId, State};
 use sitegate_fence_client::findings::{self, Kind};
 use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
-use sitegate_fence_client::roll;
 use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState, TestedResource};
 use sitegate_fence_client::wire::{
     Activity, CohortId, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Refusal, Token, Whose,
 };
+use sitegate_fence_client::{roll, site};
 use sitegate_host::causes::with_causes;
 use sitegate_host::few::few;
 use sitegate_host::reload::{
@@ -41,6 +41,7 @@ use super::machine::{Machine, Switches};
 use super::monitor::{Monitor, span};
 use super::open_files::raise_open_files;
 use super::plan_test::test_plans;
+use super::plan_try::PlanTries;
 use super::plans::{NeedsRestart, Plans};
 use super::pump::{self, Pump};
 use super::queries::{EACH_MAX, Queries, Question};
@@ -51,6 +52,7 @@ use super::review::Review;
 use super::roll::SeatRoll;
 use super::room::Room;
 use super::runs::{Boot, Job, Runs};
+use super::site_checks::SiteChecks;
 use super::site_name::SiteName;
 use super::status::StatusSource;
 use super::status_checks::StatusChecks;
@@ -73,6 +75,8 @@ pub(super) struct Core {
     pub(super) runs: Runs,
     pub(super) records: Records,
     pub(super) status_checks: StatusChecks,
+    pub(super) site_checks: SiteChecks,
+    pub(super) plan_tries: PlanTries,
     pub(super) monitor: Monitor,
     pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
@@ -146,6 +150,14 @@ impl Core {
             }
             Completion::Reviewed(reviewed) => self.review.end(reviewed, &self.plans, &mut self.findings),
             Completion::Readiness(tested) => self.readiness.end(tested, &self.pump, &mut self.findings),
+            Completion::Checked(requester, number, reply) => {
+                self.site_checks.end(requester.client, number);
+                self.reply(requester, &reply);
+            }
+            Completion::Tried(requester, tried) => {
+                self.plan_tries.end(&tried, &mut self.findings);
+                self.reply(requester, &Reply::Stopped { failed: tried.failure });
+            }
             Completion::Tested(requester, resources) => self.tested(requester, resources),
             Completion::Read(requesters, lines) => self.queries_answered(&requesters, lines),
         }
@@ -235,6 +247,9 @@ impl Core {
     }
 
     fn begin(&mut self, order: Directive) {
+        if let Directive::Kill { resource, .. } | Directive::Start { resource, .. } = &order {
+            self.plan_tries.cancel(resource, &mut self.findings);
+        }
         let (config, site) = (&self.plans.config, &self.site);
         let job = |run, name: Name, token| Job {
             run,
@@ -462,6 +477,7 @@ impl Core {
     pub(super) fn reconcile_findings(&mut self) {
         self.findings
             .end_where(|kind, name| kind == Kind::PlanBroken && !self.plans.deferred.contains_key(name));
+        self.resets.reconcile(&self.plans.config, &mut self.findings);
         self.failed_tests.reconcile(&self.plans.config, &mut self.findings);
         if self.machine.role.is_seat {
             self.monitor.reconcile(&self.plans.config, &self.pump, &mut self.findings);
@@ -605,6 +621,34 @@ impl Core {
         });
     }
 
+    fn site_request(&mut self, client: ClientId, site::Line { id, request }: site::Line) {
+        let Some(Peer { uid, rights, .. }) = self.clients.get(client).map(|connected| connected.peer) else {
+            return;
+        };
+        let (requester, launcher) = (Requester::new(client, Some(id)), self.runs.launcher(self.site.get()));
+        let reply = match request {
+            site::Request::RunCheck(check) if rights == Rights::Everything => {
+                self.site_checks.begin(requester, check, launcher, &self.runs.done)
+            }
+            site::Request::CancelCheck { number } => {
+                self.site_checks.end(client, number);
+                Some(Reply::Stopped { failed: None })
+            }
+            site::Request::TryPlan { resource, token, why } if rights == Rights::Everything => {
+                match self.pump.view(&resource).map(|view| view.state) {
+                    Some(State::Armed { token: armed, .. }) if armed == token => {
+                        let asked = (resource, token, why);
+                        self.plan_tries.begin(requester, asked, &self.plans.config, &launcher, &self.runs);
+                        None
+                    }
+                    _ => Some(Reply::refused(Refusal::NotArmed)),
+                }
+            }
+            _ => Some(Reply::refused(Refusal::NotAllowed { uid })),
+        };
+        reply.iter().for_each(|reply| self.reply(requester, reply));
+    }
+
     /// After a `stop` there is: nobody can join until `start` has been asked for.
     fn has_nothing_to_start(&self, name: &Name) -> bool {
         let state = self.pump.view(name).map(|view| view.state);
@@ -703,12 +747,15 @@ impl Core {
             }
             FromClient::Reload { client, request, .. } => self.reload_request(client, &request),
             FromClient::Roll { client, request, room } => self.roll_request(client, request, room),
+            FromClient::Site { client, line } => self.site_request(client, line),
             FromClient::Findings { client, .. } => self.subscribe_to_findings(client),
             FromClient::Finished { client } => {
+                self.site_checks.client_gone(client);
                 self.clients.finished(client);
                 self.close_if_finished(client);
             }
             FromClient::Gone { client } => {
+                self.site_checks.client_gone(client);
                 self.clients.remove(client);
                 self.pump.gone(client);
             }

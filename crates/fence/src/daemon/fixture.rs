@@ -79,6 +79,8 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         runs: Runs::new(programs, done),
         records: Records::new(),
         status_checks: StatusChecks::new(),
+        site_checks: super::site_checks::SiteChecks::new(&dir.join("fenced.toml")),
+        plan_tries: super::plan_try::PlanTries::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(dir, &mut findings),

@@ -39,6 +39,8 @@ pub(super) struct Monitor {
     running: BTreeMap<Name, oneshot::Sender<()>>,
     /// The services whose last check has left processes that would not die. No check starts while they live, or they would pile up.
     survivors: BTreeSet<Name>,
+    /// When each service was last seen running.
+    running_at: BTreeMap<Name, Boot>,
 }
 
 pub(super) fn span(duration: Duration) -> Span {
@@ -173,9 +175,12 @@ impl Monitor {
             start_within: span(resource.start.as_ref().map_or(RESTART_WITHIN, |start| start.within)),
             failover_after: resource.failover_after.map(span),
         };
+        if matches!(result, Ok(Health::Up)) {
+            self.running_at.insert(name.clone(), check.began);
+        }
         let result = (result.map_err(|error| error.to_string()), timed_out);
         if let Some(verdict) = self.services.end(Boot(boot_ns()), check, result, terms) {
-            report(verdict, check, &resource.plan, findings);
+            report(verdict, (check, self.running_at.get(name).copied()), &resource.plan, findings);
         }
     }
 
@@ -189,6 +194,7 @@ impl Monitor {
     /// Does nothing unless the resource is started.
     fn add(&mut self, name: &Name, pump: &Pump, after: Duration) {
         if let Some((token, Activity::Started)) = activity(pump, name) {
+            self.running_at.entry(name.clone()).or_insert(Boot(boot_ns()));
             self.services.watch(name, token, Boot(boot_ns()).plus(span(after)));
         }
     }
@@ -197,6 +203,7 @@ impl Monitor {
         self.services.forget(name);
         self.running.remove(name);
         self.survivors.remove(name);
+        self.running_at.remove(name);
     }
 }
 
@@ -220,7 +227,12 @@ fn with_forecast(why: &str, after: Option<Duration>, plan: &Plan) -> String {
 }
 
 /// Updates the findings, and logs only what has changed.
-fn report(verdict: Verdict, check: &Check, plan: &Plan, findings: &mut Findings) {
+fn report(
+    verdict: Verdict,
+    (check, running_at): (&Check, Option<Boot>),
+    plan: &Plan,
+    findings: &mut Findings,
+) {
     let ticket = &check.resource;
     let (name, token) = (Some(ticket), Some(check.token));
     match verdict {
@@ -237,8 +249,10 @@ fn report(verdict: Verdict, check: &Check, plan: &Plan, findings: &mut Findings)
             if findings.begin_with(Kind::ServiceDown, name, finding) {
                 error!(%ticket, "the service is down: {why}");
             }
+            let mut due = Finding::new(why, token);
+            due.running_at_ns = running_at.map(|at| at.0);
             if let Some(after) = after.filter(|_| is_due)
-                && findings.begin(Kind::FailoverDue, name, token, &why)
+                && findings.begin_with(Kind::FailoverDue, name, due)
             {
                 if after.is_zero() {
                     warn!(%ticket, "nothing restarts the service; requesting a failover");
@@ -276,7 +290,7 @@ mod tests {
             is_due: false,
         };
         let check = Check { resource: name, token: sitegate_types::Token(1), began: Boot(1) };
-        report(verdict, &check, &resource.plan, &mut findings);
+        report(verdict, (&check, None), &resource.plan, &mut findings);
         let Finding { why, failover_after_ms, .. } = findings.all().remove(0).finding.unwrap();
         assert_eq!(failover_after_ms, Some(30_000));
         assert!(

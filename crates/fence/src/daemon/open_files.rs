@@ -8,8 +8,8 @@ use tracing::warn;
 const FILES_PER_RESOURCE: u64 = 3;
 /// Descriptors that a program of a plan costs while it runs: the same, and what it reads.
 const FILES_PER_PROGRAM: u64 = 4;
-/// Descriptors for everything else: clients, hooks, files.
-const FILES_BESIDE: u64 = 512;
+/// Descriptors for everything else: clients, hooks, checks, files.
+const FILES_BESIDE: u64 = 768;
 
 /// Sees to enough descriptors, as far as the hard limit allows.
 pub(super) fn raise_open_files(config: &Config) {

@@ -15,6 +15,7 @@ use tracing::{info, warn};
 use super::completion::{Completion, tell};
 use super::findings::Findings;
 use super::pump::{Pump, is_unarmed};
+use crate::backends::systemd::drop_in;
 
 /// The time between two rounds while all is well. Otherwise there is one at each heartbeat.
 pub(super) const EVERY: Duration = Duration::from_secs(5);
@@ -59,7 +60,12 @@ impl Readiness {
         self.is_running = true;
         let done = done.clone();
         tokio::spawn(async move {
-            let test = move || round.into_iter().map(|(name, it)| (name, it.why_unready())).collect();
+            let why = |(name, resource): (Name, Resource)| {
+                let skipped = || drop_in::why_skipped(drop_in::UNITS.as_ref(), &name, &resource);
+                let why = resource.why_unready().or_else(skipped);
+                (name, why)
+            };
+            let test = move || round.into_iter().map(why).collect();
             tell(&done, Completion::Readiness(off_loop("readiness", test).await.unwrap_or_default())).await;
         });
     }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use sitegate_backend::config::Config;
 use sitegate_backend::on_thread;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Name, Reason, Token};
@@ -112,6 +113,16 @@ impl Resets {
     pub(super) fn receipted(&mut self, resource: &Name) {
         self.failures.remove(resource);
         if !self.bars(resource) && self.resets.remove(resource).is_some() {
+            drop(self.write());
+        }
+    }
+
+    /// Forgets the resets of resources that `config` no longer has.
+    pub(super) fn reconcile(&mut self, config: &Config, findings: &mut Findings) {
+        let is_removed = |name: &Name| !config.resources.contains_key(name);
+        if self.resets.extract_if(.., |name, _| is_removed(name)).count() > 0 {
+            findings
+                .end_where(|kind, name| matches!(kind, Kind::ResetHost | Kind::WasReset) && is_removed(name));
             drop(self.write());
         }
     }

@@ -137,6 +137,8 @@ pub(super) fn set_up(
         runs: Runs::new(programs, done),
         records: Records::new(),
         status_checks: StatusChecks::new(),
+        site_checks: super::site_checks::SiteChecks::new(path),
+        plan_tries: super::plan_try::PlanTries::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(&config.state_dir, &mut findings),

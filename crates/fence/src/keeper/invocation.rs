@@ -1,4 +1,4 @@
-//! What a keeper is to do, as its command line.
+//! What a keeper is to do, as its arguments.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use sitegate_fence_client::wire::{Name, Token};
 /// One program to run and keep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invocation {
-    /// Whose it is; shows in the process list.
+    /// The resource that the program runs for.
     pub resource: Name,
     /// The lease that has to stand when the program is started, if it needs one.
     pub lease: Option<Lease>,
@@ -16,6 +16,8 @@ pub struct Invocation {
     pub cgroup: Option<PathBuf>,
     /// Whether what the program leaves running is kept (`start`) rather than killed (everything else).
     pub stay: bool,
+    /// Whether the program keeps the daemon's priority and its protection from the OOM killer.
+    pub is_urgent: bool,
     /// Whether the program reads what the keeper was given on stdin; else it finds nothing there.
     pub input: bool,
     /// The user that the program runs as, unless that is the keeper's own: the account as JSON. Keepers of 0.2.0 have a name here.
@@ -50,6 +52,9 @@ impl Invocation {
         if self.stay {
             arguments.push("--stay".into());
         }
+        if self.is_urgent {
+            arguments.push("--urgent".into());
+        }
         if self.input {
             arguments.push("--input".into());
         }
@@ -66,7 +71,7 @@ impl Invocation {
     pub fn from_arguments(mut arguments: impl Iterator<Item = OsString>) -> Option<Self> {
         let resource = Name::new(arguments.next()?.to_str()?).ok()?;
         let (mut token, mut leases, mut cgroup, mut stay, mut input) = (None, None, None, false, false);
-        let mut user = None;
+        let (mut user, mut is_urgent) = (None, false);
         loop {
             let argument = arguments.next()?;
             match argument.to_str()? {
@@ -75,6 +80,7 @@ impl Invocation {
                 "--cgroup" => cgroup = Some(PathBuf::from(arguments.next()?)),
                 "--user" => user = Some(arguments.next()?.into_string().ok()?),
                 "--stay" => stay = true,
+                "--urgent" => is_urgent = true,
                 "--input" => input = true,
                 "--" => break,
                 _ => return None,
@@ -88,7 +94,7 @@ impl Invocation {
         };
         let argv: Vec<OsString> = arguments.collect();
         let begins = argv.first().is_some_and(|program| program.as_os_str() != OsStr::new(""));
-        begins.then_some(Self { resource, lease, cgroup, stay, input, user, argv })
+        begins.then_some(Self { resource, lease, cgroup, stay, is_urgent, input, user, argv })
     }
 }
 
@@ -109,8 +115,16 @@ mod tests {
         {
             let argv = ["/bin/x", "--", "--stay"].map(OsString::from).to_vec();
             let user = stay.then(|| "--".to_owned());
-            let invocation =
-                Invocation { resource: resource.clone(), lease, cgroup, stay, input, user, argv };
+            let invocation = Invocation {
+                resource: resource.clone(),
+                lease,
+                cgroup,
+                stay,
+                is_urgent: input,
+                input,
+                user,
+                argv,
+            };
             assert_eq!(Invocation::from_arguments(invocation.arguments().into_iter()), Some(invocation));
         }
     }

@@ -4,21 +4,22 @@
 //! one that was frozen after it is killed by the fence.
 
 use std::convert::Infallible;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
-use rustix::process::{getpriority_process, setpriority_process};
 use sitegate_backend::leases::may_exec;
+use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_host::causes::with_causes;
 use sitegate_host::cgroup::Cgroup;
-use sitegate_host::spawn::why_not_started;
+use sitegate_host::spawn::{drop_priority, why_not_started};
 use sitegate_host::user::User;
 
 use super::fate::Fate;
 use super::invocation::{Invocation, Lease};
+use crate::helper;
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "launch";
@@ -44,28 +45,20 @@ fn exec(invocation: &Invocation) -> Result<Infallible, Fate> {
     if let Some(Lease { leases, resource, token }) = &invocation.lease {
         may_exec(leases, resource, *token).map_err(|why| Fate::Refused(why.to_string()))?;
     }
-    if invocation.stay {
-        drop_priority();
+    if !invocation.is_urgent {
+        drop_priority(None);
     }
-    let program = Path::new(&invocation.argv[0]);
-    let mut command = Command::new(program);
-    command.args(&invocation.argv[1..]);
+    let (program, mut arguments) = (Path::new(&invocation.argv[0]), invocation.argv[1..].iter().cloned());
+    let mut command = helper::command(program);
+    if program == Path::new(OWN_PROGRAM) {
+        command.args(arguments.next()).envs(helper::variables(arguments));
+    } else {
+        command.args(arguments);
+    }
     if let Some(user) = user {
         user.share(io::stderr());
         user.assume(&mut command).map_err(|error| Fate::not_started("cannot change to its user", &error))?;
     }
     sitegate_sys::exec(&command)
         .map_err(|error| Fate::NotStarted(with_causes(&why_not_started(program, error))))
-}
-
-/// What is started to stay gets neither the daemon's priority nor its protection from the out-of-memory killer.
-fn drop_priority() {
-    const OOM: &str = "/proc/self/oom_score_adj";
-    // Giving up an advantage is always allowed.
-    if fs::read_to_string(OOM).is_ok_and(|score| score.trim_start().starts_with('-')) {
-        let _ = fs::write(OOM, "0");
-    }
-    if getpriority_process(None).is_ok_and(|nice| nice < 0) {
-        let _ = setpriority_process(None, 0);
-    }
 }

@@ -8,13 +8,16 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use rustix::fs::{Mode, OFlags, open};
 use rustix::io::Errno;
+use rustix::param::clock_ticks_per_second;
 use rustix::process::geteuid;
 use sitegate_backend::leases::may_exec;
 use sitegate_backend::off_loop;
 use sitegate_backend::program::AdoptError;
+use sitegate_host::clock::boot_ns;
 use sitegate_host::process::{self, Process, Stat};
 use tracing::info;
 
@@ -23,6 +26,8 @@ use crate::keeper::Lease;
 
 /// How much of a PID file is read, in bytes. Only its first line counts.
 const HEAD_BYTES: u64 = 64;
+/// Some file systems round the time of a write down to two seconds.
+const CLOCK_SLACK: Duration = Duration::from_secs(3);
 
 /// One request to adopt a tree.
 pub(super) struct Adoption {
@@ -69,7 +74,8 @@ fn named_process(file: &Path) -> Result<Process, AdoptError> {
         Err(Errno::LOOP) => return Err(unreadable(io::Error::other("it is a symbolic link"))),
         Err(errno) => return Err(unreadable(errno.into())),
     };
-    let (owner, mut head) = (opened.metadata().map_err(unreadable)?.uid(), Vec::new());
+    let metadata = opened.metadata().map_err(unreadable)?;
+    let (owner, mut head) = (metadata.uid(), Vec::new());
     opened.take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
     let pid = String::from_utf8_lossy(&head).lines().next().and_then(|line| line.trim().parse().ok());
     let process = pid.and_then(process::stat).filter(Stat::alive).ok_or_else(not_running)?.process;
@@ -81,7 +87,18 @@ fn named_process(file: &Path) -> Result<Process, AdoptError> {
     if ![Some(0), Some(geteuid().as_raw()), process::user(pid)].contains(&Some(owner)) {
         return Err(AdoptError::OtherUser { file: file.to_path_buf(), owner, pid });
     }
+    if metadata.modified().is_ok_and(|written| written + CLOCK_SLACK < earliest_start(process)) {
+        return Err(AdoptError::Stale { file: file.to_path_buf(), pid });
+    }
     Ok(process)
+}
+
+/// The earliest time of day that the clock may have shown when `process` started. The clock is often stepped forward after a boot, and
+/// a file from before that step looks older than it is. The date of /proc is that of the boot, by the clock of that time.
+fn earliest_start(process: Process) -> SystemTime {
+    let booted = SystemTime::now() - Duration::from_nanos(boot_ns());
+    let mounted = std::fs::metadata("/proc").and_then(|it| it.modified()).unwrap_or(booted);
+    booted.min(mounted) + Duration::from_millis(process.started * 1000 / clock_ticks_per_second())
 }
 
 #[cfg(test)]
@@ -103,6 +120,10 @@ mod tests {
             fs::write(&file, text).unwrap();
             assert_eq!(named_process(&file).unwrap().pid.cast_unsigned(), own);
         }
+        let stale = dir.path().join("stale");
+        fs::copy(&file, &stale).unwrap();
+        File::open(&stale).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert!(matches!(named_process(&stale), Err(AdoptError::Stale { .. })));
         std::os::unix::fs::symlink(&file, &link).unwrap();
         for unreadable in [&link, dir.path()] {
             assert!(matches!(named_process(unreadable), Err(AdoptError::Unreadable { .. })));

@@ -22,6 +22,7 @@ use tokio::net::unix::pipe;
 use tracing::warn;
 
 use crate::containment::Containment;
+use crate::helper;
 use crate::keeper::{Invocation, PROCESS_NAME, stand_aside};
 
 /// Logs that output from now on. Searches on a thread, because reading /proc can hang.
@@ -82,11 +83,12 @@ fn start_invocation(Process { pid, .. }: Process, containment: &Containment) -> 
     if process::name(pid).as_bytes() != PROCESS_NAME.to_bytes() || process::user(pid)? != geteuid().as_raw() {
         return None;
     }
+    // Keepers of 0.2.0 have their arguments on the command line, after the program and its subcommand.
     let command_line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    // After the program and its subcommand.
-    let arguments = command_line.split(|byte| *byte == 0).skip(2);
-    let invocation =
-        Invocation::from_arguments(arguments.map(|argument| OsStr::from_bytes(argument).to_owned()))?;
+    let visible =
+        command_line.split(|byte| *byte == 0).skip(2).map(|word| OsStr::from_bytes(word).to_owned());
+    let invocation = Invocation::from_arguments(helper::arguments_of(pid))
+        .or_else(|| Invocation::from_arguments(visible))?;
     // The marks of later steps begin like that of the first.
     let start = containment.mark(&invocation.resource, Some(&Role::Start(0).name()));
     let Environment::Has(mark) = process::environment(pid, MARK_VARIABLE) else { return None };

@@ -6,7 +6,8 @@ use super::message::Diagnostic;
 use super::source::Source;
 
 /// Names the first such character within `span`, where something else has already gone wrong.
-pub(super) fn find(source: &Source, span: Range<usize>) -> Option<Diagnostic> {
+#[must_use]
+pub fn find(source: &Source, span: Range<usize>) -> Option<Diagnostic> {
     let mut chars = source.text().get(span.clone())?.char_indices();
     chars.find_map(|(offset, c)| {
         let (what, hint) = describe(c)?;

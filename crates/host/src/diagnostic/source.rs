@@ -32,6 +32,16 @@ impl Source {
         &self.0.text
     }
 
+    /// This file with Unix line ends. A script in a multi-line string would otherwise keep its carriage returns.
+    #[must_use]
+    pub fn with_line_feeds(&self) -> Self {
+        if self.text().contains("\r\n") {
+            Self::new(self.file(), self.text().replace("\r\n", "\n"))
+        } else {
+            self.clone()
+        }
+    }
+
     /// The line that contains `offset`: its number, from 1, and its bytes without the line feed.
     pub(super) fn line_at(&self, offset: usize) -> (usize, Range<usize>) {
         let text = self.text();

@@ -154,6 +154,9 @@ pub struct Failed {
     /// The cause; none in journals of old versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
+    /// When the service was last seen running, in nanoseconds of the boot clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_at_ns: Option<u64>,
 }
 
 /// A deadline by both clocks of the member.

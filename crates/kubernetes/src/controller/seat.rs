@@ -34,6 +34,8 @@ const PODS_GONE_WITHIN: Duration = Duration::from_secs(30);
 /// Kubelet begins the hooks of all containers at once, so a controller that has not begun by then is down.
 const BEGINS_WITHIN: Duration = Duration::from_secs(5);
 const LEAVES_WITHIN: Duration = Duration::from_secs(140);
+/// The kubelet begins to stop pods while it still sends its node's status.
+const NODE_STATUS_TRAILS: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -71,7 +73,10 @@ pub(super) async fn leave(tickets: &Tickets, member: &sitegate_api::Client) -> R
         let cluster = kube::Client::try_default().await?;
         // Whatever ends the pod while the API server is away is no upgrade.
         if is_restart(&cluster).await.unwrap_or(false) {
-            return Ok(());
+            sleep(NODE_STATUS_TRAILS).await;
+            if is_restart(&cluster).await.unwrap_or(false) {
+                return Ok(());
+            }
         }
         info!("the seat is leaving its node; handing the tickets over");
         member.set_departing(true).await?;
@@ -120,10 +125,16 @@ async fn is_restart(cluster: &kube::Client) -> Result<bool, Fatal> {
     let conditions = pod.status.and_then(|status| status.conditions).unwrap_or_default();
     let is_evicted = conditions.iter().any(|it| it.type_ == "DisruptionTarget" && it.status == "True");
     let node = pod.spec.and_then(|spec| spec.node_name).unwrap_or_default();
-    let is_cordoned =
-        request(Api::<Node>::all(cluster.clone()).get(&node)).await?.spec.and_then(|spec| spec.unschedulable);
+    let node = request(Api::<Node>::all(cluster.clone()).get(&node)).await?;
     let set = request(Api::<StatefulSet>::default_namespaced(cluster.clone()).get(SET)).await?;
-    Ok(!is_evicted && is_cordoned != Some(true) && set.spec.and_then(|spec| spec.replicas) != Some(0))
+    Ok(!is_evicted && takes_pods(&node) && set.spec.and_then(|spec| spec.replicas) != Some(0))
+}
+
+/// At a graceful shutdown, the kubelet reports its node as not ready at once, but marks a pod as disrupted only after it has ended.
+fn takes_pods(node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let is_cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));
+    !is_cordoned && !conditions.any(|it| it.type_ == "Ready" && it.status != "True")
 }
 
 async fn has_placed_pods(cluster: &kube::Client, tickets: &Tickets) -> Result<bool, Fatal> {
@@ -151,4 +162,23 @@ async fn until(limit: Duration, holds: impl AsyncFn() -> bool) -> bool {
         sleep(LOOK_EVERY).await;
     }
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_pod_follows_on_a_node_that_is_cordoned_or_shutting_down() {
+        let takes = |is_cordoned: bool, ready: &str| {
+            let status = json!({ "conditions": [{ "type": "Ready", "status": ready }] });
+            takes_pods(
+                &serde_json::from_value(
+                    json!({ "spec": { "unschedulable": is_cordoned }, "status": status }),
+                )
+                .unwrap(),
+            )
+        };
+        assert!(takes(false, "True") && !takes(true, "True") && !takes(false, "False"));
+    }
 }

@@ -3,6 +3,7 @@
 use axum::body::{Body, to_bytes};
 use axum::extract::{Query, Request};
 use axum::http::Method;
+use percent_encoding::percent_decode_str;
 use sitegate_api::{Command, CommandRequest, StatusQuery};
 
 use super::error::ApiError;
@@ -28,7 +29,9 @@ pub(super) async fn admit(api: &Api, uid: u32, request: Request) -> Result<Reque
         (&Method::GET, "/v1/status") => Query::<StatusQuery>::try_from_uri(&head.uri)
             .ok()
             .and_then(|Query(query)| query.consistent.or(query.ticket)),
-        (&Method::GET, path) => path.strip_prefix("/v1/attributes/").map(str::to_owned),
+        (&Method::GET, path) => path
+            .strip_prefix("/v1/attributes/")
+            .map(|name| percent_decode_str(name).decode_utf8_lossy().into_owned()),
         (&Method::POST, "/v1/commands") => serde_json::from_slice(&body).ok().and_then(written_ticket),
         _ => None,
     };

@@ -41,6 +41,7 @@ mod purge;
 mod repeated;
 mod stops;
 mod successors;
+mod unmanaged;
 
 use many::Many;
 pub(super) use messages::{APPLIED_POLL, LOOK_EVERY};
@@ -99,7 +100,8 @@ pub(super) async fn give(
     lines.keep_alive_if_asked(&headers);
     let all: Vec<&Command> =
         if many.is_empty() { vec![&command] } else { many.iter().map(|(_, it)| it).collect() };
-    let notes = match stops::judge(&api, &asked, &all).await? {
+    let refusal = unmanaged::before(&api, &asked, &all, (&caller, until)).await?;
+    let notes = match refusal.map_or(stops::judge(&api, &asked, &all).await?, Err) {
         Ok(notes) => notes,
         Err(refusal) => {
             lines.write(&refusal).await;
@@ -470,6 +472,7 @@ impl Watched {
         let observed = self.api.look().await.ok();
         let tickets = observed.as_ref().map(|observed| &observed.snapshot.tickets);
         let last = messages::done(&self.command, self.request, done, tickets, &self.api.shared.names);
+        unmanaged::after(&self.api, std::iter::once(&self.command), self.until).await;
         let last = successors::after(&self.api, &self.command, self.request, last).await;
         purge::after(&self.api, std::iter::once(&self.command), last).await
     }

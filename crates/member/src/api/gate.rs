@@ -112,6 +112,7 @@ pub(super) fn remedy(api: &Api, stop: &Stop) -> String {
         NoReceipt::BrokenPlan => {
             format!("put the old programs back, or run `sitegate reload --replace-plan {ticket}` at {holder}")
         }
+        NoReceipt::StopFails => format!("see the problem `stop-fails` of {holder}"),
         NoReceipt::Unstated => format!("clear the problems of {holder}"),
         NoReceipt::Nodes => format!(
             "bring the node back, or make sure that it is off and run `sitegate fence attest-nodes` at {holder}"

@@ -10,6 +10,7 @@ use sitegate_protocol::MemberId;
 
 use super::state::Api;
 use crate::net::{Resolver, first_success};
+use crate::peers::tcp::for_slow_links;
 use crate::tls::{Service, call, explain};
 
 /// How long a member may take to accept a connection.
@@ -34,6 +35,7 @@ impl Api {
             addresses,
             tls: self.shared.tls.get().credentials.client_to(&member.name, Service::Api),
             resolver: self.peers.resolver().clone(),
+            accept_within: for_slow_links(ACCEPT_WITHIN, &self.shared.configuration.get().formation),
         };
         Client::new(peer).with_reply_limit(REPLY_BYTES_MAX)
     }
@@ -45,14 +47,16 @@ struct Peer {
     addresses: Vec<Address>,
     tls: Arc<ClientConfig>,
     resolver: Resolver,
+    accept_within: Duration,
 }
 
 impl Connect for Peer {
     fn connect(&self) -> Connecting<'_> {
         let connect = |address: &Address| {
             let (resolver, address, tls) = (self.resolver.clone(), address.clone(), Arc::clone(&self.tls));
+            let accept_within = self.accept_within;
             async move {
-                let called = call(&resolver, &address, tls, ACCEPT_WITHIN).await;
+                let called = call(&resolver, &address, tls, accept_within).await;
                 called.map_err(|error| format!("{address}: {}", explain(&error)))
             }
         };

@@ -167,6 +167,7 @@ async fn live(
 ) -> Result<Exit, Failure> {
     let failed = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
     let mut signals = Signals::new().map_err(|e| failed(&e, ""))?;
+    sitegate_sys::repeat_early_hangup();
     let listeners = listen(&configuration.local.listen).map_err(|e| {
         failed(&e, "check whether the daemon is already running, and `listen` in member.toml")
     })?;
@@ -262,6 +263,7 @@ fn assemble(
         limits: Limits::default(),
         monitor: Monitor::default(),
     });
+    shared.outlook.get_or_init(|| api.monitor.outlook.subscribe());
     let counted = Arc::clone(&shared);
     let disk = DiskProbe::start(&shared.configuration.get().local.state_dir, move || {
         counted.metrics.commits.count.get()

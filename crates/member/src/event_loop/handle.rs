@@ -90,6 +90,11 @@ impl Handle {
         first.clone().ok_or(Gone)
     }
 
+    /// The last snapshot; `None` before the first commit of this process.
+    pub(crate) fn latest(&self) -> Option<Arc<Snapshot>> {
+        self.published.borrow().clone()
+    }
+
     /// Waits for something newer than what was looked at last through `self`.
     ///
     /// # Errors

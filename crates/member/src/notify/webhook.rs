@@ -8,9 +8,11 @@ use std::time::Duration;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, USER_AGENT};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT};
 use hyper::{HeaderMap, Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimeParser;
 use rustix::fs::{Mode, OFlags};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -49,13 +51,22 @@ pub(super) enum WebhookError {
     #[error("timed out after {0:?}")]
     Timeout(Duration),
     #[error("it answered {0}{redirect}", redirect = if .0.is_redirection() { "; redirects are not followed" } else { "" })]
-    Status(StatusCode),
+    Status(StatusCode, Option<Duration>),
+    #[error(
+        "it presents a CA's certificate as its own; give it one that this CA has signed, or make its own with `-addext basicConstraints=CA:FALSE`"
+    )]
+    CaAsServer,
 }
 
 impl WebhookError {
     /// Whether the receiver has rejected this very event, so that retrying would only hold up the next one.
     pub(super) fn is_final(&self) -> bool {
-        matches!(self, Self::Status(status) if [400, 409, 413, 415, 422].contains(&status.as_u16()))
+        matches!(self, Self::Status(status, _) if [400, 409, 413, 415, 422].contains(&status.as_u16()))
+    }
+
+    /// How long the receiver has asked to be left alone.
+    pub(super) const fn retry_after(&self) -> Option<Duration> {
+        if let Self::Status(_, after) = self { *after } else { None }
     }
 }
 
@@ -114,6 +125,11 @@ impl Prepared {
                 Some(rustls::Error::InvalidCertificate(
                     CertificateError::UnknownIssuer | CertificateError::BadSignature,
                 )) => WebhookError::UnknownCa,
+                Some(rustls::Error::InvalidCertificate(CertificateError::Other(other)))
+                    if other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) =>
+                {
+                    WebhookError::CaAsServer
+                }
                 _ => WebhookError::Tls(error),
             }),
         }
@@ -133,13 +149,28 @@ pub(super) async fn post(webhook: &Webhook, json: Vec<u8>, within: Duration) -> 
         *request.headers_mut() = prepared.headers.clone();
         // Not a task of its own, which would outlive the time limit. If the connection fails, so does the request.
         let drive = async { (connection.await, std::future::pending::<()>().await) };
-        let status = tokio::select! {
-            response = sender.send_request(request) => response?.status(),
+        let response = tokio::select! {
+            response = sender.send_request(request) => response?,
             _ = drive => unreachable!("it never ends"),
         };
-        if status.is_success() { Ok(()) } else { Err(WebhookError::Status(status)) }
+        let after = response
+            .headers()
+            .get(RETRY_AFTER)
+            .and_then(|it| retry_after(it.to_str().ok()?, Timestamp::now()));
+        if response.status().is_success() {
+            Ok(())
+        } else {
+            Err(WebhookError::Status(response.status(), after))
+        }
     };
     timeout(within, exchange).await.map_err(|_| WebhookError::Timeout(within))?
+}
+
+/// The value of `Retry-After` is a number of seconds, or a date (RFC 9110, 10.2.3).
+fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
+    let until_date =
+        || now.duration_until(DateTimeParser::new().parse_timestamp(value).ok()?).try_into().ok();
+    value.trim().parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
@@ -169,5 +200,28 @@ fn read(file: &Path) -> Result<String, WebhookError> {
     let text = opened
         .map_err(io::Error::from)
         .and_then(|fd| io::read_to_string(std::fs::File::from(fd).take(FILE_BYTES_MAX)));
+    let text = text.map(|text| text.trim_start_matches('\u{feff}').to_owned());
     text.map_err(|error| WebhookError::Unreadable(file.to_owned(), error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let now = "2026-01-02T03:04:05Z".parse().unwrap();
+        let values = ["120", "Fri, 02 Jan 2026 03:04:35 GMT", "Thu, 01 Jan 2026 00:00:00 GMT", "-1", "soon"];
+        assert_eq!(
+            values.map(|it| retry_after(it, now).map(|it| it.as_secs())),
+            [Some(120), Some(30), None, None, None]
+        );
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_no_part_of_a_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}token").unwrap();
+        assert_eq!(read(file.path()).unwrap(), "token");
+    }
 }

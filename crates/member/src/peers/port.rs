@@ -32,7 +32,7 @@ mod gate;
 
 use gate::{Gate, Pass};
 
-/// How long proving who one is may take.
+/// How long each half of a handshake may take, unless `rtt-max` asks for more.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// How long to rest when the machine has no descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -71,7 +71,7 @@ pub enum HandshakeError {
     #[error("{}", .0.cause())]
     NoPrincipal(Rejected),
     /// The client took too long.
-    #[error("no TLS handshake within {HANDSHAKE_WITHIN:?}")]
+    #[error("the TLS handshake timed out")]
     TimedOut,
 }
 
@@ -132,6 +132,10 @@ impl Port {
         }
     }
 
+    fn handshake_within(&self) -> Duration {
+        super::tcp::for_slow_links(HANDSHAKE_WITHIN, &self.shared.configuration.get().formation)
+    }
+
     fn admit(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) {
         let Some(pass) = self.gate.admit(address.ip()) else {
             self.shared.metrics.turned_away.add(1);
@@ -142,7 +146,7 @@ impl Port {
         };
         let port = Arc::clone(self);
         tokio::spawn(async move {
-            match timeout(HANDSHAKE_WITHIN, greet(stream)).await {
+            match timeout(port.handshake_within(), greet(stream)).await {
                 Ok(Ok(greeted)) if wants_peer(&greeted) => port.shake(greeted, address, pass).await,
                 // Whoever asks costs the loop no more than this.
                 Ok(Ok(greeted)) => port.hand_over(greeted, address, pass),
@@ -167,7 +171,7 @@ impl Port {
 
     async fn shake(&self, greeted: StartHandshake<TcpStream>, address: SocketAddr, pass: Pass) {
         let tls = Arc::clone(&self.shared.tls.get().server);
-        let shaken = timeout(HANDSHAKE_WITHIN, shake_hands(tls, greeted)).await;
+        let shaken = timeout(self.handshake_within(), shake_hands(tls, greeted)).await;
         drop(pass);
         match shaken {
             Ok(Ok((stream, peer, service))) => tokio::select! {

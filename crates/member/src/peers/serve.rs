@@ -19,7 +19,7 @@ use super::handshake::{answer, exchange, sender};
 use super::link::{Link, Version};
 use super::mesh::Peers;
 use super::silence::SILENT_MAX;
-use super::tcp::{MESSAGE_WITHIN, set_up};
+use super::tcp::{MESSAGE_WITHIN, for_slow_links, set_up};
 use crate::peers::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{
@@ -80,7 +80,8 @@ async fn listen_to(
     address: IpAddr,
 ) {
     let complaints = &peers.shared.complaints;
-    match timeout(MESSAGE_WITHIN, greet(peers, name, stream, address)).await {
+    let within = for_slow_links(MESSAGE_WITHIN, &peers.shared.configuration.get().formation);
+    match timeout(within, greet(peers, name, stream, address)).await {
         // The caller judges a check by whether the echo arrives.
         Ok(Ok(Some((_, greeted)))) if greeted.is_path_check => {
             drop(timeout(SILENT_MAX, answer_check(stream)).await);

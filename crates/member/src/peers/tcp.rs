@@ -59,6 +59,11 @@ impl Pace {
     }
 }
 
+/// A time limit for setting a connection up: `usual`, or more if the links of `formation` may be slower than that allows.
+pub(crate) fn for_slow_links(usual: Duration, formation: &Formation) -> Duration {
+    usual.max(formation.rtt_max * ROUND_TRIPS_OF_CALL)
+}
+
 /// How long a message may take from its first byte to its last: a megabyte over a slow line.
 pub(super) const MESSAGE_WITHIN: Duration = Duration::from_secs(10);
 /// How long a byte takes on the slowest line that is provided for, 16 kbit/s.

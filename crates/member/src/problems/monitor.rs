@@ -218,6 +218,7 @@ impl Monitor {
             readiness: Readiness {
                 unready: memory.survey.unready.clone(),
                 plan_faults: memory.survey.plan_faults.clone(),
+                resets: memory.survey.resets.clone(),
                 ..report.readiness
             },
             ..report

@@ -260,6 +260,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("runs-without-ticket", |it| it.nodes[LYON].find(ProblemId::RunsWithoutTicket, Some(db()))),
     ("fence-test-failed", |it| it.nodes[LYON].find(ProblemId::FenceTestFailed, Some(db()))),
     ("config-error", |it| it.nodes[LYON].find(ProblemId::ConfigError, None)),
+    ("stop-fails", |it| it.nodes[PARIS].find(ProblemId::StopFails, Some(db()))),
     ("plan-broken", |it| it.nodes[PARIS].find(ProblemId::PlanBroken, Some(db()))),
     ("deputy-silent", |it| it.nodes[LYON].find(ProblemId::DeputySilent, None)),
     ("no-failover-target cannot-acquire", |it| it.nodes[LYON].find(ProblemId::CannotAcquire, None)),

@@ -60,6 +60,8 @@ pub struct Shared {
     pub reloading: tokio::sync::Mutex<()>,
     /// The current problems; `None` until they have been assessed after the start.
     pub problems: watch::Sender<Option<Arc<[Problem]>>>,
+    /// The current outlook. Set by a daemon as it starts.
+    pub(crate) outlook: OnceLock<watch::Receiver<Option<Arc<sitegate_assess::Outlook>>>>,
     /// What happened.
     pub events: Events,
     /// Why notifications cannot be delivered, if they cannot.
@@ -99,6 +101,7 @@ impl Shared {
             failed_starts: Mutex::default(),
             manual_starts: Mutex::default(),
             trial_checks: OnceLock::new(),
+            outlook: OnceLock::new(),
             nodes: OnceLock::new(),
             reloading: tokio::sync::Mutex::default(),
             problems: watch::Sender::default(),

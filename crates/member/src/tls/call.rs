@@ -51,9 +51,9 @@ async fn call_at(
     let tcp = timeout(accept_within, hedged(STAGGER, || connect(socket, Packets::Small))).await;
     let tcp = tcp.map_err(|_| late(format!("connection timed out after {accept_within:?}")))??;
     tcp.set_nodelay(true)?;
-    let shaken = timeout(HANDSHAKE_WITHIN, TlsConnector::from(config).connect(server_name(), tcp)).await;
-    shaken
-        .map_err(|_| late(format!("connected, but the TLS handshake timed out after {HANDSHAKE_WITHIN:?}")))?
+    let within = HANDSHAKE_WITHIN.max(accept_within);
+    let shaken = timeout(within, TlsConnector::from(config).connect(server_name(), tcp)).await;
+    shaken.map_err(|_| late(format!("connected, but the TLS handshake timed out after {within:?}")))?
 }
 
 /// The name to pass to rustls' clients. It goes nowhere: certificates are checked by identity, and no SNI is sent.

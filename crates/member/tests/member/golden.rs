@@ -466,6 +466,7 @@ fn version_6_is_written_and_read_as_ever() {
         Readiness { cannot_commit: true, quarantined: vec![member(3)], ..Readiness::default() };
     readiness.unready.push(&ticket("web"), Some(()));
     readiness.plan_faults.push(&ticket("db"), Some(sitegate_protocol::NoReceipt::Nodes));
+    readiness.resets.push(&ticket("db"), Some(()));
     let mut report = sitegate_assess::Report { readiness, ..report_of_version_4() };
     report.problems[0].handover_after_ms = Some(30_000);
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {

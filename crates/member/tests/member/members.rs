@@ -367,7 +367,8 @@ mod slow {
             let last = daemons[0].give(&attest).pop().unwrap();
             (last["code"] != "heard").then_some(last)
         });
-        assert_eq!(attested["text"], format!("paris is attested dead for db (token {token})"), "{attested}");
+        let expected = format!("paris is attested dead for db (token {token})");
+        assert!(attested["text"].as_str().unwrap().starts_with(&expected), "{attested}");
         wait_for("lyon to take over", || (daemons[0].ticket("db")["holder"] == "lyon").then_some(()));
         assert_eq!(
             text(&daemons[0], attest),

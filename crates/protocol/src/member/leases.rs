@@ -10,6 +10,7 @@ pub(crate) mod drill;
 pub(super) mod fence_link;
 mod flapping;
 pub(super) mod heartbeats;
+mod poll;
 pub(super) mod readiness;
 pub(super) mod related;
 pub(super) mod renewer;

@@ -11,6 +11,8 @@ pub enum Finding {
     ResetDue,
     /// A start of the ticket would fail.
     NotReady(TicketName),
+    /// A failed stop of the ticket has reset this host.
+    ResetHost(TicketName),
     /// A fence of the ticket would end without a receipt.
     NoReceipt(TicketName, NoReceipt),
     /// The fence of this token waits only for nodes that do not contact the seat.
@@ -27,6 +29,7 @@ pub(super) fn sort(findings: impl IntoIterator<Item = Finding>) -> (Reviews, Tab
             Finding::CannotArm => reviews.cannot_arm = true,
             Finding::ResetDue => reviews.is_reset_due = true,
             Finding::NotReady(ticket) => reviews.tickets.or_default(ticket).is_unready = true,
+            Finding::ResetHost(ticket) => reviews.tickets.or_default(ticket).has_reset_host = true,
             Finding::NoReceipt(ticket, why) => {
                 let known = &mut reviews.tickets.or_default(ticket).no_receipt;
                 *known = Some(known.map_or(why, |known| known.min(why)));

@@ -37,7 +37,7 @@ impl World {
         let fence = &mut self.nodes[i].fence;
         fence.generation += 1;
         fence.frozen_until = 0;
-        fence.supervision = super::supervision::Supervision::default();
+        fence.supervision = super::Supervision::default();
         for records in std::mem::take(&mut fence.unwritten) {
             if self.calm || self.rng.percent(50) {
                 break;

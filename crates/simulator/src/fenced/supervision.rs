@@ -1,13 +1,11 @@
 //! The fence daemon's monitor and findings. Only services that have died are monitored, so healthy ones cost a run nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use sitegate_deadman::State;
-use sitegate_sans_io::monitor::{Monitor, Terms, Verdict};
+use sitegate_sans_io::monitor::{Terms, Verdict};
 use sitegate_sans_io::site::Finding;
-use sitegate_types::{Activity, Health, Name, Notice, Span, Token};
+use sitegate_types::{Activity, Health, Name, Notice, Span};
 
-use super::Fencing;
+use super::{Fencing, Supervision};
 use crate::fence_request::Message;
 use crate::world::{Happening, World};
 
@@ -16,14 +14,6 @@ pub(crate) const TERMS: Terms = Terms {
     start_within: Span::from_secs(2),
     failover_after: Some(Span::from_secs(3)),
 };
-
-/// The state of one process of the fence daemon.
-#[derive(Default)]
-pub(crate) struct Supervision {
-    monitor: Monitor,
-    failovers: BTreeMap<Name, Token>,
-    resets: BTreeSet<Name>,
-}
 
 impl World {
     /// A service that has started at `i` dies. False if there is none.

@@ -42,6 +42,7 @@ impl Reloader {
         resolver: Resolver,
     ) -> io::Result<Self> {
         let hang_up = signal(SignalKind::hangup())?;
+        sitegate_sys::repeat_early_hangup();
         let listener = listen(&configuration.borrow().local.runtime_dir);
         let listener =
             listener.inspect_err(|error| warn!("`sitegate reload` cannot reach this deputy: {error}")).ok();

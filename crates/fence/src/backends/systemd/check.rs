@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
+use serde::{Deserialize, Serialize};
+use sitegate_backend::config::Config;
 use sitegate_backend::drivers::systemd::Systemd;
 use sitegate_backend::{Usage, Verb};
 use tokio::time::{Instant, timeout_at};
@@ -25,17 +27,45 @@ pub(super) fn warnings(usages: &[Usage<'_, Systemd>]) -> Vec<String> {
     if calls.is_empty() && !Path::new(BOOTED).exists() {
         return Vec::new();
     }
-    // A thread of its own, since the caller's may be one of a runtime.
-    let asked = thread::scope(|scope| {
-        let asking = thread::Builder::new().name("systemd".to_owned()).spawn_scoped(scope, || ask(&calls));
-        asking.map(|thread| {
-            thread
-                .join()
-                .unwrap_or_else(|_| vec!["the check of systemd units panicked: this is a bug".to_owned()])
-        })
-    });
-    asked.unwrap_or_else(|error| {
-        vec![format!("systemd units were not checked: cannot start a thread: {error}")]
+    on_own_runtime(ask(&calls))
+        .unwrap_or_else(|error| vec![format!("systemd units were not checked: {error}")])
+}
+
+/// A unit whose crash could end in a reset of its host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResetRisk {
+    /// The unit.
+    pub unit: String,
+    /// How that would happen, and what prevents it.
+    pub warning: String,
+}
+
+/// The risks of the plans in `config`, as far as systemd answers within three seconds.
+#[must_use]
+pub fn reset_risks(config: &Config) -> Vec<ResetRisk> {
+    let resetting = config.resources.iter().filter(|(_, resource)| resource.plan.certain());
+    let levels =
+        resetting.flat_map(|(name, resource)| resource.plan.drivers().map(move |level| (name, level)));
+    let calls: Vec<Call> = levels
+        .filter_map(|(name, level)| Some(Call::new(Verb::Test, name, level.settings()?, WITHIN)))
+        .collect();
+    let asking = async {
+        let (until, mut fragile) = (Instant::now() + WITHIN, BTreeMap::new());
+        for call in &calls {
+            let Ok(forecast) = forecast(call, Path::new(ticket::DIRECTORY), until).await else { break };
+            fragile.extend(forecast.fragile);
+        }
+        fragile.into_iter().map(|(unit, warning)| ResetRisk { unit, warning }).collect()
+    };
+    on_own_runtime(asking).unwrap_or_default()
+}
+
+/// Runs `work` on a thread of its own, since the caller's may belong to a runtime.
+fn on_own_runtime<T: Send>(work: impl Future<Output = T> + Send) -> io::Result<T> {
+    let run = || Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work));
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("systemd".to_owned()).spawn_scoped(scope, run)?;
+        thread.join().unwrap_or_else(|_| Err(io::Error::other("the check panicked: this is a bug")))
     })
 }
 
@@ -53,36 +83,30 @@ fn calls(usages: &[Usage<'_, Systemd>]) -> Vec<(Call, bool)> {
     calls.into_values().collect()
 }
 
-fn ask(calls: &[(Call, bool)]) -> Vec<String> {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return vec![format!("systemd units were not checked: {error}")],
-    };
-    runtime.block_on(async {
-        let until = Instant::now() + WITHIN;
-        // If systemd cannot be reached, the first unit reports that.
-        let version = timeout_at(until, manager::version()).await.ok().flatten();
-        let mut warnings = Vec::from_iter(version.and_then(|version| match version {
-            Ok(version) => version::warning_of(&version),
-            Err(why) => Some(format!("cannot read systemd's version: {why}")),
-        }));
-        for (call, has_level) in calls {
-            let forecast = match forecast(call, Path::new(ticket::DIRECTORY), until).await {
-                Ok(forecast) => forecast,
-                Err(why) => {
-                    warnings.push(format!("systemd units were not checked: {why}"));
-                    return warnings;
-                }
-            };
-            let found = if *has_level {
-                let errors =
-                    forecast.errors.into_iter().map(|why| format!("a `systemd` level would fail: {why}"));
-                errors.chain(forecast.warnings).collect()
-            } else {
-                forecast.of_starts()
-            };
-            warnings.extend(found.into_iter().map(|what| format!("resource {}: {what}", call.resource)));
-        }
-        warnings
-    })
+async fn ask(calls: &[(Call, bool)]) -> Vec<String> {
+    let until = Instant::now() + WITHIN;
+    // If systemd cannot be reached, the first unit reports that.
+    let version = timeout_at(until, manager::version()).await.ok().flatten();
+    let mut warnings = Vec::from_iter(version.and_then(|version| match version {
+        Ok(version) => version::warning_of(&version),
+        Err(why) => Some(format!("cannot read systemd's version: {why}")),
+    }));
+    for (call, has_level) in calls {
+        let forecast = match forecast(call, Path::new(ticket::DIRECTORY), until).await {
+            Ok(forecast) => forecast,
+            Err(why) => {
+                warnings.push(format!("systemd units were not checked: {why}"));
+                return warnings;
+            }
+        };
+        let found = if *has_level {
+            let errors =
+                forecast.errors.into_iter().map(|why| format!("a `systemd` level would fail: {why}"));
+            errors.chain(forecast.warnings).collect()
+        } else {
+            forecast.of_starts()
+        };
+        warnings.extend(found.into_iter().map(|what| format!("resource {}: {what}", call.resource)));
+    }
+    warnings
 }

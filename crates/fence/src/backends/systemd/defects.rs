@@ -112,17 +112,22 @@ pub(super) fn irreproducible(Unit { id, .. }: &Unit, why: &str) -> String {
     )
 }
 
-fn of_service(Unit { id, teardown, .. }: &Unit) -> Vec<String> {
+/// The warning for a service whose stop command may fail after a crash.
+pub(super) fn fails_after_crash(Unit { id, teardown, .. }: &Unit) -> Option<String> {
+    (kind(id) == "service" && teardown.depends_on_skippable() && !teardown.remains).then(|| {
+        format!(
+            "if {id} crashes and its ExecStop= fails without the main process, the level fails, and a `reboot` level resets this host: \
+             make that command succeed when nothing is left to stop; or, {IF_ENOUGH}"
+        )
+    })
+}
+
+fn of_service(unit @ Unit { id, teardown, .. }: &Unit) -> Vec<String> {
     let mut warnings = Vec::new();
     if kind(id) != "service" {
         return warnings;
     }
-    if teardown.depends_on_skippable() && !teardown.remains {
-        warnings.push(format!(
-            "if {id} crashes and its ExecStop= fails without the main process, the level fails, and a `reboot` level resets this host: \
-             make that command succeed when nothing is left to stop; or, {IF_ENOUGH}"
-        ));
-    }
+    warnings.extend(fails_after_crash(unit));
     if teardown.remains && teardown.commands.is_empty() {
         warnings.push(format!(
             "{id} has RemainAfterExit=yes and no ExecStop=, so nothing undoes what it sets up: add one; {IF_ENOUGH}"

@@ -1,5 +1,6 @@
 //! Looking at a unit and what belongs to it, without changing anything.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use sitegate_backend::drivers::systemd::kind;
@@ -77,6 +78,8 @@ pub(super) struct Forecast {
     /// Why it would fail.
     pub(super) errors: Vec<String>,
     pub(super) warnings: Vec<String>,
+    /// The units whose crash may make it fail, each with its warning.
+    pub(super) fragile: BTreeMap<String, String>,
 }
 
 impl Forecast {
@@ -93,6 +96,8 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
     let snapshot = snapshot(call, &ledger, until).await?;
     let mut errors = defects::errors(&snapshot);
     let mut warnings = defects::warnings(&snapshot);
+    let is_fragile = |name: &String| Some((name.clone(), defects::fails_after_crash(&snapshot.table[name])?));
+    let mut fragile: BTreeMap<String, String> = snapshot.found.all.iter().filter_map(is_fragile).collect();
     for (unit, why) in timeout_at(until, irreproducible(call, &snapshot, &ledger))
         .await
         .unwrap_or(Err(SystemdError::Silent))?
@@ -100,7 +105,9 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
         if unit.is_down() && ledger.is_due(&unit.id, unit) {
             errors.push(format!("{} has failed, systemd skipped its ExecStop=, and {why}", unit.id));
         } else {
-            warnings.push(defects::irreproducible(unit, &why));
+            let warning = defects::irreproducible(unit, &why);
+            fragile.insert(unit.id.clone(), warning.clone());
+            warnings.push(warning);
         }
     }
     errors.extend(unproven(&snapshot, &mut ledger, true));
@@ -114,7 +121,7 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
         strangers
             .map(|unit| format!("`kill-is-enough` lists {unit}, which does not belong to {}", call.unit)),
     );
-    Ok(Forecast { snapshot, errors, warnings })
+    Ok(Forecast { snapshot, errors, warnings, fragile })
 }
 
 /// The services whose stop commands a fence may have to run and could not, each with the reason.
@@ -138,7 +145,7 @@ async fn irreproducible<'a>(
 /// # Errors
 /// Why it would fail.
 pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
-    let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings } =
+    let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings, .. } =
         forecast(call, tickets, until).await?;
     if !errors.is_empty() {
         return Err(SystemdError::Units(errors));

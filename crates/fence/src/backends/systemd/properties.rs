@@ -6,7 +6,8 @@ use sitegate_backend::drivers::systemd::kind;
 use zbus::{OwnedVariant, Variant};
 
 use super::members::Unit;
-use super::teardown::{Outcome, StopCommand, Teardown, only_ends_processes};
+use super::signals::Service;
+use super::teardown::{Outcome, StopCommand, Teardown};
 
 /// Properties that name what a unit starts, what starts it, and what systemd stops with it; see `unit_atoms` in systemd's
 /// `unit-dependency-atom.c`. Older versions lack some, and have nothing in their place.
@@ -75,11 +76,17 @@ impl Properties {
             _ => (&[], ""),
         };
         let (mut commands, main) = (Vec::new(), self.commands("ExecStart").unwrap_or_default());
+        let pid_file = self.text("PIDFile").unwrap_or_default();
         for &setting in settings {
             let timeout_us = u64::try_from(self.get(timeout)?).ok()?;
             for command in self.commands(setting)? {
                 let outcome = match &main[..] {
-                    [server] if only_ends_processes(&command.program, &server.program) => Outcome::Irrelevant,
+                    [server]
+                        if Service { main: &server.words, pid_file: &pid_file }
+                            .is_only_signalled_by(&command.words) =>
+                    {
+                        Outcome::Irrelevant
+                    }
                     _ => command.outcome(timeout_us, &self.success_codes()),
                 };
                 commands.push(StopCommand { setting, program: command.program, outcome });
@@ -203,6 +210,8 @@ impl Properties {
 #[derive(Debug)]
 struct Command {
     program: String,
+    /// The program, and then its arguments.
+    words: Vec<String>,
     /// It has the prefix `-`.
     may_fail: bool,
     /// On the monotonic clock; 0 if systemd has no record.
@@ -215,9 +224,12 @@ struct Command {
 
 impl Command {
     fn read(value: &Variant<'_>) -> Option<Self> {
-        let [program, _, may_fail, _, began, _, ended, _, code, status] = fields(value)? else { return None };
+        let [program, argv, may_fail, _, began, _, ended, _, code, status] = fields(value)? else {
+            return None;
+        };
         Some(Self {
             program: text(program)?,
+            words: [program].into_iter().chain(elements(argv)?.skip(1)).map(text).collect::<Option<_>>()?,
             may_fail: may_fail.try_into().ok()?,
             began_us: began.try_into().ok()?,
             ended_us: ended.try_into().ok()?,

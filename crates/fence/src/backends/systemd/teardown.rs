@@ -4,29 +4,6 @@
 //! `inactive` and `failed` do not show that these commands ran: systemd skips `ExecStop=` when the main process fails, when the
 //! start fails, and when the stop arrives during a start or a reload (`service_enter_running` and `service_stop` in its service.c).
 
-/// Servers that hold nothing but their own processes.
-const PLAIN_SERVERS: [&str; 9] = [
-    "apache2",
-    "apache2ctl",
-    "apachectl",
-    "haproxy",
-    "httpd",
-    "memcached",
-    "nginx",
-    "redis-server",
-    "valkey-server",
-];
-/// Programs that only tell such a server to exit. They fail if it has crashed, or if its configuration has a mistake.
-const TELL_TO_EXIT: [&str; 7] =
-    ["apache2", "apache2ctl", "apachectl", "httpd", "kill", "nginx", "start-stop-daemon"];
-
-/// Whether the stop command `program` does nothing but end the processes of `server`. Empty control groups are better proof of that.
-pub(super) fn only_ends_processes(program: &str, server: &str) -> bool {
-    let is_among =
-        |path: &str, names: &[&str]| path.rsplit('/').next().is_some_and(|name| names.contains(&name));
-    is_among(server, &PLAIN_SERVERS) && is_among(program, &TELL_TO_EXIT)
-}
-
 /// The settings of a unit that decide how it stops, and how its stop commands went since it was last started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Teardown {
@@ -66,7 +43,7 @@ pub(super) enum Outcome {
     Unrecorded,
     /// It exited in time, with a code that the unit accepts.
     Succeeded,
-    /// It does not matter: see [`only_ends_processes`].
+    /// It does not matter, because the command only signals the unit's own processes.
     Irrelevant,
     /// How it failed.
     Failed(String),

@@ -17,7 +17,7 @@ pub(super) fn instance(ticket: &Name) -> String {
     ticket.as_str().replace('/', ":")
 }
 
-fn file(directory: &Path, ticket: &Name) -> PathBuf {
+pub(super) fn file(directory: &Path, ticket: &Name) -> PathBuf {
     directory.join(format!("{}.env", instance(ticket)))
 }
 

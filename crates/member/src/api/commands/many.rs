@@ -181,6 +181,8 @@ impl Many {
             &self.silent,
             &self.api.shared.names,
         );
+        super::unmanaged::after(&self.api, self.commands.iter().map(|(_, command)| command), self.until)
+            .await;
         super::purge::after(&self.api, self.commands.iter().map(|(_, command)| command), last).await
     }
 

@@ -238,6 +238,14 @@ pub(super) fn done(
 fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
     match command {
         Command::Pause(ticket) => match tickets.map(|tickets| holder(ticket, tickets)) {
+            Some(Some(site))
+                if tickets.and_then(|all| all.get(ticket)).is_some_and(|it| it.is_unmanaged()) =>
+            {
+                format!(
+                    "{ticket} is paused; {} keeps the ticket, and leaves the service to you",
+                    names.name(site)
+                )
+            }
             Some(Some(site)) => format!("{ticket} is paused; {} keeps the ticket", names.name(site)),
             Some(None) => format!("{ticket} is paused, and no site holds it"),
             None => format!("{ticket} is paused"),

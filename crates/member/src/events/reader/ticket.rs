@@ -85,6 +85,8 @@ pub(super) struct Ticket {
     drilled: Option<Token>,
     /// What has gone wrong with the resources here.
     failure: Option<String>,
+    /// When the resources were last seen running before that.
+    running_at_ns: Option<u64>,
     has_failed_to_start: bool,
 }
 
@@ -126,6 +128,7 @@ impl Ticket {
                 // Up to 0.2.0, only the text had the cause.
                 let in_text = || entry.text.split_once(": ").map_or(&*entry.text, |(_, output)| output);
                 let output = failed.why.as_deref().unwrap_or_else(in_text);
+                self.running_at_ns = failed.running_at_ns;
                 self.failure = Some(shortened(&one_line(output), FAILURE_CHARS_MAX).into_owned());
             }
             Content::StartFailed(of) => {
@@ -274,9 +277,10 @@ impl Ticket {
 
     fn stop(&mut self, token: Token, cause: Cause, cx: &Context) {
         let failure = self.failure.take().filter(|_| cause == Cause::Unhealthy);
+        let down_since_ns = self.running_at_ns.take().filter(|_| failure.is_some()).unwrap_or(cx.boot_ns);
         let end = &mut self.lease(token).end;
         (end.cause, end.failure) = (Some(cause), failure);
-        (self.held, self.stopping) = (None, Some((token, cx.boot_ns)));
+        (self.held, self.stopping) = (None, Some((token, down_since_ns)));
     }
 
     fn lost(&mut self, token: Token, cx: &Context) {

@@ -1309,6 +1309,14 @@ impl Site<'_> {
             if !open.is_empty() && now.boot < *until {
                 return soonest.boot(*until);
             }
+            let is_paused = self.cx.intent(ticket).is_some_and(|intent| intent.paused);
+            if crate::attributes::is_unmanaged(
+                is_paused,
+                token,
+                self.cx.attributes(ticket, self.cx.me()).map(|it| &**it),
+            ) {
+                return;
+            }
             if now.boot < tenure.restart_at {
                 return soonest.boot(tenure.restart_at);
             }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use sitegate_types::{Boot, Deadline, Now, Table};
 
 use super::awaited::Awaited;
-use super::takers::Poll;
+use super::poll::Poll;
 use super::tenure::Tenure;
 use crate::event::CheckId;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};

@@ -21,11 +21,7 @@ fn a_unit_is_proven_stopped_if_it_has_no_stop_commands_or_all_succeeded() {
 }
 
 #[test]
-fn only_the_stop_commands_of_known_servers_are_irrelevant() {
-    assert!(only_ends_processes("/usr/sbin/apachectl", "/usr/sbin/apachectl"));
-    assert!(only_ends_processes("/bin/kill", "/usr/bin/redis-server"));
-    assert!(!only_ends_processes("/bin/kill", "/usr/bin/docker"));
-    assert!(!only_ends_processes("/sbin/ip", "/usr/sbin/nginx"));
+fn a_stop_command_that_only_signals_need_not_have_run() {
     assert_eq!(failed(with("ExecStop", Outcome::Irrelevant)).verify(true), Ok(()));
 }
 

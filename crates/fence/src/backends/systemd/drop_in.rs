@@ -1,0 +1,128 @@
+//! The drop-ins that keep gated units from starting without their ticket (docs/fencing.md, "systemd units").
+//!
+//! A failed condition is no error to systemd, so the scripts of a package that restart the unit at a standby succeed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use sitegate_backend::config::{Config, Resource};
+use sitegate_backend::drivers::systemd::{Systemd, kind};
+use sitegate_fence_client::wire::Name;
+
+use super::ticket;
+
+/// The directory of the administrator's units.
+pub const UNITS: &str = "/etc/systemd/system";
+/// The first line of a drop-in. No file without it is changed or removed, here or by `packaging/services`.
+const HEADER: &str =
+    "# Written by `sitegate fence drop-ins`: this unit starts only while the site holds its ticket.\n";
+
+/// The drop-ins below `units` that differ from what `config` needs: each with its text, or `None` if it has to go. `suffix` is empty,
+/// or `@` and the name of the instance.
+#[must_use]
+pub fn changes(units: &Path, suffix: &str, config: &Config) -> BTreeMap<PathBuf, Option<String>> {
+    let file_name = format!("sitegate{suffix}.conf");
+    let present = paths(units).map(|directory| directory.join(&file_name));
+    let mut changes: BTreeMap<_, _> =
+        present.filter(|file| read_own(file).is_some()).map(|file| (file, None)).collect();
+    let mut tickets: BTreeMap<&str, BTreeSet<&Name>> = BTreeMap::new();
+    for (name, resource) in &config.resources {
+        for unit in gated(resource) {
+            tickets.entry(unit).or_default().insert(name);
+        }
+    }
+    // systemd could only require all of several tickets, or weaken the unit's own conditions.
+    for (unit, tickets) in tickets.into_iter().filter(|(_, tickets)| tickets.len() == 1) {
+        let (file, wanted) =
+            (units.join(format!("{unit}.d")).join(&file_name), tickets.first().map(|it| text(it)));
+        let is_foreign = file.exists() && !changes.contains_key(&file);
+        if is_foreign || read_own(&file) == wanted {
+            changes.remove(&file);
+        } else {
+            changes.insert(file, wanted);
+        }
+    }
+    changes
+}
+
+/// Why systemd would skip the start of `resource`: one of its units has the drop-in of another ticket.
+pub(crate) fn why_skipped(units: &Path, name: &Name, resource: &Resource) -> Option<String> {
+    let mut files = gated(resource).flat_map(|unit| paths(&units.join(format!("{unit}.d"))));
+    let stale = files.find(|file| read_own(file).is_some_and(|found| found != text(name)))?;
+    Some(format!("{} is for another ticket; run `sitegate fence drop-ins`", stale.display()))
+}
+
+/// The units that `resource` starts, and that a condition keeps from running. A target starts its members even if it is skipped.
+fn gated(resource: &Resource) -> impl Iterator<Item = &str> {
+    let starts = resource.start.iter().flat_map(|start| start.parts());
+    let units = starts.filter_map(|step| Some(step.driver.settings::<Systemd>()?.unit.as_str()));
+    units.filter(|unit| matches!(kind(unit), "service" | "socket" | "timer" | "path"))
+}
+
+fn text(name: &Name) -> String {
+    format!(
+        "{HEADER}[Unit]\nConditionPathExists={}\n",
+        ticket::file(Path::new(ticket::DIRECTORY), name).display()
+    )
+}
+
+fn read_own(file: &Path) -> Option<String> {
+    fs::read_to_string(file).ok().filter(|text| text.starts_with(HEADER))
+}
+
+fn paths(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+#[cfg(test)]
+mod tests {
+    use sitegate_host::diagnostic::Source;
+
+    use super::*;
+
+    fn config(tickets: &[(&str, &str)]) -> Config {
+        let table = |(ticket, unit): &(&str, &str)| {
+            format!(
+                "[resource.\"{ticket}\"]\nstart = {{ unit = \"{unit}\", within = \"1s\" }}\nfence = [{{ driver = \"reboot\" }}]\n"
+            )
+        };
+        let text = tickets.iter().map(table).collect::<String>()
+            + "[resource.shadow]\nfence = []\nunfenced = true\n";
+        sitegate_backend::config::parse(
+            &Source::new("fenced.toml", text),
+            &sitegate_backend::drivers::registry(),
+        )
+        .unwrap()
+    }
+
+    #[test]
+    fn a_drop_in_follows_its_ticket_and_other_files_are_left_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let (units, file) = (dir.path(), dir.path().join("web.service.d/sitegate.conf"));
+        let first = config(&[
+            ("a/web", "web.service"),
+            ("b", "b.target"),
+            ("c", "two.service"),
+            ("d", "two.service"),
+        ]);
+        let wanted = changes(units, "", &first);
+        assert_eq!(Vec::from_iter(wanted.keys()), [&file]);
+        let text = wanted[&file].clone().unwrap();
+        assert!(text.ends_with("ConditionPathExists=/run/sitegate/tickets/a:web.env\n"), "{text}");
+        fs::create_dir(file.parent().unwrap()).unwrap();
+        fs::write(&file, text).unwrap();
+        assert!(changes(units, "", &first).is_empty());
+
+        let renamed = config(&[("shop", "web.service")]);
+        let skipped =
+            |config: &Config| config.resources.iter().find_map(|(name, it)| why_skipped(units, name, it));
+        assert!(skipped(&first).is_none() && skipped(&renamed).is_some());
+        assert!(changes(units, "", &renamed)[&file].as_ref().unwrap().contains("shop.env"));
+        assert_eq!(changes(units, "", &config(&[]))[&file], None);
+        assert!(changes(units, "@other", &config(&[])).is_empty());
+
+        fs::write(&file, "[Service]\nNice=1\n").unwrap();
+        assert!(changes(units, "", &renamed).is_empty() && changes(units, "", &config(&[])).is_empty());
+    }
+}

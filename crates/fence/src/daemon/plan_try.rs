@@ -1,0 +1,105 @@
+//! Runs a plan short of its reset while the resource stays armed (docs/fencing.md, "Resets").
+//!
+//! The site daemon asks for that before it fences a ticket that has reset another host already. No receipt follows, and the deadline
+//! stays in force.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use sitegate_backend::config::{Config, Level};
+use sitegate_backend::program::Role;
+use sitegate_backend::{Attempt, NoMachine, Verb};
+use sitegate_fence_client::findings::Kind;
+use sitegate_fence_client::wire::{Name, Reason, Token};
+use sitegate_host::clock::boot_ns;
+use tokio::sync::oneshot;
+use tracing::error;
+
+use super::completion::{Completion, Tried, tell};
+use super::findings::Findings;
+use super::launcher::Launcher;
+use super::requester::Requester;
+use super::runs::Runs;
+use crate::containment::Containment;
+
+/// The try of each resource that still counts. Dropping its senders cancels its levels.
+#[derive(Debug, Default)]
+pub(super) struct PlanTries(BTreeMap<Name, (u64, Vec<oneshot::Sender<()>>)>);
+
+impl PlanTries {
+    pub(super) fn begin(
+        &mut self,
+        requester: Requester,
+        (resource, token, why): (Name, Token, String),
+        config: &Config,
+        launcher: &Launcher,
+        runs: &Runs,
+    ) {
+        let (plan, run) = (&config.resources[&resource].plan, boot_ns());
+        // Nodes hand in their receipts only for a real fence.
+        let is_tried =
+            |level: &&Level| !level.driver.descriptor().restarts_machine() && !plan.waits_for_nodes();
+        let prepare = |(part, level): (u32, &Level)| {
+            let (mut attempt, cancel) = launcher.attempt(
+                Verb::Fence,
+                resource.clone(),
+                run + u64::from(part),
+                Role::trial(run, part),
+                level.within,
+            );
+            (attempt.token, attempt.environment.reason) =
+                (token, Reason::new("release").expect("a word is a reason"));
+            ((level.clone(), attempt), cancel)
+        };
+        let (levels, cancels) = (0..).zip(plan.levels.iter().take_while(is_tried)).map(prepare).unzip();
+        self.0.insert(resource.clone(), (run, cancels));
+        let (containment, kill_within, done) =
+            (runs.programs.containment.clone(), config.kill_within, runs.done.clone());
+        tokio::spawn(async move {
+            let failure = try_levels(levels, &containment, kill_within).await;
+            tell(&done, Completion::Tried(requester, Tried { resource, run, why, failure })).await;
+        });
+    }
+
+    pub(super) fn end(&mut self, Tried { resource, run, why, failure }: &Tried, findings: &mut Findings) {
+        if self.0.get(resource).is_none_or(|(current, _)| current != run) {
+            return;
+        }
+        let Some(failure) = failure else { return self.cancel(resource, findings) };
+        self.0.remove(resource);
+        if findings.restate(Kind::StopFails, Some(resource), None, &format!("{why}; {failure}")) {
+            error!(ticket = %resource, "cannot stop the service, and keeps the ticket without a reset: {why}; {failure}");
+        }
+    }
+
+    /// The resource is started or fenced, or its try has succeeded.
+    pub(super) fn cancel(&mut self, resource: &Name, findings: &mut Findings) {
+        self.0.remove(resource);
+        findings.end(&[Kind::StopFails], Some(resource));
+    }
+}
+
+/// Kills before and after each level, as a fence does. Returns why no level has succeeded.
+async fn try_levels(
+    levels: Vec<(Level, Attempt)>,
+    containment: &Containment,
+    kill_within: Duration,
+) -> Option<String> {
+    let mut failure = None;
+    for (number, (level, mut attempt)) in (1..).zip(levels) {
+        // After a cancellation, the processes may be those of a new start.
+        if attempt.cancel.try_recv() != Err(oneshot::error::TryRecvError::Empty) {
+            break;
+        }
+        let resource = attempt.resource.clone();
+        let _ = containment.kill_while_armed(&resource, kill_within).await;
+        let fenced = match level.driver.fence(attempt, &mut NoMachine).await {
+            Ok(_) => {
+                containment.kill_while_armed(&resource, kill_within).await.map_err(|left| left.to_string())
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        failure = Some(format!("level {number} of the fence plan failed: {}", fenced.err()?));
+    }
+    failure
+}

@@ -1,0 +1,88 @@
+//! `pause --unmanaged`: an attribute at the holder that counts while the ticket is paused.
+//!
+//! `pause` sets or deletes it first, and `resume` deletes it last, so the service is never managed in between.
+
+use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode};
+use sitegate_protocol::{Caller, Change, Command, Date, OnlyIf, Reply, UNMANAGED};
+use tokio::time::{Instant, timeout_at};
+
+use crate::api::error::ApiError;
+use crate::api::refusal::refused;
+use crate::api::state::Api;
+
+/// The first version of the wire whose sites know the attribute.
+const VERSION_UNMANAGED: u16 = 6;
+
+/// Brings the attribute of each ticket of `commands` in line with a `pause`. Returns the refusal, if that fails.
+pub(super) async fn before(
+    api: &Api,
+    asked: &CommandRequest,
+    commands: &[&Command],
+    (caller, until): (&Caller, Instant),
+) -> Result<Option<Progress>, ApiError> {
+    match asked.command {
+        Kind::Pause => write(api, commands, asked.unmanaged, (caller, until)).await,
+        _ if asked.unmanaged => Err(ApiError::bad_request("`unmanaged` is only for `pause`", "leave it out")),
+        _ => Ok(None),
+    }
+}
+
+/// Deletes the attribute after a `resume`. One that is left has no effect.
+pub(super) async fn after<'a>(api: &Api, commands: impl Iterator<Item = &'a Command>, until: Instant) {
+    let resumed: Vec<&Command> = commands.filter(|it| matches!(it, Command::Resume(_))).collect();
+    if !resumed.is_empty() {
+        let caller = Caller { who: "sitegate".to_owned(), reason: "resumed".to_owned(), request: 0 };
+        drop(write(api, &resumed, false, (&caller, until)).await);
+    }
+}
+
+async fn write(
+    api: &Api,
+    commands: &[&Command],
+    is_unmanaged: bool,
+    (caller, until): (&Caller, Instant),
+) -> Result<Option<Progress>, ApiError> {
+    let (observed, mut changes) = (api.look().await?, Vec::new());
+    let members = api.members(&observed);
+    for name in commands.iter().filter_map(|command| command.ticket()) {
+        let ticket = observed.snapshot.ticket(name).filter(|_| !api.shared.settings.get().is_manual(name));
+        let Some((ticket, lease)) = ticket.and_then(|it| Some((it, it.ownership.held()?))) else { continue };
+        let holder = members.iter().find(|member| member.id == lease.site.get());
+        if is_unmanaged && holder.and_then(|it| it.protocol_version).is_some_and(|it| it < VERSION_UNMANAGED)
+        {
+            let holder = api.shared.names.name(lease.site);
+            let text = format!("{holder} runs an older release, and would restart the service of {name}");
+            return Ok(Some(Progress::Refused {
+                code: RefusalCode::UpgradeNeeded,
+                text,
+                hint: format!("upgrade {holder}"),
+            }));
+        }
+        let value = is_unmanaged.then(|| lease.token.to_string());
+        if ticket.attributes_at(lease.site).and_then(|it| it.of.get(UNMANAGED)).map(|it| &it.value)
+            != value.as_ref()
+        {
+            let at = Date(sitegate_host::clock::unix_ms());
+            let change = Change { name: UNMANAGED.to_owned(), value, at, only_if: OnlyIf::default() };
+            changes.push(Command::Attribute(name.clone(), lease.site, change));
+        }
+    }
+    for change in changes {
+        let (id, mut replies) =
+            api.begin(change.clone(), Caller { request: super::random()?, ..caller.clone() }).await?;
+        loop {
+            match timeout_at(until, replies.recv()).await {
+                Ok(Some(Reply::Recorded)) => {}
+                Ok(Some(Reply::Done(_))) => break,
+                Ok(Some(Reply::Refused(why))) => return Ok(Some(refused(&change, &why, &api.shared.names))),
+                Ok(None) | Err(_) => {
+                    api.abandon(id).await;
+                    return Ok(Some(Progress::Timeout {
+                        text: "no quorum has answered; nothing was paused".into(),
+                    }));
+                }
+            }
+        }
+    }
+    Ok(None)
+}

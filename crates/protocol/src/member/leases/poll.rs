@@ -1,0 +1,84 @@
+//! The question to other sites whether they would take a ticket and its followers.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use sitegate_types::{Boot, Now};
+
+use crate::ids::{MemberId, TicketName};
+use crate::member::context::Context;
+use crate::message::{Body, RequestId};
+use crate::refusal::Refusal;
+
+/// How many tickets of one group a site is asked about. The others are judged by the registers alone.
+const ASKED_MAX: usize = 64;
+
+/// One question, with its answers so far.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Poll {
+    pub(super) id: RequestId,
+    /// When the question is repeated.
+    pub(super) next: Boot,
+    /// How many tickets each site was asked about.
+    asked: usize,
+    /// The latest answers.
+    answers: Vec<(MemberId, TicketName, Option<Refusal>)>,
+}
+
+impl Poll {
+    pub(super) fn new(cx: &mut Context, next: Boot) -> Box<Self> {
+        Box::new(Self { id: cx.request_id(), next, asked: 0, answers: Vec::new() })
+    }
+
+    pub(super) fn send(&mut self, cx: &mut Context, ticket: &TicketName, site: MemberId) {
+        let group: Vec<TicketName> = group(cx, ticket).take(ASKED_MAX).cloned().collect();
+        self.asked = group.len();
+        group.into_iter().for_each(|ticket| cx.send(site, Body::Willing { ticket, id: self.id }));
+    }
+
+    /// Asks `sites` once per heartbeat.
+    pub(super) fn repeat(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        ticket: &TicketName,
+        sites: &BTreeSet<MemberId>,
+    ) {
+        if now.boot >= self.next {
+            self.next = now.boot.plus(cx.settings.timing.heartbeat);
+            sites.iter().for_each(|site| self.send(cx, ticket, *site));
+        }
+    }
+
+    /// Records an answer about `ticket`, which is `leader` or follows it. False if it belongs to another question.
+    pub(crate) fn record(
+        &mut self,
+        (from, id): (MemberId, RequestId),
+        (ticket, leader): (&TicketName, &TicketName),
+        refusal: Option<Refusal>,
+    ) -> bool {
+        if id == self.id {
+            // No site takes a follower while its leader is held here.
+            let refusal = refusal.filter(|why| *why != Refusal::Dependency || ticket == leader);
+            self.answers.retain(|(site, about, _)| (*site, about) != (from, ticket));
+            self.answers.push((from, ticket.clone(), refusal));
+        }
+        id == self.id
+    }
+
+    pub(super) fn answers_of(&self, site: MemberId) -> impl Iterator<Item = Option<Refusal>> {
+        self.answers.iter().filter(move |(from, ..)| *from == site).map(|(.., refusal)| *refusal)
+    }
+
+    /// Whether `site` has agreed to take all that it was asked about.
+    pub(crate) fn has_agreed(&self, site: MemberId) -> bool {
+        self.answers_of(site).filter(Option::is_none).count() == self.asked
+    }
+}
+
+/// `ticket`, and those of its followers that this site holds.
+pub(super) fn group<'c>(cx: &'c Context, ticket: &'c TicketName) -> impl Iterator<Item = &'c TicketName> {
+    let is_here = |name: &TicketName| cx.ownership(name).held().is_some_and(|it| it.site == cx.me());
+    cx.settings.dependencies.with_followers(ticket).filter(move |name| *name == ticket || is_here(name))
+}
