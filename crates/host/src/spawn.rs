@@ -20,6 +20,7 @@ use crate::user::{User, UserError};
 
 mod script;
 
+use script::DEFAULT_PATH;
 pub use script::ScriptError;
 
 /// Why a program could not be started. Mostly the configuration's fault.
@@ -266,7 +267,6 @@ pub fn drop_priority(pid: Option<Pid>) {
 /// The variables that programs get from the daemon's own environment; everything else is set on purpose.
 const INHERITED: [&str; 7] =
     ["PATH", "HOME", "LANG", "TZ", "TMPDIR", "XDG_RUNTIME_DIR", "DBUS_SESSION_BUS_ADDRESS"];
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The environment every program gets: a `PATH`, and where to find its home, language and session.
 #[must_use]

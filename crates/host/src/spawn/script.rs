@@ -6,6 +6,8 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 
+/// The `PATH` of a program whose daemon has none.
+pub(super) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The kernel reads no more of a script's first line.
 const HEAD_BYTES: u64 = 256;
 
@@ -44,7 +46,7 @@ fn judge(head: &[u8], is_executable: impl Fn(&Path) -> bool) -> Result<(), Scrip
         return if head.contains(&0) { Ok(()) } else { Err(ScriptError::NoShebang) };
     };
     // The daemon's PATH may be longer than the caller's, so `env` is only known to fail if the usual one has nothing either.
-    let search = format!("{}:{}", super::DEFAULT_PATH, std::env::var("PATH").unwrap_or_default());
+    let search = format!("{}:{}", DEFAULT_PATH, std::env::var("PATH").unwrap_or_default());
     let is_on_path =
         |name: &str| search.split(':').any(|directory| is_executable(&Path::new(directory).join(name)));
     let missing = |name: &str| Err(ScriptError::MissingInterpreter(name.to_owned()));

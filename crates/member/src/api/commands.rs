@@ -39,6 +39,7 @@ mod messages;
 mod preview;
 mod purge;
 mod repeated;
+mod request_id;
 mod stops;
 mod successors;
 mod unmanaged;
@@ -46,6 +47,7 @@ mod unmanaged;
 use many::Many;
 pub(super) use messages::{APPLIED_POLL, LOOK_EVERY};
 use repeated::already_holds;
+use request_id::random;
 
 /// Where a site is asked for its part of a dry run. Other members may POST to it.
 pub(super) const CHECK_PATH: &str = "/v1/commands/check";
@@ -170,12 +172,6 @@ pub(super) fn deadline(timeout_ms: Option<u64>) -> Instant {
 }
 
 const SEE_MANUAL: &str = "docs/api.md describes the request";
-
-fn random() -> Result<u64, ApiError> {
-    getrandom::u64().map(|random| random.max(1)).map_err(|error| {
-        ApiError::internal(format!("the system provides no random numbers: {error}"), "check this machine")
-    })
-}
 
 /// `at` is the date of a change of attributes.
 fn parse(asked: &CommandRequest, names: &Names, at: Date) -> Result<Command, ApiError> {

@@ -6,6 +6,7 @@ use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode};
 use sitegate_protocol::{Caller, Change, Command, Date, OnlyIf, Reply, UNMANAGED};
 use tokio::time::{Instant, timeout_at};
 
+use super::request_id::random;
 use crate::api::error::ApiError;
 use crate::api::refusal::refused;
 use crate::api::state::Api;
@@ -69,7 +70,7 @@ async fn write(
     }
     for change in changes {
         let (id, mut replies) =
-            api.begin(change.clone(), Caller { request: super::random()?, ..caller.clone() }).await?;
+            api.begin(change.clone(), Caller { request: random()?, ..caller.clone() }).await?;
         loop {
             match timeout_at(until, replies.recv()).await {
                 Ok(Some(Reply::Recorded)) => {}
