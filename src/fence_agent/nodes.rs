@@ -88,18 +88,7 @@ impl Nodes {
             (None, Some(id)) => names_in_corosync(id)?,
             (None, None) => return Err(refusal("no node is named".into(), "give `plug`")),
         };
-        let is_named = |node: &&Node| names.contains(&node.name);
-        // Pacemaker and DNS compare names without case.
-        let is_given = |own: &String| names.iter().any(|name| name.eq_ignore_ascii_case(own));
-        let has_address = |node: &&Node| node.hosts.iter().any(is_given);
-        let mut found: Vec<&Node> = self.all.iter().filter(is_named).collect();
-        if found.is_empty() {
-            found.extend(self.all.iter().filter(|node| is_given(&node.name)));
-        }
-        if found.is_empty() {
-            found.extend(self.all.iter().filter(has_address));
-        }
-        if let [node] = found[..] {
+        if let [node] = named(&self.all, &names)[..] {
             return Ok(node);
         }
         let known: Vec<&str> = self.all.iter().map(|node| node.name.as_str()).collect();
@@ -112,6 +101,19 @@ impl Nodes {
             "name the sites like the nodes, or map them with `pcmk_host_map`, or with `plug=` in dlm.conf",
         ))
     }
+}
+
+/// The nodes with one of `names`, or else with such an address. Pacemaker and DNS compare names without case.
+fn named<'n>(all: &'n [Node], names: &[String]) -> Vec<&'n Node> {
+    let is_given = |own: &String| names.iter().any(|name| name.eq_ignore_ascii_case(own));
+    let mut found: Vec<&Node> = all.iter().filter(|node| names.contains(&node.name)).collect();
+    if found.is_empty() {
+        found.extend(all.iter().filter(|node| is_given(&node.name)));
+    }
+    if found.is_empty() {
+        found.extend(all.iter().filter(|node| node.hosts.iter().any(is_given)));
+    }
+    found
 }
 
 /// A failure that another attempt would meet again.
@@ -152,11 +154,32 @@ fn names_in(listed: &str, id: u32) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exact_name_wins_and_otherwise_case_is_ignored() {
+        let node = |id, name: &str, host: &str| Node {
+            id,
+            name: name.to_owned(),
+            ticket: node_ticket(name),
+            hosts: vec![host.to_owned()],
+            lease: Duration::ZERO,
+        };
+        let all =
+            [node(1, "db1", "one.example.net"), node(2, "db2", "two.example.net"), node(3, "DB1", "db2")];
+        for (name, expected) in
+            [("DB1", &[3][..]), ("Db1", &[1, 3]), ("DB2", &[2]), ("TWO.example.net", &[2]), ("db3", &[])]
+        {
+            let found = Vec::from_iter(named(&all, &[name.to_owned()]).iter().map(|node| node.id));
+            assert_eq!(found, expected, "{name}");
+        }
+    }
+
     #[test]
     fn a_node_id_is_not_taken_for_a_position_in_the_list() {
         let listed = "nodelist.node.0.name (str) = a\nnodelist.node.0.nodeid (u32) = 2\nnodelist.node.0.ring0_addr (str) = 192.0.2.1\n\
                       nodelist.node.1.name (str) = b\nnodelist.node.1.nodeid (u32) = 1\n";
-        assert_eq!(super::names_in(listed, 2), ["a", "192.0.2.1"]);
-        assert!(super::names_in(listed, 3).is_empty());
+        assert_eq!(names_in(listed, 2), ["a", "192.0.2.1"]);
+        assert!(names_in(listed, 3).is_empty());
     }
 }

@@ -119,3 +119,13 @@ fn members_can_be_named_and_every_line_is_accounted_for() {
     let error = import(&source, &conf, &Choices { names, ..choices() }).unwrap_err();
     assert!(error.to_string().contains("there is no member elsewhere"), "{error}");
 }
+
+#[test]
+fn a_no_break_space_is_named() {
+    for line in ["expire\u{a0}= 60", "expire =\u{a0}60", "\u{a0}expire = 60"] {
+        let text =
+            format!("site = 192.0.2.1\nsite = 192.0.2.2\narbitrator = 192.0.2.3\nticket = db\n{line}\n");
+        let error = imported("pasted", &text).map(drop).unwrap_err().to_string();
+        assert!(error.contains("no-break"), "{line:?}: {error}");
+    }
+}

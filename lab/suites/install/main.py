@@ -13,7 +13,7 @@ from typing import Any
 
 from lab import GUEST, ROOT
 from lab.rig.bare_hosts import INSTALL, OPERATIONS, SITES, InstallLab
-from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, start
+from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, expect, start
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
@@ -145,6 +145,8 @@ def command(lab: InstallLab) -> None:
     two_commands(lab, {UNIT: f"--command '{writer}' --expire 8s"})
     lab.do(PARIS, "sitegate move db --to paris")
     lab.expect_at("paris")
+    priority = "ps -o nice=,oomadj= -p $(pgrep --newest --full '[w]riter.py')"
+    expect(lab.do(PARIS, priority).split() == ["0", "0"], "the service inherits neither of the daemon's priorities")
 
 
 def pacemaker(lab: InstallLab) -> None:

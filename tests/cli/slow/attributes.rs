@@ -84,8 +84,10 @@ async fn stale_tokens_and_versions_are_refused_across_a_move_and_a_restart() {
 
 #[tokio::test]
 async fn an_attribute_writer_reaches_only_its_ticket_and_only_while_it_is_listed() {
-    let formation =
-        Formation::start_with(Setup { tickets: format!("{TICKETS}[ticket.web]\n"), ..Setup::default() });
+    let tickets = format!("{TICKETS}[ticket.web]\n[ticket.\"app/main\"]\n");
+    let mut setup = Setup { tickets, ..Setup::default() };
+    setup.resources.push_str("[resource.\"app/main\"]\nfence = []\nunfenced = true\n");
+    let formation = Formation::start_with(setup);
     let socket = formation.path("paris/run/sitegate.sock.attr");
     let before = fs::read_to_string(formation.path("paris/member.toml")).unwrap();
     let allow = |tables: &str| {
@@ -138,6 +140,11 @@ async fn an_attribute_writer_reaches_only_its_ticket_and_only_while_it_is_listed
         formation.ok("paris", "attr set db lag 4");
         assert!(formation.run("paris", "pause db").err.contains("may only use"));
         set_mode(0o660);
+    }
+
+    allow(&table(me.as_raw()).replace("db", "app/main"));
+    for words in ["attr set app/main lag 1", "attr get app/main lag --with-version"] {
+        assert_eq!(run(words).code, Some(0), "{words}");
     }
 
     allow(&table(me.as_raw() + 1));

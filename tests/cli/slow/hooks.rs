@@ -5,6 +5,7 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 use sitegate_host::process;
 use sitegate_test_support::formation::{Formation, Setup};
+use sitegate_test_support::process::Process;
 use sitegate_test_support::wait::wait_for;
 
 /// `db` is a command that leads its own process group, and whose child needs a moment to end after SIGTERM.
@@ -102,4 +103,23 @@ before-acquire = { command = ["/bin/sh", "-c", "echo \"$(cat /proc/$PPID/comm) $
     std::io::Write::write_all(&mut socket, format!("{request}\n").as_bytes()).unwrap();
     let reply = std::io::BufRead::lines(std::io::BufReader::new(&socket)).next().unwrap().unwrap();
     assert!(reply.contains("does not have this hook") && !formation.path("chosen").exists(), "{reply}");
+}
+
+#[test]
+fn a_hangup_during_the_start_does_not_end_a_member() {
+    let mut formation = Formation::start();
+    formation.kill("tiebreak");
+    let lock = fs::File::open(formation.path("tiebreak/state/lock")).unwrap();
+    lock.lock().unwrap();
+    let mut command = formation.daemon("tiebreak", "sitegate-arbitrator");
+    let member = Process::logging(&mut command, &formation.path("tiebreak/log"));
+    // Until it has the lock, the member does not get as far as its own handler.
+    wait_for("the member to catch SIGHUP", || {
+        let status = fs::read_to_string(format!("/proc/{}/status", member.0.id())).ok()?;
+        let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"))?;
+        (u64::from_str_radix(caught.trim(), 16).ok()? & 1 == 1).then_some(())
+    });
+    member.hang_up();
+    drop(lock);
+    wait_for("the member", || (formation.run("tiebreak", "status").code == Some(0)).then_some(()));
 }

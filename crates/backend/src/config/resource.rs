@@ -115,22 +115,17 @@ impl Resource {
         &'r self,
         users: &mut BTreeMap<&'r str, Option<UserError>>,
     ) -> Vec<SpawnError> {
-        let programs = self.drivers().flat_map(|driver| driver.programs());
-        let mut unusable: Vec<SpawnError> = programs.filter_map(|program| inspect(&program).err()).collect();
-        for user in self.drivers().filter_map(|driver| driver.user()).collect::<BTreeSet<_>>() {
-            unusable
-                .extend(users.entry(user).or_insert_with(|| User::find(user).err()).clone().map(Into::into));
-        }
-        unusable
+        unusable(&Vec::from_iter(self.drivers()), users)
     }
 
-    /// Why this host could not start it, or could not stop it afterwards. May block.
+    /// Why this host could not run its hooks. A broken level does not count: it is a configuration error, but the service would run.
+    /// May block.
     #[must_use]
     pub fn why_unready(&self) -> Option<String> {
         let mut starts =
             self.start.iter().flat_map(|start| start.parts()).filter(|step| !step.is_announcement());
-        let unusable = self.unusable_programs(&mut BTreeMap::new());
-        unusable
+        let hooks = Vec::from_iter(self.hooks().map(|hook| &hook.driver));
+        unusable(&hooks, &mut BTreeMap::new())
             .first()
             .map(|error| with_causes(error))
             .or_else(|| starts.find_map(|step| step.with_levels(self.plan.drivers()).why_unready()))
@@ -145,4 +140,13 @@ impl Resource {
     pub(crate) fn cluster_tickets(&self) -> impl Iterator<Item = (&'static str, &Name)> {
         self.drivers().filter_map(|driver| Some((driver.descriptor().name, driver.cluster_ticket()?)))
     }
+}
+
+fn unusable<'r>(drivers: &[&'r Driver], users: &mut BTreeMap<&'r str, Option<UserError>>) -> Vec<SpawnError> {
+    let programs = drivers.iter().flat_map(|driver| driver.programs());
+    let mut unusable: Vec<SpawnError> = programs.filter_map(|program| inspect(&program).err()).collect();
+    for user in drivers.iter().filter_map(|driver| driver.user()).collect::<BTreeSet<_>>() {
+        unusable.extend(users.entry(user).or_insert_with(|| User::find(user).err()).clone().map(Into::into));
+    }
+    unusable
 }

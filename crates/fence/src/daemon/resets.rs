@@ -178,6 +178,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_record_of_a_reset_is_removed_with_its_ticket() {
+        let (dir, mut findings) = (tempfile::tempdir().unwrap(), Findings::default());
+        let mut before = Resets::load(dir.path(), "first", &mut findings);
+        let names = ["db", "web"].map(|name| Name::new(name).unwrap());
+        for name in &names {
+            before.begin(name, Token(7), &Reason::new("release").unwrap(), 1).await;
+        }
+        let mut after = Resets::load(dir.path(), "second", &mut findings);
+        let text = "[resource.web]\nfence = []\nunfenced = true";
+        let source = sitegate_host::diagnostic::Source::new("fenced.toml", text);
+        let config = sitegate_backend::config::parse(&source, &crate::backends::registry()).unwrap();
+        after.reconcile(&config, &mut findings);
+        assert_eq!(names.each_ref().map(|name| after.bars(name)), [false, true]);
+        assert_eq!(findings.all().len(), 2);
+    }
+
+    #[tokio::test]
     async fn only_a_reset_after_a_failed_voluntary_stop_bars_the_ticket() {
         let db = Name::new("db").unwrap();
         for (reason, has_failed, bars) in

@@ -82,3 +82,16 @@ fn an_unknown_user_is_found_before_a_hook_needs_it() {
     let [(_, error)] = &unusable[..] else { panic!("{unusable:?}") };
     assert!(error.to_string().contains("\"no such user\" does not exist"), "{error}");
 }
+
+#[test]
+fn a_broken_hook_makes_a_site_unready_and_a_broken_level_does_not() {
+    let why = |start: &str, level: &str| {
+        let text = format!(
+            "[resource.db]\nlast-level-may-fail = true\nstart = {{ command = ['{start}'], within = '1s' }}\n\
+             fence = [{{ driver = 'command', command = ['{level}'], within = '1s' }}]"
+        );
+        load(&text).unwrap().resources.values().next().unwrap().why_unready()
+    };
+    assert!(why("/nonexistent", "/bin/true").unwrap().contains("/nonexistent"));
+    assert_eq!(why("/bin/true", "/nonexistent"), None);
+}
