@@ -14,6 +14,7 @@ pub(super) const KIND: Kind = Kind {
     spans_nodes: false,
     // Nothing restarts the command.
     failover_after: Some(Period::from_secs(1)),
+    short_outages: "change nothing",
     terms: String::new,
     hooks,
     level,

@@ -37,6 +37,8 @@ pub(crate) struct Kind {
     pub(crate) spans_nodes: bool,
     /// How long the service may be down before its site gives the ticket up; `None` if no other site could take it.
     pub(crate) failover_after: Option<Period>,
+    /// The effect of network outages that the lease outlasts, as in "change nothing".
+    pub(crate) short_outages: &'static str,
     /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.
     pub(crate) terms: fn() -> String,
     /// The keys `start`, `stop` and `status` of `[resource.TICKET]` in fenced.toml, with comments.

@@ -15,6 +15,7 @@ pub(super) const KIND: Kind = Kind {
     fence_within: |_| Period::from_secs(5),
     spans_nodes: true,
     failover_after: FAILOVER_AFTER,
+    short_outages: "change nothing",
     terms: String::new,
     hooks: |_| HOOKS.to_owned(),
     level: |gate| seat::level(gate, 0),

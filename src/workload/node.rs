@@ -23,6 +23,7 @@ pub(crate) const KIND: Kind = Kind {
     fence_within: |_| Period::from_secs(3),
     spans_nodes: true,
     failover_after: None,
+    short_outages: "change nothing",
     hooks,
     level,
     preparation: |gate| {

@@ -16,6 +16,7 @@ pub(super) const KIND: Kind = Kind {
     fence_within: |_| Period::from_secs(60),
     spans_nodes: true,
     failover_after: FAILOVER_AFTER,
+    short_outages: "change nothing",
     terms: String::new,
     hooks,
     level,

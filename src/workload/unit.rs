@@ -17,6 +17,7 @@ pub(super) const KIND: Kind = Kind {
     fence_within: |pace| Period::from_secs(if pace == Pace::Relaxed { 15 } else { 8 }),
     spans_nodes: false,
     failover_after: FAILOVER_AFTER,
+    short_outages: "change nothing",
     terms: String::new,
     hooks,
     level,

@@ -26,6 +26,8 @@ pub const REQUEST: &str = "pg-request";
 pub const REPLY: &str = "pg-reply";
 /// The attribute with what needs an operator at a site.
 pub const PROBLEM: &str = "pg-problem";
+/// The attribute with the system identifier of the cluster that a site's [`InSync`] is about.
+pub const SYSTEM: &str = "pg-system";
 
 /// A pair of PostgreSQL servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,11 +70,12 @@ impl Server {
         is_reachable: bool,
         attribute: impl Fn(&str) -> Option<&'a str>,
     ) -> Option<Self> {
-        let role = attribute(ROLE)?;
+        let role = ServerRole::from(attribute(ROLE)?);
+        let in_sync = |mark| if role == ServerRole::Foreign { InSync::No } else { InSync::from(mark) };
         Some(Self {
             site: site.to_owned(),
-            role: is_reachable.then(|| role.into()),
-            in_sync: attribute(IN_SYNC).map(InSync::from),
+            in_sync: attribute(IN_SYNC).map(in_sync),
+            role: is_reachable.then_some(role),
             problem: attribute(PROBLEM).map(str::to_owned),
             pending_restart: attribute(RESTART).map(str::to_owned),
         })
@@ -179,6 +182,8 @@ open_enum! {
         Stopped = "stopped",
         /// It has no data yet.
         Empty = "empty",
+        /// Its directory holds another cluster, which is never promoted.
+        Foreign = "foreign",
     }
 }
 

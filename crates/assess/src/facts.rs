@@ -148,6 +148,7 @@ impl<'f> Facts<'f> {
         let in_force = &self.prospects.settings;
         let is_reported = in_force.tickets.contains_key(ticket) && !in_force.excludes(ticket, site);
         let state = if is_reported { member.state_for(ticket) } else { member.state };
+        let state = state.with_attributes(self.attributes_at(ticket, site));
         match &self.failed_checks {
             Some(failed) => SiteState { fails_check: failed.contains(&(site, ticket.clone())), ..state },
             None => state,

@@ -1,6 +1,7 @@
 //! What a back end does.
 
 use std::future::ready;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use sitegate_fence_client::status::Found;
@@ -56,6 +57,12 @@ pub trait Backend: Send + Sync + 'static {
                 Presence::Stopped => Health::Down(format!("{subject} is not running")),
             })
         })
+    }
+
+    /// The PID file of the service's main process, if nothing restarts that process. Its end then brings the next
+    /// [`monitor`](Self::monitor) forward. `hook` is the `status` hook.
+    fn pid_file(&self, _hook: &Self::Settings) -> Option<PathBuf> {
+        None
     }
 
     /// Makes certain that the resource does not run, and returns the proof as a sentence for the receipt. Another site starts the

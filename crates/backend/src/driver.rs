@@ -76,6 +76,7 @@ pub trait AnyDriver: Send + Sync {
     fn programs_at_once(&self) -> usize;
     fn start(&self, attempt: Attempt) -> Outcome<()>;
     fn why_unready(&self) -> Option<String>;
+    fn pid_file(&self) -> Option<PathBuf>;
     fn stop(&self, attempt: Attempt) -> Outcome<()>;
     fn status(&self, attempt: Attempt) -> Outcome<Presence>;
     fn monitor(&self, attempt: Attempt) -> Outcome<Health>;
@@ -134,6 +135,10 @@ impl<B: Backend> AnyDriver for Bound<B> {
 
     fn why_unready(&self) -> Option<String> {
         self.backend.why_unready(&self.settings)
+    }
+
+    fn pid_file(&self) -> Option<PathBuf> {
+        self.backend.pid_file(&self.settings)
     }
 
     fn stop(&self, attempt: Attempt) -> Outcome<()> {

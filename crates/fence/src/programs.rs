@@ -32,6 +32,7 @@ mod output;
 mod places;
 
 use adoption::Adoption;
+pub(crate) use adoption::named_process;
 use ending::Ending;
 use output::Output;
 

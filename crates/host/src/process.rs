@@ -173,6 +173,17 @@ pub fn hold(process: Process) -> io::Result<Option<OwnedFd>> {
     Ok(same.then_some(held))
 }
 
+/// Waits until `process` has ended.
+///
+/// # Errors
+/// Those of [`hold`] and of epoll.
+pub async fn ended(process: Process) -> io::Result<()> {
+    match hold(process)? {
+        Some(held) => crate::readiness::watch(held)?.readable().await.map(drop),
+        None => Ok(()),
+    }
+}
+
 /// Sends a signal to a process that is held. One that has ended is no error.
 ///
 /// # Errors

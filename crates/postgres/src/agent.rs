@@ -19,8 +19,10 @@ use crate::instance::{self, Instance, read_password};
 use crate::marks::Marks;
 use crate::peer::Peer;
 use crate::server::Server;
+use crate::startup;
 
 mod archive;
+mod backoff;
 mod kept;
 mod outside;
 mod policy;
@@ -28,6 +30,7 @@ mod primary;
 mod rebuild;
 mod report;
 mod requests;
+mod review;
 mod standby;
 
 use primary::Primary;
@@ -168,7 +171,9 @@ impl Duty<'_> {
         match (request, self) {
             // Each pass from now on sees the flag.
             (Request::Maintenance | Request::Resume, _) => Some(Ok(())),
-            (Request::Restart, Self::Primary(_)) => Some(server.check_configuration().await),
+            (Request::Restart, Self::Primary(_)) => {
+                Some(startup::test(server, server.connect().await.ok().as_ref(), "request").await)
+            }
             (Request::Restart, Self::Standby(standby)) => standby.restart_on_request().await.transpose(),
             (Request::Reinit, Self::Primary(_)) => refuse("it is the primary"),
             (Request::Reinit, Self::Standby(standby)) => standby.reinit().await.transpose(),
@@ -177,7 +182,7 @@ impl Duty<'_> {
     }
 }
 
-/// Reports and requests run beside the passes, so that neither waits for the other.
+/// Reports, requests and reviews run beside the passes, so that none waits for another.
 async fn tend(server: &Server, password: &str) {
     let marks = Marks::new(&server.instance);
     let reporter = Reporter::new(server, &marks);
@@ -207,5 +212,5 @@ async fn tend(server: &Server, password: &str) {
             sleep(pause).await;
         }
     };
-    tokio::join!(passes, reporter.run(), requests.run());
+    tokio::join!(passes, reporter.run(), requests.run(), review::run(server, &reporter));
 }

@@ -20,6 +20,12 @@ pub(crate) enum Error {
     NotReady,
     #[error("PostgreSQL has no connection left")]
     Full,
+    #[error("PostgreSQL would not start again: {0}")]
+    WouldNotStart(String),
+    #[error(
+        "the restored server has replayed all WAL in the archive without reaching its target; restore it to an earlier one"
+    )]
+    ShortOfTarget,
     #[error("{0} does not answer")]
     Silent(&'static str),
     #[error("PostgreSQL: {}", sitegate_host::causes::with_causes(.0))]

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, size};
+use sitegate_protocol::UNREADY;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
-use crate::marks::{Marks, may_take_over};
+use crate::marks::{Marks, View, value};
 use crate::peer::Peer;
-use crate::processes;
 use crate::replication::Receiving;
+use crate::rules::may_take_over;
 use crate::server::Server;
 use crate::sql::Session;
 use crate::state::{Flag, State};
+use crate::{cluster, commits, processes, slots};
 
 mod start;
 mod stop;
@@ -55,10 +57,16 @@ pub(crate) fn status(data_dir: &Path) -> Result<Answer> {
 /// Whether the primary works. One that has no connection left, or is overloaded, is alive, so its state is unknown.
 pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer> {
     let server = Server::published(data_dir)?;
-    let asked = timeout(within / 2, async { server.connect().await?.is_in_recovery().await }).await;
-    match asked.unwrap_or(Err(Error::Silent("PostgreSQL"))) {
-        Ok(false) => Ok(Answer::Yes("PostgreSQL is primary".to_owned())),
-        Ok(true) => Ok(Answer::NotRunning("PostgreSQL is in recovery".to_owned())),
+    let ask = async {
+        let session = server.connect().await?;
+        Ok((session.is_in_recovery().await?, session))
+    };
+    match timeout(within / 2, ask).await.unwrap_or(Err(Error::Silent("PostgreSQL"))) {
+        Ok((false, session)) if commits::are_stalled(&server, &session, within / 3).await? => {
+            stalled(&server).await
+        }
+        Ok((false, _)) => Ok(Answer::Yes("PostgreSQL is primary".to_owned())),
+        Ok((true, _)) => Ok(Answer::NotRunning("PostgreSQL is in recovery".to_owned())),
         Err(Error::Silent(_)) if server.is_busy(within)? => {
             Err(Error::Blocked("PostgreSQL is too busy to answer".to_owned()))
         }
@@ -71,6 +79,23 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
         }
         Err(error) => Err(error),
     }
+}
+
+/// A server that waits for its disk cannot be killed, so stopping it may reset the host. Only a failover is worth that.
+async fn stalled(server: &Server) -> Result<Answer> {
+    let why = "no commit succeeds, because PostgreSQL's disk does not complete writes".to_owned();
+    let view = Marks::new(&server.instance).view().await;
+    let has_successor =
+        view.is_ok_and(|view| may_take_over(view.peer.as_ref()) && !is_peer_unready(server, &view));
+    if has_successor && !server.state.has(Flag::Maintenance) {
+        Ok(Answer::NotRunning(why))
+    } else {
+        Err(Error::Blocked(why))
+    }
+}
+
+fn is_peer_unready(server: &Server, view: &View) -> bool {
+    value(&view.ticket, &server.instance.peer, UNREADY).is_some()
 }
 
 pub(crate) async fn fence(data_dir: &Path) -> Result<String> {
@@ -105,17 +130,15 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
             .await
             .unwrap_or(Err(Error::Silent("the standby")))?
     };
-    // A session that fails has no lag to show.
-    if let Some(session) = &session
-        && let Ok(Some(bytes)) = slow_replay(session).await
-        // If the primary is gone, a slow promotion is better than none.
+    if let Some(session) = &session {
+        cluster::refuse_foreign(&server, Some(session), view.own_system).await?;
+        start::refuse_target(&server, Receiving::of(session).await.unwrap_or_default())?;
+    }
+    if let Some(why) = why_keep_primary(&server, session.as_ref(), &view).await
+        // If the primary is gone, any promotion is better than none.
         && timeout(ASK_PRIMARY_WITHIN, Peer(&server).primary()).await.is_ok_and(|found| found.is_ok())
     {
-        return Err(Error::Blocked(format!(
-            "the standby has {} of WAL to replay, which would take more than {} s; is replay paused, or held up by a query?",
-            size(bytes),
-            REPLAY_WITHIN.as_secs()
-        )));
+        return Err(Error::Blocked(why));
     }
     let view = marks.view().await?;
     if may_take_over(view.own.as_ref()) || (view.own.is_none() && view.peer.is_none()) {
@@ -133,6 +156,27 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
         sleep(LOOK_AGAIN_AFTER).await;
     }
     Err(Error::Blocked("the standby is neither in sync nor streaming".to_owned()))
+}
+
+/// Why a primary that works should not be stopped for this standby. A session that fails shows no reason.
+async fn why_keep_primary(server: &Server, session: Option<&Session>, view: &View) -> Option<String> {
+    if let Some(why) = server.full_disk() {
+        return Some(why);
+    }
+    if server.instance.is_strict && is_peer_unready(server, view) {
+        return Some(format!(
+            "{} would not start as a standby, so no commit would succeed",
+            server.instance.peer
+        ));
+    }
+    if let Ok(Some(bytes)) = slow_replay(session?).await {
+        return Some(format!(
+            "the standby has {} of WAL to replay, which would take more than {} s; is replay paused, or held up by a query?",
+            size(bytes),
+            REPLAY_WITHIN.as_secs()
+        ));
+    }
+    timeout(ASK_PRIMARY_WITHIN, slots::uncopied(server, session?)).await.ok()?.ok()?
 }
 
 /// The bytes that a streaming standby has to replay, if that would take too long at its present speed.

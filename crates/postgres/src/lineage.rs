@@ -65,11 +65,16 @@ impl Lineage {
         Self { forks, timeline, history: String::new(), end }
     }
 
-    /// Whether an earlier timeline has filled this [segment](Lsn::segment) before the next one forked off.
-    pub(crate) fn has_finished(&self, timeline: u32, segment: &str, segment_bytes: u64) -> bool {
-        self.forks
-            .iter()
-            .any(|(earlier, fork)| *earlier == timeline && *segment < *fork.segment(segment_bytes))
+    /// The names of the WAL files, `from` that position on, that earlier timelines have filled before the next one forked off.
+    pub(crate) fn finished_files(&self, from: Lsn, segment_bytes: u64) -> Vec<String> {
+        let (mut next, mut names) = (from.0 / segment_bytes, Vec::new());
+        for (timeline, fork) in &self.forks {
+            while next < fork.0 / segment_bytes {
+                names.push(format!("{timeline:08X}{}", Lsn(next * segment_bytes).segment(segment_bytes)));
+                next += 1;
+            }
+        }
+        names
     }
 
     /// Each timeline with its beginning and its end.
@@ -83,6 +88,15 @@ impl Lineage {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_segment_of_a_fork_belongs_to_the_later_timeline() {
+        let lineage = Lineage::new(4, "1 0/3000100\n2 0/3000200\n3 0/5000000", Lsn(0x700_0000)).unwrap();
+        assert_eq!(
+            lineage.finished_files(Lsn(0x200_0028), 16 << 20),
+            ["000000010000000000000002", "000000030000000000000003", "000000030000000000000004"]
+        );
+    }
 
     #[test]
     fn only_wal_beyond_a_fork_diverges() {

@@ -2,18 +2,22 @@
 
 use std::time::Duration;
 
-use sitegate_api::postgres::{IN_SYNC, InSync};
+use sitegate_api::postgres::{IN_SYNC, InSync, SYSTEM};
 use sitegate_api::{
     AttributeWrite, AttributesQuery, Client, RefusalCode, StatusQuery, TicketStatus, WriteOutcome,
 };
 
 use crate::error::{Error, Result};
 use crate::instance::Instance;
+use crate::rules::given_back;
+use crate::state::State;
 
 /// How long a write may wait for a quorum.
 const WRITE_WITHIN: Duration = Duration::from_secs(4);
 /// How often a mark is read and written again, because another attribute of its site has changed in between.
 const ATTEMPTS_MAX: usize = 8;
+/// The file with the token under which the quorum has stored `no` for the other site. It is removed before any `yes` is sent.
+const PROVEN_NO: &str = "proven-no";
 
 #[derive(Debug)]
 pub(crate) struct Marks {
@@ -21,6 +25,7 @@ pub(crate) struct Marks {
     ticket: String,
     site: String,
     peer: String,
+    state: State,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +38,8 @@ pub(crate) enum Side {
 #[derive(Clone, Debug)]
 pub(crate) struct Versioned {
     pub(crate) mark: Option<InSync>,
+    /// The system identifier of the cluster that the mark is about.
+    pub(crate) system: Option<u64>,
     version: u64,
 }
 
@@ -41,13 +48,16 @@ pub(crate) struct Versioned {
 pub(crate) struct View {
     pub(crate) own: Option<InSync>,
     pub(crate) peer: Option<InSync>,
+    /// The system identifiers of the clusters that the marks are about.
+    pub(crate) own_system: Option<u64>,
+    pub(crate) peer_system: Option<u64>,
     pub(crate) ticket: TicketStatus,
 }
 
 impl Marks {
     pub(crate) fn new(instance: &Instance) -> Self {
         let Instance { ticket, site, peer, socket, .. } = instance.clone();
-        Self { client: Client::unix(socket), ticket, site, peer }
+        Self { client: Client::unix(socket), ticket, site, peer, state: State::of(&instance.layout.data_dir) }
     }
 
     pub(crate) async fn view(&self) -> Result<View> {
@@ -58,7 +68,9 @@ impl Marks {
             .pop()
             .ok_or_else(|| Error::Blocked(format!("sitegated knows no ticket {}", self.ticket)))?;
         let mark = |site: &str| value(&ticket, site, IN_SYNC).map(InSync::from);
-        Ok(View { own: mark(&self.site), peer: mark(&self.peer), ticket })
+        let system = |site: &str| value(&ticket, site, SYSTEM)?.parse().ok();
+        let (own_system, peer_system) = (system(&self.site), system(&self.peer));
+        Ok(View { own: mark(&self.site), peer: mark(&self.peer), own_system, peer_system, ticket })
     }
 
     /// This site's mark and the other site's, from a quorum.
@@ -66,6 +78,7 @@ impl Marks {
         let all = self.client.attributes(&self.ticket, &AttributesQuery { site: None }).await?;
         let versioned = |site: &str| Versioned {
             mark: all.at(site).and_then(|found| found.value(IN_SYNC)).map(InSync::from),
+            system: all.at(site).and_then(|found| found.value(SYSTEM)?.parse().ok()),
             version: all.at(site).map_or(0, |found| found.version),
         };
         Ok((versioned(&self.site), versioned(&self.peer)))
@@ -82,7 +95,7 @@ impl Marks {
         mut known: Option<Versioned>,
         decide: impl Fn(Option<&InSync>) -> Result<InSync>,
     ) -> Result<InSync> {
-        let site = if side == Side::Own { &self.site } else { &self.peer };
+        let site = self.name(side);
         let mut attempts = 1..ATTEMPTS_MAX;
         loop {
             let found = match known.take() {
@@ -104,7 +117,34 @@ impl Marks {
         let stale = |mark: Option<&InSync>| {
             Ok(mark.filter(|mark| **mark == InSync::Diverged).cloned().unwrap_or(InSync::No))
         };
-        self.change(Side::Peer, Some(token), known, stale).await
+        let mark = self.change(Side::Peer, Some(token), known, stale).await?;
+        // Without the file, the quorum is only asked again.
+        let _ = self.state.write(PROVEN_NO, &token);
+        Ok(mark)
+    }
+
+    /// Whether the quorum has stored `no` for the other site under this lease, and no `yes` has been sent since. Needs no quorum.
+    pub(crate) fn is_proven_no(&self, token: u64) -> bool {
+        self.state.read(PROVEN_NO).is_ok_and(|stored| stored == Some(token))
+    }
+
+    /// Undoes [`disqualify_peer`](Self::disqualify_peer), and returns whether the other site is in sync now. The write has no token,
+    /// because that site may have tried to start under a newer one.
+    pub(crate) async fn give_back(&self) -> Result<bool> {
+        let (own, peer) = self.read().await?;
+        self.state.remove(PROVEN_NO)?;
+        let restored = |mark: Option<&InSync>| Ok(given_back(own.mark.as_ref(), mark));
+        Ok(self.change(Side::Peer, None, Some(peer), restored).await? == InSync::Yes)
+    }
+
+    /// Records which cluster a mark is about.
+    pub(crate) async fn name_cluster(&self, side: Side, token: u64, system: u64) -> Result<()> {
+        let write = AttributeWrite::set(&self.ticket, self.name(side), SYSTEM, &system.to_string());
+        self.write(AttributeWrite { token: Some(token), ..write }).await
+    }
+
+    fn name(&self, side: Side) -> &str {
+        if side == Side::Own { &self.site } else { &self.peer }
     }
 
     /// Records that the other site may take over.
@@ -113,12 +153,12 @@ impl Marks {
             Some(InSync::Diverged) => {
                 Err(Error::Blocked(format!("{} has diverged, and needs a base backup", self.peer)))
             }
-            _ => Ok(InSync::Yes),
+            _ => self.state.remove(PROVEN_NO).map(|()| InSync::Yes),
         };
         self.change(Side::Peer, Some(token), None, current).await
     }
 
-    /// Sets or deletes an attribute of this site that is only shown to people.
+    /// Sets or deletes an attribute of this site on which safety does not depend.
     pub(crate) async fn report(&self, name: &str, value: Option<String>) -> Result<()> {
         self.write(AttributeWrite { value, ..AttributeWrite::set(&self.ticket, &self.site, name, "") }).await
     }
@@ -130,11 +170,6 @@ impl Marks {
             WriteOutcome::Unknown { text } => Err(Error::Unconfirmed(text)),
         }
     }
-}
-
-/// Whether a site with this mark could be promoted.
-pub(crate) fn may_take_over(mark: Option<&InSync>) -> bool {
-    matches!(mark, Some(InSync::Yes | InSync::Forced))
 }
 
 pub(crate) fn value<'a>(ticket: &'a TicketStatus, site: &str, name: &str) -> Option<&'a str> {

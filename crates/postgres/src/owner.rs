@@ -50,9 +50,16 @@ impl Owner {
         command
     }
 
-    pub(crate) fn spawn(&self, command: &mut Command) -> Result<Child> {
+    fn spawn(&self, command: &mut Command) -> Result<Child> {
         let spawned = self.0.spawn(command);
         spawned.map_err(Error::file("run", command.get_program().as_ref()))
+    }
+
+    /// Starts a program that may outlive this process. A postmaster that is not reaped blocks the next one.
+    pub(crate) fn detach(&self, command: &mut Command) -> Result<()> {
+        let mut child = self.spawn(command)?;
+        let reaper = std::thread::Builder::new().spawn(move || child.wait());
+        reaper.map(drop).map_err(Error::file("wait for", command.get_program().as_ref()))
     }
 
     /// Runs `command` to its end, in the C locale, and returns its standard output. Errors call it `program`.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use sitegate_api::postgres::PORT;
 use sitegate_host::durable;
 use sitegate_host::modes::PRIVATE_FILE;
+use tokio::time::Instant;
 
 use crate::error::{Error, Result};
 use crate::lineage::Lineage;
@@ -90,7 +91,7 @@ impl Peer<'_> {
     }
 
     pub(crate) async fn primary(self) -> Result<Primary> {
-        let text = self.query(PRIMARY_QUERY, QUERY_WITHIN).await?;
+        let text = self.ask(PRIMARY_QUERY).await?;
         let unexpected = || Error::Unexpected { what: "the primary's answer", text: text.clone() };
         let [system, timeline, end, oldest_segment, history] = text.splitn(5, '|').collect::<Vec<_>>()[..]
         else {
@@ -112,40 +113,61 @@ impl Peer<'_> {
     pub(crate) async fn received(self) -> Result<Lsn> {
         let sql =
             "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) WHERE pg_is_in_recovery()";
-        let text = self.query(sql, QUERY_WITHIN).await?;
+        let text = self.ask(sql).await?;
         text.trim().parse().map_err(|()| Error::Unexpected { what: "the standby's position", text })
     }
 
-    /// A position before which the primary has archived all WAL. A segment is marked for the archiver only some time after its end.
+    /// A position before which the primary has archived all WAL. An earlier release keeps no slot for it.
     pub(crate) async fn first_unarchived(self, segment_bytes: u64) -> Result<Lsn> {
         let sql = format!(
-            "SELECT least(pg_current_wal_flush_lsn(), (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = '{ARCHIVE_SLOT}')),
+            "SELECT coalesce((SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = '{ARCHIVE_SLOT}'),
+                             greatest(pg_current_wal_flush_lsn() - {segment_bytes}, '0/0'::pg_lsn + {segment_bytes})),
                 (SELECT min(substr(name, 9, 16) COLLATE \"C\") FROM pg_ls_dir('pg_wal/archive_status', true, false) name
-                 WHERE name ~ '^[0-9A-F]{{24}}[.]ready$')"
+                 WHERE name ~ '^[0-9A-F]{{24}}[.]ready$')
+             WHERE NOT pg_is_in_recovery()"
         );
-        let text = self.query(&sql, QUERY_WITHIN).await?;
-        let first = text.trim().split_once('|').and_then(|(flushed, waiting)| {
-            let finished = Lsn(flushed.parse::<Lsn>().ok()?.0.saturating_sub(segment_bytes));
-            Some(Lsn::of_segment(waiting, segment_bytes).map_or(finished, |waiting| waiting.min(finished)))
+        let text = self.ask(&sql).await?;
+        let first = text.trim().split_once('|').and_then(|(kept, waiting)| {
+            let kept: Lsn = kept.parse().ok()?;
+            Some(Lsn::of_segment(waiting, segment_bytes).map_or(kept, |waiting| waiting.min(kept)))
         });
         first.ok_or(Error::Unexpected { what: "the archiver's position", text })
     }
 
     /// The locations of the tablespaces that lie outside the data directory.
     pub(crate) async fn tablespaces(self) -> Result<Vec<PathBuf>> {
-        let text = self.query("SELECT pg_tablespace_location(oid) FROM pg_tablespace", QUERY_WITHIN).await?;
+        let text = self.ask("SELECT pg_tablespace_location(oid) FROM pg_tablespace").await?;
         Ok(text.lines().map(PathBuf::from).filter(|path| path.is_absolute()).collect())
     }
 
     /// Until its first checkpoint, a new primary has its old timeline in the control file, which is where `pg_rewind` looks.
     pub(crate) async fn checkpoint(self) -> Result<()> {
-        self.query("CHECKPOINT", CHECKPOINT_WITHIN).await.map(drop)
+        self.query("", "CHECKPOINT", CHECKPOINT_WITHIN).await.map(drop)
     }
 
-    async fn query(self, sql: &str, within: Duration) -> Result<String> {
+    /// Whether it accepts the ordinary connection that `pg_rewind` needs.
+    pub(crate) async fn admits_rewind(self) -> bool {
+        self.query("", PRIMARY_QUERY, QUERY_WITHIN).await.is_ok()
+    }
+
+    /// Runs a quick query. Applications may have taken every ordinary connection, so after a refusal it tries one for replication.
+    pub(crate) async fn ask(self, sql: &str) -> Result<String> {
+        let began = Instant::now();
+        match self.query("", sql, QUERY_WITHIN).await {
+            // The server's messages may be in any language, but a refusal comes sooner than a timeout.
+            Err(error @ Error::Program { .. })
+                if began.elapsed().as_secs() < (CONNECT_WITHIN_S - 1).into() =>
+            {
+                self.query("replication=database", sql, QUERY_WITHIN).await.or(Err(error))
+            }
+            answer => answer,
+        }
+    }
+
+    async fn query(self, parameters: &str, sql: &str, within: Duration) -> Result<String> {
         let mut psql = self.0.command("psql");
         psql.args(["--no-psqlrc", "--no-password", "--no-align", "--tuples-only", "--quiet"]);
-        psql.args(["--dbname", &self.for_programs(), "--command", sql]);
+        psql.args(["--dbname", &format!("{} {parameters}", self.for_programs()), "--command", sql]);
         let connecting =
             Duration::from_secs(u64::from(CONNECT_WITHIN_S) * self.0.instance.peer_hosts.len() as u64);
         self.0.owner.output("the query at the other site", psql, connecting + within).await

@@ -17,7 +17,7 @@ pub(crate) fn leftover_slots_sql() -> String {
 }
 
 /// As a primary sees it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sending {
     /// Whether this session's configuration makes commits wait for the standby.
     pub(crate) is_synchronous: bool,
@@ -65,7 +65,7 @@ impl Sending {
 }
 
 /// As a standby sees it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Receiving {
     pub(crate) is_streaming: bool,
     pub(crate) replayed: Lsn,
@@ -75,6 +75,10 @@ pub(crate) struct Receiving {
     pub(crate) has_slot: bool,
     /// Whether it was started with a recovery target.
     pub(crate) has_target: bool,
+    /// Whether replay is paused: by an operator, by a limit that the primary has raised, or at the recovery target.
+    pub(crate) is_paused: bool,
+    /// Whether it has replayed all WAL that it can find, and waits for more.
+    pub(crate) is_starved: bool,
 }
 
 impl Receiving {
@@ -83,7 +87,10 @@ impl Receiving {
         let targets = RECOVERY_TARGETS.map(|name| format!("current_setting('{name}')")).join(" || ");
         let sql = format!(
             "SELECT pg_last_wal_replay_lsn(), (SELECT latest_end_lsn FROM pg_stat_wal_receiver WHERE status = 'streaming'),
-                EXISTS (SELECT {}), {targets} <> '', pg_last_wal_receive_lsn()",
+                EXISTS (SELECT {}), {targets} <> '', pg_last_wal_receive_lsn(),
+                CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() END,
+                (SELECT wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream') FROM pg_stat_activity
+                 WHERE backend_type = 'startup')",
             leftover_slots_sql()
         );
         let row = session.run(&sql).await?;
@@ -94,6 +101,8 @@ impl Receiving {
             unreplayed: row.get(4).unwrap_or(replayed).bytes_since(replayed),
             has_slot: row.is_true(2),
             has_target: row.is_true(3),
+            is_paused: row.is_true(5),
+            is_starved: row.is_true(6),
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
 use rustix::process::Signal;
+use sitegate_api::postgres::size;
 use sitegate_host::durable;
 use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_host::process::{self, Process};
@@ -26,7 +28,7 @@ use crate::sql::{AWAITED_SLOTS, NAME, Session};
 use crate::state::{RECOVERY_SIGNAL, STANDBY_SIGNAL, State};
 use crate::wal::{Lsn, split_name};
 
-const AUTO_CONF: &str = "postgresql.auto.conf";
+pub(crate) const AUTO_CONF: &str = "postgresql.auto.conf";
 const TIMELINE_OPTION: &str = "--recovery_target_timeline=";
 /// The pause between two looks at a server for which a client is waiting.
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
@@ -34,6 +36,8 @@ pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
 const SHUTDOWN_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// How long the archiver may take for a segment before it counts as stuck.
 pub(crate) const ARCHIVE_WITHIN: Duration = Duration::from_secs(30);
+/// Four WAL segments of the usual size.
+const FREE_BYTES_MIN: u64 = 64 << 20;
 /// How long a standby in recovery must refuse sessions before it is promoted without one.
 const CLOSED_AFTER: Duration = Duration::from_secs(2);
 
@@ -42,6 +46,8 @@ pub(crate) struct Server {
     pub(crate) instance: Instance,
     pub(crate) owner: Owner,
     pub(crate) state: State,
+    /// Whether a start copies the beginning of the server's log, for [`start_log`](Self::start_log).
+    pub(crate) records_log: bool,
 }
 
 impl Server {
@@ -50,6 +56,7 @@ impl Server {
             owner: Owner::find(&instance.owner)?,
             state: State::of(&instance.layout.data_dir),
             instance,
+            records_log: false,
         })
     }
 
@@ -107,8 +114,7 @@ impl Server {
         self.has_file(RECOVERY_SIGNAL)
     }
 
-    /// Root cannot look into the directory from the sandbox of `sitegated`.
-    fn has_file(&self, name: &str) -> bool {
+    pub(crate) fn has_file(&self, name: &str) -> bool {
         self.with_file("look at", name, Path::try_exists).unwrap_or(false)
     }
 
@@ -130,21 +136,35 @@ impl Server {
 
     /// The timeline and the segment of each WAL file.
     pub(crate) fn wal_files(&self) -> Result<Vec<(u32, String)>> {
-        let names = self.with_file("read", "pg_wal", |path| {
-            fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()
-        })?;
-        let split = names.iter().filter_map(|name| split_name(name.to_str()?));
+        let names = self.list("pg_wal")?;
+        let split = names.iter().filter_map(|name| split_name(name));
         Ok(split.map(|(timeline, segment)| (timeline, segment.to_owned())).collect())
+    }
+
+    /// The names in a directory.
+    pub(crate) fn list(&self, directory: &str) -> Result<Vec<String>> {
+        self.with_file("read", directory, |path| {
+            fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        })
     }
 
     /// How many files wait for the archiver.
     pub(crate) fn unarchived(&self) -> Result<usize> {
-        self.with_file("read", "pg_wal/archive_status", |path| {
-            Ok(fs::read_dir(path)?
-                .flatten()
-                .filter(|entry| entry.path().extension().is_some_and(|it| it == "ready"))
-                .count())
-        })
+        Ok(self.list("pg_wal/archive_status")?.iter().filter_map(|name| name.strip_suffix(".ready")).count())
+    }
+
+    /// Why a disk is too full for a promotion.
+    pub(crate) fn full_disk(&self) -> Option<String> {
+        let is_full = |name: &&str| {
+            let found = self.with_file("look at", name, |path| Ok(rustix::fs::statvfs(path)?));
+            found.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN)
+        };
+        let path = self.data_dir().join(["", "pg_wal"].into_iter().find(is_full)?);
+        Some(format!(
+            "the disk of {} has less than {} left; free some space",
+            path.display(),
+            size(FREE_BYTES_MIN)
+        ))
     }
 
     /// `replayed` is the position of a running standby.
@@ -307,10 +327,25 @@ impl Server {
             .args(options)
             .current_dir(self.data_dir())
             .envs(self.instance.layout.environment(&self.owner));
-        let mut child = self.owner.spawn(&mut command)?;
-        // A postmaster that is not reaped blocks the next one.
-        let reaper = std::thread::Builder::new().spawn(move || child.wait());
-        reaper.map(drop).map_err(Error::file("wait for the server in", self.data_dir()))
+        if self.records_log {
+            command.stderr(self.relay()?);
+        }
+        self.owner.detach(&mut command)
+    }
+
+    pub(crate) fn start_log(&self) -> PathBuf {
+        self.state.runtime_file("start.log")
+    }
+
+    /// A pipe that passes the log on, and copies its first lines.
+    fn relay(&self) -> Result<io::PipeWriter> {
+        let path = self.start_log();
+        let file = fs::File::options().write(true).create(true).truncate(true).mode(PRIVATE_FILE).open(&path);
+        let (reader, writer) = io::pipe().map_err(Error::file("create a pipe for", &path))?;
+        let mut relay = self.owner.command("/bin/sh".as_ref());
+        relay.args(["-c", "sed --unbuffered -e 'w /dev/stderr' -e 2000q; exec cat >&2"]);
+        relay.stdin(reader).stdout(file.map_err(Error::file("create", &path))?);
+        self.owner.detach(&mut relay).map(|()| writer)
     }
 
     /// The options without which a standby refuses to start, because its configuration has lower limits than its last primary had.
@@ -330,11 +365,6 @@ impl Server {
         Ok(options)
     }
 
-    /// Fails if the server would refuse its configuration files.
-    pub(crate) async fn check_configuration(&self) -> Result<()> {
-        self.instance.layout.setting(&self.owner, "port").await.map(drop)
-    }
-
     /// The recovery target that the configuration files set.
     pub(crate) async fn recovery_target(&self) -> Result<Option<&'static str>> {
         for name in RECOVERY_TARGETS {
@@ -348,10 +378,15 @@ impl Server {
     /// Has a running standby stream from `upstream`. Returns whether that is a change.
     pub(crate) fn attach(&self, upstream: &str) -> Result<bool> {
         let is_changed = self.configure(upstream)?;
-        if let Some(postmaster) = self.postmaster()?.filter(|_| is_changed) {
-            processes::signal(postmaster, Signal::HUP)?;
+        if is_changed {
+            self.reload()?;
         }
         Ok(is_changed)
+    }
+
+    /// Has a server that runs read its configuration files again.
+    pub(crate) fn reload(&self) -> Result<()> {
+        self.postmaster()?.map_or(Ok(()), |postmaster| processes::signal(postmaster, Signal::HUP))
     }
 
     fn configure(&self, upstream: &str) -> Result<bool> {

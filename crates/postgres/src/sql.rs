@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 
 /// The name of the replication role, of the slot, and of the standby in `synchronous_standby_names`.
 pub(crate) const NAME: &str = "sitegate";
-/// The slot with which a standby keeps the WAL that its primary has not archived.
+/// The slot with which each server keeps the WAL that the pair has not archived.
 pub(crate) const ARCHIVE_SLOT: &str = "sitegate_archive";
 /// The setting that names the slots for which logical consumers wait.
 pub(crate) const AWAITED_SLOTS: &str = "synchronized_standby_slots";
@@ -73,13 +73,18 @@ impl Session {
         Ok(self.run("SELECT pg_is_in_recovery()").await?.is_true(0))
     }
 
+    /// Whether a standby copies the logical slots of its primary, which it can since version 17.
+    pub(crate) async fn copies_slots(&self) -> Result<bool> {
+        Ok(self.run("SELECT current_setting('sync_replication_slots', true) = 'on'").await?.is_true(0))
+    }
+
     /// Sets whether commits wait for the standby. The server's processes follow a moment later.
     ///
     /// If the standby copies logical slots, their consumers wait too: they must not get changes that a failover would undo.
     pub(crate) async fn set_synchronous(&self, is_synchronous: bool) -> Result<()> {
         let names = if is_synchronous { NAME } else { "" };
         self.run(&format!("ALTER SYSTEM SET synchronous_standby_names = '{names}'")).await?;
-        if self.run("SELECT current_setting('sync_replication_slots', true) = 'on'").await?.is_true(0) {
+        if self.copies_slots().await? {
             // Some versions refuse the name of a slot that does not exist.
             self.ensure_slot(NAME).await?;
             self.run(&format!("ALTER SYSTEM SET {AWAITED_SLOTS} = '{names}'")).await?;

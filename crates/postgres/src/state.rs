@@ -91,6 +91,18 @@ impl State {
         self.durable.join(name)
     }
 
+    pub(crate) fn remove(&self, name: &str) -> Result<()> {
+        remove(&self.runtime_file(name)).map(drop)
+    }
+
+    pub(crate) fn remove_durable(&self, name: &str) -> Result<()> {
+        let path = self.durable_file(name);
+        if remove(&path)? {
+            durable::sync_parent(&path)?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn gate(&self) -> Result<Option<Gate>> {
         self.read(GATE)
     }
@@ -155,15 +167,14 @@ impl State {
     }
 
     pub(crate) fn has(&self, flag: Flag) -> bool {
-        self.flag_file(flag).exists()
+        self.durable_file(flag.name()).exists()
     }
 
     pub(crate) fn set(&self, flag: Flag, is_set: bool) -> Result<()> {
-        let path = self.flag_file(flag);
-        if is_set && !path.exists() {
-            durable::write(&path, b"")?;
-        } else if !is_set && remove(&path)? {
-            durable::sync_parent(&path)?;
+        if !is_set {
+            self.remove_durable(flag.name())?;
+        } else if !self.has(flag) {
+            durable::write(&self.durable_file(flag.name()), b"")?;
         }
         Ok(())
     }
@@ -171,15 +182,17 @@ impl State {
     pub(crate) fn is_rebuilding(&self) -> bool {
         self.has(Flag::Rewinding) || self.has(Flag::Cloning)
     }
+}
 
-    fn flag_file(&self, flag: Flag) -> PathBuf {
-        self.durable.join(match flag {
-            Flag::Replicated => "replicated",
-            Flag::Rewinding => "rewinding",
-            Flag::Cloning => "cloning",
-            Flag::Strayed => "strayed",
-            Flag::Maintenance => "maintenance",
-        })
+impl Flag {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Replicated => "replicated",
+            Self::Rewinding => "rewinding",
+            Self::Cloning => "cloning",
+            Self::Strayed => "strayed",
+            Self::Maintenance => "maintenance",
+        }
     }
 }
 

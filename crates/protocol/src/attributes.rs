@@ -21,6 +21,9 @@ pub fn is_unmanaged(is_paused: bool, token: Token, attributes: Option<&Attribute
         && attributes.and_then(|it| it.of.get(UNMANAGED)).is_some_and(|it| it.value.parse() == Ok(token.0))
 }
 
+/// The attribute with which an agent or a job reports that a site could not run the ticket's service. Its value has no meaning.
+pub const UNREADY: &str = "sitegate-unready";
+
 /// Time of day in ms since 1970, by the clock that people set. Nothing rests on it but the age of attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Date(pub u64);

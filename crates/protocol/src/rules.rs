@@ -94,6 +94,13 @@ pub enum Hindrance {
 }
 
 impl SiteState {
+    /// This state, with what the site's `attributes` report.
+    #[must_use]
+    pub fn with_attributes(self, attributes: Option<&Attributes>) -> Self {
+        let is_reported = attributes.is_some_and(|it| it.of.contains_key(crate::attributes::UNREADY));
+        Self { is_unready: self.is_unready || is_reported, ..self }
+    }
+
     /// What a site with these `settings` and `reviews` knows of itself and `ticket`.
     #[must_use]
     pub fn reviewed(settings: &Settings, reviews: &Reviews, ticket: &TicketName) -> Self {

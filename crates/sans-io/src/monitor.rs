@@ -38,6 +38,8 @@ struct Service {
     token: Token,
     stage: Stage,
     record: Record,
+    /// Whether its main process has ended during the check that is running.
+    has_died: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -53,7 +55,12 @@ impl Monitor {
         let turn = Turn { at, is_urgent: false };
         match self.services.get_mut(resource) {
             None => {
-                let service = Service { token, stage: Stage::Waiting(turn), record: Record::default() };
+                let service = Service {
+                    token,
+                    stage: Stage::Waiting(turn),
+                    record: Record::default(),
+                    has_died: false,
+                };
                 self.services.insert(resource.clone(), service);
             }
             Some(Service { stage: Stage::Waiting(waiting), .. }) if !waiting.is_urgent && at < waiting.at => {
@@ -62,6 +69,20 @@ impl Monitor {
             Some(_) => return,
         }
         self.schedule.add(turn, resource.clone());
+    }
+
+    /// Checks a service at once, because its main process has ended.
+    pub fn died(&mut self, now: Boot, resource: &Name) {
+        let Some(service) = self.services.get_mut(resource) else { return };
+        match &mut service.stage {
+            Stage::Checking(_) => service.has_died = true,
+            Stage::Waiting(waiting) => {
+                let turn = Turn { at: now, is_urgent: true };
+                service.record.note_death();
+                self.schedule.remove(core::mem::replace(waiting, turn), resource.clone());
+                self.schedule.add(turn, resource.clone());
+            }
+        }
     }
 
     /// Ends the monitoring of a service. The result of a check that is running no longer counts.
@@ -118,6 +139,36 @@ impl Monitor {
         let turn = Turn { at: now.plus(wait), is_urgent };
         service.stage = Stage::Waiting(turn);
         self.schedule.add(turn, check.resource.clone());
+        if core::mem::take(&mut service.has_died) {
+            self.died(now, &check.resource);
+        }
         verdict
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_death_is_checked_at_once_and_needs_no_confirmation() {
+        let (db, at) = (Name::new("db").unwrap(), |seconds| Boot(1).plus(Span::from_secs(seconds)));
+        let after = Span::from_secs(10);
+        let terms = Terms { every: after, start_within: after, failover_after: Some(after) };
+        for is_during_check in [false, true] {
+            let mut monitor = Monitor::default();
+            monitor.watch(&db, Token(1), at(0));
+            let check = monitor.begin(at(0)).unwrap();
+            if is_during_check {
+                monitor.died(at(0), &db);
+            }
+            assert_eq!(monitor.end(at(1), &check, (Ok(Health::Up), false), terms), Some(Verdict::Up));
+            if !is_during_check {
+                monitor.died(at(1), &db);
+            }
+            let check = monitor.begin(at(1)).unwrap();
+            let verdict = monitor.end(at(1), &check, (Ok(Health::Ended(String::new())), false), terms);
+            assert!(matches!(verdict, Some(Verdict::Down { is_due: true, .. })), "{verdict:?}");
+        }
     }
 }

@@ -185,7 +185,7 @@ def by_hand(lab: InstallLab) -> None:
         lab.write(site, "/etc/sitegate/fenced.toml", INSTALL.block("toml", "[resource.db]"))
     checked = lab.follow(INSTALL, "sitegate init")
     lab.expect_well()
-    lab.follow(INSTALL, GRANT)
+    lab.follow(INSTALL, f"root@paris# sitegate {GRANT}")
     if json.loads(lab.do(PARIS, "sitegate check --json"))["warnings"]:
         raise RuntimeError("the manual's files cause warnings")
     lab.expect_failover(checked)

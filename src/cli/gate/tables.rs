@@ -71,13 +71,14 @@ pub(crate) fn described(
         None => "  Failover  only by an operator\n".to_owned(),
         Some((ticket, failover_ms)) => format!(
             "  Failover  within {} s of losing a site: a lease of {} s, then {} s for fencing\n  \
-             Network   outages of up to {} s change nothing\n  \
+             Network   outages of up to {} s {}\n  \
              Health    the ticket moves when {} for {} s\n",
             seconds(failover_ms),
             seconds(ticket.expire_ms),
             seconds(ticket.acquire_after_ms),
             // It may begin just before one heartbeat and end just after another, and the connection may have to be made again.
             ticket.expire_ms.saturating_sub(3 * heartbeat_ms) / 1000,
+            kind.short_outages,
             if in_pods { "the site has had no node" } else { "the service has been down" },
             kind.failover_after.map_or(0, |after| after.get().as_secs())
         ),

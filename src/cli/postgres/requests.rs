@@ -145,7 +145,8 @@ pub(super) async fn restart(args: &RequestArgs) -> Result<(), Failure> {
         ..CommandRequest::new(Command::Move)
     };
     give::run(request, &GiveArgs::until_started(), &WaitArgs::for_long(args.place.clone(), args.timeout))
-        .await
+        .await?;
+    pair.await_standby(&primary.site).await
 }
 
 fn refused(text: String) -> Failure {
@@ -184,6 +185,27 @@ impl<'a> Pair<'a> {
             return Err(refused(format!("{} is in maintenance", server.site)).hint(hint));
         }
         server.role.as_ref().map(drop).ok_or_else(|| refused(format!("{} is unreachable", server.site)))
+    }
+
+    /// Waits until the former primary at `site` has restarted and is in sync.
+    async fn await_standby(&self, site: &str) -> Result<(), Failure> {
+        let (query, began) = (StatusQuery::matching(&[self.args.ticket.to_string()]), Instant::now());
+        while began.elapsed() < self.args.timeout.get() {
+            let databases = self.client.status(&query).await?.databases;
+            match databases.iter().flat_map(|it| &it.servers).find(|it| it.site == site) {
+                Some(Server { role: Some(ServerRole::Standby), in_sync: Some(InSync::Yes), .. }) => {
+                    return print(&format!(
+                        "The server at {} has restarted, and is in sync\n",
+                        one_line(site)
+                    ));
+                }
+                Some(Server { role: Some(ServerRole::Stopped), problem: Some(why), .. }) => {
+                    return Err(refused(format!("{site}: {why}")));
+                }
+                _ => sleep(LOOK_EVERY).await,
+            }
+        }
+        Err(Failure::timed_out(self.args.timeout.get(), &format!("{site} is not in sync yet")))
     }
 
     async fn ask(&self, server: &Server, request: &Request) -> Result<(), Failure> {

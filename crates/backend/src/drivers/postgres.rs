@@ -231,6 +231,10 @@ fn program() -> PathBuf {
 }
 
 impl Postgres {
+    fn pid_file(&self) -> PathBuf {
+        self.data_dir.join("postmaster.pid")
+    }
+
     /// The command line for `verb`, and what the log calls it.
     fn call(&self, verb: &str, within: Duration) -> (Vec<String>, String) {
         let command = [program().display().to_string(), verb.to_owned(), self.data_dir.display().to_string()];
@@ -274,7 +278,7 @@ impl Backend for PostgresBackend {
                     return claiming.await.and(Err(BackendError::Cancelled));
                 }
             }
-            attempt.adopt(&hook.data_dir.join("postmaster.pid")).await?;
+            attempt.adopt(&hook.pid_file()).await?;
             attempt.within = attempt.within.saturating_sub(began.elapsed());
             hook.succeed("promote", attempt).await.map(drop)
         })
@@ -302,6 +306,10 @@ impl Backend for PostgresBackend {
                 _ => Err(BackendError::Exited(exited)),
             }
         })
+    }
+
+    fn pid_file(&self, hook: &Postgres) -> Option<PathBuf> {
+        Some(hook.pid_file())
     }
 
     fn fence(&self, level: &Postgres, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {

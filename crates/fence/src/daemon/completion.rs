@@ -28,6 +28,8 @@ pub(super) enum Completion {
     Status { resource: Name, run: RunId, found: Result<Presence, BackendError> },
     /// The end of a check by the monitor.
     Monitored(Check, Result<Health, BackendError>),
+    /// The main process of a monitored service has ended.
+    Died(Name),
     /// The end of a resource's announcements, with the first failure.
     Announced { resource: Name, run: u64, failure: Option<String> },
     /// Something was observed in a cluster.

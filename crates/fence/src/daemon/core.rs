@@ -138,6 +138,7 @@ impl Core {
             Completion::Monitored(check, result) => {
                 self.monitor.end(&check, result, &self.plans.config, &self.pump, &mut self.findings);
             }
+            Completion::Died(resource) => self.monitor.died(&resource),
             Completion::Announced { resource, run, failure } => {
                 self.announcer.end(&resource, run, failure, &mut self.findings);
             }

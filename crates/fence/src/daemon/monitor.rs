@@ -3,19 +3,21 @@
 //! The monitor only reports. It never fences, and no fence waits for a check.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use sitegate_backend::config::{Config, Plan, Resource};
 use sitegate_backend::program::{Abort, ProgramError, Role};
-use sitegate_backend::{BackendError, Health, Verb};
+use sitegate_backend::{BackendError, Health, Verb, off_loop};
 use sitegate_fence_client::findings::{Finding, Kind};
 use sitegate_fence_client::status::Resetting;
 use sitegate_fence_client::wire::{Activity, Boot, Name, Notice, Span};
 use sitegate_host::clock::{boot_ns, duration_ns};
+use sitegate_host::process;
 use sitegate_host::reload::period;
 use sitegate_host::text::shortened;
 use sitegate_sans_io::monitor::{self, Check, Terms, Verdict};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
@@ -23,6 +25,7 @@ use super::completion::{Completion, tell};
 use super::findings::Findings;
 use super::pump::{Pump, activity};
 use super::runs::Runs;
+use crate::programs::named_process;
 
 /// How long a service without a `start` hook may take to restart.
 const RESTART_WITHIN: Duration = Duration::from_secs(60);
@@ -41,6 +44,8 @@ pub(super) struct Monitor {
     survivors: BTreeSet<Name>,
     /// When each service was last seen running.
     running_at: BTreeMap<Name, Boot>,
+    /// The tasks that wait for the end of a main process. Dropping a sender ends its task.
+    watches: BTreeMap<Name, oneshot::Sender<()>>,
 }
 
 pub(super) fn span(duration: Duration) -> Span {
@@ -122,6 +127,11 @@ impl Monitor {
         let Some(resource @ Resource { status: Some(hook), .. }) = config.resources.get(name) else {
             return self.abandon(&check);
         };
+        if self.watches.get(name).is_none_or(oneshot::Sender::is_closed)
+            && let Some(file) = hook.parts().iter().find_map(|part| part.driver.pid_file())
+        {
+            self.watches.insert(name.clone(), watch(name.clone(), file, runs.done.clone()));
+        }
         let driver = hook.with_levels(resource.plan.drivers());
         let (mut attempt, cancel) = runs.launcher(site).attempt(
             Verb::Status,
@@ -147,6 +157,10 @@ impl Monitor {
             let result = result.await;
             tell(&done, Completion::Monitored(check, result)).await;
         });
+    }
+
+    pub(super) fn died(&mut self, name: &Name) {
+        self.services.died(Boot(boot_ns()), name);
     }
 
     /// Takes the result of a check.
@@ -204,7 +218,24 @@ impl Monitor {
         self.running.remove(name);
         self.survivors.remove(name);
         self.running_at.remove(name);
+        self.watches.remove(name);
     }
+}
+
+/// Reports the end of the process that `file` names now. If it cannot be watched, the routine checks find its end.
+fn watch(name: Name, file: PathBuf, done: mpsc::Sender<Completion>) -> oneshot::Sender<()> {
+    let (sender, cancel) = oneshot::channel();
+    let ended = async move {
+        let main = off_loop("pid-file", move || named_process(&file)).await.ok()?.ok()?;
+        process::ended(main).await.ok()
+    };
+    tokio::spawn(async move {
+        tokio::select! {
+            ended = ended => if ended.is_some() { tell(&done, Completion::Died(name)).await },
+            _ = cancel => {}
+        }
+    });
+    sender
 }
 
 /// Why a service is down, and what may follow. The site acts on a failed start at once, and on a dead service `after` a time.

@@ -63,7 +63,7 @@ impl Adoption {
 }
 
 /// The process that a PID file names, if the file's owner could kill that process too.
-fn named_process(file: &Path) -> Result<Process, AdoptError> {
+pub(crate) fn named_process(file: &Path) -> Result<Process, AdoptError> {
     let not_running = || AdoptError::NotRunning(file.to_path_buf());
     let unreadable = |why| AdoptError::Unreadable { file: file.to_path_buf(), why };
     // A link would lend its owner the authority of any other file.

@@ -1,111 +1,252 @@
-//! Closes the gap in the WAL archive that a failover would leave.
+//! Keeps the WAL archive free of gaps when the primary changes.
 //!
-//! Only a primary archives, and a standby takes all that it receives as archived. So the standby keeps, with a slot, the WAL that its
-//! primary has not archived yet. Once promoted, it looks for each of those files in the archive, and gives the missing ones to its archiver.
+//! Only a primary archives, and a standby recycles WAL as if it were archived. So each server, in either role, holds a slot at the first
+//! segment that the pair has not archived, and stores that position. A new primary looks for each file from there on in the archive. It
+//! gives the missing ones to its archiver, and records those that it lacks too as a gap.
 
 use std::time::Duration;
 
-use tracing::info;
+use sitegate_host::durable;
+use tracing::{info, warn};
 
+use crate::bypass;
 use crate::error::{Error, Result};
 use crate::lineage::Lineage;
 use crate::peer::Peer;
+use crate::replication::Receiving;
 use crate::server::{Server, history_file};
 use crate::sql::{ARCHIVE_SLOT, Session};
-use crate::wal::Lsn;
+use crate::wal::{Lsn, split_name};
 
 /// Where a file from the archive is put, only to be deleted.
 const PROBE: &str = "pg_wal/sitegate.probe";
-const RESTORE_WITHIN: Duration = Duration::from_secs(300);
+const COMMAND_WITHIN: Duration = Duration::from_secs(300);
+/// The position before which all WAL is archived. Unlike the slot, it outlasts `max_slot_wal_keep_size` and a rewind.
+const POSITION: &str = "archived";
+/// The names of the files that neither this server nor the archive has, one to a line.
+const GAP: &str = "archive-gap";
 
-/// At a streaming standby: releases the WAL that the primary has archived.
-pub(super) async fn release(server: &Server, session: &Session, has_archive: bool) -> Result<()> {
-    if !has_archive {
-        return drop_slot(session).await;
+struct Archive<'a> {
+    server: &'a Server,
+    session: &'a Session,
+    restore_command: String,
+    archive_command: String,
+    segment_bytes: u64,
+}
+
+/// One round. A primary begins with the files of its predecessor, unless an earlier round `has_succeeded`.
+pub(super) async fn keep(
+    server: Server,
+    session: Session,
+    has_gate: bool,
+    has_succeeded: bool,
+) -> Result<()> {
+    let sql = format!(
+        "SELECT current_setting('archive_mode') = 'on', current_setting('restore_command'), current_setting('archive_command'),
+             pg_size_bytes(current_setting('wal_segment_size')), pg_is_in_recovery(), (SELECT restart_lsn {})",
+        slot()
+    );
+    let row = session.run(&sql).await?;
+    let (restore_command, is_standby): (String, _) = (row.require(1)?, row.is_true(4));
+    if restore_command == bypass::COMMAND || is_standby == has_gate {
+        return Err(Error::NotReady);
     }
+    if !row.is_true(0) || restore_command.is_empty() {
+        session.run(&format!("SELECT pg_drop_replication_slot(slot_name) {}", slot())).await?;
+        return forget_position(&server);
+    }
+    let archive = Archive {
+        server: &server,
+        session: &session,
+        restore_command,
+        archive_command: row.require(2)?,
+        segment_bytes: row.require(3)?,
+    };
     session.ensure_slot(ARCHIVE_SLOT).await?;
-    let unarchived = Peer(server).first_unarchived(server.control().await?.segment_bytes()?).await?;
-    let until = format!("least('{unarchived}', pg_last_wal_replay_lsn())");
+    let stored: Option<Lsn> = stored(&server, POSITION)?.trim().parse().ok();
+    let position = if is_standby {
+        archive.unarchived_at_standby().await?
+    } else {
+        if let Some(from) = stored.or(row.get(5)).filter(|_| !has_succeeded) {
+            archive.complete(from).await?;
+        }
+        archive.unarchived_at_primary().await?
+    };
+    if stored != Some(position) {
+        durable::write(&server.state.durable_file(POSITION), position.to_string().as_bytes())?;
+    }
+    let until = if is_standby {
+        format!("least('{position}', pg_last_wal_replay_lsn())")
+    } else {
+        format!("'{position}'")
+    };
     let advance = format!(
         "SELECT pg_replication_slot_advance(slot_name, {until}) {} AND restart_lsn < {until}",
         slot()
     );
-    session.run(&advance).await.map(drop)
+    session.run(&advance).await?;
+    archive.shrink_gap(stored_gap(&server)?).await
 }
 
-/// At a primary: has the archiver store what the last primary did not. Repeating it does no harm.
-pub(super) async fn complete(server: Server) -> Result<()> {
-    let session = server.connect().await?;
-    let sql = "SELECT restart_lsn, current_setting('restore_command'), current_setting('archive_mode') = 'on', pg_current_wal_lsn(),
-                   ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint";
-    let row = session.run(&format!("{sql} {}", slot())).await?;
-    if let Some(restore) = row.get::<String>(1).filter(|command| !command.is_empty() && row.is_true(2)) {
-        let timeline = row.require(4)?;
-        let lineage = Lineage::new(timeline, &server.read(&history_file(timeline))?, row.require(3)?)?;
-        let missing = find_missing(&server, &lineage, row.get(0).unwrap_or_default(), &restore).await?;
-        for name in &missing {
-            server.write(&format!("pg_wal/archive_status/{name}.ready"), "")?;
-            server.remove(&format!("pg_wal/archive_status/{name}.done"))?;
-        }
-        if !missing.is_empty() {
-            info!("archiving {} files that {} has not archived", missing.len(), server.instance.peer);
-        }
-    }
-    drop_slot(&session).await
+/// For a server without an archive, or with new data.
+pub(super) fn forget_position(server: &Server) -> Result<()> {
+    server.state.remove_durable(POSITION)
 }
 
-/// The files of earlier timelines, from position `from` on, that are here and not in the archive.
-async fn find_missing(server: &Server, lineage: &Lineage, from: Lsn, restore: &str) -> Result<Vec<String>> {
-    let (segment_bytes, mut missing) = (server.control().await?.segment_bytes()?, Vec::new());
-    // A restore finds the latest timeline only through an unbroken series of history files.
-    for (timeline, _) in lineage.forks.iter().rev() {
-        let name = format!("{timeline:08X}.history");
-        if !server.data_dir().join(history_file(*timeline)).exists()
-            || is_archived(server, restore, &name).await?
-        {
-            break;
-        }
-        missing.push(name);
+/// The problem that lasts until the archive has the missing files, or an operator has taken a new backup.
+pub(super) fn gap(server: &Server) -> Option<String> {
+    Some(format!(
+        "the WAL archive lacks {}, so no restore gets past it; take a new backup, and delete {}",
+        stored_gap(server).ok()?.first()?,
+        server.state.durable_file(GAP).display()
+    ))
+}
+
+fn stored(server: &Server, name: &str) -> Result<String> {
+    let bytes = durable::read(&server.state.durable_file(name))?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn stored_gap(server: &Server) -> Result<Vec<String>> {
+    Ok(stored(server, GAP)?.lines().filter(|name| split_name(name).is_some()).map(str::to_owned).collect())
+}
+
+impl Archive<'_> {
+    /// The beginning of the first segment that is not archived. A segment is marked for the archiver only a moment after its end.
+    async fn unarchived_at_primary(&self) -> Result<Lsn> {
+        let row = self
+            .session
+            .run("SELECT pg_current_wal_flush_lsn(), pg_walfile_name(pg_current_wal_lsn())")
+            .await?;
+        let (Lsn(flushed), name): (_, String) = (row.require(0)?, row.require(1)?);
+        let current = Lsn(flushed - flushed % self.segment_bytes);
+        let last = Lsn(current.0.saturating_sub(self.segment_bytes));
+        let name = format!("{:.8}{}", name, last.segment(self.segment_bytes));
+        let is_unmarked =
+            self.server.has_file(&format!("pg_wal/{name}")) && !self.server.has_file(&status(&name, "done"));
+        let waiting = self.waiting()?.first().map(|(begin, _)| *begin);
+        Ok(waiting.unwrap_or(current).min(if is_unmarked { last } else { current }))
     }
-    let mut files = server.wal_files()?;
-    files.sort();
-    for (timeline, segment) in files {
-        let name = format!("{timeline:08X}{segment}");
-        if segment >= from.segment(segment_bytes)
-            && lineage.has_finished(timeline, &segment, segment_bytes)
-            && !is_archived(server, restore, &name).await?
-        {
+
+    /// The primary's position. Before it, this server may have files from its own time as primary that the other one never had, so it
+    /// archives those itself.
+    async fn unarchived_at_standby(&self) -> Result<Lsn> {
+        if !Receiving::of(self.session).await?.is_streaming {
+            return Err(Error::NotReady);
+        }
+        let Lsn(position) = Peer(self.server).first_unarchived(self.segment_bytes).await?;
+        let position = Lsn(position - position % self.segment_bytes);
+        for (begin, name) in self.waiting()?.into_iter().filter(|(begin, _)| *begin < position) {
+            if !self.has(&name).await? && !self.store(&name).await? {
+                return Ok(begin);
+            }
+            self.mark(&name, "done", "ready")?;
+        }
+        Ok(position)
+    }
+
+    /// The segments that are marked for the archiver, in order, each with its beginning.
+    fn waiting(&self) -> Result<Vec<(Lsn, String)>> {
+        let segment = |file: String| {
+            let name = file.strip_suffix(".ready")?;
+            Some((Lsn::of_segment(split_name(name)?.1, self.segment_bytes)?, name.to_owned()))
+        };
+        let mut waiting: Vec<_> =
+            self.server.list("pg_wal/archive_status")?.into_iter().filter_map(segment).collect();
+        waiting.sort();
+        Ok(waiting)
+    }
+
+    /// Has the archiver store the files of earlier timelines, `from` that position on. Repeating it does no harm.
+    async fn complete(&self, from: Lsn) -> Result<()> {
+        let sql = "SELECT pg_current_wal_lsn(), ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint";
+        let row = self.session.run(sql).await?;
+        let timeline = row.require(1)?;
+        let lineage = Lineage::new(timeline, &self.server.read(&history_file(timeline))?, row.require(0)?)?;
+        let mut missing = Vec::new();
+        // A restore finds the latest timeline only through an unbroken series of history files.
+        for (timeline, _) in lineage.forks.iter().rev() {
+            let name = format!("{timeline:08X}.history");
+            if !self.server.has_file(&history_file(*timeline)) || self.has(&name).await? {
+                break;
+            }
             missing.push(name);
         }
+        let mut gap = stored_gap(self.server)?;
+        for name in lineage.finished_files(from, self.segment_bytes) {
+            if !self.server.has_file(&format!("pg_wal/{name}")) {
+                gap.push(name);
+            } else if !self.has(&name).await? {
+                missing.push(name);
+            }
+        }
+        missing.iter().try_for_each(|name| self.mark(name, "ready", "done"))?;
+        if !missing.is_empty() {
+            info!("archiving {} files that {} has not archived", missing.len(), self.server.instance.peer);
+        }
+        self.shrink_gap(gap).await
     }
-    Ok(missing)
+
+    /// Stores `names` as the gap, from the first one on that the archive lacks.
+    async fn shrink_gap(&self, names: Vec<String>) -> Result<()> {
+        let (before, mut rest) = (stored_gap(self.server)?, &names[..]);
+        while let Some((first, others)) = rest.split_first()
+            && self.has(first).await?
+        {
+            rest = others;
+        }
+        match rest.first() {
+            _ if rest == before => Ok(()),
+            None => self.server.state.remove_durable(GAP),
+            Some(first) => {
+                warn!("neither this server nor the WAL archive has {first}");
+                Ok(durable::write(&self.server.state.durable_file(GAP), rest.join("\n").as_bytes())?)
+            }
+        }
+    }
+
+    fn mark(&self, name: &str, new: &str, old: &str) -> Result<()> {
+        self.server.write(&status(name, new), "")?;
+        self.server.remove(&status(name, old))
+    }
+
+    /// Many archive commands fail for ever on a file that is there already, so only missing ones may be repeated.
+    async fn has(&self, name: &str) -> Result<bool> {
+        let is_found = self.run("restore_command", &filled_in(&self.restore_command, name, PROBE)).await;
+        self.server.remove(PROBE).and(is_found)
+    }
+
+    /// False without a command, as with `archive_library`.
+    async fn store(&self, name: &str) -> Result<bool> {
+        let line = filled_in(&self.archive_command, name, &format!("pg_wal/{name}"));
+        Ok(!line.is_empty() && self.run("archive_command", &line).await?)
+    }
+
+    /// Returns whether the command has succeeded.
+    async fn run(&self, setting: &'static str, line: &str) -> Result<bool> {
+        let server = self.server;
+        let mut command = server.owner.command("/bin/sh".as_ref());
+        command.args(["-c", line]).current_dir(server.data_dir());
+        command.envs(server.instance.layout.environment(&server.owner));
+        match server.owner.output(setting, command, COMMAND_WITHIN).await {
+            Err(Error::Program { .. }) => Ok(false),
+            ended => ended.map(|_| true),
+        }
+    }
 }
 
-/// Many archive commands fail for ever on a file that is there already, so only missing ones may be repeated.
-async fn is_archived(server: &Server, restore: &str, name: &str) -> Result<bool> {
-    let mut command = server.owner.command("/bin/sh".as_ref());
-    command.args(["-c", &filled_in(restore, name)]).current_dir(server.data_dir());
-    command.envs(server.instance.layout.environment(&server.owner));
-    let restored = server.owner.output("restore_command", command, RESTORE_WITHIN).await;
-    server.remove(PROBE)?;
-    match restored {
-        Err(Error::Program { .. }) => Ok(false),
-        restored => restored.map(|_| true),
-    }
+fn status(name: &str, state: &str) -> String {
+    format!("pg_wal/archive_status/{name}.{state}")
 }
 
-/// `restore` with the placeholders that PostgreSQL has for it. `%r` is as when no restart point is known.
-fn filled_in(restore: &str, name: &str) -> String {
-    let fill = |part: &str| part.replace("%f", name).replace("%p", PROBE).replace("%r", &"0".repeat(24));
-    restore.split("%%").map(fill).collect::<Vec<_>>().join("%")
+/// `command` with the placeholders that PostgreSQL has for it. `%r` is as when no restart point is known.
+fn filled_in(command: &str, name: &str, path: &str) -> String {
+    let fill = |part: &str| part.replace("%f", name).replace("%p", path).replace("%r", &"0".repeat(24));
+    command.split("%%").map(fill).collect::<Vec<_>>().join("%")
 }
 
 fn slot() -> String {
     format!("FROM pg_replication_slots WHERE slot_name = '{ARCHIVE_SLOT}'")
-}
-
-async fn drop_slot(session: &Session) -> Result<()> {
-    session.run(&format!("SELECT pg_drop_replication_slot(slot_name) {}", slot())).await.map(drop)
 }
 
 #[cfg(test)]
@@ -115,7 +256,7 @@ mod tests {
     #[test]
     fn a_doubled_percent_sign_is_no_placeholder() {
         assert_eq!(
-            filled_in("get %f \"%p\" 5%%f", "2.history"),
+            filled_in("get %f \"%p\" 5%%f", "2.history", PROBE),
             "get 2.history \"pg_wal/sitegate.probe\" 5%f"
         );
     }

@@ -9,25 +9,26 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use super::archive;
-use super::policy::{Action, Facts, Phase};
+use super::policy::primary::{Action, Facts, Phase};
+use super::policy::progress::Progress;
 use super::report::Finding;
 use super::requests::unanswered;
 use crate::error::{Error, Result};
 use crate::marks::{Marks, Side};
 use crate::peer::Peer;
 use crate::replication::Sending;
+use crate::rules::may_take_over;
 use crate::server::{POLL_EVERY, Server};
 use crate::settings::Settings;
 use crate::sql::{NAME, Session};
 use crate::state::{Flag, Gate, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
+use crate::{bypass, cluster};
 
 /// How often the marks are compared with the local member's copy, to notice what an operator has set.
 const VIEW_EVERY: Duration = Duration::from_secs(1);
 /// How long the other site may fail to confirm that it is the one that streams, before the switch begins anew.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
-const COMPLETE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct Primary<'a> {
     server: &'a Server,
@@ -40,17 +41,11 @@ pub(super) struct Primary<'a> {
     phase: Phase,
     /// Holds the one task of [`Phase::Switching`], and aborts it when dropped.
     switching: JoinSet<Result<Lsn>>,
-    /// Likewise for [`archive::complete`], and when to try it, until it has succeeded.
-    archiving: (JoinSet<Result<()>>, Option<Instant>),
     /// The standby's mark, and when it was read or written.
     mark: Option<(Option<InSync>, Instant)>,
     /// Whether the standby was asked to clone itself again.
     is_reinit: bool,
-    previous: Option<Sending>,
-    /// How far the standby had flushed when it was last seen. A slot that was created again would understate the lag.
-    standby: Option<Lsn>,
-    /// When the standby was last seen to advance, or to lack nothing.
-    progressed_at: Instant,
+    progress: Progress,
     /// From where the standby has streamed since it was last disqualified.
     address: Option<IpAddr>,
     /// Why the last switch has failed.
@@ -68,12 +63,9 @@ impl<'a> Primary<'a> {
             settings: Settings::default(),
             phase: Phase::Unknown,
             switching: JoinSet::new(),
-            archiving: (JoinSet::new(), Some(Instant::now())),
             mark: None,
             is_reinit: false,
-            previous: None,
-            standby: None,
-            progressed_at: Instant::now(),
+            progress: Progress::new(Instant::now()),
             address: None,
             trouble: None,
         }
@@ -92,11 +84,8 @@ impl<'a> Primary<'a> {
         };
         let result = self.replicate(&session).await;
         let finding = Finding {
-            lag: self
-                .previous
-                .zip(self.standby)
-                .map(|(sending, standby)| sending.flushed.bytes_since(standby)),
-            replay_lag: self.previous.and_then(|sending| sending.unreplayed),
+            lag: self.progress.lag(),
+            replay_lag: self.progress.last.and_then(|sending| sending.unreplayed),
             problem: self
                 .stall()
                 .or_else(|| self.doubt())
@@ -138,7 +127,8 @@ impl<'a> Primary<'a> {
         }
         self.settings.refresh(session).await?;
         let sending = Sending::of(session).await?;
-        self.observe(sending);
+        self.progress.observe(Instant::now(), sending);
+        self.address = self.address.or(sending.address);
         if let Some(switched) = self.switching.try_join_next() {
             self.phase = Phase::Unknown;
             let switched = switched.map_err(|error| Error::Blocked(error.to_string()))?;
@@ -151,10 +141,11 @@ impl<'a> Primary<'a> {
             is_strict: self.server.instance.is_strict,
             phase: self.phase,
             mark,
+            is_proven_no: self.marks.is_proven_no(self.gate.token),
             is_synchronous: sending.is_synchronous,
             standby: sending.standby,
             lag: sending.lag(),
-            is_gone: self.is_gone(),
+            is_gone: self.is_gone() || self.is_closed().await,
             // Another replica may have taken the slot while the standby was away.
             is_in_doubt: self.is_reinit
                 || self.doubt().is_some()
@@ -172,23 +163,13 @@ impl<'a> Primary<'a> {
         }
         if let Some(password) = self.password {
             session.run(&role_statements(password)).await?;
+            session.run(&cluster::record_sql(cluster::system(self.server)?)).await?;
+            bypass::end(self.server)?;
             // An earlier release has left it after a restore.
             self.server.remove(RECOVERY_SIGNAL)?;
             self.password = None;
         }
-        self.complete_archive();
         viewed
-    }
-
-    fn complete_archive(&mut self) {
-        let (task, due_at) = &mut self.archiving;
-        if let Some(Ok(Err(error))) = task.try_join_next() {
-            warn!("cannot complete the WAL archive yet: {error}");
-            *due_at = Some(Instant::now() + COMPLETE_AGAIN_AFTER);
-        }
-        if due_at.take_if(|at| *at <= Instant::now()).is_some() {
-            task.spawn(archive::complete(self.server.clone()));
-        }
     }
 
     /// Also restores this site's `yes`: a primary has every commit, whatever somebody has set.
@@ -203,29 +184,32 @@ impl<'a> Primary<'a> {
         let view = viewed.inspect_err(|_| self.mark.iter_mut().for_each(|(_, at)| *at = Instant::now()))?;
         self.is_reinit =
             unanswered(&view, &self.server.instance.peer).map(Request::of) == Some(Request::Reinit);
-        self.mark = Some((view.peer, Instant::now()));
+        self.mark = Some((view.peer.clone(), Instant::now()));
         if view.own != Some(InSync::Yes) {
             self.marks.change(Side::Own, Some(self.gate.token), None, |_| Ok(InSync::Yes)).await?;
+        }
+        // A `yes` from before a major upgrade stays about the old cluster until it is replaced.
+        let system = cluster::system(self.server)?;
+        let peer_system =
+            view.peer_system.map(|it| if may_take_over(view.peer.as_ref()) { system } else { it });
+        for (side, stored) in [(Side::Own, view.own_system), (Side::Peer, peer_system)] {
+            if stored != Some(system) {
+                self.marks.name_cluster(side, self.gate.token, system).await?;
+            }
         }
         Ok(())
     }
 
-    fn observe(&mut self, sending: Sending) {
-        let is_progress = |standby: Lsn| {
-            self.previous.is_none_or(|before| {
-                standby >= before.flushed || Some(standby) > before.standby.or(before.slot)
-            })
-        };
-        if sending.standby.is_some_and(is_progress) {
-            self.progressed_at = Instant::now();
-        }
-        self.standby = sending.standby.or(self.standby).or(sending.slot);
-        self.address = self.address.or(sending.address);
-        self.previous = Some(sending);
+    fn is_gone(&self) -> bool {
+        self.progress.has_stalled(Instant::now(), self.server.instance.standby_timeout)
     }
 
-    fn is_gone(&self) -> bool {
-        self.progressed_at.elapsed() > self.server.instance.standby_timeout
+    /// A primary that is crashing or shutting down closes the connection too, and then the standby has to stay in sync. Such a primary
+    /// accepts no session.
+    async fn is_closed(&self) -> bool {
+        !self.server.instance.is_strict
+            && self.progress.blocks_commits(Instant::now())
+            && matches!(self.server.connect().await, Ok(_) | Err(Error::Full))
     }
 
     fn stall(&self) -> Option<String> {
@@ -239,7 +223,7 @@ impl<'a> Primary<'a> {
     fn doubt(&self) -> Option<String> {
         let unsynchronized =
             self.settings.unsynchronized.clone().filter(|_| self.server.instance.max_lag.is_none());
-        let namesake = self.previous.filter(|sending| sending.has_namesake).map(|_| {
+        let namesake = self.progress.last.filter(|sending| sending.has_namesake).map(|_| {
             format!(
                 "another replica has application_name={NAME}, and confirms commits in place of {}; find it in pg_stat_replication, \
                  and rename it",
@@ -252,7 +236,7 @@ impl<'a> Primary<'a> {
     async fn act(&mut self, action: Action, facts: &Facts, session: &Session) -> Result<()> {
         let (state, peer, token) = (&self.server.state, &self.server.instance.peer, self.gate.token);
         match action {
-            Action::Disqualify => {
+            Action::Disqualify | Action::GoAlone => {
                 self.switching = JoinSet::new();
                 if self.phase != Phase::Qualified {
                     self.phase = Phase::Unknown;
@@ -261,7 +245,9 @@ impl<'a> Primary<'a> {
                 if facts.may_be_qualified() && !facts.is_synchronous {
                     session.set_synchronous(true).await?;
                 }
-                self.mark = Some((Some(self.marks.disqualify_peer(token, None).await?), Instant::now()));
+                if action == Action::Disqualify {
+                    self.mark = Some((Some(self.marks.disqualify_peer(token, None).await?), Instant::now()));
+                }
                 self.phase = Phase::Alone;
                 state.set(Flag::Replicated, false)?;
                 session.set_synchronous(facts.is_strict).await?;

@@ -14,18 +14,21 @@ use sitegate_host::modes::{PRIVATE_DIRECTORY, create_directory};
 use sitegate_host::process::{self, Environment};
 use tracing::{info, warn};
 
+use super::archive;
 use super::kept::{self, STALE_SUFFIX};
 use super::outside::{self, LOST_AND_FOUND, Outside};
+use super::policy::rebuild::{Reason, Remedy};
 use super::report::{Finding, Reporter};
 use crate::error::{Error, Result};
 use crate::lineage::Relation;
-use crate::marks::{Marks, Side, may_take_over};
+use crate::marks::{Marks, Side};
 use crate::peer::{Peer, Primary};
-use crate::processes;
+use crate::rules::dispensable;
 use crate::server::Server;
 use crate::sql::NAME;
 use crate::state::{Flag, RECOVERY_SIGNAL, STANDBY_SIGNAL};
 use crate::wal::split_name;
+use crate::{bypass, processes};
 
 /// Marks the programs that write into a data directory, so that the next agent can end them.
 const JOB_VARIABLE: &str = "SITEGATE_POSTGRES_JOB";
@@ -38,17 +41,6 @@ const REWIND_BEGINS: &str = "need to copy";
 const PATHS_AT_ONCE: usize = 1000;
 const OUTSIDE_FILE: &str = "outside.json";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Remedy {
-    /// The directory is empty, or an earlier remedy was interrupted.
-    Clone,
-    Rewind,
-    /// The directory has WAL that the primary lacks, and cannot be rewound.
-    ReplaceDiverged,
-    /// The directory only lacks WAL, which the primary has deleted.
-    ReplaceStale,
-}
-
 pub(super) struct Rebuild<'a> {
     pub(super) server: &'a Server,
     pub(super) marks: &'a Marks,
@@ -58,18 +50,25 @@ pub(super) struct Rebuild<'a> {
 }
 
 impl Rebuild<'_> {
-    /// Applies `remedy`, and starts the standby.
-    pub(super) async fn run(&self, remedy: Remedy, primary: &Primary) -> Result<()> {
+    /// Rewinds or clones the standby, and starts it.
+    pub(super) async fn run(&self, reason: Reason, primary: &Primary) -> Result<()> {
         let server = self.server;
         let _lock = server.state.lock(Duration::from_secs(1)).await?;
         if server.state.gate()?.is_some() {
             return Ok(());
         }
         let mark = self.confirm_dispensable().await?;
+        let remedy = reason.remedy(&mark);
+        if remedy == Remedy::Rewind {
+            Peer(server).checkpoint().await?;
+        }
+        info!("rebuilding the standby, because {reason}");
         server.shut_down(SHUTDOWN_WITHIN).await?;
-        if remedy != Remedy::Rewind || mark == InSync::Diverged || !self.rewind().await? {
+        bypass::end(server)?;
+        if remedy != Remedy::Rewind || !self.rewind().await? {
             self.reporter.set(Finding::new(ServerRole::Cloning));
-            self.empty(remedy == Remedy::ReplaceStale && mark != InSync::Diverged).await?;
+            self.empty(remedy == Remedy::ReplaceStale).await?;
+            archive::forget_position(server)?;
             if mark == InSync::Diverged {
                 self.marks.change(Side::Own, None, None, |_| Ok(InSync::No)).await?;
             }
@@ -87,25 +86,21 @@ impl Rebuild<'_> {
     }
 
     /// Confirms that the other site has every acknowledged commit, and that no `yes` for this site is on its way. Returns this site's mark.
-    ///
-    /// A strict primary leaves a lost standby its `yes`, so that one gives it up here.
     async fn confirm_dispensable(&self) -> Result<InSync> {
         let (own, peer) = self.marks.read().await?;
-        let dispensable = |mark: Option<&InSync>| {
-            let mark = mark.filter(|mark| !self.server.instance.is_strict || **mark != InSync::Yes);
-            if may_take_over(mark) || peer.mark != Some(InSync::Yes) {
-                return Err(Error::Blocked("the standby needs a rewind or a base backup, but may have commits that no other site has".to_owned()));
-            }
-            Ok(mark.cloned().unwrap_or(InSync::No))
+        let confirm = |mark: Option<&InSync>| {
+            let why =
+                "the standby needs a rewind or a base backup, but may have commits that no other site has";
+            dispensable(mark, peer.mark.as_ref(), self.server.instance.is_strict)
+                .ok_or_else(|| Error::Blocked(why.to_owned()))
         };
-        self.marks.change(Side::Own, None, Some(own), dispensable).await
+        self.marks.change(Side::Own, None, Some(own), confirm).await
     }
 
     /// Returns false if the directory needs a base backup instead.
     async fn rewind(&self) -> Result<bool> {
         let (server, peer) = (self.server, Peer(self.server));
         self.reporter.set(Finding::new(ServerRole::Rewinding));
-        peer.checkpoint().await?;
         if !server.state.has(Flag::Replicated) && !server.instance.discard_diverged {
             let kept = kept::new_path(&self.directory()?)?;
             self.copy_to(&kept).await?;
@@ -139,7 +134,7 @@ impl Rebuild<'_> {
             }
             Err(error) => {
                 let is_untouched = matches!(&error, Error::Program { output, .. } if !output.contains(REWIND_BEGINS) && !output.contains("signal"));
-                if is_untouched && peer.primary().await.is_err() {
+                if is_untouched && !peer.admits_rewind().await {
                     return server.state.set(Flag::Rewinding, false).and(Err(error));
                 }
                 warn!("{error}");

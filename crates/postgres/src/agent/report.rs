@@ -7,13 +7,14 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use sitegate_api::postgres::{
-    LAG, MODE, Mode, PORT, PROBLEM, READABLE, REPLAY_LAG, RESTART, ROLE, ServerRole, size,
+    LAG, MODE, Mode, PORT, PROBLEM, READABLE, REPLAY_LAG, RESTART, ROLE, ServerRole,
 };
 use sitegate_host::text::{one_line, shortened};
+use sitegate_protocol::UNREADY;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use super::kept;
+use super::{archive, kept};
 use crate::error::Result;
 use crate::marks::{Marks, value};
 use crate::peer::Peer;
@@ -27,8 +28,6 @@ const COMPARE_EVERY: Duration = Duration::from_secs(5);
 const PROBLEM_GRACE: Duration = Duration::from_secs(8);
 /// The least change of the lag that is reported, in bytes.
 const LAG_STEP_MIN: u64 = 64 << 10;
-/// Four WAL segments of the usual size.
-const FREE_BYTES_MIN: u64 = 64 << 20;
 /// All attributes of a site share 1000 bytes.
 const PROBLEM_BYTES_MAX: usize = 255;
 const RESTART_BYTES_MAX: usize = 100;
@@ -40,6 +39,8 @@ pub(super) struct Finding {
     pub(super) lag: Option<u64>,
     pub(super) replay_lag: Option<u64>,
     pub(super) problem: Option<String>,
+    /// Whether the problem would keep the server from being promoted.
+    pub(super) is_unready: bool,
     pub(super) pending_restart: Option<String>,
     /// Whether it is a standby that streams and answers queries.
     pub(super) is_readable: bool,
@@ -54,6 +55,7 @@ impl Finding {
             lag: None,
             replay_lag: None,
             problem: None,
+            is_unready: false,
             pending_restart: None,
             is_readable: false,
             is_busy: false,
@@ -67,6 +69,18 @@ impl Finding {
     pub(super) fn failing(self, why: &impl Display) -> Self {
         Self { problem: Some(why.to_string()), ..self }
     }
+
+    pub(super) fn unready(self, why: &impl Display) -> Self {
+        Self { is_unready: true, ..self.failing(why) }
+    }
+}
+
+/// The result of one review.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Review {
+    /// Why the server could not be promoted, or would not start again.
+    pub(super) unready: Option<String>,
+    pub(super) problem: Option<String>,
 }
 
 pub(super) struct Reporter<'a> {
@@ -74,11 +88,16 @@ pub(super) struct Reporter<'a> {
     marks: &'a Marks,
     /// The last finding, and since when there has been a problem.
     last: RefCell<Option<(Finding, Instant)>>,
+    review: RefCell<Review>,
 }
 
 impl<'a> Reporter<'a> {
     pub(super) fn new(server: &'a Server, marks: &'a Marks) -> Self {
-        Self { server, marks, last: RefCell::default() }
+        Self { server, marks, last: RefCell::default(), review: RefCell::default() }
+    }
+
+    pub(super) fn reviewed(&self, review: Review) {
+        self.review.replace(review);
     }
 
     /// A problem outlasts an attempt to remove it, so that one whose remedy keeps failing is reported.
@@ -99,21 +118,33 @@ impl<'a> Reporter<'a> {
         loop {
             sleep(REPORT_EVERY).await;
             let Some((finding, since)) = self.last.borrow().clone() else { continue };
-            let maintenance = self.maintenance();
-            let urgent = (finding.role.clone(), finding.is_readable, maintenance.is_some());
+            let (problem, is_unready) = self.assess(&finding, since);
+            let urgent = (finding.role.clone(), finding.is_readable, is_unready, problem.is_some());
             if reported
                 .as_ref()
                 .is_some_and(|(before, at): &(_, Instant)| *before == urgent && at.elapsed() < COMPARE_EVERY)
             {
                 continue;
             }
-            let problem = finding.problem.clone().filter(|_| since.elapsed() > PROBLEM_GRACE);
-            let problem = self.full_disk().or(maintenance).or(problem).or_else(|| self.kept_directory());
-            match self.publish(&finding, problem).await {
+            match self.publish(&finding, problem, is_unready).await {
                 Ok(()) => reported = Some((urgent, Instant::now())),
                 Err(error) => debug!("cannot report the server's state: {error}"),
             }
         }
+    }
+
+    /// The problem to show, and whether the site is not ready. A full disk comes first, because it causes most other problems.
+    fn assess(&self, finding: &Finding, since: Instant) -> (Option<String>, bool) {
+        let review = self.review.borrow().clone();
+        let is_lasting = since.elapsed() > PROBLEM_GRACE || finding.role == ServerRole::Foreign;
+        let found = finding.problem.clone().filter(|_| is_lasting);
+        let grave = self.server.full_disk().or_else(|| self.maintenance());
+        let is_unready = (grave.is_some() && finding.role != ServerRole::Primary)
+            || (finding.is_unready && is_lasting)
+            || review.unready.is_some();
+        let problem =
+            grave.or(found).or(review.unready).or_else(|| archive::gap(self.server)).or(review.problem);
+        (problem.or_else(|| self.kept_directory()), is_unready)
     }
 
     fn maintenance(&self) -> Option<String> {
@@ -121,20 +152,6 @@ impl<'a> Reporter<'a> {
         self.server.state.has(Flag::Maintenance).then(|| {
             format!("in maintenance, so it is neither restarted nor promoted; end that with `sitegate postgres maintenance {ticket} off`")
         })
-    }
-
-    /// It comes first, because it causes most other problems.
-    fn full_disk(&self) -> Option<String> {
-        let is_full = |name: &&str| {
-            let found = self.server.with_file("look at", name, |path| Ok(rustix::fs::statvfs(path)?));
-            found.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN)
-        };
-        let path = self.server.data_dir().join(["", "pg_wal"].into_iter().find(is_full)?);
-        Some(format!(
-            "the disk of {} has less than {} left; free some space",
-            path.display(),
-            size(FREE_BYTES_MIN)
-        ))
     }
 
     fn kept_directory(&self) -> Option<String> {
@@ -145,7 +162,7 @@ impl<'a> Reporter<'a> {
         ))
     }
 
-    async fn publish(&self, finding: &Finding, problem: Option<String>) -> Result<()> {
+    async fn publish(&self, finding: &Finding, problem: Option<String>, is_unready: bool) -> Result<()> {
         let (view, instance) = (self.marks.view().await?, &self.server.instance);
         let stored = |name| value(&view.ticket, &instance.site, name);
         let mode = match instance.max_lag {
@@ -158,6 +175,7 @@ impl<'a> Reporter<'a> {
             (ROLE, Some(finding.role.to_string())),
             (MODE, Some(mode.to_string())),
             (PROBLEM, problem.map(|text| fitted(&text, PROBLEM_BYTES_MAX))),
+            (UNREADY, is_unready.then(|| "yes".to_owned())),
             (RESTART, finding.pending_restart.as_ref().map(|names| fitted(names, RESTART_BYTES_MAX))),
         ];
         Peer(self.server).learn_port(&view)?;

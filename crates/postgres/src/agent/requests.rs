@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use sitegate_api::postgres::{REPLY, REQUEST, Request, outcome};
+use sitegate_protocol::UNREADY;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
@@ -63,6 +64,10 @@ impl<'a> Requests<'a> {
         let reply = self.reply.borrow().clone();
         match open {
             Some(request) if outcome(request, reply.as_deref()).is_some() => {
+                // The next command may be a move. The reporter sets the attribute again if it has another reason.
+                if Request::of(request) == Request::Resume && value(&view.ticket, site, UNREADY).is_some() {
+                    self.marks.report(UNREADY, None).await?;
+                }
                 self.marks.report(REPLY, reply).await
             }
             _ => Ok(()),

@@ -1,41 +1,42 @@
 //! The agent's work while the gate is closed: keep a standby running, and have it follow the primary.
 //!
-//! A standby starts without an upstream, and gets one only after its history has been compared with the primary's.
+//! A standby starts without an upstream, and gets one only after its history has been compared with the primary's. This file observes
+//! and acts; [`policy::standby`](super::policy::standby) decides.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, ServerRole};
-use tokio::time::{Instant, timeout};
+use sitegate_host::lock::Locked;
+use sitegate_host::process::Process;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::archive;
-use super::rebuild::{Rebuild, Remedy, SHUTDOWN_WITHIN};
+use super::backoff::Backoff;
+use super::policy::rebuild::Reason;
+use super::policy::standby::{Comparison, Condition, Identity, Local, Observed, Step, Upkeep};
+use super::rebuild::{Rebuild, SHUTDOWN_WITHIN};
 use super::report::{Finding, Reporter};
-use crate::control::{Control, RECOVERY_TARGETS, raised_limits_sql};
+use crate::control::{RECOVERY_TARGETS, raised_limits_sql};
 use crate::error::{Error, Result};
-use crate::lineage::{Lineage, Relation};
-use crate::marks::{Marks, may_take_over};
+use crate::lineage::Lineage;
+use crate::marks::{Marks, View};
 use crate::peer::{Peer, Primary};
-use crate::processes;
+use crate::processes::{self, DirectoryId};
 use crate::replication::{Receiving, leftover_slots_sql};
+use crate::rules::{Cluster, may_take_over};
 use crate::server::Server;
 use crate::settings::Settings;
 use crate::sql::Session;
 use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
+use crate::{bypass, cluster, startup, way_back};
 
-/// The pause after a failure doubles from the first of these to the second.
-const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
-/// How often a streaming standby checks its mark and its settings.
-const REVIEW_EVERY: Duration = Duration::from_secs(5);
-const RELEASE_WITHIN: Duration = Duration::from_secs(2);
-/// How long a standby must stand still before WAL that the primary lacks counts as lost: without an archive, and with one.
-const STUCK_AFTER: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
-/// How often a rewind may succeed without making the standby stream.
-const REWINDS_MAX: u32 = 2;
-const DOES_NOT_START: &str = "the standby does not start; see `journalctl -u sitegate-postgres`";
+/// How often the surroundings of a streaming standby are observed.
+const OBSERVE_EVERY: Duration = Duration::from_secs(5);
+const RESTART_WITHIN: Duration = Duration::from_secs(5);
+const SEE_LOG: &str = "see `journalctl -u sitegate-postgres`";
 
 pub(super) struct Standby<'a> {
     server: &'a Server,
@@ -43,105 +44,111 @@ pub(super) struct Standby<'a> {
     reporter: &'a Reporter<'a>,
     session: Option<Session>,
     settings: Settings,
-    /// Starts since the server last answered.
+    memory: Memory,
+    /// The postmaster that was last seen, and its directory.
+    postmaster: Option<(Process, DirectoryId)>,
+}
+
+#[derive(Default)]
+struct Memory {
+    /// Starts since the server last answered, and the log's words on the last one that failed.
     starts: Backoff,
+    start_failure: Option<String>,
     /// Comparisons with the primary since the standby last streamed.
     comparisons: Backoff,
-    /// What the last of them has found.
+    /// Why the last comparison has not made it stream.
     trouble: Option<String>,
     rewinds: u32,
     /// Whether it was cloned, and has not streamed since.
     is_cloned: bool,
     /// The replayed position, and since when.
     position: Option<(Lsn, Instant)>,
-    reviewed_at: Option<Instant>,
-    /// Whether the server is left stopped on purpose.
-    rests: bool,
-}
-
-#[derive(Default)]
-struct Backoff {
-    attempts: u32,
-    not_before: Option<Instant>,
-}
-
-impl Backoff {
-    /// Leaves a server that has just been started the time to write its pid file.
-    fn after_start() -> Self {
-        Self { attempts: 0, not_before: Some(Instant::now() + RETRY_AFTER.0) }
-    }
-
-    fn is_due(&self) -> bool {
-        self.not_before.is_none_or(|at| Instant::now() >= at)
-    }
-
-    fn count(&mut self) {
-        let pause = RETRY_AFTER.0.saturating_mul(2_u32.saturating_pow(self.attempts / 2));
-        (self.attempts, self.not_before) =
-            (self.attempts.saturating_add(1), Some(Instant::now() + pause.min(RETRY_AFTER.1)));
-    }
+    /// When it was last observed, if it was streaming then.
+    streaming_at: Option<Instant>,
+    bypassed_at: Option<Instant>,
+    /// The cluster that a session has examined.
+    examined: Option<Cluster>,
+    /// The system identifier of the primary at the other site.
+    primary: Option<u64>,
 }
 
 impl<'a> Standby<'a> {
     pub(super) fn new(server: &'a Server, marks: &'a Marks, reporter: &'a Reporter<'a>) -> Self {
-        let (starts, comparisons) = Default::default();
-        Self {
-            server,
-            marks,
-            reporter,
-            session: None,
-            settings: Settings::default(),
-            starts,
-            comparisons,
-            trouble: None,
-            rewinds: 0,
-            is_cloned: false,
-            position: None,
-            reviewed_at: None,
-            rests: false,
-        }
+        let (settings, memory) = Default::default();
+        Self { server, marks, reporter, session: None, settings, memory, postmaster: None }
     }
 
     pub(super) async fn pass(&mut self) -> Finding {
-        self.try_pass().await.unwrap_or_else(|error| Finding::new(ServerRole::Stopped).failing(&error))
+        self.try_pass().await.unwrap_or_else(|error| Finding::new(ServerRole::Stopped).unready(&error))
     }
 
     async fn try_pass(&mut self) -> Result<Finding> {
-        if self.server.state.has_stray_primary()? {
-            let _lock = self.server.state.lock(Duration::ZERO).await?;
-            if self.server.state.has_stray_primary()? {
-                warn!("PostgreSQL was started or promoted without the ticket; killing it");
-                self.server.state.fence().await?;
-            }
-        }
+        self.end_wrong_servers().await?;
         if self.server.state.has(Flag::Maintenance) {
             return self.look_on().await;
         }
-        let is_whole = self.server.is_whole()?;
-        let local = if is_whole { self.keep_running().await } else { Err(Error::NotRunning) };
-        if local.as_ref().is_ok_and(|receiving| receiving.is_streaming && !receiving.has_target)
-            && self.review().await?
+        if way_back::is_pending(self.server) {
+            self.take_way_back().await;
+        }
+        let asked = if self.server.is_whole()? { Some(self.ask().await) } else { None };
+        let is_routine = matches!(asked, Some(Ok(it)) if it.is_streaming && !it.has_slot)
+            && self.memory.streaming_at.is_some_and(|at| at.elapsed() < OBSERVE_EVERY);
+        if is_routine {
+            return Ok(self.finding(Condition::Streaming, None));
+        }
+        let view = self.marks.view().await.ok();
+        let observed = self.observe(asked.as_ref(), view.as_ref()).await?;
+        self.remember(&observed);
+        let upkeep = observed.upkeep();
+        if let Some(upkeep) = upkeep {
+            self.keep_up(upkeep).await?;
+        }
+        // A server that was restarted has to be observed again.
+        let is_unchanged = !matches!(upkeep, Some(Upkeep::AdaptLimits | Upkeep::BypassArchive));
+        if let Some(view) = view.filter(|_| is_unchanged && observed.needs_comparison())
+            && self.memory.comparisons.is_due()
         {
-            (self.comparisons, self.trouble, self.rewinds, self.is_cloned) = Default::default();
-            return Ok(self.streaming());
+            self.memory.trouble = self.follow(&observed, &view).await.err().map(|error| error.to_string());
+            self.memory.comparisons.count();
         }
-        if self.comparisons.is_due() {
-            self.trouble = self.follow(is_whole, &local).await.err().map(|error| error.to_string());
-        }
-        let finding = match local {
-            _ if !is_whole => Finding::new(ServerRole::Empty),
-            Ok(_) => Finding::new(ServerRole::Standby),
-            Err(Error::NotRunning) if self.rests => Finding::new(ServerRole::Stopped),
-            Err(Error::NotReady | Error::NotRunning) if self.starts.attempts <= 2 => {
-                Finding::new(ServerRole::Standby).busy()
+        Ok(self.finding(observed.condition(), asked.and_then(Result::err)))
+    }
+
+    /// Kills a primary without the ticket, and stops a standby whose directory was moved away, which would keep the port.
+    async fn end_wrong_servers(&mut self) -> Result<()> {
+        let state = &self.server.state;
+        if state.has_stray_primary()? {
+            let _lock = state.lock(Duration::ZERO).await?;
+            if state.has_stray_primary()? {
+                warn!("PostgreSQL was started or promoted without the ticket; killing it");
+                state.fence().await?;
             }
-            Err(Error::NotRunning) => Finding::new(ServerRole::Stopped).failing(&DOES_NOT_START),
-            Err(error) => Finding::new(ServerRole::Stopped).failing(&error),
-        };
-        Ok(Finding {
-            problem: finding.problem.or_else(|| self.settings.problem()).or_else(|| self.trouble.clone()),
-            ..finding
-        })
+        }
+        let directory = DirectoryId::of(self.server.data_dir())?;
+        if let Some((postmaster, _)) = self.postmaster.take_if(|(_, its)| Some(*its) != directory)
+            && !state.has(Flag::Maintenance)
+        {
+            self.session = None;
+            processes::signal(postmaster, Signal::INT)?;
+        }
+        Ok(())
+    }
+
+    /// A failure must not keep the standby from starting, so it is only logged.
+    async fn take_way_back(&self) {
+        let Ok(Some(_lock)) = self.lock().await else { return };
+        let peer = &self.server.instance.peer;
+        match way_back::take(self.server, self.marks).await {
+            Ok(true) => warn!("the promotion has failed before any commit, so {peer} is in sync again"),
+            Ok(false) => {}
+            Err(error) => info!("cannot mark {peer} as in sync again yet: {error}"),
+        }
+    }
+
+    /// `None` while a hook is at work, and once the gate is open.
+    async fn lock(&self) -> Result<Option<Locked>> {
+        let lock = self.server.state.lock(Duration::ZERO).await.ok();
+        Ok(if self.server.state.gate()?.is_none() { lock } else { None })
     }
 
     /// All that is done during maintenance.
@@ -163,289 +170,311 @@ impl<'a> Standby<'a> {
         Ok(Finding { is_readable, ..Finding::new(ServerRole::Standby) })
     }
 
+    async fn ask(&mut self) -> Result<Receiving> {
+        let session = match self.session.take() {
+            Some(session) => session,
+            None => {
+                let session = self.server.connect().await?;
+                let system = cluster::system(self.server)?;
+                self.memory.examined = Some(Cluster { system, former: cluster::former(&session).await? });
+                self.postmaster = self.server.postmaster()?.zip(DirectoryId::of(self.server.data_dir())?);
+                session
+            }
+        };
+        let receiving = Receiving::of(&session).await?;
+        self.settings.refresh(&session).await?;
+        if self.memory.position.is_none_or(|(before, _)| before != receiving.replayed) {
+            self.memory.position = Some((receiving.replayed, Instant::now()));
+        }
+        (self.memory.starts, self.memory.start_failure) = Default::default();
+        self.session = Some(session);
+        Ok(receiving)
+    }
+
+    /// `asked` is `None` for a directory without data, and `view` while the member does not answer.
+    async fn observe(&mut self, asked: Option<&Result<Receiving>>, view: Option<&View>) -> Result<Observed> {
+        let server = self.server;
+        let is_peer_holder =
+            view.is_some_and(|view| view.ticket.holder.as_ref() == Some(&server.instance.peer));
+        let local = match asked {
+            None => return Ok(Observed { is_peer_holder, ..Observed::default() }),
+            Some(Ok(receiving)) => Local::Up(*receiving),
+            Some(Err(Error::NotRunning)) if server.postmaster()?.is_none() => Local::Down,
+            Some(Err(Error::NotRunning | Error::NotReady)) => Local::Starting,
+            Some(Err(_)) => Local::Failing,
+        };
+        let is_down = matches!(local, Local::Down);
+        let is_revoked = view.is_some_and(|view| view.ticket.wanted == Wanted::Revoked);
+        let bypassed_at = self.memory.bypassed_at.unwrap_or_else(Instant::now);
+        self.memory.bypassed_at = bypass::is_on(server)?.then_some(bypassed_at);
+        Ok(Observed {
+            local,
+            starts: self.memory.starts.attempts,
+            is_start_due: self.memory.starts.is_due(),
+            has_leftovers: is_down && !processes::of(server.data_dir())?.is_empty(),
+            may_rest: is_down && is_revoked && server.is_stopped_primary().await,
+            is_foreign: self.identity(view, is_peer_holder).is_ok_and(Identity::is_foreign),
+            is_restored: server.is_restored(),
+            is_fresh_copy: server.has_file("backup_label"),
+            has_wrong_limits: self.has_wrong_limits().await?,
+            is_marked_diverged: view.is_some_and(|view| view.own == Some(InSync::Diverged)),
+            is_peer_holder,
+            still_for: self.memory.position.map(|(_, since)| since.elapsed()).unwrap_or_default(),
+            restoring_for: bypass::restoring_for(server)?,
+            bypassed_for: self.memory.bypassed_at.map(|at| at.elapsed()),
+        })
+    }
+
+    fn identity(&self, view: Option<&View>, is_peer_holder: bool) -> Result<Identity> {
+        let system = cluster::system(self.server)?;
+        let examined = self.memory.examined.filter(|it| it.system == system);
+        Ok(Identity {
+            cluster: examined.unwrap_or(Cluster { system, former: None }),
+            is_examined: examined.is_some(),
+            marked: view.and_then(|view| view.own_system),
+            primary: self.memory.primary.filter(|_| is_peer_holder),
+        })
+    }
+
+    /// Replay pauses when the primary has raised a limit.
+    async fn has_wrong_limits(&self) -> Result<bool> {
+        let Some(session) = &self.session else { return Ok(false) };
+        let sql =
+            format!("SELECT pg_is_in_recovery() AND pg_is_wal_replay_paused(), {}", raised_limits_sql());
+        let row = session.run(&sql).await?;
+        let raised: String = row.get(1).unwrap_or_default();
+        Ok((row.is_true(0) || !raised.is_empty())
+            && self.server.inherited_limits().await?.join(" ") != raised)
+    }
+
+    fn remember(&mut self, observed: &Observed) {
+        let memory = &mut self.memory;
+        let is_streaming = observed.condition() == Condition::Streaming;
+        memory.streaming_at = is_streaming.then(Instant::now);
+        if is_streaming {
+            (memory.rewinds, memory.is_cloned) = Default::default();
+        }
+        if !observed.needs_comparison() {
+            (memory.comparisons, memory.trouble, memory.primary) = Default::default();
+        }
+        if matches!(observed.local, Local::Down) && observed.starts > 1 {
+            memory.start_failure = startup::failure(self.server).or(memory.start_failure.take());
+        }
+    }
+
+    /// `error` is why the server gave no answer.
+    fn finding(&self, condition: Condition, error: Option<Error>) -> Finding {
+        let (standby, stopped) = (Finding::new(ServerRole::Standby), Finding::new(ServerRole::Stopped));
+        let finding = match condition {
+            Condition::Empty => Finding::new(ServerRole::Empty),
+            Condition::Foreign => Finding::new(ServerRole::Foreign).unready(&cluster::foreign(self.server)),
+            Condition::Resting => stopped,
+            Condition::Starting => standby.busy(),
+            Condition::DoesNotStart => {
+                let why = self.memory.start_failure.as_deref().unwrap_or(SEE_LOG);
+                stopped.unready(&format!("the standby does not start: {why}"))
+            }
+            // The review finds out whether a promotion would fail too.
+            Condition::Failing => stopped.failing(&error.unwrap_or(Error::NotRunning)),
+            Condition::ShortOfTarget => standby.unready(&Error::ShortOfTarget),
+            Condition::Waiting => standby,
+            Condition::Streaming => Finding {
+                pending_restart: self.settings.pending_restart.clone(),
+                is_readable: true,
+                ..standby
+            },
+        };
+        let problem =
+            finding.problem.or_else(|| self.settings.problem()).or_else(|| self.memory.trouble.clone());
+        Finding { problem, ..finding }
+    }
+
+    async fn keep_up(&mut self, upkeep: Upkeep) -> Result<()> {
+        let server = self.server;
+        // A target before the point of consistency ends every start.
+        if upkeep == Upkeep::Start && self.memory.starts.attempts > 1 && !server.is_restored() {
+            self.refuse_target().await?;
+        }
+        let Some(_lock) = self.lock().await? else { return Ok(()) };
+        match upkeep {
+            Upkeep::Start => return self.start().await,
+            Upkeep::AwaitLeftovers => self.memory.starts.count(),
+            Upkeep::KillLeftovers => server.shut_down(Duration::ZERO).await?,
+            Upkeep::Stop => {
+                self.session = None;
+                server.shut_down(SHUTDOWN_WITHIN).await?;
+            }
+            Upkeep::AdaptLimits => self.restart(None, None, "the primary's limits have changed").await?,
+            Upkeep::BypassArchive => {
+                warn!("restore_command hangs; restarting the standby without the WAL archive");
+                (self.session, self.memory.position) = (None, None);
+                bypass::begin(server).await?;
+                (self.memory.starts, self.memory.comparisons) = (Backoff::after_start(), Backoff::default());
+            }
+            Upkeep::ResumeArchive => {
+                self.memory.position = None;
+                bypass::end(server)?;
+            }
+            Upkeep::Tidy => {
+                if let Some(session) = &self.session {
+                    session
+                        .run(&format!("SELECT pg_drop_replication_slot(slot_name) {}", leftover_slots_sql()))
+                        .await?;
+                }
+                server.attach(&Peer(server).for_streaming())?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn start(&mut self) -> Result<()> {
+        let is_repeated = self.memory.starts.attempts > 0;
+        self.memory.starts.count();
+        self.memory.comparisons = Backoff::default();
+        let server = Server { records_log: is_repeated, ..self.server.clone() };
+        // A mistake in the configuration ends the start too, and is then in its log.
+        let limits =
+            if is_repeated { server.inherited_limits().await.unwrap_or_default() } else { Vec::new() };
+        info!("starting the standby");
+        server.start_standby("", None, &limits).await
+    }
+
+    /// With its present upstream, unless another is given. Call it with the lock.
+    async fn restart(&mut self, upstream: Option<&str>, timeline: Option<&Lineage>, why: &str) -> Result<()> {
+        let server = self.server;
+        info!("restarting the standby, because {why}");
+        let present = match self.session.take() {
+            Some(session) => session.run("SHOW primary_conninfo").await.ok().and_then(|row| row.get(0)),
+            None => None,
+        };
+        let upstream = upstream.map(str::to_owned).or(present).unwrap_or_default();
+        server.shut_down(SHUTDOWN_WITHIN).await?;
+        server.start_standby(&upstream, timeline, &server.inherited_limits().await?).await?;
+        (self.memory.starts, self.memory.position) = (Backoff::after_start(), None);
+        Ok(())
+    }
+
     /// `None` while a hook is at work.
     pub(super) async fn restart_on_request(&mut self) -> Result<Option<()>> {
-        let server = self.server;
-        server.check_configuration().await?;
-        if !self.restart(&Peer(server).for_streaming(), None, "an operator has asked for it").await? {
-            return Ok(None);
-        }
-        let not_started = |_| Error::Blocked(DOES_NOT_START.to_owned());
-        server.connect_when_up(RETRY_AFTER.1).await.map(|_| Some(())).map_err(not_started)
+        startup::test(self.server, self.session.as_ref(), "request").await?;
+        let Some(lock) = self.lock().await? else { return Ok(None) };
+        self.restart(None, None, "an operator has asked for it").await?;
+        drop(lock);
+        let not_started = |_| Error::Blocked(format!("the standby does not start; {SEE_LOG}"));
+        self.server.connect_when_up(RESTART_WITHIN).await.map(|_| Some(())).map_err(not_started)
     }
 
     /// Clones the standby again. `None` until the primary, which sees the request too, has stopped waiting for it.
     pub(super) async fn reinit(&mut self) -> Result<Option<()>> {
-        let server = self.server;
-        if !server.instance.is_strict && may_take_over(self.marks.view().await?.own.as_ref()) {
+        let (server, view) = (self.server, self.marks.view().await?);
+        if !server.instance.is_strict && may_take_over(view.own.as_ref()) {
             return Ok(None);
         }
         let primary = Peer(server).primary().await?;
-        let remedy = match server.control().await {
-            _ if !server.is_whole()? => Remedy::Clone,
-            Ok(control) if server.state.has(Flag::Replicated) => {
-                self.refuse_other_cluster(&control, &primary).map(|()| Remedy::ReplaceStale)?
-            }
-            _ => Remedy::ReplaceDiverged,
-        };
-        self.is_cloned = false;
-        self.rebuild(remedy, &primary).await.map(Some)
+        let system = cluster::system(server).ok().filter(|_| server.is_whole().unwrap_or(false));
+        if let Some(system) = system {
+            self.refuse_other_cluster(system, &primary, &view)?;
+        }
+        self.memory.is_cloned = false;
+        let is_replicated = system.is_some() && server.state.has(Flag::Replicated);
+        self.rebuild(Reason::Requested { is_replicated }, &primary).await.map(Some)
     }
 
-    async fn rebuild(&mut self, remedy: Remedy, primary: &Primary) -> Result<()> {
+    async fn rebuild(&mut self, reason: Reason, primary: &Primary) -> Result<()> {
         self.session = None;
-        self.rewinds += u32::from(remedy == Remedy::Rewind);
-        let Self { server, marks, reporter, .. } = *self;
-        Rebuild { server, marks, reporter, may_restore: !self.is_cloned }.run(remedy, primary).await?;
-        self.is_cloned |= remedy != Remedy::Rewind;
-        (self.starts, self.position) = (Backoff::after_start(), None);
+        let Self { server, marks, reporter, ref mut memory, .. } = *self;
+        let is_rewind = reason == Reason::Forked;
+        memory.rewinds += u32::from(is_rewind);
+        Rebuild { server, marks, reporter, may_restore: !memory.is_cloned }.run(reason, primary).await?;
+        memory.is_cloned |= !is_rewind;
+        (memory.starts, memory.position) = (Backoff::after_start(), None);
         Ok(())
     }
 
-    fn refuse_other_cluster(&self, control: &Control, primary: &Primary) -> Result<()> {
-        if control.system()? == primary.system {
-            return Ok(());
+    fn refuse_other_cluster(&self, system: u64, primary: &Primary, view: &View) -> Result<()> {
+        match () {
+            () if system == primary.system => Ok(()),
+            () if view.own_system == Some(system) => Err(Error::Blocked(format!(
+                "{} runs another cluster than the one here, which was in sync; keep both directories, and find out which is right",
+                self.server.instance.peer
+            ))),
+            () => Err(cluster::foreign(self.server)),
         }
-        let (directory, peer) = (self.server.data_dir().display(), &self.server.instance.peer);
-        Err(Error::Blocked(format!(
-            "{directory} holds another cluster than {peer}; move it away, and it is cloned"
-        )))
-    }
-
-    /// Such a server can neither start nor be rewound. After a clone or a rewind, it starts from its `backup_label` instead.
-    fn lacks_own_checkpoint(&self, control: &Control) -> Result<bool> {
-        let (directory, segment) =
-            (self.server.data_dir(), control.field::<String>("Latest checkpoint's REDO WAL file")?);
-        let is_missing = |path: PathBuf| path.try_exists().is_ok_and(|exists| !exists);
-        Ok(is_missing(directory.join("backup_label")) && is_missing(directory.join("pg_wal").join(segment)))
-    }
-
-    fn streaming(&self) -> Finding {
-        let (problem, pending_restart) = (self.settings.problem(), self.settings.pending_restart.clone());
-        Finding { problem, pending_restart, is_readable: true, ..Finding::new(ServerRole::Standby) }
-    }
-
-    /// Asks the standby, and starts it if it does not run.
-    async fn keep_running(&mut self) -> Result<Receiving> {
-        let session = match self.session.take() {
-            Some(session) => Ok(session),
-            None => self.server.connect().await,
-        };
-        let session = match session {
-            Err(Error::NotRunning) => return self.start().await.and(Err(Error::NotRunning)),
-            session => session?,
-        };
-        let receiving = Receiving::of(&session).await?;
-        self.settings.refresh(&session).await?;
-        // Until the standby streams, the slot keeps the WAL that a rewind reads.
-        if receiving.is_streaming
-            && receiving.has_slot
-            && let Ok(_lock) = self.server.state.lock(Duration::ZERO).await
-            && self.server.state.gate()?.is_none()
-        {
-            session
-                .run(&format!("SELECT pg_drop_replication_slot(slot_name) {}", leftover_slots_sql()))
-                .await?;
-        }
-        if self.position.is_none_or(|(before, _)| before != receiving.replayed) {
-            self.position = Some((receiving.replayed, Instant::now()));
-        }
-        (self.session, self.starts) = (Some(session), Backoff::default());
-        Ok(receiving)
-    }
-
-    async fn start(&mut self) -> Result<()> {
-        let server = self.server;
-        if !self.starts.is_due() || server.postmaster()?.is_some() {
-            return Ok(());
-        }
-        self.rests = self.may_rest().await;
-        if self.rests {
-            return Ok(());
-        }
-        // A target before the point of consistency ends every start.
-        if self.starts.attempts > 1 && !server.is_restored() {
-            self.refuse_target().await?;
-        }
-        let options = if self.starts.attempts > 0 { server.inherited_limits().await? } else { Vec::new() };
-        let Ok(_lock) = server.state.lock(Duration::ZERO).await else { return Ok(()) };
-        if server.state.gate()?.is_some() {
-            return Ok(());
-        }
-        self.starts.count();
-        // The backends of a postmaster that was killed end by themselves, unless they hang.
-        if !processes::of(server.data_dir())?.is_empty() {
-            return if self.starts.attempts > 2 { server.shut_down(Duration::ZERO).await } else { Ok(()) };
-        }
-        info!("starting the standby");
-        self.comparisons = Backoff::default();
-        server.start_standby("", None, &options).await
-    }
-
-    /// A primary that a revoke has shut down stays so until the next grant: `pg_upgrade` refuses a directory that was in recovery.
-    async fn may_rest(&self) -> bool {
-        !self.server.is_standby()
-            && self.marks.view().await.is_ok_and(|view| view.ticket.wanted == Wanted::Revoked)
-            && self.server.is_stopped_primary().await
-    }
-
-    /// Whether a streaming standby may go on.
-    async fn review(&mut self) -> Result<bool> {
-        if self.reviewed_at.is_some_and(|at| at.elapsed() < REVIEW_EVERY) {
-            return Ok(true);
-        }
-        if self.marks.view().await.is_ok_and(|view| view.own == Some(InSync::Diverged)) {
-            return Ok(false);
-        }
-        self.reviewed_at = Some(Instant::now());
-        if let Some(session) = &self.session {
-            // Until the next review, the standby only keeps more WAL.
-            let _ =
-                timeout(RELEASE_WITHIN, archive::release(self.server, session, self.settings.has_archive))
-                    .await;
-        }
-        self.adapt_limits().await?;
-        self.attach().await.map(|_| true)
-    }
-
-    /// Restarts a standby that has paused because the primary has raised a limit, or that has higher limits than it still needs. The
-    /// first would shut down instead of being promoted, and the second would pass its limits on.
-    async fn adapt_limits(&mut self) -> Result<()> {
-        let (server, Some(session)) = (self.server, &self.session) else { return Ok(()) };
-        let row = session.run(&format!("SELECT pg_is_wal_replay_paused(), {}", raised_limits_sql())).await?;
-        let raised: String = row.get(1).unwrap_or_default();
-        if !row.is_true(0) && raised.is_empty() {
-            return Ok(());
-        }
-        let needed = server.inherited_limits().await?;
-        if needed.join(" ") != raised {
-            self.restart(&Peer(server).for_streaming(), None, "the primary's limits have changed").await?;
-        }
-        Ok(())
-    }
-
-    /// Returns false if a hook is at work.
-    async fn restart(&mut self, upstream: &str, timeline: Option<&Lineage>, why: &str) -> Result<bool> {
-        let server = self.server;
-        let Ok(_lock) = server.state.lock(Duration::ZERO).await else { return Ok(false) };
-        if server.state.gate()?.is_some() {
-            return Ok(false);
-        }
-        info!("restarting the standby, because {why}");
-        self.session = None;
-        server.shut_down(SHUTDOWN_WITHIN).await?;
-        server.start_standby(upstream, timeline, &server.inherited_limits().await?).await?;
-        self.starts = Backoff::after_start();
-        Ok(true)
     }
 
     /// Restarts a standby without its recovery target. One that the agent cannot remove keeps it from streaming, and so from being in sync.
     async fn drop_target(&mut self) -> Result<()> {
         let server = self.server;
-        {
-            let _lock = server.state.lock(Duration::ZERO).await?;
-            if server.state.gate()?.is_some() {
-                return Ok(());
-            }
-            server.attach("")?;
-            server.remove(RECOVERY_SIGNAL)?;
-            server.edit(&RECOVERY_TARGETS, &[])?;
-        }
+        let Some(_lock) = self.lock().await? else { return Ok(()) };
+        server.attach("")?;
+        server.remove(RECOVERY_SIGNAL)?;
+        server.edit(&RECOVERY_TARGETS, &[])?;
         self.refuse_target().await?;
-        self.restart("", None, "it has a recovery target").await.map(drop)
+        self.restart(Some(""), None, "it has a recovery target").await
     }
 
     async fn refuse_target(&self) -> Result<()> {
-        let Some(name) = self.server.recovery_target().await? else { return Ok(()) };
+        let Ok(Some(name)) = self.server.recovery_target().await else { return Ok(()) };
         let file = self.server.instance.layout.config_file.display();
         Err(Error::Blocked(format!(
             "{name} is set, so the standby would not replay all WAL; remove it from {file}"
         )))
     }
 
-    /// Returns whether the standby had another upstream, or none.
-    async fn attach(&self) -> Result<bool> {
-        let Ok(_lock) = self.server.state.lock(Duration::ZERO).await else { return Ok(false) };
-        Ok(self.server.state.gate()?.is_none() && self.server.attach(&Peer(self.server).for_streaming())?)
-    }
-
     /// Finds out why the standby does not stream, and removes the cause. Holds no lock while it waits for the other site, which may be lost.
-    async fn follow(&mut self, is_whole: bool, local: &Result<Receiving>) -> Result<()> {
+    async fn follow(&mut self, observed: &Observed, view: &View) -> Result<()> {
         let (server, peer) = (self.server, &self.server.instance.peer);
-        let view = self.marks.view().await;
-        // Without a primary there is nothing to follow, and the members report that themselves.
-        let Some(view) = view.ok().filter(|view| view.ticket.holder.as_ref() == Some(peer)) else {
-            self.comparisons = Backoff::default();
-            return Ok(());
-        };
-        Peer(server).learn_port(&view)?;
-        let result = async {
-            let primary = Peer(server)
-                .primary()
-                .await
-                .map_err(|error| Error::Blocked(format!("cannot follow {peer}: {error}")))?;
-            let remedy = if is_whole { self.diagnose(&primary, local).await? } else { Some(Remedy::Clone) };
-            let Some(remedy) = remedy else { return Ok(()) };
-            self.rebuild(remedy, &primary).await
-        };
-        let result = result.await;
-        self.comparisons.count();
-        result
+        Peer(server).learn_port(view)?;
+        let unreachable = |error| Error::Blocked(format!("cannot follow {peer}: {error}"));
+        let primary = Peer(server).primary().await.map_err(unreachable)?;
+        self.memory.primary = Some(primary.system);
+        if matches!(observed.local, Local::Empty) {
+            return self.rebuild(Reason::NoData, &primary).await;
+        }
+        self.refuse_other_cluster(cluster::system(server)?, &primary, view)?;
+        let step = observed.step(&self.compare(observed, &primary).await?);
+        match step {
+            Step::Wait => return Ok(()),
+            Step::DropTarget => return self.drop_target().await,
+            Step::Rebuild(reason) => return self.rebuild(reason, &primary).await,
+            Step::SwitchTimeline | Step::Attach => {}
+        }
+        let Some(_lock) = self.lock().await? else { return Ok(()) };
+        let upstream = Peer(server).for_streaming();
+        if step == Step::SwitchTimeline {
+            self.restart(Some(&upstream), Some(&primary.lineage), &format!("{peer} is on a new timeline"))
+                .await?;
+        } else if !server.attach(&upstream)? {
+            let advice = match observed.local {
+                Local::Up(it) if it.is_paused => "its replay is paused; run pg_wal_replay_resume()",
+                _ if observed.restoring_for > Some(bypass::HANGS_AFTER) => "its restore_command hangs",
+                _ => SEE_LOG,
+            };
+            return Err(Error::Blocked(format!("the standby does not stream from {peer}; {advice}")));
+        }
+        info!("following {peer}");
+        server.state.set(Flag::Replicated, true)
     }
 
-    /// Attaches a standby that can follow, and otherwise names the remedy.
-    async fn diagnose(&mut self, primary: &Primary, local: &Result<Receiving>) -> Result<Option<Remedy>> {
-        let (server, peer) = (self.server, &self.server.instance.peer);
-        let control = server.control().await?;
-        self.refuse_other_cluster(&control, primary)?;
-        if self.marks.read().await?.0.mark == Some(InSync::Diverged) {
-            return Ok(Some(Remedy::ReplaceDiverged));
-        }
-        // Until crash recovery has read all local WAL, nobody knows where that ends.
-        if local.is_err() && !control.has_state("in archive recovery") && self.starts.attempts <= 2 {
-            return Ok(None);
-        }
-        if server.is_restored() || local.as_ref().is_ok_and(|receiving| receiving.has_target) {
-            return self.drop_target().await.map(|()| None);
-        }
-        if matches!(local, Err(Error::NotRunning))
-            && self.starts.attempts > 2
-            && self.lacks_own_checkpoint(&control)?
-        {
-            return Ok(Some(Remedy::ReplaceDiverged));
-        }
-        let lineage = server.lineage(&control, local.as_ref().ok().map(|receiving| receiving.replayed))?;
-        match lineage.relation_to(&primary.lineage) {
-            Relation::Diverged if self.rewinds < REWINDS_MAX => Ok(Some(Remedy::Rewind)),
-            Relation::Diverged | Relation::Conflicts => Ok(Some(Remedy::ReplaceDiverged)),
-            Relation::Follows if server.state.has(Flag::Strayed) => Ok(Some(Remedy::ReplaceDiverged)),
-            Relation::Follows if self.is_left_behind(primary, &control)? => Ok(Some(Remedy::ReplaceStale)),
-            Relation::Follows
-                if server.pinned_timeline()?.is_some_and(|pinned| pinned != primary.lineage.timeline) =>
-            {
-                let why = format!("{peer} is on a new timeline");
-                if self.restart(&Peer(server).for_streaming(), Some(&primary.lineage), &why).await? {
-                    info!("following {peer}");
-                    server.state.set(Flag::Replicated, true)?;
-                }
-                Ok(None)
-            }
-            Relation::Follows if self.attach().await? => {
-                info!("following {peer}");
-                server.state.set(Flag::Replicated, true).map(|()| None)
-            }
-            Relation::Follows => Err(Error::Blocked(format!(
-                "the standby does not stream from {peer}; see `journalctl -u sitegate-postgres`"
-            ))),
-        }
-    }
-
-    fn is_left_behind(&self, primary: &Primary, control: &Control) -> Result<bool> {
+    async fn compare(&self, observed: &Observed, primary: &Primary) -> Result<Comparison> {
+        let (server, control) = (self.server, self.server.control().await?);
+        let receiving = if let Local::Up(receiving) = observed.local { Some(receiving) } else { None };
+        let lineage = server.lineage(&control, receiving.map(|it| it.replayed))?;
+        let redo: String = control.field("Latest checkpoint's REDO WAL file")?;
+        let is_missing = |name: &str| server.data_dir().join(name).try_exists().is_ok_and(|exists| !exists);
         let segment_bytes = control.segment_bytes()?;
-        let is_lost = |(replayed, since): (Lsn, Instant)| {
-            since.elapsed() > STUCK_AFTER[usize::from(self.settings.has_archive)]
-                && replayed.segment(segment_bytes) < primary.oldest_segment
-        };
-        Ok(self.session.is_some() && self.position.is_some_and(is_lost))
+        let next = receiving.map(|it| Lsn(it.replayed.0 + it.unreplayed).segment(segment_bytes));
+        Ok(Comparison {
+            relation: lineage.relation_to(&primary.lineage),
+            is_marked_diverged: self.marks.read().await?.0.mark == Some(InSync::Diverged),
+            has_read_own_wal: control.has_state("in archive recovery"),
+            // After a clone or a rewind, a server starts from its `backup_label` instead.
+            lacks_own_checkpoint: is_missing("backup_label") && is_missing(&format!("pg_wal/{redo}")),
+            has_strayed: server.state.has(Flag::Strayed),
+            is_on_other_timeline: server.pinned_timeline()?.is_some_and(|it| it != primary.lineage.timeline),
+            is_next_wal_deleted: next.is_some_and(|next| next < primary.oldest_segment),
+            has_archive: self.settings.has_archive,
+            rewinds: self.memory.rewinds,
+        })
     }
 }

@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use sitegate_api::postgres::InSync;
 use sitegate_host::lock::Locked;
+use sitegate_host::outln;
 use tokio::time::{Instant, sleep};
 
 use crate::control::{INHERITED_LIMITS, raised_limits_sql};
 use crate::error::{Error, Result};
-use crate::marks::{Marks, Side, may_take_over};
+use crate::marks::{Marks, Side};
 use crate::replication::Receiving;
+use crate::rules::{claimed, may_take_over};
 use crate::server::{POLL_EVERY, Server};
 use crate::sql::{NAME, Session};
 use crate::state::{Flag, RECOVERY_SIGNAL};
+use crate::{bypass, cluster, way_back};
 
 /// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only while it rebuilds the standby.
 const AGENT_WITHIN: Duration = Duration::from_secs(12);
@@ -22,6 +25,7 @@ const AGENT_WITHIN: Duration = Duration::from_secs(12);
 const RETRY_AT_ONCE: &str = "10ms";
 /// How long a promotion waits for the queries that hold replay up, whatever `max_standby_streaming_delay` allows.
 const READERS_WITHIN: Duration = Duration::from_secs(1);
+const LOOK_AT_ARCHIVE_EVERY: Duration = Duration::from_millis(250);
 const DISMISS_READERS: &str = "
     SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
     WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid() AND pg_is_in_recovery()
@@ -40,27 +44,12 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
         server.state.fence().await?;
     }
     // A standby that hangs must not disqualify the only site that works.
-    let _lock = lock_working_standby(&server).await?;
+    let (_lock, session) = lock_working_standby(&server).await?;
     let marks = Marks::new(&server.instance);
-    let (own, peer) = marks.read().await?;
-    let is_first = own.mark.is_none() && peer.mark.is_none();
-    // A move or a grant does not test the prerequisite. And the token makes the quorum refuse a former primary's writes from here on.
-    let confirm = |mark: Option<&InSync>| match mark {
-        None if is_first => Ok(InSync::Yes),
-        Some(mark) if may_take_over(Some(mark)) => Ok(mark.clone()),
-        _ => Err(Error::Blocked(format!(
-            "{} is not in sync, so promoting it could lose acknowledged commits; see `sitegate postgres force --help`",
-            server.instance.site
-        ))),
-    };
-    // This comes before the promotion, so that two sites never begin the same timeline.
-    let mark = marks.change(Side::Own, Some(token), Some(own), confirm).await?;
-    // After a restore too, the other site may be the only one with some commits.
-    if mark == InSync::Forced || (server.is_restored() && !is_first) {
-        marks.change(Side::Peer, Some(token), Some(peer), |_| Ok(InSync::Diverged)).await?;
-        marks.change(Side::Own, Some(token), None, |_| Ok(InSync::Yes)).await?;
+    if let Some(system) = alone_as(&server, &marks, token).await {
+        cluster::refuse_foreign(&server, session.as_ref(), system).await?;
     } else {
-        marks.disqualify_peer(token, Some(peer)).await?;
+        record_claim(&server, session.as_ref(), &marks, token).await?;
     }
     server.state.set(Flag::Replicated, false)?;
     server.state.set(Flag::Strayed, false)?;
@@ -68,23 +57,75 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
     Ok(format!("{} is the only site in sync", server.instance.site))
 }
 
+/// The identifier that is stored with this site's mark, if the site is the only one in sync under this lease already. Its server then
+/// restarts without a quorum.
+async fn alone_as(server: &Server, marks: &Marks, token: u64) -> Option<Option<u64>> {
+    if !marks.is_proven_no(token) || server.is_restored() {
+        return None;
+    }
+    let view = marks.view().await.ok()?;
+    (view.own == Some(InSync::Yes) && !may_take_over(view.peer.as_ref())).then_some(view.own_system)
+}
+
+async fn record_claim(server: &Server, session: Option<&Session>, marks: &Marks, token: u64) -> Result<()> {
+    let (own, peer) = marks.read().await?;
+    cluster::refuse_foreign(server, session, own.system).await?;
+    let (system, is_first) = (cluster::system(server)?, own.mark.is_none() && peer.mark.is_none());
+    let is_new_cluster = own.system != Some(system);
+    // A move or a grant does not test the prerequisite. And the token makes the quorum refuse a former primary's writes from here on.
+    let confirm = |mark: Option<&InSync>| {
+        claimed(mark, is_first).ok_or_else(|| {
+            Error::Blocked(format!(
+                "{} is not in sync, so promoting it could lose acknowledged commits; see `sitegate postgres force --help`",
+                server.instance.site
+            ))
+        })
+    };
+    // This comes before the promotion, so that two sites never begin the same timeline.
+    let mark = marks.change(Side::Own, Some(token), Some(own), confirm).await?;
+    if is_new_cluster {
+        marks.name_cluster(Side::Own, token, system).await?;
+    }
+    if mark == InSync::Forced {
+        way_back::close(server)?;
+    } else if peer.mark == Some(InSync::Yes) {
+        way_back::open(server)?;
+    }
+    // After a restore too, the other site may be the only one with some commits.
+    if mark == InSync::Forced || (server.is_restored() && !is_first) {
+        marks.change(Side::Peer, Some(token), Some(peer), |_| Ok(InSync::Diverged)).await?;
+        marks.change(Side::Own, Some(token), None, |_| Ok(InSync::Yes)).await.map(drop)
+    } else {
+        marks.disqualify_peer(token, Some(peer)).await.map(drop)
+    }
+}
+
 /// Waits without the lock, because the agent needs it to start the standby.
-async fn lock_working_standby(server: &Server) -> Result<Locked> {
+async fn lock_working_standby(server: &Server) -> Result<(Locked, Option<Session>)> {
     refuse_unusable(server)?;
     server.connect_when_up(AGENT_WITHIN).await?;
     let lock = server.state.lock(AGENT_WITHIN).await?;
     // The agent may have restarted it meanwhile.
-    let has_target = match server.connect_when_up(AGENT_WITHIN).await? {
+    let session = server.connect_when_up(AGENT_WITHIN).await?;
+    let receiving = match &session {
         Some(session) if !session.is_in_recovery().await? => {
             return Err(Error::Blocked("PostgreSQL was started or promoted without the ticket".to_owned()));
         }
-        Some(session) => Receiving::of(&session).await?.has_target,
-        None => server.recovery_target().await?.is_some(),
+        Some(session) => Receiving::of(session).await?,
+        None => Receiving { has_target: server.recovery_target().await?.is_some(), ..Receiving::default() },
     };
-    if has_target && !server.is_restored() {
-        return Err(Error::Blocked(HAS_TARGET.to_owned()));
+    refuse_target(server, receiving).map(|()| (lock, session))
+}
+
+/// Only a restore may have a recovery target, and its promotion fails unless replay reaches that.
+pub(super) fn refuse_target(server: &Server, receiving: Receiving) -> Result<()> {
+    match receiving {
+        Receiving { has_target: true, .. } if !server.is_restored() => {
+            Err(Error::Blocked(HAS_TARGET.to_owned()))
+        }
+        Receiving { has_target: true, is_starved: true, .. } => Err(Error::ShortOfTarget),
+        _ => Ok(()),
     }
-    Ok(lock)
 }
 
 /// Promotes the standby in place. Except in strict mode, its commits do not wait until the agent has found the other site following.
@@ -94,21 +135,16 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     if server.state.gate()?.is_none_or(|gate| gate.token != token) {
         return Err(Error::Blocked("the gate was closed before the promotion".to_owned()));
     }
-    let has_inherited_limits = match server.connect_when_up(Duration::ZERO).await? {
-        Some(session) if !session.is_in_recovery().await? => {
-            return Ok("PostgreSQL is primary already".to_owned());
-        }
-        Some(session) => promote_in(&session, server.instance.is_strict).await?,
-        // The agent creates the slot.
-        None => {
-            let names = if server.instance.is_strict { NAME } else { "" };
-            let settings =
-                [("wal_retrieve_retry_interval", RETRY_AT_ONCE), ("synchronous_standby_names", names)];
-            server.promote_by_signal(&settings).await?;
-            let options = server.read("postmaster.opts")?;
-            INHERITED_LIMITS.iter().any(|(setting, _)| options.contains(&format!("--{setting}=")))
+    let has_inherited_limits = tokio::select! {
+        promoted = end_recovery(&server, Duration::ZERO) => promoted?,
+        // A restore needs its archive. Any other standby has every acknowledged commit in its own WAL.
+        () = archive_hangs(&server), if !server.is_restored() => {
+            outln!("restore_command hangs; restarting the standby without the WAL archive");
+            bypass::begin(&server).await?;
+            end_recovery(&server, AGENT_WITHIN).await?
         }
     };
+    way_back::close(&server)?;
     // Beside standby.signal, PostgreSQL leaves it, and every clone would inherit it.
     server.remove(RECOVERY_SIGNAL)?;
     // Only a primary can start with lower limits than before.
@@ -120,7 +156,32 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     Ok("promoted".to_owned())
 }
 
+async fn archive_hangs(server: &Server) {
+    loop {
+        sleep(LOOK_AT_ARCHIVE_EVERY).await;
+        if bypass::restoring_for(server).is_ok_and(|lasted| lasted > Some(bypass::HANGS_AFTER)) {
+            return;
+        }
+    }
+}
+
 /// Returns whether the server runs with the limits of its last primary.
+async fn end_recovery(server: &Server, absent_for: Duration) -> Result<bool> {
+    Ok(match server.connect_when_up(absent_for).await? {
+        Some(session) if !session.is_in_recovery().await? => false,
+        Some(session) => promote_in(&session, server.instance.is_strict).await?,
+        // The agent creates the slot.
+        None => {
+            let names = if server.instance.is_strict { NAME } else { "" };
+            let settings =
+                [("wal_retrieve_retry_interval", RETRY_AT_ONCE), ("synchronous_standby_names", names)];
+            server.promote_by_signal(&settings).await?;
+            let options = server.read("postmaster.opts")?;
+            INHERITED_LIMITS.iter().any(|(setting, _)| options.contains(&format!("--{setting}=")))
+        }
+    })
+}
+
 async fn promote_in(session: &Session, is_strict: bool) -> Result<bool> {
     session.ensure_slot(NAME).await?;
     session.run(&format!("ALTER SYSTEM SET wal_retrieve_retry_interval = '{RETRY_AT_ONCE}'")).await?;

@@ -12,11 +12,11 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::error::{Error, Result};
 use crate::marks::Marks;
 use crate::peer::Peer;
-use crate::processes;
 use crate::replication::Sending;
 use crate::server::{ARCHIVE_WITHIN, Server};
 use crate::sql::{ANSWER_WITHIN, NAME, Session};
 use crate::state::{Flag, State};
+use crate::{commits, processes};
 
 /// Longer than systemd takes to kill an agent that hangs.
 const LOCK_WITHIN: Duration = Duration::from_secs(15);
@@ -28,6 +28,8 @@ const CHECKPOINT_BYTES_MAX: u64 = 512;
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// How long a shutdown waits for further replicas and logical consumers.
 const OTHERS_WITHIN: Duration = Duration::from_secs(2);
+/// How long the processes of a server whose disk hangs may take to die.
+const KILL_WITHIN: Duration = Duration::from_secs(3);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// Succeeds once the server has stopped. If the other site lacks WAL, it is not marked as in sync, and refuses to start.
@@ -39,6 +41,13 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     let server = Server::published(data_dir)?;
     let marks = Marks::new(&server.instance);
     let primary = primary_session(&server).await;
+    if let Ok(session) = &primary
+        && commits::have_hung(session).await
+    {
+        let unkillable = |_| Error::Blocked("PostgreSQL waits for its disk, and cannot be killed".to_owned());
+        timeout(KILL_WITHIN, state.fence()).await.map_err(unkillable)??;
+        return Ok("killed the server, which could not write".to_owned());
+    }
     // The clients keep working meanwhile, and the agent still notices a standby that fails.
     if let Ok(session) = &primary {
         let _ = timeout(within / 3, shorten_shutdown(&server, session)).await;
@@ -52,7 +61,9 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         Err(error) => (Err(error), None),
     };
     // An asynchronous standby is only nearly in sync: good enough if the primary has failed, but not for a planned move.
-    if sending.as_ref().is_ok_and(|sending| !sending.is_synchronous || server.instance.max_lag.is_some()) {
+    if sending.as_ref().is_ok_and(|sending| !sending.is_synchronous || server.instance.max_lag.is_some())
+        && !marks.is_proven_no(gate.token)
+    {
         let until = Instant::now() + within / 6;
         while let Err(error) = marks.disqualify_peer(gate.token, None).await {
             if Instant::now() >= until || matches!(error, Error::Refused { .. }) {
@@ -155,11 +166,12 @@ async fn shorten_shutdown(server: &Server, session: &Session) -> Result<()> {
 
 /// Marks the other site as in sync once it has the shutdown checkpoint, which is the last record.
 async fn hand_over(server: &Server, marks: &Marks, token: u64) -> Result<()> {
-    let (control, received) = tokio::join!(server.control(), Peer(server).received());
-    let checkpoint = control?
-        .shutdown_checkpoint()
-        .ok_or_else(|| Error::Blocked("the shutdown was not clean".to_owned()))?;
-    let (mut received, until) = (received?, Instant::now() + server.instance.standby_timeout);
+    let checkpoint = async {
+        let unclean = || Error::Blocked("the shutdown was not clean".to_owned());
+        server.control().await?.shutdown_checkpoint().ok_or_else(unclean)
+    };
+    let (checkpoint, mut received) = tokio::try_join!(checkpoint, Peer(server).received())?;
+    let until = Instant::now() + server.instance.standby_timeout;
     while received <= checkpoint && Instant::now() < until {
         sleep(ASK_AGAIN_AFTER).await;
         received = Peer(server).received().await?;

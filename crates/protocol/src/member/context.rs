@@ -269,12 +269,13 @@ impl Context {
 
     /// The state of this site, as far as it matters for `ticket`. The `before-acquire` check is run separately.
     pub(super) fn own_state(&self, ticket: &TicketName, fence_up: bool) -> SiteState {
-        SiteState {
+        let state = SiteState {
             lacks_vote: !self.votes(),
             has_departed: self.departs(),
             lacks_fence: !fence_up,
             ..SiteState::reviewed(&self.settings, &self.reviews, ticket)
-        }
+        };
+        state.with_attributes(self.attributes_at(ticket, self.me()))
     }
 
     /// Why this site could not start `ticket` now.

@@ -85,6 +85,12 @@ impl Record {
         (timed_out || self.failures > 1 && !is_first_down).then_some(verdict)
     }
 
+    /// Notes that the service's main process has ended. A check that agrees needs no confirmation.
+    pub(super) fn note_death(&mut self) {
+        self.has_ended = true;
+        self.failures = self.failures.max(1);
+    }
+
     /// Whether the last check was the first to fail.
     pub(super) fn needs_confirmation(&self) -> bool {
         self.failures == 1
