@@ -248,6 +248,17 @@ def paused(lab: PairLab, site: str) -> str:
     return other(site)
 
 
+def standby_paused(lab: PairLab, site: str) -> str:
+    def health() -> str:
+        return lab.do("$", "sitegate status || true")
+
+    lab.patronictl(other(site), "pause", "--wait")
+    until("the forecast knows", lambda: "is paused" in (said := health()) and "is not ready" in said, PATIENCE_S)
+    lab.patronictl(other(site), "resume")
+    until("the site is ready again", lambda: "is not ready" not in health(), PATIENCE_S)
+    return site
+
+
 def replica_restarts(lab: PairLab, site: str) -> str:
     """Its Patroni, and then its host. The primary does not notice."""
     replica, primary = lab.replica(site), lab.primary(site)
@@ -282,7 +293,9 @@ def lagging(lab: PairLab, site: str) -> str:
     return site
 
 
-LOSSLESS = (switchover, move, move_held_back, frozen, etcd_down, failsafe, paused, replica_restarts, primary_shuts_down, lagging)
+LOSSLESS = (
+    switchover, move, move_held_back, frozen, etcd_down, failsafe, paused, standby_paused, replica_restarts, primary_shuts_down, lagging,
+)  # fmt: skip
 SCENARIOS: dict[str, Callable[[PairLab], None]] = {
     f"patroni-{scenario.__name__.replace('_', '-')}": partial(PairLab.judge, scenario=scenario, may_lose=scenario not in LOSSLESS)
     for scenario in (*LOSSLESS, frozen_held_back, power_loss)

@@ -46,7 +46,8 @@ def expect_restorable(lab: PostgresLab) -> None:
     primary, standby = lab.judge()
     last = lab.writing.commits()[-1].row
     lab.sql(primary, *SWITCH)
-    pending = f"SELECT FROM pg_replication_slots WHERE slot_name = 'sitegate_archive' UNION ALL SELECT FROM {READY}"
+    behind = "slot_name = 'sitegate_archive' AND pg_current_wal_lsn() - restart_lsn > 16 << 20"
+    pending = f"SELECT FROM pg_replication_slots WHERE {behind} UNION ALL SELECT FROM {READY}"
     until("all is archived", lambda: lab.sql(primary, f"SELECT EXISTS ({pending})") == "f", 2 * PATIENCE_S)
     copy = "/var/lib/postgresql/restored"
     options = f"-c config_file={lab.etc}/postgresql.conf -c data_directory={copy} -c port=5499 -c listen_addresses= -c external_pid_file="

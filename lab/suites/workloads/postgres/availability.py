@@ -1,4 +1,4 @@
-"""The benchmark `availability`: one series of outages, played to sitegate and to Patroni, each with its own defaults."""
+"""The benchmark `availability`: one series of outages, played to sitegate and to Patroni, each in two set-ups."""
 
 import itertools
 import time
@@ -6,10 +6,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from lab.rig.bare_hosts import SITES
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.suites.workloads.postgres.commits import Client, overlaps
-from lab.suites.workloads.postgres.lab import PostgresLab
+from lab.suites.workloads.postgres.lab import MANUAL, VERSION, PostgresLab
 from lab.suites.workloads.postgres.patroni import Patroni
 from lab.suites.workloads.postgres.scenarios import Figures
 
@@ -19,6 +20,7 @@ OUTAGE_S = 0.5
 SETTLE_S = 12
 # How long the standby has been down when the third host is patched, and how long that takes.
 STANDBY_DOWN_S, PATCHING_S = 40, 30
+TUNED = "10s"
 
 
 class Series:
@@ -73,10 +75,29 @@ class Series:
         self.lab.reconnect()
 
 
+def tune(lab: PostgresLab) -> None:
+    """Gives the formation the plans and the timers that `create` writes with `--failover-within`."""
+    create = MANUAL.commands("sitegate create")[0][1].replace(f"/{VERSION}/", f"/{lab.version}/")
+    lab.do("$", f"{create} --failover-within {TUNED} --dir tuned")
+    for site in SITES:
+        lab.do("$", f"scp tuned/hosts/{site}/fenced.toml root@{site}:/etc/sitegate/ && ssh root@{site} sitegate reload")
+    lab.do("$", "scp tuned/formation.toml root@paris:tuned.toml && ssh root@paris sitegate config apply tuned.toml")
+    # A lease keeps its length until the ticket moves.
+    lab.move_to(lab.heal()[1])
+
+
 def availability(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     expect(lab.options.patroni, "--patroni names the program")
-    ours = Series(lab, lab.writing, lab.heal).play()
-    ours |= {"lost": len(lab.lost(lab.heal()[0])), "overlaps": len(overlaps(lab.writing.commits()))}
-    with Patroni(lab, {}) as patroni:
-        theirs = Series(lab, patroni.client, patroni.heal).play() | patroni.harm()
-    return {"sitegate": ours, "patroni": theirs, "ratio": round(ours["down_s"] / theirs["down_s"], 2)}
+
+    def ours() -> dict[str, Any]:
+        figures = Series(lab, lab.writing, lab.heal).play()
+        return figures | {"lost": len(lab.lost(lab.heal()[0])), "overlaps": len(overlaps(lab.writing.commits()))}
+
+    columns = {"sitegate": ours()}
+    tune(lab)
+    columns["sitegate-tuned"] = ours()
+    for name, tuning in (("patroni-sync", {"synchronous_mode": True}), ("patroni", {})):
+        with Patroni(lab, tuning) as patroni:
+            columns[name] = Series(lab, patroni.client, patroni.heal).play() | patroni.harm()
+    ratio, sync_ratio = (round(columns["sitegate"]["down_s"] / columns[name]["down_s"], 2) for name in ("patroni", "patroni-sync"))
+    return {**columns, "ratio": ratio, "sync_ratio": sync_ratio}

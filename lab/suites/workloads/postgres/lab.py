@@ -199,6 +199,9 @@ class PostgresLab(InstallLab):
         expect(done.returncode == exit_code, f"the move exits with {exit_code}, not {done.returncode}: {done.stdout}{done.stderr}")
         return str(done.stdout + done.stderr)
 
+    def may_move_to(self, host: Host) -> bool:
+        return bool(self.tiebreak.run("sitegate", "move", "db", "--to", host.name, "--dry-run", check=False).returncode == 0)
+
     @contextlib.contextmanager
     def configured(self, keys: str) -> Iterator[None]:
         """With further keys in the level at both sites."""
@@ -253,6 +256,8 @@ class PostgresLab(InstallLab):
             }
             is_reported = servers == {site: ("primary" if site == primary else "standby", "yes") for site in SITES}
             if not (primary and is_reported and status["tickets"][0]["service"] == "running"):
+                return False
+            if any(attribute["name"] == "sitegate-unready" for attribute in status["tickets"][0]["attributes"]):
                 return False
             streams = f"client_addr = '{address(self.other(self.hosts[primary]).place)}' AND state = 'streaming'"
             sql = f"SELECT count(*) FROM pg_stat_replication WHERE {streams} AND reply_time > now() - interval '2 s'"

@@ -13,12 +13,13 @@ from lab.suites.workloads.postgres import archives as postgres_archives
 from lab.suites.workloads.postgres import operations as postgres_operations
 from lab.suites.workloads.postgres import scenarios as postgres_scenarios
 from lab.suites.workloads.postgres import setups as postgres_setups
+from lab.suites.workloads.postgres import takeovers as postgres_takeovers
 from lab.suites.workloads.postgres.availability import availability
 from lab.suites.workloads.postgres.lab import MANUAL, PostgresLab
 from lab.suites.workloads.postgres.patroni import beside_patroni
 from lab.suites.workloads.postgres.random_faults import random_faults
 
-MODULES = (postgres_scenarios, postgres_setups, postgres_archives, postgres_operations)
+MODULES = (postgres_scenarios, postgres_setups, postgres_archives, postgres_operations, postgres_takeovers)
 SCENARIOS = {
     each.__name__.replace("_", "-"): each
     for each in (*(scenario for module in MODULES for scenario in module.SCENARIOS), random_faults, beside_patroni, availability)

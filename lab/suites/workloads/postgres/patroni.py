@@ -95,7 +95,7 @@ class Patroni:
         lab.stop_server(lab.other(self.primary))
         install(lab, self.tuning)
         lab.sql(self.heal()[0], SCHEMA, port=PORT)
-        self.client = lab.new_client("patroni-commits", PORT)
+        self.client = lab.new_client(f"patroni-commits-{time.time():.0f}", PORT)
         return self
 
     def __exit__(self, *_: object) -> None:

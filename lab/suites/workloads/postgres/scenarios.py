@@ -92,11 +92,8 @@ def move_to_dead(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """Refused before the primary stops, whether the standby hangs or is down."""
     token = lab.tiebreak.ticket("db")["token"]
 
-    def is_refused() -> bool:
-        return bool(lab.tiebreak.run("sitegate", "move", "db", "--to", standby.name, "--dry-run", check=False).returncode == 1)
-
     def expect_refusal() -> None:
-        until("a dry run is refused", is_refused, PATIENCE_S)
+        until("a dry run is refused", lambda: not lab.may_move_to(standby), PATIENCE_S)
         lab.move_to(standby, 1)
 
     lab.signal(standby, "STOP")
@@ -397,7 +394,7 @@ def other_cluster(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     standby.run("sh", "-c", 'rm -r "$1" && mv "$0" "$1"', other, lab.data)
     standby.run("systemctl", "start", "sitegate-postgres")
     lab.expect_problem("postgres-degraded", f"holds another cluster than {primary.name}")
-    lab.stop_server(standby)
+    until("its server is stopped", lambda: not lab.pids(standby, "bin/postgres"), PATIENCE_S)
     standby.run("rm", "-r", lab.data)
     return None
 

@@ -3,6 +3,7 @@
 import contextlib
 import shutil
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from lab.rig.hosts import PATIENCE_S, Host, expect
@@ -28,7 +29,9 @@ def restarted_with(lab: PostgresLab, settings: str) -> Iterator[None]:
         for host in lab.sites:
             host.run("sh", "-c", script, settings)
         for _ in lab.sites:
-            lab.move_to(lab.heal()[1])
+            standby = lab.heal()[1]
+            until("a move would keep all slots", partial(lab.may_move_to, standby), PATIENCE_S)
+            lab.move_to(standby)
         lab.heal()
 
     restart_after(f'echo "$0" >{file}')
