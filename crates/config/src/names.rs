@@ -102,7 +102,7 @@ pub fn parse_ticket(text: &str) -> Result<TicketName, Rejected> {
 /// What is wrong with it, and what may be written.
 pub fn parse_attribute(text: &str) -> Result<String, Rejected> {
     check(text, "an attribute", "-_.")?;
-    if is_foreign(text) {
+    if is_foreign(text) && text != sitegate_protocol::UNREADY {
         let cause = format!("the attribute name `{text}` is reserved or invalid in Pacemaker");
         let hint =
             "start with a letter, and avoid the names that Pacemaker and sitegate use for a ticket's state";

@@ -57,6 +57,7 @@ mutants! {
         GuardForgottenAtStart = "guard-forgotten-at-start": "a restarted acceptor guards no lease";
         GuardNotRenewed = "guard-not-renewed": "heartbeats renew nothing at the acceptor";
         GuardIgnored = "guard-ignored": "a candidate is promised during another's lease";
+        ReleaseCountsAsRival = "release-counts-as-rival": "the target of a move backs off after the release has outbid it";
         ReleasedLeaseAwaited = "released-lease-awaited": "a candidate that a release has outbid waits for the end of the released lease";
         WillingByOldCheck = "willing-by-old-check": "a site agrees to a move by a check that passed many seconds ago";
         PausedHandedOver = "paused-handed-over": "a holder gives a paused ticket up for a site that may not take it";

@@ -152,3 +152,13 @@ async fn an_attribute_writer_reaches_only_its_ticket_and_only_while_it_is_listed
     allow("");
     assert!(!socket.exists());
 }
+
+#[test]
+fn a_site_that_a_job_reports_as_not_ready_is_no_target_of_a_move() {
+    let formation = Formation::start();
+    formation.ok("lyon", "attr set db sitegate-unready yes");
+    formation.wait_until("paris", "the forecast", |status| status.to_string().contains("lyon is not ready"));
+    formation.fails("paris", "move db --to lyon", 1, &["lyon is not ready"]);
+    formation.ok("paris", "attr delete db sitegate-unready --site lyon");
+    formation.ok("paris", "move db --to lyon");
+}

@@ -175,7 +175,6 @@ impl<'a> Reporter<'a> {
             (ROLE, Some(finding.role.to_string())),
             (MODE, Some(mode.to_string())),
             (PROBLEM, problem.map(|text| fitted(&text, PROBLEM_BYTES_MAX))),
-            (UNREADY, is_unready.then(|| "yes".to_owned())),
             (RESTART, finding.pending_restart.as_ref().map(|names| fitted(names, RESTART_BYTES_MAX))),
         ];
         Peer(self.server).learn_port(&view)?;
@@ -188,6 +187,8 @@ impl<'a> Reporter<'a> {
                 wanted.push((name, Some((lag - lag % LAG_STEP_MIN).to_string())));
             }
         }
+        // It comes last, because a member of an earlier release refuses it.
+        wanted.push((UNREADY, is_unready.then(|| "yes".to_owned())));
         for (name, value) in wanted.into_iter().filter(|(name, value)| stored(name) != value.as_deref()) {
             self.marks.report(name, value.clone()).await?;
             if let Some(problem) = value.filter(|_| name == PROBLEM) {

@@ -205,6 +205,9 @@ impl<'a> Standby<'a> {
         };
         let is_down = matches!(local, Local::Down);
         let is_revoked = view.is_some_and(|view| view.ticket.wanted == Wanted::Revoked);
+        let identity = self.identity(view, is_peer_holder).ok();
+        // Any other cluster has to start, so that it can be examined.
+        let is_marked = identity.is_some_and(|it| it.marked.is_none_or(|marked| marked == it.cluster.system));
         let bypassed_at = self.memory.bypassed_at.unwrap_or_else(Instant::now);
         self.memory.bypassed_at = bypass::is_on(server)?.then_some(bypassed_at);
         Ok(Observed {
@@ -212,8 +215,8 @@ impl<'a> Standby<'a> {
             starts: self.memory.starts.attempts,
             is_start_due: self.memory.starts.is_due(),
             has_leftovers: is_down && !processes::of(server.data_dir())?.is_empty(),
-            may_rest: is_down && is_revoked && server.is_stopped_primary().await,
-            is_foreign: self.identity(view, is_peer_holder).is_ok_and(Identity::is_foreign),
+            may_rest: is_down && is_revoked && is_marked && server.is_stopped_primary().await,
+            is_foreign: identity.is_some_and(Identity::is_foreign),
             is_restored: server.is_restored(),
             is_fresh_copy: server.has_file("backup_label"),
             has_wrong_limits: self.has_wrong_limits().await?,

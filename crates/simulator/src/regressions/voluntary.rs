@@ -75,6 +75,19 @@ fn the_last_holder_resumes_at_once_if_the_target_of_a_move_drops_out() {
 }
 
 #[test]
+fn the_target_of_a_move_does_not_back_off_from_the_release() {
+    let mut s = Stage::with_replica();
+    for (from, to) in [(PARIS, LYON), (LYON, PARIS)].repeat(4) {
+        s.run(5 * SECOND);
+        s.ask(TIEBREAK, Command::Move(db(), id_of(to)));
+        s.wait_for(20 * SECOND, "the release", |s| {
+            s.ownership(from).held().is_none_or(|it| it.site != id_of(from))
+        });
+        s.wait_for(100 * MS, "the target acquires", |s| s.state(to) == LocalState::Held);
+    }
+}
+
+#[test]
 fn a_drill_is_cancelled_until_its_deadline_and_taken_back_after_it() {
     for is_fenced in [false, true] {
         let mut s = Stage::with_replica();

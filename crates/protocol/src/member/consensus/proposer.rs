@@ -326,7 +326,11 @@ impl Proposer {
             contention.until = contention.until.plus(step.times(u64::from(round.rank.max(1))));
             if let Some((_, until)) = round.leased.values().min_by_key(|(_, until)| *until) {
                 // Somebody renews a lease: trying before it can end would only outbid what its holder has to say.
-                contention.leased_until = until.minus(step.times(2));
+                // If the holder's release has outbid this round, there is no rival, and the pause ends with the lease.
+                contention.leased_until = until.minus(step.times(2)).max(contention.until);
+                if !planted!(ReleaseCountsAsRival) {
+                    contention.until = now.boot;
+                }
             }
         }
         self.end(cx, key);
