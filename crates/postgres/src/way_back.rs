@@ -43,12 +43,16 @@ pub(crate) fn is_pending(server: &Server) -> bool {
     server.state.durable_file(FILE).exists()
 }
 
-/// Call it with the lock, while the gate is closed. Returns whether the other site may take over again.
-pub(crate) async fn take(server: &Server, marks: &Marks) -> Result<bool> {
+/// Whether it was opened, and no promotion has begun a timeline since.
+pub(crate) fn is_open(server: &Server) -> Result<bool> {
     let stored = durable::read(&server.state.durable_file(FILE))?;
     let before: Option<Unpromoted> = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    let is_unpromoted = before.is_some() && before == Some(Unpromoted::of(server)?);
-    let is_given_back = is_unpromoted && marks.give_back().await?;
+    Ok(before.is_some() && before == Some(Unpromoted::of(server)?))
+}
+
+/// Call it with the lock, while the gate is closed. Returns whether the other site may take over again.
+pub(crate) async fn take(server: &Server, marks: &Marks) -> Result<bool> {
+    let is_given_back = is_open(server)? && marks.give_back().await?;
     if is_given_back {
         server.state.set(Flag::Replicated, true)?;
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sitegate_api::postgres::InSync;
 use sitegate_host::lock::Locked;
 use sitegate_host::outln;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::control::{INHERITED_LIMITS, raised_limits_sql};
 use crate::error::{Error, Result};
@@ -135,14 +135,12 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     if server.state.gate()?.is_none_or(|gate| gate.token != token) {
         return Err(Error::Blocked("the gate was closed before the promotion".to_owned()));
     }
-    let has_inherited_limits = tokio::select! {
-        promoted = end_recovery(&server, Duration::ZERO) => promoted?,
-        // A restore needs its archive. Any other standby has every acknowledged commit in its own WAL.
-        () = archive_hangs(&server), if !server.is_restored() => {
-            outln!("restore_command hangs; restarting the standby without the WAL archive");
-            bypass::begin(&server).await?;
-            end_recovery(&server, AGENT_WITHIN).await?
-        }
+    let late = || Err(Error::Blocked("the promotion has taken too long".to_owned()));
+    // The rest of the time is for the way back.
+    let promoted = timeout(within * 9 / 10, end_recovery_in_time(&server)).await.unwrap_or_else(|_| late());
+    let has_inherited_limits = match promoted {
+        Ok(has_inherited_limits) => has_inherited_limits,
+        Err(error) => return Err(retreat(&server, error).await),
     };
     way_back::close(&server)?;
     // Beside standby.signal, PostgreSQL leaves it, and every clone would inherit it.
@@ -154,6 +152,38 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
         server.connect_when_up(AGENT_WITHIN).await?;
     }
     Ok("promoted".to_owned())
+}
+
+/// Gives the other site its mark back before the start fails. The site then finds a successor, and does not try again itself.
+async fn retreat(server: &Server, error: Error) -> Error {
+    let give_back = async {
+        // `take` looks again, when the server can no longer be promoted.
+        Ok::<_, Error>(
+            way_back::is_open(server)? && {
+                server.state.fence().await?;
+                way_back::take(server, &Marks::new(&server.instance)).await?
+            },
+        )
+    };
+    if !give_back.await.unwrap_or(false) {
+        return error;
+    }
+    Error::Blocked(format!(
+        "the promotion failed before any commit, so {} can take over again; see `journalctl -u sitegate-postgres`: {error}",
+        server.instance.peer
+    ))
+}
+
+async fn end_recovery_in_time(server: &Server) -> Result<bool> {
+    tokio::select! {
+        promoted = end_recovery(server, Duration::ZERO) => promoted,
+        // A restore needs its archive. Any other standby has every acknowledged commit in its own WAL.
+        () = archive_hangs(server), if !server.is_restored() => {
+            outln!("restore_command hangs; restarting the standby without the WAL archive");
+            bypass::begin(server).await?;
+            end_recovery(server, AGENT_WITHIN).await
+        }
+    }
 }
 
 async fn archive_hangs(server: &Server) {

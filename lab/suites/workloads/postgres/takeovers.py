@@ -52,7 +52,7 @@ def not_ready(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 def failed_promotion(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """The standby cannot create the first file of its timeline."""
     until("a move is possible", lambda: lab.may_move_to(standby), PATIENCE_S)
-    with changed(standby, f"mkdir {lab.data}/pg_wal/xlogtemp.$(pgrep --full '^postgres.* startup')", f"rm -rf {lab.data}/pg_wal/xlogtemp.*"):
+    with changed(standby, f"chmod 500 {lab.data}/pg_wal", f"chmod 700 {lab.data}/pg_wal"):
         return paused(lab, lambda: lab.move_to(standby, 7), primary)
 
 
