@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use rustix::process::Signal;
 use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_host::lock::Locked;
@@ -114,7 +113,7 @@ impl<'a> Standby<'a> {
         Ok(self.finding(observed.condition(), asked.and_then(Result::err)))
     }
 
-    /// Kills a primary without the ticket, and stops a standby whose directory was moved away, which would keep the port.
+    /// Kills a primary without the ticket, and a standby whose directory was moved away, which would keep the port.
     async fn end_wrong_servers(&mut self) -> Result<()> {
         let state = &self.server.state;
         if state.has_stray_primary()? {
@@ -125,11 +124,13 @@ impl<'a> Standby<'a> {
             }
         }
         let directory = DirectoryId::of(self.server.data_dir())?;
-        if let Some((postmaster, _)) = self.postmaster.take_if(|(_, its)| Some(*its) != directory)
+        if let Some((postmaster, moved)) = self.postmaster.take_if(|(_, its)| Some(*its) != directory)
+            && processes::is_alive(postmaster)
             && !state.has(Flag::Maintenance)
         {
             self.session = None;
-            processes::signal(postmaster, Signal::INT)?;
+            // A shutdown would write its control file into the directory that has its path now.
+            moved.kill_all().await?;
         }
         Ok(())
     }
