@@ -1,4 +1,4 @@
-//! An arming, from the protocol's order to the deadman and back (docs/dev/protocol.md, "Arming").
+//! The order that arms a resource, and its confirmation (docs/dev/protocol.md, "Arming").
 
 use crate::name::Name;
 use crate::time::Deadline;
@@ -9,8 +9,8 @@ use crate::token::Token;
 pub struct Arming {
     /// The resource, which has the name of the ticket that gates it.
     pub resource: Name,
-    /// The token of the tenure.
+    /// The token of the lease.
     pub token: Token,
-    /// In a request the deadline to set; in a confirmation the deadline in force.
+    /// In a request, the deadline to set. In a confirmation, the deadline in force.
     pub deadline: Deadline,
 }

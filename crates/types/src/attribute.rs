@@ -1,9 +1,10 @@
-//! Names of attributes of tickets.
+//! The names of ticket attributes.
 
-/// Whether a cluster cannot keep an attribute of that name with its ticket: the name is Pacemaker's or sitegate's own there, or none in XML.
+/// Whether Pacemaker cannot store a ticket attribute with this name, because Pacemaker or sitegate uses the
+/// name in the CIB, or because it is not valid in XML.
 #[must_use]
 pub fn is_foreign(name: &str) -> bool {
-    /// Of a `ticket_state`, beside those that begin with `sitegate-`.
+    /// The reserved attributes of a `ticket_state`, apart from those that begin with `sitegate-`.
     const OWN: [&str; 8] =
         ["booth-cfg-name", "expires", "granted", "id", "last-granted", "owner", "standby", "term"];
     let begins = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');

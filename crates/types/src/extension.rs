@@ -1,4 +1,4 @@
-//! Deadlines as clients of the fence daemon set them.
+//! Requests that extend the deadlines of armed resources.
 
 use alloc::vec::Vec;
 
@@ -8,40 +8,40 @@ use crate::name::Name;
 use crate::time::Deadline;
 use crate::token::Token;
 
-/// Names a cohort: armed resources that share a deadline, which is set for all of them at once. No number is given twice between two
-/// boots of the machine, whether or not the fence daemon is restarted.
+/// Identifies a cohort: armed resources whose shared deadline is extended by one request. An id is not reused
+/// until the host reboots, even if the fence daemon restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CohortId(pub u64);
 
-/// One deadline for a number of armed resources.
+/// A new deadline for several armed resources.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Form", into = "Form")]
 pub struct Extension {
     /// The deadline to set.
     pub deadline: Deadline,
-    /// Whose.
+    /// The resources that get the deadline.
     pub whose: Whose,
 }
 
-/// Resources that get the same deadline.
+/// The resources that an [`Extension`] applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Whose {
-    /// These, each with its armed token.
+    /// These resources, each with its armed token.
     Each(Vec<(Name, Token)>),
-    /// These, which are a cohort from now on. The answer says which.
+    /// These resources, which become a cohort. The reply has the cohort's id.
     Together(Vec<(Name, Token)>),
-    /// Those of this cohort.
+    /// The members of this cohort.
     Cohort(CohortId),
 }
 
 impl Extension {
-    /// Sets the deadline of each of these, with its armed token.
+    /// Sets the deadline of each resource, which is given with its armed token.
     #[must_use]
     pub const fn each(deadline: Deadline, resources: Vec<(Name, Token)>) -> Self {
         Self { deadline, whose: Whose::Each(resources) }
     }
 
-    /// The resources that it names.
+    /// The resources that the request lists; none for a cohort.
     #[must_use]
     pub fn named(&self) -> &[(Name, Token)] {
         match &self.whose {
@@ -51,7 +51,7 @@ impl Extension {
     }
 }
 
-/// As it is written.
+/// The serialized form of an [`Extension`].
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Form {

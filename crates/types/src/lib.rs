@@ -1,6 +1,7 @@
-//! What the parts of sitegate speak in: names of tickets, tokens, the two clocks, deadlines, and how resources stand.
+//! The types that all parts of sitegate share: ticket names, tokens, the two clocks, deadlines, and the
+//! states of resources.
 //!
-//! Types, and what can be told from them alone; in the form that they have on sockets and disks.
+//! Their serialized forms are used on sockets and disks.
 
 #![no_std]
 

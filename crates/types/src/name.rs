@@ -1,4 +1,5 @@
-//! Names that stand in file names, environment variables and logs, and so are checked once, on the way in.
+//! Names and reasons. They appear in file names, environment variables and logs, so they are validated when
+//! they are created.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -14,27 +15,29 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub const NAME_BYTES_MAX: usize = 64;
 /// Names up to this length are stored inline.
 const SHORT_BYTES_MAX: usize = 16;
-/// The longest reason of a fence order, in bytes: one log line, one environment variable.
+/// The longest reason for a fence, in bytes. It must fit into a log line and an environment variable.
 pub const REASON_BYTES_MAX: usize = 200;
 
-/// The name of a ticket, and of the resource that it gates: 1 to 64 of `A-Z a-z 0-9 . _ - /`, but not `.` or `..`. Configurations
-/// of formations take one byte less, as booth does; an armed resource whose name has 64 must still be fenced.
+/// The name of a ticket, and of the resource that it gates: 1 to 64 of `A-Z a-z 0-9 . _ - /`, but not `.` or
+/// `..`. A formation's configuration allows one byte less, as booth does, but an armed resource whose name
+/// has 64 must still be fenced.
 ///
-/// In the order of their texts. Ten thousand of them stand in many maps, so each has a number, which is all that is hashed and tells
-/// it from all others without a look at other memory.
+/// Names sort as their texts do. Many maps hold ten thousand names, so each name has 16 inline bytes. Only
+/// those are hashed, and they usually tell two names apart without following a pointer.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Name {
-    /// A short name itself, padded with zeros, which no name contains. Of a long one the first 8 bytes, and a hash of all.
+    /// A short name, padded with zeros, which no name contains. For a long name, its first 8 bytes and a hash
+    /// of the whole.
     number: [u8; SHORT_BYTES_MAX],
     /// A long name, padded with zeros. Its fixed size keeps the pointer thin.
     long: Option<Arc<[u8; NAME_BYTES_MAX]>>,
 }
 
 impl Name {
-    /// The name, checked.
+    /// Validates a name.
     ///
     /// # Errors
-    /// [`NameError`] if it is empty, too long or holds another character.
+    /// [`NameError`] if the name is empty, too long, or has a character that is not allowed.
     pub fn new(name: &str) -> Result<Self, NameError> {
         let good = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-' | b'/');
         let fits = (1..=NAME_BYTES_MAX).contains(&name.len()) && !matches!(name, "." | "..");
@@ -56,13 +59,13 @@ impl Name {
         Self { number, long: Some(Arc::new(text)) }
     }
 
-    /// As text.
+    /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         str::from_utf8(self.as_bytes()).expect("names are ASCII")
     }
 
-    /// The bytes of its text.
+    /// The bytes of the name, without padding.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         let padded = self.padded();
@@ -73,10 +76,10 @@ impl Name {
         self.long.as_deref().map_or(&self.number, |text| text)
     }
 
-    /// As a single component of a path, different for different names.
+    /// The name as one component of a path. Different names give different components.
     #[must_use]
     pub fn file_name(&self) -> String {
-        // No name holds a `%` itself.
+        // No name contains a `%`, so the escape is unambiguous.
         self.as_str().replace('/', "%2f")
     }
 }
@@ -148,10 +151,10 @@ impl fmt::Display for Name {
 pub struct Reason(Arc<str>);
 
 impl Reason {
-    /// The reason, checked.
+    /// Validates a reason.
     ///
     /// # Errors
-    /// [`NameError`] if it is empty, too long or holds a control character.
+    /// [`NameError`] if the reason is empty, too long, or has a control character.
     pub fn new(reason: &str) -> Result<Self, NameError> {
         if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.chars().any(char::is_control) {
             return Err(NameError::Reason);
@@ -165,25 +168,28 @@ impl Reason {
         Self("deadline".into())
     }
 
-    /// It was armed or being fenced when the fence daemon (or the host) went down, and no receipt tells how it ended.
+    /// The resource was armed or being fenced when the fence daemon or the host went down, and it has no
+    /// receipt.
     #[must_use]
     pub fn not_receipted() -> Self {
         Self("not-receipted".into())
     }
 
-    /// It was found running although nothing was armed: enabled at boot, say, or started by hand.
+    /// The resource was found running while it was not armed, for example because it was started at boot or
+    /// by hand.
     #[must_use]
     pub fn stray() -> Self {
         Self("runs-without-ticket".into())
     }
 
-    /// Whether the site gives the ticket up by itself or by command, so that its lease is safe.
+    /// Whether the site gives the ticket up voluntarily or on a command. Its lease is then still being
+    /// renewed.
     #[must_use]
     pub fn is_voluntary(&self) -> bool {
         ["release", "unhealthy"].contains(&self.as_str())
     }
 
-    /// As text.
+    /// The reason as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -210,16 +216,16 @@ impl fmt::Display for Reason {
     }
 }
 
-/// A name or reason that cannot be one; its writer's fault.
+/// An invalid name or reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Not the name of a ticket or resource.
+    /// An invalid name for a ticket or resource.
     #[error("\"{name}\" is not a resource name: use 1 to {NAME_BYTES_MAX} of A-Z a-z 0-9 . _ - /")]
     Resource {
         /// The name as it was given, cut to [`NAME_BYTES_MAX`] characters.
         name: String,
     },
-    /// Not a reason.
+    /// An invalid reason.
     #[error("a reason must be one line of 1 to {REASON_BYTES_MAX} bytes")]
     Reason,
 }

@@ -1,4 +1,4 @@
-//! What the deadman and its clients say to each other about resources, in the form it has on the socket.
+//! The states, events and refusals of resources, as the fence daemon sends them to its clients.
 
 use alloc::string::String;
 
@@ -8,104 +8,104 @@ use crate::name::{Name, Reason};
 use crate::time::{Deadline, Now};
 use crate::token::{Incarnation, Token};
 
-/// What the `start` and `stop` programs of an armed resource have done so far.
+/// The progress of the `start` and `stop` hooks of an armed resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Activity {
-    /// Nothing was started in this tenure.
+    /// Nothing was started under this lease.
     Idle,
-    /// `start` runs.
+    /// `start` is running.
     Starting,
     /// `start` has succeeded.
     Started,
-    /// `stop` runs.
+    /// `stop` is running.
     Stopping,
     /// `stop` has succeeded.
     Stopped,
-    /// `start` or `stop` failed, and why.
+    /// `start` or `stop` has failed, for this reason.
     Failed(String),
-    /// The fence daemon went down while `start` or `stop` ran; how it ended is unknown.
+    /// The fence daemon went down while `start` or `stop` was running, so the hook's result is unknown.
     Interrupted,
 }
 
 /// How it was proven that a resource no longer runs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Proof {
-    /// What succeeded, for people: the driver and what it reported.
+    /// The driver that succeeded and its report, for people.
     pub what: String,
-    /// Wall clock when it did, milliseconds since 1970; for people only, nothing is decided by it.
+    /// The time of the proof in milliseconds since 1970. It is only shown to people.
     pub unix_ms: u64,
 }
 
-/// The durable record that nothing of `resource` from a tenure with a token up to `token` runs at this site.
+/// The durable record that `resource` no longer runs at this site under any token up to `token`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Receipt {
     /// The resource.
     pub resource: Name,
-    /// The largest token it covers; every smaller one is covered too.
+    /// The largest token that the receipt covers. It covers all smaller tokens too.
     pub token: Token,
-    /// Why it was fenced.
+    /// Why the resource was fenced.
     pub reason: Reason,
-    /// The level of the plan that succeeded, counted from 1; null if the resource is `unfenced` and its processes
-    /// being killed was all there was to do.
+    /// The level of the plan that succeeded, counted from 1. Null if the resource is `unfenced`, so that only
+    /// its processes were killed.
     pub level: Option<u32>,
-    /// What proved it.
+    /// The proof that the resource has stopped.
     pub proof: Proof,
     /// When the fence began.
     pub began: Now,
-    /// When the proof was in.
+    /// When the proof was complete.
     pub ended: Now,
 }
 
-/// Why a request was not followed. Whatever it asked for has not happened and will not.
+/// Why the fence daemon refused a request. A refused request has no effect, now or later.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "code", rename_all = "kebab-case")]
 pub enum Refusal {
     /// `fenced.toml` has no such resource.
     #[error("no such resource: add [resource.NAME] to fenced.toml and reload sitegate-fenced")]
     UnknownResource,
-    /// Nothing is armed.
+    /// The resource is not armed.
     #[error("the resource is not armed")]
     NotArmed,
-    /// Another token is armed.
+    /// The resource is armed with another token.
     #[error("the resource is armed with token {armed}")]
     ArmedOtherwise {
         /// The token that is armed.
         armed: Token,
     },
-    /// A fence of the resource runs; the token asked for is over or has to wait.
+    /// The resource is being fenced. The requested token has either ended, or must wait for the fence.
     #[error("the resource is being fenced (token {fencing})")]
     BeingFenced {
         /// The token being fenced.
         fencing: Token,
     },
-    /// There is a receipt for this token or a later one: its tenure is over for good.
+    /// There is a receipt for this token or a later one, so the lease has ended for good.
     #[error("the resource was fenced up to token {receipted}")]
     AlreadyFenced {
         /// The token of the last receipt.
         receipted: Token,
     },
-    /// A newer incarnation of the client has spoken for this tenure.
+    /// A newer incarnation of the client has sent a request for this lease.
     #[error("a newer instance of the client (incarnation {newest}) has taken over")]
     OlderIncarnation {
         /// The newest incarnation seen.
         newest: Incarnation,
     },
-    /// The deadline asked for has passed on one of the clocks.
+    /// The requested deadline has passed on at least one clock.
     #[error("the deadline has already passed")]
     DeadlinePast,
-    /// `stop` runs, or, for what wants to join, has succeeded.
+    /// `stop` is running. A request to join is also refused after `stop` has succeeded.
     #[error("the resource is being stopped")]
     Stopping,
-    /// The configuration does not let this user do that.
+    /// The configuration does not allow this user to make the request.
     #[error(
         "permission denied for user {uid}: add the user to the resource's `join` or to allow-uid in fenced.toml, and reload"
     )]
     NotAllowed {
-        /// Who asked.
+        /// The user who made the request.
         uid: u32,
     },
-    /// The fence daemon cannot write its state: nothing new may be armed until that is repaired.
+    /// The fence daemon cannot write its state, and arms nothing until that is repaired.
     #[error("sitegate-fenced cannot write its state: {cause}")]
     StoreFailed {
         /// The failure, naming the file.
@@ -113,57 +113,56 @@ pub enum Refusal {
     },
 }
 
-/// Something that happened to a resource. Each is the answer to the requests that wait for it, and is pushed to
-/// clients that watch.
+/// An event of a resource. It answers the requests that wait for it, and is pushed to the clients that watch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Notice {
-    /// Armed, durably; from here on the deadline decides.
+    /// The arming is durable. From now on, the resource is fenced when its deadline passes.
     Armed {
         /// The resource.
         resource: Name,
-        /// Its token.
+        /// The armed token.
         token: Token,
         /// The deadline in force.
         deadline: Deadline,
     },
-    /// The deadline in force is now this one.
+    /// The deadline has been extended.
     Extended {
         /// The resource.
         resource: Name,
-        /// Its token.
+        /// The armed token.
         token: Token,
         /// The deadline in force.
         deadline: Deadline,
     },
-    /// `start` ended.
+    /// `start` has ended.
     Started {
         /// The resource.
         resource: Name,
-        /// Its token.
+        /// The armed token.
         token: Token,
-        /// Null if it succeeded, else why not.
+        /// Why `start` failed; null if it succeeded.
         failed: Option<String>,
     },
-    /// `stop` ended.
+    /// `stop` has ended.
     Stopped {
         /// The resource.
         resource: Name,
-        /// Its token.
+        /// The armed token.
         token: Token,
-        /// Null if it succeeded, else why not.
+        /// Why `stop` failed; null if it succeeded.
         failed: Option<String>,
     },
-    /// A fence has begun: the tenure is over.
+    /// A fence has begun, which ends the lease.
     Fencing {
         /// The resource.
         resource: Name,
         /// The token being fenced.
         token: Token,
-        /// Why.
+        /// Why the resource is fenced.
         reason: Reason,
     },
-    /// A level of the plan failed or overran; the next one is tried.
+    /// A level of the plan has failed or timed out. The next level is tried.
     LevelFailed {
         /// The resource.
         resource: Name,
@@ -171,7 +170,7 @@ pub enum Notice {
         token: Token,
         /// The level, counted from 1.
         level: u32,
-        /// Why it failed.
+        /// Why the level failed.
         why: String,
     },
     /// All levels failed. The plan starts over after a pause.
@@ -180,17 +179,17 @@ pub enum Notice {
         resource: Name,
         /// The token being fenced.
         token: Token,
-        /// How many times the whole plan has failed by now.
+        /// How many times the whole plan has failed so far.
         rounds: u32,
         /// Why the last level failed.
         why: String,
     },
-    /// The resource no longer runs here, durably recorded.
+    /// The resource no longer runs here, and its receipt is durable.
     Receipt(Receipt),
 }
 
 impl Notice {
-    /// The resource it is about.
+    /// The resource that the notice is about.
     #[must_use]
     pub fn resource(&self) -> &Name {
         match self {
@@ -206,68 +205,68 @@ impl Notice {
     }
 }
 
-/// What a resource does.
+/// The state of a resource in the fence daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum State {
-    /// Nothing is armed.
+    /// The resource is not armed.
     Unarmed,
-    /// The arming is being recorded.
+    /// The arming is being written to disk.
     Arming {
-        /// Its token.
+        /// The token being armed.
         token: Token,
     },
-    /// Armed.
+    /// The resource may run until its deadline.
     Armed {
-        /// The token.
+        /// The armed token.
         token: Token,
-        /// The newest incarnation of the client that has spoken for it.
+        /// The newest incarnation of the client that has sent a request for this lease.
         incarnation: Incarnation,
         /// The deadline in force.
         deadline: Deadline,
-        /// What was started.
+        /// The progress of the `start` and `stop` hooks.
         activity: Activity,
     },
-    /// Being fenced.
+    /// The resource is being fenced.
     Fencing {
         /// The token being fenced.
         token: Token,
-        /// Why.
+        /// Why the resource is fenced.
         reason: Reason,
-        /// Since when.
+        /// When the fence began.
         began: Now,
         /// How many times the whole plan has failed.
         rounds: u32,
-        /// What it is at.
+        /// The current phase of the fence.
         phase: Phase,
     },
 }
 
-/// What a fence is at.
+/// A phase of a fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// Killing what was started.
+    /// Killing the resource's processes.
     Killing,
-    /// Waiting until fewer other plans run.
+    /// Waiting, because too many other plans are running.
     Waiting,
-    /// Running this level, counted from 1, or making sure after it that nothing is left.
+    /// Running this level, counted from 1, or checking afterwards that no process is left.
     Level(u32),
-    /// Recording the receipt.
+    /// Writing the receipt to disk.
     Recording,
-    /// All levels have failed; resting before starting over.
+    /// All levels have failed. The plan starts over after this pause.
     Paused,
 }
 
-/// The state of a started resource.
+/// The health of a started resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It runs.
+    /// The service is running.
     Up,
-    /// Its service manager is stopping or starting it; the text names the part.
+    /// The service manager is stopping or starting the service. The text names the affected part.
     Changing(String),
-    /// It does not run, and why.
+    /// The service is not running, for this reason.
     Down(String),
-    /// It does not run, and nothing on the host is going to restart it.
+    /// The service is not running, and nothing on the host is going to restart it.
     Ended(String),
 }

@@ -1,4 +1,5 @@
-//! What the nodes of a site and its seat tell each other, and what the seat stores (docs/dev/protocol.md, "The roll").
+//! The messages between the nodes of a site and its seat, and the seat's stored roll (docs/dev/protocol.md,
+//! "The roll").
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -10,43 +11,44 @@ use crate::name::Name;
 use crate::time::Span;
 use crate::token::Token;
 
-/// A node. A machine that takes over another one's name has another identity, so it cannot hand in that one's receipts.
+/// A node. A machine that takes over another's name has a different identity, so it cannot submit the other's
+/// receipts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Node {
-    /// What people call it.
+    /// The node's name, for people.
     pub name: String,
-    /// Random, and kept on the node's disk.
+    /// A random number that is stored on the node's disk.
     pub identity: u32,
 }
 
-/// A deputy's question.
+/// The report with which a deputy polls the seat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Who asks.
+    /// The node that reports.
     pub node: Node,
-    /// The newest version of the roll that it has seen; 0 for none.
+    /// The newest version of the roll that the node has seen; 0 for none.
     pub seen: u64,
-    /// Whether it will ask no more.
+    /// Whether this is the node's last report.
     pub leaves: bool,
-    /// The tickets of which it has something to say.
+    /// The state of each ticket that the node has, or wants, an enrolment for.
     pub tickets: BTreeMap<Name, Standing>,
 }
 
-/// How a ticket stands at a node.
+/// The state of a ticket at a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Standing {
     /// Nothing runs, and the node asks to be enrolled under this token.
     Enrol(Token),
-    /// Something may run under this token.
+    /// The ticket's resource may be running under this token.
     Armed(Token),
-    /// It has started under this token.
+    /// The ticket's resource has started under this token.
     Started(Token),
     /// The node's receipt. It ends an enrolment that is no newer than [`Report::seen`].
     Fenced,
 }
 
-/// The seat's answer. It is sent only when its version of the roll is durable.
+/// The seat's reply to a [`Report`]. It is sent only when its version of the roll is durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     /// The roll's version.
@@ -60,7 +62,7 @@ pub struct Answer {
 /// A ticket that is armed at the seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tenure {
-    /// Its token.
+    /// The armed token.
     pub token: Token,
     /// Whether nodes may enrol and start. Otherwise they stop.
     pub is_open: bool,
@@ -73,11 +75,11 @@ pub struct Tenure {
 /// The roll on the seat's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRoll {
-    /// Grows with every change.
+    /// Increases with every change.
     pub version: u64,
     /// Whether enrolments may be missing, because the roll was lost or replaced by an older one.
     pub is_lost: bool,
-    /// The longest time from an answer until every node that got it has fenced by itself.
+    /// The longest time from a reply until every node that received it has fenced itself.
     pub horizon: Span,
     /// The enrolled nodes of each ticket.
     pub enrolled: BTreeMap<Name, Vec<Enrolment>>,
@@ -86,13 +88,13 @@ pub struct StoredRoll {
     pub newest: Option<BTreeMap<Name, Token>>,
 }
 
-/// Something of a ticket may run on a node.
+/// The record that a ticket's resource may be running on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrolment {
     /// The node.
     pub node: Node,
-    /// The newest token that it may run under.
+    /// The newest token that the resource may be running under.
     pub token: Token,
-    /// The version of the roll that made the enrolment.
+    /// The version of the roll in which the node was enrolled.
     pub version: u64,
 }

@@ -1,6 +1,7 @@
-//! A map for what there is of every ticket: finding one costs the same however many there are.
+//! A map for per-ticket state, with lookups in constant time.
 //!
-//! With a `BTreeMap` in its place, a restart with 10 000 tickets misses the benchmark's floor (docs/performance.md).
+//! With a `BTreeMap` in its place, a restart with 10 000 tickets misses the benchmark's floor
+//! (docs/performance.md).
 
 use alloc::vec::{IntoIter, Vec};
 use core::fmt;
@@ -10,44 +11,46 @@ use core::ops::{Index, RangeBounds};
 use indexmap::IndexMap;
 use rustc_hash::FxBuildHasher;
 
-/// Entries that a table keeps room for when they are gone. Beyond that it gives back what a burst has needed.
+/// How much unused capacity a table may always keep, in entries. Beyond that, it frees the memory that a
+/// burst has needed.
 const SPARE_MAX: usize = 256;
 
-/// A hash map whose entries lie side by side.
+/// A hash map whose entries are stored contiguously.
 ///
-/// Like a `BTreeMap` it shows nothing of how it came about: it is compared, hashed and gone through in the order of its keys. That takes
-/// a sort, so it is for what is looked up often and listed seldom. Its hash has no secret: keys come from the configuration and from members.
+/// Like a `BTreeMap`, it does not reveal the order of insertion: it is compared, hashed and iterated in key
+/// order. That takes a sort, so use it for data that is often looked up and seldom listed. The hash is
+/// unkeyed, because keys come only from the configuration and from members.
 #[derive(Clone)]
 pub struct Table<K, V = ()> {
     entries: IndexMap<K, V, FxBuildHasher>,
 }
 
 impl<K: Hash + Ord, V> Table<K, V> {
-    /// An empty one, which has allocated nothing.
+    /// An empty table. It does not allocate.
     #[must_use]
     pub const fn new() -> Self {
         Self { entries: IndexMap::with_hasher(FxBuildHasher) }
     }
 
-    /// Lays the entries out in the order of their keys, without room to spare. It changes nothing but speed and size.
+    /// Stores the entries in key order, and frees unused capacity. This affects only speed and size.
     pub fn tidy(&mut self) {
         self.entries.sort_unstable_keys();
         self.entries.shrink_to_fit();
     }
 
-    /// How many entries it has.
+    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether it has none.
+    /// Whether the table has no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Whether it has `key`.
+    /// Whether the table has an entry for `key`.
     pub fn contains_key(&self, key: &K) -> bool {
         self.entries.contains_key(key)
     }
@@ -57,12 +60,12 @@ impl<K: Hash + Ord, V> Table<K, V> {
         self.entries.get(key)
     }
 
-    /// The same, to be changed.
+    /// The value of `key`, mutably.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.entries.get_mut(key)
     }
 
-    /// The same, which is made if there is none.
+    /// The value of `key`. A missing value is inserted as the default.
     pub fn or_default(&mut self, key: K) -> &mut V
     where
         V: Default,
@@ -70,49 +73,51 @@ impl<K: Hash + Ord, V> Table<K, V> {
         self.or_insert_with(key, V::default)
     }
 
-    /// The same with a value that is not the default.
+    /// The value of `key`. A missing value is inserted from `make`.
     pub fn or_insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> &mut V {
         self.grow();
         self.entries.entry(key).or_insert_with(make)
     }
 
-    /// Sets the value of `key`; gives the one that it had.
+    /// Sets the value of `key`, and returns the old one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.grow();
         self.entries.insert(key, value)
     }
 
-    /// Takes `key` out; gives its value.
+    /// Removes `key`, and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let value = self.entries.swap_remove(key)?;
         shrink(&mut self.entries);
         Some(value)
     }
 
-    /// Takes out all but those to `keep`.
+    /// Removes the entries for which `keep` is false.
     pub fn retain(&mut self, keep: impl Fn(&K, &V) -> bool) {
         self.entries.retain(|key, value| keep(key, value));
         shrink(&mut self.entries);
     }
 
-    /// A large one grows by an eighth: doubling would leave megabytes unused.
+    /// Grows a large table by an eighth, because doubling would leave megabytes unused.
     fn grow(&mut self) {
         if self.len() >= 8 * SPARE_MAX && self.len() == self.entries.capacity() {
             self.entries.reserve_exact(self.len() / 8);
         }
     }
 
-    /// The values that were put in before that of `key`, latest first: for sharing memory with them. Nothing else may depend on it.
+    /// The values that are stored before the value of `key`, nearest first. Use them only to share memory: no
+    /// behaviour may depend on this order.
     pub fn neighbours(&self, key: &K) -> impl Iterator<Item = &V> {
         self.entries[..self.entries.get_index_of(key).unwrap_or(self.len())].values().rev()
     }
 
-    /// The entries within `keys`, in their order. Looks at all there are.
+    /// The entries within `keys`, in key order. This scans the whole table.
     pub fn range(&self, keys: impl RangeBounds<K>) -> IntoIter<(&K, &V)> {
         sorted(self.entries.iter().filter(|(key, _)| keys.contains(*key)))
     }
 
-    /// The first so many entries that are `wanted`, in the order of their keys. Looks at all there are, and sorts only those.
+    /// The first `count` entries that are `wanted`, in key order. This scans the whole table, but sorts only
+    /// the result.
     pub fn first(&self, count: usize, wanted: impl Fn(&K, &V) -> bool) -> IntoIter<(&K, &V)> {
         let mut entries: Vec<_> = self.entries.iter().filter(|(key, value)| wanted(key, value)).collect();
         if count < entries.len() {
@@ -121,38 +126,39 @@ impl<K: Hash + Ord, V> Table<K, V> {
         sorted(entries.into_iter().take(count))
     }
 
-    /// All entries as they lie, which saves the sort: only for what comes out the same in any order.
+    /// All entries in storage order, which saves the sort. Use it only where the order cannot affect the
+    /// result.
     pub fn unordered(&self) -> impl Iterator<Item = (&K, &V)> {
         self.entries.iter()
     }
 
-    /// All entries, in the order of their keys.
+    /// All entries, in key order.
     pub fn iter(&self) -> IntoIter<(&K, &V)> {
         sorted(self.entries.iter())
     }
 
-    /// The same, to be changed.
+    /// All entries with mutable values, in key order.
     pub fn iter_mut(&mut self) -> IntoIter<(&K, &mut V)> {
         sorted(self.entries.iter_mut())
     }
 
-    /// All keys, in their order.
+    /// All keys, in order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> {
         self.iter().map(|(key, _)| key)
     }
 
-    /// All values, in the order of their keys.
+    /// All values, in key order.
     pub fn values(&self) -> impl Iterator<Item = &V> + Clone {
         self.iter().map(|(_, value)| value)
     }
 
-    /// The same, to be changed.
+    /// All values, mutably, in key order.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.iter_mut().map(|(_, value)| value)
     }
 }
 
-/// Gives back what a burst has needed.
+/// Frees the capacity that a burst of entries has left unused.
 pub(crate) fn shrink<K, V>(entries: &mut IndexMap<K, V, FxBuildHasher>) {
     if entries.capacity() > SPARE_MAX + 8 * entries.len() {
         entries.shrink_to(2 * entries.len());
@@ -169,7 +175,8 @@ pub(crate) fn sorted<K: Ord, V>(entries: impl Iterator<Item = (K, V)>) -> IntoIt
     entries.into_iter()
 }
 
-/// The places in the order of their keys. It knows no values, or each kind of table would add its own 5 KB of sorting code to the daemons.
+/// The indexes, sorted by their keys. It is not generic over values, or each kind of table would add 5 KB of
+/// sorting code to the daemons.
 fn order<K: Ord>(mut keys: Vec<(&K, usize)>) -> Vec<usize> {
     keys.sort_unstable_by_key(|(key, _)| *key);
     keys.into_iter().map(|(_, place)| place).collect()

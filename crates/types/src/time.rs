@@ -1,8 +1,9 @@
-//! Time as sitegate sees it: two clocks that cannot be mixed, and what may be concluded from them.
+//! The two clocks, as types that cannot be mixed up, and the conclusions that are safe to draw from them.
 //!
-//! `CLOCK_BOOTTIME` goes on in suspend but is slewed by NTP; `CLOCK_MONOTONIC_RAW` is never slewed but stops
-//! in suspend. A holder must not hold too long, so its [`Deadline`] has passed when *either* clock says so. An
-//! acceptor must not let go too early, so its [`Guard`] is over when *both* say so.
+//! `CLOCK_BOOTTIME` runs during suspend, but is slewed by NTP. `CLOCK_MONOTONIC_RAW` is never slewed, but
+//! stops during suspend. A holder must not keep a lease too long, so its [`Deadline`] has passed when
+//! *either* clock reaches it. An acceptor must not release a lease too early, so its [`Guard`] is over when
+//! *both* clocks reach it.
 
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
@@ -12,7 +13,7 @@ use sitegate_mutant::planted;
 pub struct Span(u64);
 
 impl Span {
-    /// No time at all.
+    /// The empty span.
     pub const ZERO: Self = Self(0);
 
     /// A span of `ns` nanoseconds.
@@ -45,13 +46,13 @@ impl Span {
         self.0 / 1_000_000
     }
 
-    /// The sum, at most the largest span there is.
+    /// The sum, saturating at the largest span.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self(self.0.saturating_add(other.0))
     }
 
-    /// The difference, at least zero.
+    /// The difference, saturating at zero.
     #[must_use]
     pub const fn minus(self, other: Self) -> Self {
         Self(self.0.saturating_sub(other.0))
@@ -70,7 +71,8 @@ impl Span {
     }
 }
 
-/// The bound ρ on how far any clock of the formation may run off true time, in parts per million.
+/// The bound ρ on how far the rate of any clock in the formation may differ from true time, in parts per
+/// million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Drift {
     ppm: u32,
@@ -91,13 +93,13 @@ impl Drift {
         self.ppm
     }
 
-    /// `span · (1−ρ)`, rounded down: so long on a local clock is at most `span` of true time.
+    /// `span · (1−ρ)`, rounded down. That much time on a local clock is at most `span` of true time.
     #[must_use]
     pub fn at_most(self, span: Span) -> Span {
         Span(narrow(u128::from(span.0) * (Self::MILLION - u128::from(self.ppm)) / Self::MILLION))
     }
 
-    /// `span · (1+ρ)`, rounded up: so long on a local clock is at least `span` of true time.
+    /// `span · (1+ρ)`, rounded up. That much time on a local clock is at least `span` of true time.
     #[must_use]
     pub fn at_least(self, span: Span) -> Span {
         Span(narrow((u128::from(span.0) * (Self::MILLION + u128::from(self.ppm))).div_ceil(Self::MILLION)))
@@ -150,8 +152,8 @@ impl Raw {
     }
 }
 
-/// Both clocks of this machine, read together. Ordered by the boot clock: readings of one machine never disagree
-/// about their order.
+/// Both clocks of this machine, read together. Readings are ordered by the boot clock; on one machine, the
+/// two clocks always give the same order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Now {
     /// `CLOCK_BOOTTIME`.
@@ -163,13 +165,13 @@ pub struct Now {
 }
 
 impl Now {
-    /// The deadline that lies `span` ahead on both clocks.
+    /// The deadline `span` from now, on both clocks.
     #[must_use]
     pub const fn after(self, span: Span) -> Deadline {
         Deadline::after(self, span)
     }
 
-    /// The larger of the times that the two clocks saw pass since `earlier`.
+    /// The time since `earlier`, by the clock that has measured more.
     #[must_use]
     pub fn since_at_most(self, earlier: Self) -> Span {
         self.boot.since(earlier.boot).max(self.raw.since(earlier.raw))
@@ -182,7 +184,7 @@ impl Now {
     }
 }
 
-/// The end of a holder's right. Passed when either clock says so.
+/// The end of a holder's lease. It has passed when either clock reaches it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Deadline {
@@ -201,7 +203,7 @@ impl Deadline {
         Self { boot: base.boot.plus(span), raw: base.raw.plus(span) }
     }
 
-    /// Whether either clock has reached it.
+    /// Whether either clock has reached the deadline.
     #[must_use]
     pub fn has_passed(self, now: Now) -> bool {
         if planted!(DeadlineNeedsBothClocks) {
@@ -210,25 +212,27 @@ impl Deadline {
         now.boot >= self.boot || now.raw >= self.raw
     }
 
-    /// What is left on the clock that has less left.
+    /// The time left, by the clock that has less left.
     #[must_use]
     pub fn remaining(self, now: Now) -> Span {
         self.boot.since(now.boot).min(self.raw.since(now.raw))
     }
 
-    /// The time since the first of the two clocks has reached it; none while none has.
+    /// The time since the first clock reached the deadline; zero if neither has.
     #[must_use]
     pub fn passed_since(self, now: Now) -> Span {
         now.boot.since(self.boot).max(now.raw.since(self.raw))
     }
 
-    /// The earlier on each clock: waking up there is never too late for either.
+    /// The earlier of two deadlines on each clock. A timer set to the result is never late for either
+    /// deadline.
     #[must_use]
     pub fn earlier(self, other: Self) -> Self {
         Self { boot: self.boot.min(other.boot), raw: self.raw.min(other.raw) }
     }
 
-    /// The later on each clock. Each clock bounds a deadline by itself, so this is as safe as the two are.
+    /// The later of two deadlines on each clock. Each clock bounds a lease by itself, so the result is as
+    /// safe as the two deadlines are.
     #[must_use]
     pub fn later(self, other: Self) -> Self {
         Self { boot: self.boot.max(other.boot), raw: self.raw.max(other.raw) }
@@ -241,7 +245,8 @@ impl Deadline {
     }
 }
 
-/// The end of an acceptor's guard. Over when both clocks say so.
+/// The time until which an acceptor protects a holder's lease from other candidates. It is over when both
+/// clocks reach it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Guard {
     /// The end on `CLOCK_BOOTTIME`.
@@ -257,7 +262,7 @@ impl Guard {
         Self { boot: base.boot.plus(span), raw: base.raw.plus(span) }
     }
 
-    /// Whether both clocks have reached it.
+    /// Whether both clocks have reached the end of the guard.
     #[must_use]
     pub fn is_over(self, now: Now) -> bool {
         if planted!(GuardNeedsOneClock) {
@@ -266,7 +271,7 @@ impl Guard {
         now.boot >= self.boot && now.raw >= self.raw
     }
 
-    /// What is left on the clock that has more left.
+    /// The time left, by the clock that has more left.
     #[must_use]
     pub fn remaining(self, now: Now) -> Span {
         self.boot.since(now.boot).max(self.raw.since(now.raw))

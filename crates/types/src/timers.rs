@@ -1,4 +1,4 @@
-//! Timers on both clocks: a table with one time at which its owner wants to be called next. Early calls are harmless.
+//! A set of timers on both clocks, which tells its owner when to wake up next. Waking up early is harmless.
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -11,27 +11,28 @@ use rustc_hash::FxBuildHasher;
 use crate::table::{shrink, sorted};
 use crate::time::{Boot, Deadline, Now, Raw};
 
-/// The earliest time on each clock at which somebody wants to be called.
+/// The next wake-up time on each clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Timeouts {
-    /// On `CLOCK_BOOTTIME`.
+    /// The time on `CLOCK_BOOTTIME`, if there is one.
     pub boot: Option<Boot>,
-    /// On `CLOCK_MONOTONIC_RAW`.
+    /// The time on `CLOCK_MONOTONIC_RAW`, if there is one.
     pub raw: Option<Raw>,
 }
 
 impl Timeouts {
-    /// Whether either has come.
+    /// Whether either time has been reached.
     #[must_use]
     pub fn due(self, now: Now) -> bool {
         self.boot.is_some_and(|at| now.boot >= at) || self.raw.is_some_and(|at| now.raw >= at)
     }
 }
 
-/// What is due when. `T` says what.
+/// Timers, each identified by a `T`.
 ///
-/// Thousands are set and cancelled for each one that rings, so they are not kept in order. They form a binary tree by their places, as in
-/// a heap, and each knows the first time below it (a tournament tree: Knuth, TAOCP 3, 5.2.3).
+/// Thousands of timers are set and cancelled for each one that fires, so they are not kept sorted. Their
+/// indexes form a binary tree, as in a heap, and each node stores the earliest time in its subtree (a
+/// tournament tree: Knuth, TAOCP 3, 5.2.3).
 #[derive(Clone, Debug)]
 pub struct Timers<T: Hash + Ord> {
     nodes: IndexMap<T, Node, FxBuildHasher>,
@@ -40,11 +41,11 @@ pub struct Timers<T: Hash + Ord> {
 #[derive(Clone, Copy, Debug, Default)]
 struct Node {
     at: Times,
-    /// Of this timer and all below it.
+    /// The earliest times in this node's subtree, including the node itself.
     first: Times,
 }
 
-/// [`Timeouts`] in half the room.
+/// [`Timeouts`] in half the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Times([u64; 2]);
 
@@ -84,7 +85,7 @@ impl<T: Hash + Ord> Default for Timers<T> {
 }
 
 impl<T: Hash + Ord + Clone> Timers<T> {
-    /// Sets `timer`, in place of what it was set to. Without a time it rests.
+    /// Sets `timer`, replacing its previous times. Without any time, the timer is cancelled.
     pub fn set(&mut self, timer: T, at: Timeouts) {
         if at == Timeouts::default() {
             return self.cancel(&timer);
@@ -105,11 +106,11 @@ impl<T: Hash + Ord + Clone> Timers<T> {
         self.set(timer, Timeouts { boot: Some(at.boot), raw: Some(at.raw) });
     }
 
-    /// Lets `timer` rest.
+    /// Cancels `timer`.
     pub fn cancel(&mut self, timer: &T) {
         let Some((place, _, gone)) = self.nodes.swap_remove_full(timer) else { return };
         if let Some((_, moved)) = self.nodes.get_index_mut(place) {
-            moved.first = gone.first; // what those above it go by
+            moved.first = gone.first; // Its ancestors were computed from this value.
             self.update(place);
         }
         if let Some(parent) = parent(self.nodes.len()) {
@@ -118,7 +119,7 @@ impl<T: Hash + Ord + Clone> Timers<T> {
         shrink(&mut self.nodes);
     }
 
-    /// Takes out those that are due, in their own order; beyond `most` they stay due.
+    /// Removes the timers that are due, and returns them sorted by `T`. Any beyond the first `most` stay due.
     pub fn take_due(&mut self, now: Now, most: usize) -> Vec<T> {
         if most == 0 || !self.next().due(now) {
             return Vec::new();
@@ -135,7 +136,7 @@ impl<T: Hash + Ord + Clone> Timers<T> {
         due
     }
 
-    /// When the first is due on each clock.
+    /// The earliest time of any timer, on each clock.
     #[must_use]
     pub fn next(&self) -> Timeouts {
         self.first(0).get()
@@ -153,7 +154,8 @@ impl<T: Hash + Ord + Clone> Timers<T> {
         }
     }
 
-    /// Something has changed at `place` or just below: tells those above, as far as it is news.
+    /// Recomputes the earliest times from `place` towards the root, and stops at the first node that does not
+    /// change.
     fn update(&mut self, place: usize) {
         for place in successors(Some(place), |&place| parent(place)) {
             let [left, right] = children(place);

@@ -1,4 +1,4 @@
-//! Who may act for a tenure: its token, and which start of a member speaks for it.
+//! The two numbers that authorize a request about a lease: its token, and the incarnation of the member.
 
 use core::fmt;
 use core::num::ParseIntError;
@@ -6,7 +6,8 @@ use core::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The fencing token of one tenure of a ticket, and so of the resource that it gates: strictly larger for every later one.
+/// The fencing token of one lease of a ticket, and of the resource that the ticket gates. Every later lease
+/// has a larger token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
 
@@ -19,13 +20,14 @@ impl fmt::Display for Token {
 impl FromStr for Token {
     type Err = ParseIntError;
 
-    /// From the decimal number that programs find in `SITEGATE_TOKEN`.
+    /// Parses the decimal number that programs find in `SITEGATE_TOKEN`.
     fn from_str(token: &str) -> Result<Self, ParseIntError> {
         token.parse().map(Self)
     }
 }
 
-/// Counts the starts of one member, durably. An older one no longer speaks for a tenure that a newer one has touched.
+/// A durable count of a member's starts. Once an incarnation has sent a request for a lease, older
+/// incarnations are refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Incarnation(pub u64);
 

@@ -1,4 +1,4 @@
-//! Lists and lengths of time, for people.
+//! Formats lists and lengths of time for people.
 
 use alloc::format;
 use alloc::string::{String, ToString};
