@@ -120,16 +120,20 @@ impl Peer<'_> {
     /// A position before which the primary has archived all WAL. An earlier release keeps no slot for it.
     pub(crate) async fn first_unarchived(self, segment_bytes: u64) -> Result<Lsn> {
         let sql = format!(
-            "SELECT coalesce((SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = '{ARCHIVE_SLOT}'),
-                             greatest(pg_current_wal_flush_lsn() - {segment_bytes}, '0/0'::pg_lsn + {segment_bytes})),
+            "SELECT (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = '{ARCHIVE_SLOT}'), pg_current_wal_flush_lsn(),
                 (SELECT min(substr(name, 9, 16) COLLATE \"C\") FROM pg_ls_dir('pg_wal/archive_status', true, false) name
-                 WHERE name ~ '^[0-9A-F]{{24}}[.]ready$')
-             WHERE NOT pg_is_in_recovery()"
+                 WHERE name ~ '^[0-9A-F]{{24}}[.]ready$')"
         );
         let text = self.ask(&sql).await?;
-        let first = text.trim().split_once('|').and_then(|(kept, waiting)| {
-            let kept: Lsn = kept.parse().ok()?;
-            Some(Lsn::of_segment(waiting, segment_bytes).map_or(kept, |waiting| waiting.min(kept)))
+        let mut fields = text.trim().split('|');
+        let first = fields.next().and_then(|slot| slot.parse().ok()).or_else(|| {
+            // A segment is marked for the archiver only some time after its end, and the first one has the number 1.
+            let Lsn(flushed) = fields.next()?.parse().ok()?;
+            let finished = Lsn(flushed.saturating_sub(segment_bytes).max(segment_bytes));
+            Some(
+                Lsn::of_segment(fields.next()?, segment_bytes)
+                    .map_or(finished, |waiting| waiting.min(finished)),
+            )
         });
         first.ok_or(Error::Unexpected { what: "the archiver's position", text })
     }

@@ -53,6 +53,7 @@ pub(super) async fn keep(
     }
     if !row.is_true(0) || restore_command.is_empty() {
         session.run(&format!("SELECT pg_drop_replication_slot(slot_name) {}", slot())).await?;
+        server.state.remove_durable(GAP)?;
         return forget_position(&server);
     }
     let archive = Archive {
@@ -70,7 +71,7 @@ pub(super) async fn keep(
         if let Some(from) = stored.or(row.get(5)).filter(|_| !has_succeeded) {
             archive.complete(from).await?;
         }
-        archive.unarchived_at_primary().await?
+        archive.unarchived_at_primary(stored).await?
     };
     if stored != Some(position) {
         durable::write(&server.state.durable_file(POSITION), position.to_string().as_bytes())?;
@@ -113,7 +114,9 @@ fn stored_gap(server: &Server) -> Result<Vec<String>> {
 
 impl Archive<'_> {
     /// The beginning of the first segment that is not archived. A segment is marked for the archiver only a moment after its end.
-    async fn unarchived_at_primary(&self) -> Result<Lsn> {
+    ///
+    /// Segments before the `stored` position do not count: PostgreSQL also marks old ones, from before there was an archive.
+    async fn unarchived_at_primary(&self, stored: Option<Lsn>) -> Result<Lsn> {
         let row = self
             .session
             .run("SELECT pg_current_wal_flush_lsn(), pg_walfile_name(pg_current_wal_lsn())")
@@ -124,7 +127,9 @@ impl Archive<'_> {
         let name = format!("{:.8}{}", name, last.segment(self.segment_bytes));
         let is_unmarked =
             self.server.has_file(&format!("pg_wal/{name}")) && !self.server.has_file(&status(&name, "done"));
-        let waiting = self.waiting()?.first().map(|(begin, _)| *begin);
+        // A restore leaves the stored position in the future.
+        let least = stored.filter(|stored| *stored <= current).unwrap_or_default();
+        let waiting = self.waiting()?.into_iter().map(|(begin, _)| begin).find(|begin| *begin >= least);
         Ok(waiting.unwrap_or(current).min(if is_unmarked { last } else { current }))
     }
 
