@@ -7,14 +7,14 @@ use sitegate_types::{Deadline, Incarnation, Name};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Cohort {
     pub(crate) deadline: Deadline,
-    /// Of the client that has set it.
+    /// The incarnation of the client that formed the cohort.
     pub(crate) incarnation: Incarnation,
     pub(crate) members: BTreeSet<Name>,
-    /// Nobody has left it.
+    /// Whether no member has left the cohort.
     pub(crate) is_whole: bool,
 }
 
-/// Somebody has left the cohort, its deadline has passed, or the new one has: its resources have to be named again, and each is
-/// refused or not.
+/// A cohort's deadline was not set, because a member has left, or because the old or the new deadline has
+/// passed. The client has to list the resources again, and then gets a result for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotExtended;

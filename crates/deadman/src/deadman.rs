@@ -1,4 +1,4 @@
-//! The deadman itself: requests, time, fences and records.
+//! The deadman's state machine: client requests, deadlines, fences and durable records.
 
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
@@ -20,11 +20,11 @@ use crate::resource::{Armed, InUse, Plans, Resource, Schedule, Tenure, Term, in_
 use crate::step::{Acts, Directive, Record, RunId, Save, Saved, Step, Unsaved};
 use crate::view::{View, fencing};
 
-/// How long the plan of a resource whose levels have all failed rests before it starts over, ns. Long enough not to
-/// keep a sick machine busy with nothing else, short enough that a repaired one fences within seconds.
+/// The pause before a plan starts over after all of its levels have failed, in nanoseconds. It keeps retries
+/// from saturating a sick host, and still lets a repaired host fence within seconds.
 pub const RETRY_PAUSE_NS: u64 = 2_000_000_000;
 
-/// The deadman of one site: all its resources. The contract is at the head of this crate.
+/// The deadman for all resources of one site. The crate's documentation has its contract.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Deadman {
     resources: Table<Name, Resource>,
@@ -33,33 +33,33 @@ pub struct Deadman {
     plans: Plans,
     next_run: u64,
     next_save: u64,
-    /// The resources of whose leases something has changed.
+    /// The resources whose leases have changed since the last step.
     changed: BTreeSet<Name>,
-    /// The cohorts that have another deadline, or are over.
+    /// The cohorts whose deadlines have changed since the last step; `None` for one that has ended.
     changed_cohorts: BTreeMap<CohortId, Option<Deadline>>,
     timers: Timers<Due>,
-    /// The resources whose timers have to be looked at.
+    /// The resources whose timers have to be set again.
     touched: BTreeSet<Name>,
     acts: Acts,
 }
 
-/// What may be due.
+/// Identifies a timer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Due {
-    /// The deadline of a resource by itself, or the limit of a step of its fence.
+    /// The resource's own deadline, or the time limit of the current step of its fence.
     Resource(Name),
-    /// The deadline that all of a cohort share.
+    /// The shared deadline of a cohort.
     Cohort(CohortId),
 }
 
 impl Deadman {
-    /// The deadman as it was left: with all resources that have a schedule, their durable `records`, and the `leases`
-    /// that were published **during this same boot** (none after a reboot). What was armed or being fenced without a
-    /// receipt is fenced, unless its lease still lies ahead; [`take`](Self::take) gives the orders. At most `at_once`
-    /// plans (at least one) run their levels at a time.
+    /// Restores the deadman from the resources' `schedules`, their durable `records`, and the `leases` that
+    /// were published **during this boot**; there are none after a reboot. A resource that was armed or being
+    /// fenced, and has no receipt, is fenced unless its lease is still valid. [`take`](Self::take) returns
+    /// the orders for that. At most `at_once` plans, but at least one, run their levels at a time.
     ///
     /// # Panics
-    /// If a record is of a resource that has no schedule: nobody would fence it.
+    /// If a record belongs to a resource without a schedule, which could never be fenced.
     #[must_use]
     pub fn recover(
         now: Now,
@@ -123,7 +123,7 @@ impl Deadman {
 
     // Time, steps and records.
 
-    /// Lets time pass: fences what has reached its deadline, gives up on what overran its limit.
+    /// Fences the resources whose deadlines have passed, and fails the fence steps that have timed out.
     pub fn tick(&mut self, now: Now) {
         self.set_timers();
         for due in self.timers.take_due(now, usize::MAX) {
@@ -138,14 +138,14 @@ impl Deadman {
         }
     }
 
-    /// When [`tick`](Self::tick) is due next: the earliest on each clock. `None` if nothing is armed or fenced.
+    /// When [`tick`](Self::tick) is next due, on each clock. `None` if no resource is armed or being fenced.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Deadline> {
         let next = self.timers.next();
         next.boot.zip(next.raw).map(|(boot, raw)| Deadline { boot, raw })
     }
 
-    /// The turn's step. Empty if nothing is to be done.
+    /// Returns the work that has accumulated since the last call.
     pub fn take(&mut self) -> Step {
         self.set_timers();
         let changed = core::mem::take(&mut self.changed);
@@ -158,13 +158,13 @@ impl Deadman {
         Step { leases: Changes { resources, cohorts }, acts: core::mem::take(&mut self.acts) }
     }
 
-    /// The leases of everything that is armed.
+    /// The leases of all armed resources.
     #[must_use]
     pub fn leases(&self) -> Leases {
         self.resources.keys().filter_map(|name| Some((name.clone(), self.lease(name)?))).collect()
     }
 
-    /// A record is durable: what waited for it goes on.
+    /// Continues the arming or the fence that was waiting for this record to be durable.
     pub fn saved(&mut self, now: Now, saved: Saved) {
         let Saved { seq, resource: name } = saved;
         self.expire(now, &name);
@@ -187,8 +187,9 @@ impl Deadman {
         }
     }
 
-    /// A record could not be made durable, which is final: an arming that waited for it has not happened. (The disk
-    /// may still hold it; then the next start fences it.) A receipt that waited for it is never given.
+    /// Handles a record that could not be written, which is final. An arming that waited for the record is
+    /// dropped; if the record did reach the disk, the next start fences the resource. A receipt that waited
+    /// for it is never issued.
     pub fn not_saved(&mut self, unsaved: &Unsaved) {
         let Some(resource) = self.touch(&unsaved.resource) else { return };
         if matches!(resource.tenure, Tenure::Arming { save, .. } if save == unsaved.seq) {
@@ -196,7 +197,7 @@ impl Deadman {
         }
     }
 
-    /// A resource that is about to change.
+    /// Returns a resource for a change, and notes that its timer has to be set again.
     fn touch(&mut self, name: &Name) -> Option<&mut Resource> {
         let resource = self.resources.get_mut(name)?;
         self.touched.insert(name.clone());
@@ -207,7 +208,7 @@ impl Deadman {
         self.touch(name).ok_or(Refusal::UnknownResource)
     }
 
-    /// Which token's tenure ends when by itself.
+    /// The armed token of a resource and its deadline; `None` if the resource is unarmed or being fenced.
     fn ends(&self, name: &Name) -> Option<(Token, Deadline)> {
         let (token, deadline) = match &self.resources.get(name)?.tenure {
             Tenure::Arming { token, deadline, .. } => (*token, *deadline),
@@ -224,7 +225,7 @@ impl Deadman {
         Some(Lease { token, incarnation, deadline: self.deadline_of(term), cohort, activity })
     }
 
-    /// Sets the timers of what has changed.
+    /// Sets the timers of the resources that were touched.
     fn set_timers(&mut self) {
         for name in core::mem::take(&mut self.touched) {
             let due = self.resources.get(&name).and_then(Resource::due);
@@ -241,22 +242,22 @@ impl Deadman {
         RunId(self.next_run)
     }
 
-    /// Asks for the record of `name` to be saved, and returns what names that save.
+    /// Queues the record of `name` for writing, and returns the sequence number of that save.
     fn save(&mut self, name: &Name, record: Record) -> u64 {
         self.next_save += 1;
         self.acts.saves.push(Save { seq: self.next_save, resource: name.clone(), record });
         self.next_save
     }
 
-    // Requests of clients, and when they are refused.
+    // Client requests.
 
-    /// Arms a resource: from the moment this is durable ([`Notice::Armed`]) it may be started, and is fenced at the
-    /// deadline unless that is extended. Arming again with the armed token sets the deadline, and lets a newer
-    /// incarnation of the client take over.
+    /// Arms a resource. Once that is durable ([`Notice::Armed`]), the resource may be started, and is fenced
+    /// at the deadline unless that is extended. Arming again with the armed token sets the deadline, and lets
+    /// a newer incarnation of the client take over.
     ///
     /// # Errors
-    /// [`Refusal`]: no such resource; deadline past; token receipted or smaller; a fence runs; armed with another
-    /// token; an older incarnation of the client.
+    /// [`Refusal`] if the resource is unknown, being fenced or armed with another token, the deadline has
+    /// passed, a receipt covers the token, or the client's incarnation is outdated.
     pub fn arm(&mut self, now: Now, arming: &Arming, incarnation: Incarnation) -> Result<(), Refusal> {
         let Arming { resource: ref name, token, deadline } = *arming;
         self.expire(now, name);
@@ -302,8 +303,9 @@ impl Deadman {
         }
     }
 
-    /// Voids the receipt for exactly this token, so that [`arm`](Self::arm) accepts the token once more. For a node whose site has kept
-    /// the ticket, and has enrolled the node again. Does nothing unless the resource is unarmed and the deadline lies ahead.
+    /// Voids the receipt for exactly this token, so that [`arm`](Self::arm) accepts the token again. A node
+    /// needs this when its site has kept the ticket and has enrolled the node again. Does nothing unless the
+    /// resource is unarmed and the deadline has not passed.
     pub fn void_receipt(&mut self, now: Now, arming: &Arming) {
         if let Some(resource) = self.resources.get_mut(&arming.resource)
             && resource.tenure == Tenure::Unarmed
@@ -313,7 +315,8 @@ impl Deadman {
         }
     }
 
-    /// What is being armed has no `start`: it counts as started once it is armed.
+    /// Notes that a resource that is being armed has no `start` hook, so it counts as started once it is
+    /// armed.
     pub fn skip_start(&mut self, name: &Name) {
         if let Some(Tenure::Arming { started, .. }) =
             self.resources.get_mut(name).map(|resource| &mut resource.tenure)
@@ -322,11 +325,12 @@ impl Deadman {
         }
     }
 
-    /// Sets the deadline of an armed resource, to a later or an earlier one ([`Notice::Extended`]).
+    /// Sets the deadline of an armed resource, to a later or an earlier time ([`Notice::Extended`]).
     ///
     /// # Errors
-    /// [`Refusal`]: no such resource; not armed, or with another token; being fenced, also because its own deadline
-    /// has just passed; the new deadline past; an older incarnation of the client.
+    /// [`Refusal`] if the resource is unknown, not armed with this token, or being fenced, perhaps because
+    /// its old deadline has just passed. Also if the new deadline has passed, or the client's incarnation is
+    /// outdated.
     pub fn extend(
         &mut self,
         now: Now,
@@ -346,10 +350,10 @@ impl Deadman {
         Ok(())
     }
 
-    /// Runs `start`, unless it has already succeeded or still runs ([`Notice::Started`] tells).
+    /// Runs `start`, unless it has succeeded or is still running. [`Notice::Started`] reports the result.
     ///
     /// # Errors
-    /// [`Refusal`]: no such resource; not armed, or with another token; being fenced; `stop` runs.
+    /// [`Refusal`] if the resource is unknown, not armed with this token, being fenced, or being stopped.
     pub fn start(&mut self, now: Now, name: &Name, token: Token) -> Result<(), Refusal> {
         let run = self.new_run();
         let armed = self.armed(now, name, token)?;
@@ -371,11 +375,11 @@ impl Deadman {
         Ok(())
     }
 
-    /// Runs `stop`, unless it has already succeeded or still runs ([`Notice::Stopped`] tells). A `start` that still
-    /// runs is given up for it.
+    /// Runs `stop`, unless it has succeeded or is still running. [`Notice::Stopped`] reports the result. A
+    /// running `start` is cancelled.
     ///
     /// # Errors
-    /// [`Refusal`]: no such resource; not armed, or with another token; being fenced.
+    /// [`Refusal`] if the resource is unknown, not armed with this token, or being fenced.
     pub fn stop(&mut self, now: Now, name: &Name, token: Token) -> Result<(), Refusal> {
         let run = self.new_run();
         let armed = self.armed(now, name, token)?;
@@ -405,26 +409,27 @@ impl Deadman {
         Ok(())
     }
 
-    /// `start` ended: without error, or with why it failed.
+    /// Takes the result of `start`. `failed` is the cause if it has failed.
     pub fn start_done(&mut self, now: Now, resource: &Name, run: RunId, failed: Option<String>) {
         if let Some(token) = self.program_done(now, resource, run, Activity::Started, failed.as_ref()) {
             self.acts.notices.push(Notice::Started { resource: resource.clone(), token, failed });
         }
     }
 
-    /// `stop` ended: without error, or with why it failed.
+    /// Takes the result of `stop`. `failed` is the cause if it has failed.
     pub fn stop_done(&mut self, now: Now, resource: &Name, run: RunId, failed: Option<String>) {
         if let Some(token) = self.program_done(now, resource, run, Activity::Stopped, failed.as_ref()) {
             self.acts.notices.push(Notice::Stopped { resource: resource.clone(), token, failed });
         }
     }
 
-    /// Orders a fence of everything of the resource with a token up to `token` ([`Notice::Receipt`] ends it). A fence
-    /// that runs is joined; one that has been receipted is answered with that receipt; a token never armed is fenced
-    /// all the same.
+    /// Orders a fence of the resource for all tokens up to `token`, which ends with [`Notice::Receipt`]. The
+    /// order joins a fence that is running, and is answered at once if a receipt covers it. A token that was
+    /// never armed is fenced too.
     ///
     /// # Errors
-    /// [`Refusal`]: no such resource; a larger token is armed, whose tenure this order must not end.
+    /// [`Refusal`] if the resource is unknown, or is armed with a larger token, whose lease this order must
+    /// not end.
     pub fn fence(&mut self, now: Now, name: &Name, token: Token, reason: Reason) -> Result<(), Refusal> {
         self.expire(now, name);
         let resource = self.resource(name)?;
@@ -432,7 +437,8 @@ impl Deadman {
             Tenure::Fencing(fence) => Some(fence.token()),
             Tenure::Unarmed | Tenure::Arming { .. } | Tenure::Armed(_) => None,
         };
-        // What was fenced once, ran all the same, and is being fenced again has no receipt for now.
+        // The old receipt does not count while a resource that ran again after it is being fenced a second
+        // time.
         let receipt = resource.receipt.as_ref().filter(|r| token <= r.token && again != Some(r.token));
         if let Some(receipt) = receipt {
             let receipt = (**receipt).clone();
@@ -456,8 +462,9 @@ impl Deadman {
         Ok(())
     }
 
-    /// The resource was found running although nothing is armed: it is fenced, under the last token that was, so that it can be
-    /// armed with the next one. False if something is armed or being fenced by now, or there is no such resource.
+    /// Fences a resource that was found running while unarmed. The fence uses the token of the last receipt,
+    /// so the next token can still be armed. Returns false if the resource is unknown, or is armed or being
+    /// fenced by now.
     pub fn stray(&mut self, now: Now, name: &Name) -> bool {
         let Some(resource) = self.resources.get(name).filter(|r| r.tenure == Tenure::Unarmed) else {
             return false;
@@ -467,7 +474,7 @@ impl Deadman {
         true
     }
 
-    /// The tenure of `name`, if it is armed with exactly this token and its deadline lies ahead.
+    /// The armed state of `name`, if it is armed with exactly this token and its deadline has not passed.
     fn armed(&mut self, now: Now, name: &Name, token: Token) -> Result<&mut Armed, Refusal> {
         self.expire(now, name);
         let resource = self.resource(name)?;
@@ -506,10 +513,11 @@ impl Deadman {
         Some(armed.token)
     }
 
-    // Cohorts: how armed resources come to share a deadline, how that is set, and how they leave.
+    // Cohorts: forming them, extending them, and leaving them.
 
-    /// Sets the deadline of armed resources, as [`extend`](Self::extend) does for each, and has those that were not refused share it:
-    /// [`extend_cohort`](Self::extend_cohort) sets it for all of them. Gives their number, and what was refused.
+    /// Sets the deadline of each resource as [`extend`](Self::extend) does, and forms a cohort of those that
+    /// were not refused, for [`extend_cohort`](Self::extend_cohort). Returns the cohort's id and the
+    /// refusals.
     pub fn extend_together(
         &mut self,
         now: Now,
@@ -517,7 +525,7 @@ impl Deadman {
         deadline: Deadline,
         incarnation: Incarnation,
     ) -> (CohortId, Vec<(Name, Token, Refusal)>) {
-        // The clock is ahead of whatever an earlier deadman has counted to.
+        // The clock is ahead of any id that an earlier deadman has assigned during this boot.
         let id = CohortId(now.boot.0.max(self.last_cohort.0 + 1));
         self.last_cohort = id;
         let (mut members, mut refused) = (BTreeSet::new(), Vec::new());
@@ -539,10 +547,10 @@ impl Deadman {
         (id, refused)
     }
 
-    /// Sets the deadline of a cohort, to a later or an earlier one.
+    /// Sets the deadline of a cohort, to a later or an earlier time.
     ///
     /// # Errors
-    /// [`NotExtended`]; then all of its resources go on by the deadlines that they had.
+    /// [`NotExtended`]. All of the cohort's resources then keep their old deadlines.
     pub fn extend_cohort(
         &mut self,
         now: Now,
@@ -564,7 +572,7 @@ impl Deadman {
         Ok(())
     }
 
-    /// In which cohort a resource is armed.
+    /// The cohort of an armed resource, if it is in one.
     #[must_use]
     pub fn cohort_of(&self, name: &Name) -> Option<CohortId> {
         match &self.resources.get(name)?.tenure {
@@ -573,17 +581,18 @@ impl Deadman {
         }
     }
 
-    /// Fences all of a cohort if its deadline has passed.
+    /// Fences all members of a cohort whose deadline has passed.
     fn expire_cohort(&mut self, now: Now, id: CohortId) {
         let Some(cohort) = self.cohorts.get(&id) else { return };
-        // Unless it is over by then, it is looked at again.
+        // Set the timer again in case the deadline has not passed. It is cancelled when the last member
+        // leaves.
         self.timers.set_deadline(Due::Cohort(id), in_force(cohort.deadline));
         for name in cohort.members.clone() {
             self.expire(now, &name);
         }
     }
 
-    /// A resource went by this, and does no more.
+    /// Removes a resource from the cohort that its previous term names, if any.
     fn leave_cohort(&mut self, before: Term, name: &Name) {
         let Term::Shared(id) = before else { return };
         let Some(cohort) = self.cohorts.get_mut(&id) else { return };
@@ -596,10 +605,10 @@ impl Deadman {
         }
     }
 
-    /// When a tenure ends.
+    /// The deadline that a term stands for.
     ///
     /// # Panics
-    /// If it shares the deadline of a cohort that is over.
+    /// If the term names a cohort that has ended.
     fn deadline_of(&self, term: Term) -> Deadline {
         match term {
             Term::Own(deadline) => deadline,
@@ -612,8 +621,8 @@ impl Deadman {
         self.timers.set_deadline(Due::Cohort(id), in_force(deadline));
     }
 
-    // Fences: kill what was started, then run the plan's levels until one succeeds and nothing is left running, then record the
-    // receipt. While all levels fail, the fence starts again from the kill.
+    // Fences: kill the resource's processes, run the plan's levels until one succeeds and no process is left,
+    // and then record the receipt. If all levels fail, the fence starts over from the kill.
 
     /// Fences the resource if it is armed and its deadline has passed.
     fn expire(&mut self, now: Now, name: &Name) {
@@ -622,7 +631,7 @@ impl Deadman {
         }
     }
 
-    /// Ends whatever tenure there is and begins with the kill.
+    /// Ends the resource's lease, if it has one, and orders the first kill.
     fn begin_fence(&mut self, now: Now, name: &Name, token: Token, reason: Reason) {
         let run = self.new_run();
         let Some(resource) = self.touch(name) else { return };
@@ -650,7 +659,8 @@ impl Deadman {
         self.acts.orders.push(kill(now, run, name, until));
     }
 
-    /// A `start` or `stop` that still runs is answered; the kill that follows ends it.
+    /// Cancels a running `start` or `stop`, and reports it as failed. The kill that follows ends its
+    /// processes.
     fn give_up_program(&mut self, name: &Name, armed: Armed) {
         let Armed { token, run, activity, .. } = armed;
         let (resource, failed) = (name.clone(), Some("cancelled: the resource is being fenced".to_owned()));
@@ -668,7 +678,8 @@ impl Deadman {
         }
     }
 
-    /// A kill ended: nothing is left and the lease is withdrawn, or why that is not certain.
+    /// Takes the result of a kill: the proof that no process is left and the lease is withdrawn, or why that
+    /// is not certain.
     pub fn kill_done(&mut self, now: Now, name: &Name, run: RunId, result: Result<Proof, String>) {
         let Some(fence) = self.fence_of(name) else { return };
         match fence.step.clone() {
@@ -681,7 +692,7 @@ impl Deadman {
         }
     }
 
-    /// A level of the plan ended: with its proof, or with why it failed.
+    /// Takes the result of a level of the plan: its proof, or why it failed.
     pub fn level_done(&mut self, now: Now, name: &Name, run: RunId, result: Result<Proof, String>) {
         let Some(fence) = self.fence_of(name) else { return };
         let FenceStep::Level { run: asked, level, until } = fence.step else { return };
@@ -691,7 +702,8 @@ impl Deadman {
         match result {
             Ok(proof) if planted!(KillNotVerified) => self.succeeded(now, name, Some(level), proof),
             Ok(proof) => {
-                // The kill has what the level leaves of its time: with a thousand plans at once it is not over at once.
+                // The kill gets the rest of the level's time, because it can be slow when a thousand plans
+                // run at once.
                 let run = self.new_run();
                 self.enter(name, FenceStep::Verifying { run, level, proof, until });
                 self.acts.orders.push(kill(now, run, name, until));
@@ -703,7 +715,7 @@ impl Deadman {
         }
     }
 
-    /// Gives up on a step of a fence that has taken too long.
+    /// Fails a step of a fence that has timed out, or starts the plan over after its pause.
     fn overrun(&mut self, now: Now, name: &Name) {
         let Some(fence) = self.fence_of(name) else { return };
         if !fence.due().is_some_and(|due| due.has_passed(now)) {
@@ -734,7 +746,7 @@ impl Deadman {
         }
     }
 
-    /// The receipt is durable: the fence is over.
+    /// Ends the fence once its receipt is durable.
     fn receipt_saved(&mut self, now: Now, name: &Name, seq: u64) {
         let Some(fence) = self.fence_of(name) else { return };
         let next = fence.next.clone();
@@ -751,7 +763,7 @@ impl Deadman {
         }
     }
 
-    /// The kill that a plan begins with is over. Its failure is not the end: a level may do what it could not.
+    /// Continues a fence after its first kill. If the kill has failed, a level may still succeed.
     fn killed(&mut self, now: Now, name: &Name, result: Result<Proof, String>) {
         if self.levels(name) > 0 {
             self.enter(name, FenceStep::Waiting);
@@ -765,7 +777,7 @@ impl Deadman {
         }
     }
 
-    /// Lets the plans that wait run their levels, as far as there is room.
+    /// Starts waiting plans, up to the limit of plans that may run at once.
     fn run_waiting(&mut self, now: Now) {
         while self.plans.running.len() < self.plans.at_once {
             let Some(name) = self.plans.waiting.pop_front() else { return };
@@ -778,7 +790,8 @@ impl Deadman {
         let run = self.new_run();
         let Some(resource) = self.touch(name) else { return };
         let Tenure::Fencing(fence) = &mut resource.tenure else { return };
-        // Past its limit a level is killed with all it has started, which takes the time of a kill.
+        // A level that times out is killed with all of its processes, so the step also gets the time of a
+        // kill.
         let within_ns =
             resource.schedule.level_within_ns[level].saturating_add(resource.schedule.kill_within_ns);
         fence.step = FenceStep::Level { run, level, until: now.after(Span::from_nanos(within_ns)) };
@@ -854,21 +867,21 @@ impl Deadman {
         self.resources.get(name).map_or(0, |r| r.schedule.kill_within_ns)
     }
 
-    // Reloads: resources come and go, and plans change. Nothing here begins or ends a fence.
+    // Reloads: adding and removing resources, and changing plans. These never begin or end a fence.
 
-    /// Adds a resource of which nothing is armed, with its last receipt, so that its tokens go on growing. One that is there
-    /// already stays as it is.
+    /// Adds an unarmed resource. Its last receipt keeps old tokens from being armed again. Does nothing if
+    /// the resource exists.
     pub fn add(&mut self, name: Name, schedule: Schedule, receipt: Option<Arc<Receipt>>) {
         if !self.resources.contains_key(&name) {
             self.resources.insert(name, Resource { schedule, tenure: Tenure::Unarmed, receipt });
         }
     }
 
-    /// Forgets a resource of which nothing is armed or being fenced. Gives its last receipt, which [`add`](Self::add) has to be
-    /// told again.
+    /// Removes a resource that is neither armed nor being fenced. Returns its last receipt, which a later
+    /// [`add`](Self::add) needs.
     ///
     /// # Errors
-    /// [`InUse`]; then nothing has changed.
+    /// [`InUse`], and nothing has changed.
     pub fn remove(&mut self, name: &Name) -> Result<Option<Arc<Receipt>>, InUse> {
         match self.resources.get(name) {
             None => Ok(None),
@@ -879,18 +892,19 @@ impl Deadman {
         }
     }
 
-    /// Gives a resource another plan. Never in the middle of a round of its fence: a level's number would mean another one.
-    /// Under a running tenure only if `armed_too`, which is for the caller to judge: whoever counts on the tenure's end counts
-    /// with the plan that it was armed under.
+    /// Replaces a resource's plan. That is refused during a round of its fence, because the level numbers
+    /// would change their meaning. While the resource is armed, it is allowed only with `armed_too`. The
+    /// caller has to decide that, because other sites time their takeover by the plan under which the lease
+    /// was armed.
     ///
     /// # Errors
-    /// [`InUse`]; then the plan is the old one.
+    /// [`InUse`], and the old plan stays.
     pub fn reschedule(&mut self, name: &Name, schedule: &Schedule, armed_too: bool) -> Result<(), InUse> {
         let Some(resource) = self.touch(name) else { return Ok(()) };
         let free = match &resource.tenure {
             Tenure::Unarmed => true,
             Tenure::Arming { .. } | Tenure::Armed(_) => armed_too,
-            // A whole round has failed, so whatever comes next is better.
+            // All levels of the old plan have failed, so a new plan cannot be worse.
             Tenure::Fencing(fence) => matches!(fence.step(), FenceStep::Paused { .. }),
         };
         if !free {
@@ -902,20 +916,20 @@ impl Deadman {
 
     // Status.
 
-    /// All resources, by name.
+    /// The status of all resources, sorted by name.
     pub fn views(&self) -> impl Iterator<Item = (&Name, View<'_>)> {
         self.resources
             .iter()
             .map(|(name, r)| (name, View { state: self.state(&r.tenure), receipt: r.receipt.as_deref() }))
     }
 
-    /// One resource.
+    /// The status of one resource.
     #[must_use]
     pub fn view(&self, name: &Name) -> Option<View<'_>> {
         self.resources.get(name).map(|r| View { state: self.state(&r.tenure), receipt: r.receipt.as_deref() })
     }
 
-    /// Whether the fence of `name` is at this kill.
+    /// Whether the fence of `name` is waiting for the kill `run`.
     #[must_use]
     pub fn awaits_kill(&self, name: &Name, run: RunId) -> bool {
         let Some(Tenure::Fencing(fence)) = self.resources.get(name).map(|r| &r.tenure) else { return false };
@@ -942,7 +956,8 @@ impl Deadman {
     }
 }
 
-/// A kill that has until then. It may spend half of that waiting for the leases.
+/// The order for a kill that must end by `until`. It may spend half of its time waiting for the lease to be
+/// withdrawn.
 fn kill(now: Now, run: RunId, name: &Name, until: Deadline) -> Directive {
     let begin_by = now.after(until.remaining(now).divided(2));
     Directive::Kill { run, resource: name.clone(), begin_by, until }

@@ -1,4 +1,4 @@
-//! A fence on its way to its receipt.
+//! The state of a fence that is in progress.
 
 use alloc::sync::Arc;
 use sitegate_types::{Deadline, Name, Notice, Now, Proof, Reason, Receipt, Token};
@@ -12,7 +12,8 @@ pub(crate) struct Fence {
     pub(crate) began: Now,
     /// How many times the whole plan has failed.
     pub(crate) rounds: u32,
-    /// A larger token ordered meanwhile, which was never armed; fenced in its own right once this one is done.
+    /// A larger token, which was never armed, whose fence was ordered meanwhile. It gets its own fence after
+    /// this one.
     pub(crate) next: Option<(Token, Reason)>,
     pub(crate) step: FenceStep,
 }
@@ -29,7 +30,7 @@ pub(crate) enum FenceStep {
         level: usize,
         until: Deadline,
     },
-    /// A level has succeeded; the kill is repeated, since a receipt says that *nothing* runs any more.
+    /// A level has succeeded. The kill is repeated, because a receipt states that *no* process is left.
     Verifying {
         run: RunId,
         level: usize,
@@ -66,7 +67,7 @@ impl Fence {
         &self.step
     }
 
-    /// When the present step has taken too long (or the pause is over).
+    /// When the current step times out, or the pause ends.
     pub(crate) fn due(&self) -> Option<Deadline> {
         match self.step {
             FenceStep::Killing { until, .. }
@@ -77,7 +78,7 @@ impl Fence {
         }
     }
 
-    /// Another order for what is being fenced.
+    /// Takes another fence order for a resource that is already being fenced.
     pub(crate) fn join(&mut self, name: &Name, token: Token, reason: Reason) -> Notice {
         let largest = self.next.as_ref().map_or(self.token, |(next, _)| *next);
         if token > largest {
@@ -87,7 +88,7 @@ impl Fence {
     }
 }
 
-/// People count levels from 1.
+/// The number of a level as people count, from 1.
 pub(crate) fn ordinal(level: usize) -> u32 {
     u32::try_from(level + 1).unwrap_or(u32::MAX)
 }

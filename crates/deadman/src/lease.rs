@@ -1,4 +1,4 @@
-//! The leases of what is armed, and whether a program may be executed by them.
+//! The published leases of armed resources, which decide whether a program may be executed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -6,35 +6,37 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 use sitegate_types::{Activity, CohortId, Deadline, Incarnation, Name, Now, Token};
 
-/// What must survive the daemon but not the boot: kept in the runtime directory, where it is read by the next start of
-/// the daemon and by every program about to be started.
+/// The state of an armed resource, which must survive a restart of the daemon but not a reboot. It is kept in
+/// the runtime directory. The daemon reads it when it starts, and so does every program just before its exec.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Lease {
     /// The armed token.
     pub token: Token,
-    /// The newest incarnation of the client that has spoken for it.
+    /// The newest incarnation of the client that has sent a request for this lease.
     pub incarnation: Incarnation,
-    /// The deadline in force; of a cohort, the one that it had when the lease was last told of.
+    /// The deadline in force. For a member of a cohort, it is the cohort's deadline when this lease was last
+    /// published.
     pub deadline: Deadline,
-    /// With whom it shares its deadline.
+    /// The cohort whose deadline the lease shares.
     pub cohort: Option<CohortId>,
-    /// What was started.
+    /// The progress of the `start` and `stop` hooks.
     pub activity: Activity,
 }
 
-/// The leases of all armed resources. A resource that is not in it may not start anything.
+/// The leases of all armed resources. A resource without a lease may not start any program.
 pub type Leases = BTreeMap<Name, Lease>;
 
-/// Which leases have changed, and what they are now; nothing where one is withdrawn. After a start it speaks of all resources.
+/// The leases that have changed, with their new values; `None` for a withdrawn lease. The first changes after
+/// a start cover all resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Changes {
     pub(crate) resources: Vec<(Name, Option<Lease>)>,
-    /// Deadlines of cohorts; nothing where one is over.
+    /// The new deadlines of cohorts; `None` for a cohort that has ended.
     pub(crate) cohorts: Vec<(CohortId, Option<Deadline>)>,
 }
 
 impl Changes {
-    /// Makes `leases` what they are now.
+    /// Applies the changes to `leases`.
     pub fn apply(&self, leases: &mut Leases) {
         for (name, lease) in &self.resources {
             match lease {
@@ -54,12 +56,12 @@ impl Changes {
         }
     }
 
-    /// Each resource whose lease has changed other than by its cohort's deadline, with what it is now.
+    /// Each resource whose lease has changed, other than by its cohort's deadline, with the new lease.
     pub fn resources(&self) -> impl Iterator<Item = (&Name, Option<&Lease>)> {
         self.resources.iter().map(|(name, lease)| (name, lease.as_ref()))
     }
 
-    /// Each cohort that has another deadline, or is over.
+    /// Each cohort that has changed, with its new deadline; `None` if it has ended.
     pub fn cohorts(&self) -> impl Iterator<Item = (CohortId, Option<Deadline>)> {
         self.cohorts.iter().copied()
     }
@@ -77,23 +79,23 @@ impl Changes {
     }
 }
 
-/// Of several changes of the same thing the last counts.
+/// Merges two lists that are sorted by key. For equal keys, the entry of `later` wins.
 fn merge<K: Ord, V>(changes: &mut Vec<(K, V)>, later: Vec<(K, V)>) {
     if changes.is_empty() {
         *changes = later;
     } else if !later.is_empty() {
-        // Both are sorted, which this sort makes use of; of equals it leaves the later change first.
+        // The stable sort exploits the two sorted runs, and keeps the later change first among equal keys.
         changes.splice(..0, later);
         changes.sort_by(|(one, _), (other, _)| one.cmp(other));
         changes.dedup_by(|(one, _), (other, _)| one == other);
     }
 }
 
-/// Whether a program of (`resource`, `token`) may be executed now, by the `leases` that are published. To be asked in the
-/// process that is about to exec, where a kill already finds it.
+/// Whether the published `leases` allow a program of `resource` to be executed under `token` now. Call it in
+/// the process that is about to exec, once a kill would find that process.
 ///
 /// # Errors
-/// Why not.
+/// Why the program may not be executed.
 pub fn may_exec(leases: &Leases, resource: &Name, token: Token, now: Now) -> Result<(), Barred> {
     if planted!(StartsAfterReceipt) {
         return Ok(());
@@ -109,13 +111,13 @@ pub fn may_exec(leases: &Leases, resource: &Name, token: Token, now: Now) -> Res
 /// Why a program may not be executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Barred {
-    /// Its resource has no lease.
+    /// The resource has no lease.
     #[error("the ticket is no longer armed")]
     NotArmed,
-    /// The lease is another tenure's.
+    /// The resource's lease has another token.
     #[error("another token, {0}, is armed")]
     ArmedOtherwise(Token),
-    /// The lease is over, whether or not the daemon has noticed.
+    /// The lease has expired, whether or not the daemon has noticed.
     #[error("the ticket's deadline has passed")]
     DeadlinePassed,
 }

@@ -1,17 +1,20 @@
-//! The deadman: fences a resource at its deadline unless it is extended, whatever became of whoever armed it.
+//! The deadman: fences a resource at its deadline unless that is extended, whatever has happened to the
+//! client that armed it.
 //!
-//! A state machine without I/O, clock or randomness; the same code runs under `sitegate-fenced` and in the simulator.
+//! It is a state machine without I/O, clock or randomness. The same code runs in `sitegate-fenced` and in the
+//! simulator.
 //!
 //! # Contract
 //!
-//! 1. Every method that takes `now` may change the state; [`Deadman::take`] is to be called after it (or after several
-//!    of one turn) and its [`Step`] carried out before the next turn: publish the leases, then write the saves in order,
-//!    begin the orders, tell the notices.
-//! 2. A request that is refused comes back as a [`Refusal`] at once. One that is not will be answered by a [`Notice`], in
-//!    this step or a later one; nothing else may be told to a client as done.
-//! 3. [`Save`]s are written strictly in the order in which they came out; [`Saved`] (or [`Unsaved`]) goes back.
-//! 4. Every [`Directive`] but `Cancel` is answered by `…_done` with its run. Late answers do no harm.
-//! 5. [`Deadman::tick`] is called when [`Deadman::next_timeout`] has passed on either clock. Early calls do no harm.
+//! 1. Every method that takes `now` may change the state. Call [`Deadman::take`] after it, or after several
+//!    such calls, and carry out the [`Step`] before the next turn: publish the leases, write the saves in
+//!    order, start the orders, and send the notices.
+//! 2. A refused request returns a [`Refusal`] at once. Any other request is answered by a [`Notice`], in this
+//!    step or a later one. Report nothing else to a client as done.
+//! 3. Write [`Save`]s strictly in order, and pass [`Saved`] or [`Unsaved`] back.
+//! 4. Answer every [`Directive`] except `Cancel` by calling `…_done` with its run. Late answers are harmless.
+//! 5. Call [`Deadman::tick`] when [`Deadman::next_timeout`] has passed on either clock. Early calls are
+//!    harmless.
 //! 6. `now` never goes back on either clock.
 //!
 //! [`Notice`]: sitegate_types::Notice

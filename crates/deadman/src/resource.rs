@@ -1,4 +1,4 @@
-//! How a resource stands.
+//! The deadman's state of one resource.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
@@ -11,16 +11,16 @@ use sitegate_types::{Activity, CohortId, Deadline, Incarnation, Name, Receipt, R
 use crate::fence::Fence;
 use crate::step::RunId;
 
-/// All the deadman needs to know of a resource's plan. Times in ns.
+/// The time limits of a resource's fence plan, in nanoseconds. The deadman needs nothing else from the plan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Schedule {
-    /// How long killing the resource's processes may take, each time.
+    /// How long each kill of the resource's processes may take.
     pub kill_within_ns: u64,
-    /// The limits of the plan's levels, in their order; empty if killing is all there is to do.
+    /// The limits of the plan's levels, in order. Empty if the plan is only the kill.
     pub level_within_ns: Vec<u64>,
 }
 
-/// Which plans run their levels now, and which wait for their turn, longest waiting first.
+/// The plans that are running their levels, and the queue of those that wait, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Plans {
     pub(crate) at_once: usize,
@@ -38,17 +38,17 @@ pub(crate) struct Resource {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Tenure {
     Unarmed,
-    /// The arming is on its way to the disk; nothing may be started yet.
+    /// The arming is being written to disk. No program may be started yet.
     Arming {
         save: u64,
         token: Token,
         incarnation: Incarnation,
         deadline: Deadline,
-        /// Whether it counts as started once it is armed.
+        /// Whether the resource counts as started once it is armed.
         started: bool,
     },
     Armed(Armed),
-    /// Aside, as there are thousands of tenures and few fences.
+    /// Boxed, because there are thousands of resources and few fences.
     Fencing(Box<Fence>),
 }
 
@@ -61,17 +61,18 @@ pub(crate) struct Armed {
     pub(crate) activity: Activity,
 }
 
-/// What says when a tenure ends.
+/// Where an armed resource gets its deadline from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Term {
-    /// A deadline of its own.
+    /// The resource has its own deadline.
     Own(Deadline),
-    /// The deadline that it shares.
+    /// The resource shares the deadline of this cohort.
     Shared(CohortId),
 }
 
 impl Resource {
-    /// When its tenure ends by itself, or the present step of its fence has taken too long. Of a cohort, that says when.
+    /// The resource's own deadline, or the time limit of the current step of its fence. A cohort has a timer
+    /// of its own.
     pub(crate) fn due(&self) -> Option<Deadline> {
         match &self.tenure {
             Tenure::Fencing(fence) => fence.due(),
@@ -83,7 +84,7 @@ impl Resource {
     }
 }
 
-/// When a deadline counts as passed: then.
+/// The deadline as it is enforced. Only a planted bug makes that differ from `deadline`.
 pub(crate) fn in_force(deadline: Deadline) -> Deadline {
     if planted!(DeadmanLate) {
         const LATE: Span = Span::from_millis(500);
@@ -92,12 +93,12 @@ pub(crate) fn in_force(deadline: Deadline) -> Deadline {
     deadline
 }
 
-/// A tenure or a fence keeps a resource as it is, for now.
+/// The resource cannot be changed now, because it is armed or being fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InUse;
 
 impl Armed {
-    /// Gives it a deadline of its own, and what it went by before.
+    /// Gives the resource its own deadline, and returns its previous term.
     pub(crate) fn set(
         &mut self,
         token: Token,
@@ -110,7 +111,7 @@ impl Armed {
     }
 }
 
-/// Whether a client's incarnation may speak for what is armed.
+/// Fails unless a request has the armed token, and an incarnation no older than the newest one seen.
 pub(crate) fn speaks_for(
     armed: Token,
     newest: Incarnation,

@@ -1,4 +1,4 @@
-//! What a turn of the deadman asks its shell to do, in the only order in which it can be done.
+//! The work that a turn of the deadman hands to its caller. The types enforce the order of that work.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -7,21 +7,21 @@ use sitegate_types::{CohortId, Deadline, Name, Notice, Reason, Receipt, Token};
 
 use crate::lease::Changes;
 
-/// Names one run of a program or one kill; never used twice by the same deadman.
+/// Identifies one run of a program or one kill. A deadman never reuses an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RunId(pub u64);
 
-/// What must survive everything: kept durably, per resource.
+/// The durable state of one resource, which survives a reboot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Record {
     /// A token that was armed, or ordered to be fenced, and has no receipt yet.
     pub open: Option<Token>,
-    /// The last receipt: shared by all who remember it.
+    /// The last receipt. It is shared to save memory.
     pub receipt: Option<Arc<Receipt>>,
 }
 
-/// What a turn asks for. Nothing of it may be acted on before the leases are published, so that a program frozen on
-/// its way to exec finds its lease gone before the kill that might miss it.
+/// The work of one turn. None of it may begin before the leases are published. A program that was frozen just
+/// before its exec then finds its lease withdrawn, even if the kill missed it.
 #[must_use]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Step {
@@ -29,24 +29,25 @@ pub struct Step {
     pub(crate) acts: Acts,
 }
 
-/// What may be done once the leases are published.
+/// The work that may begin once the leases are published.
 #[must_use]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Acts {
-    /// Records to write durably, in this order; each then goes back to the deadman.
+    /// Records to write durably, in this order. The result of each goes back to the deadman.
     pub saves: Vec<Save>,
-    /// Orders to begin at once. They never wait for a disk.
+    /// Orders to start at once. They never wait for a disk.
     pub orders: Vec<Directive>,
-    /// What may be told to clients.
+    /// Notices to send to clients.
     pub notices: Vec<Notice>,
-    /// Cohorts that have a new deadline. No [`Notice::Extended`] tells of that, since they may be large.
+    /// Cohorts that have a new deadline. Their members get no [`Notice::Extended`], because a cohort may be
+    /// large.
     pub extended: Vec<CohortId>,
 }
 
 impl Step {
-    /// Publishes the leases if any have changed, with `write`, which must make all of them known at once or fail. Without
-    /// success, nothing that rests on the new leases is told to anybody; orders (kills among them) are given all the
-    /// same, and it is for the shell to make a kill fail while it cannot withdraw the lease.
+    /// Publishes the changed leases with `write`, which must publish all of them atomically or fail. After a
+    /// failure, the notices that depend on the new leases are dropped. Orders, including kills, are still
+    /// returned, and the caller must fail a kill while it cannot withdraw the lease.
     pub fn publish<E>(self, write: impl FnOnce(&Changes) -> Result<(), E>) -> (Acts, Result<(), E>) {
         let Self { leases, mut acts } = self;
         let written = if leases.is_empty() { Ok(()) } else { write(&leases) };
@@ -57,13 +58,13 @@ impl Step {
         (acts, written)
     }
 
-    /// The leases to publish, and what may be done then: for shells that publish while other things go on. What of it has to
-    /// wait for that is theirs to see to, as [`publish`](Self::publish) says.
+    /// The leases to publish, and the work that follows, for a caller that publishes in the background. That
+    /// caller must keep the rules of [`publish`](Self::publish) itself.
     pub fn into_parts(self) -> (Changes, Acts) {
         (self.leases, self.acts)
     }
 
-    /// Whether the turn asks for nothing at all.
+    /// Whether the turn has no work.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let Acts { saves, orders, notices, extended } = &self.acts;
@@ -73,7 +74,7 @@ impl Step {
     }
 }
 
-/// A record on its way to the disk. What depends on it happens only when [`Saved`] comes back.
+/// A record that has to be written to disk. The arming or receipt that depends on it waits for [`Saved`].
 #[must_use]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Save {
@@ -83,13 +84,13 @@ pub struct Save {
 }
 
 impl Save {
-    /// The resource whose record it is.
+    /// The resource that the record belongs to.
     #[must_use]
     pub fn resource(&self) -> &Name {
         &self.resource
     }
 
-    /// Its place in the order of all saves; larger than those of the ones before.
+    /// The sequence number of this save, which is larger than those of all earlier saves.
     #[must_use]
     pub fn seq(&self) -> u64 {
         self.seq
@@ -101,11 +102,11 @@ impl Save {
         &self.record
     }
 
-    /// Writes many records as one: `write` returns success only when all of them would survive a power failure. This
-    /// is the only way to get a [`Saved`].
+    /// Writes a batch of records. `write` must succeed only when all of them would survive a power failure.
+    /// This is the only way to get a [`Saved`].
     ///
     /// # Errors
-    /// That of `write`, with what could not be saved.
+    /// The error of `write`, with the records that were not saved.
     pub fn write_all<E>(
         saves: Vec<Save>,
         write: impl FnOnce(&[Save]) -> Result<(), E>,
@@ -129,7 +130,7 @@ pub struct Saved {
 }
 
 impl Saved {
-    /// That of its [`Save`].
+    /// The sequence number of the [`Save`].
     #[must_use]
     pub fn seq(&self) -> u64 {
         self.seq
@@ -144,39 +145,40 @@ pub struct Unsaved {
     pub(crate) resource: Name,
 }
 
-/// Something to be done on the machine. Each but `Cancel` is answered by the matching `…_done` with its run.
+/// An order to carry out on the host. Each except `Cancel` is answered by calling the matching `…_done` with
+/// its run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Directive {
-    /// Make sure that the lease of the resource is withdrawn, then kill all that was started under it and wait until
-    /// nothing of it is left. Answer: [`kill_done`](crate::Deadman::kill_done).
+    /// Make sure that the resource's lease is withdrawn, kill all processes that were started under it, and
+    /// wait until none is left. Answer: [`kill_done`](crate::Deadman::kill_done).
     Kill {
-        /// Names the kill.
+        /// The id of this kill.
         run: RunId,
         /// The resource.
         resource: Name,
-        /// When it has to begin at the latest, even if the lease is not withdrawn by then: what runs has to die, although
-        /// that proves nothing.
+        /// When the kill must begin even if the lease has not been withdrawn. The processes have to die then,
+        /// although that is no proof.
         begin_by: Deadline,
-        /// When it has to have ended: later it would hit what comes next in the plan.
+        /// When the kill must have ended. After that, it could hit the programs of the plan's next step.
         until: Deadline,
     },
-    /// Run a level of the resource's plan. Answer: [`level_done`](crate::Deadman::level_done), a success within the level's
-    /// limit: the time of a kill that is allowed beyond it is for ending one that overruns.
+    /// Run a level of the resource's plan. Answer: [`level_done`](crate::Deadman::level_done). A success must
+    /// come within the level's limit; the extra time of a kill is only for ending a level that has timed out.
     Level {
-        /// Names the run.
+        /// The id of this run.
         run: RunId,
         /// The resource.
         resource: Name,
         /// The token being fenced.
         token: Token,
-        /// Why.
+        /// Why the resource is fenced.
         reason: Reason,
         /// Index of the level in the plan, from 0.
         level: usize,
     },
     /// Run `start`. Answer: [`start_done`](crate::Deadman::start_done).
     Start {
-        /// Names the run.
+        /// The id of this run.
         run: RunId,
         /// The resource.
         resource: Name,
@@ -187,7 +189,7 @@ pub enum Directive {
     },
     /// Run `stop`. Answer: [`stop_done`](crate::Deadman::stop_done).
     Stop {
-        /// Names the run.
+        /// The id of this run.
         run: RunId,
         /// The resource.
         resource: Name,
@@ -196,15 +198,15 @@ pub enum Directive {
         /// The deadline in force, for the program's information.
         deadline: Deadline,
     },
-    /// Kill what is left of a run whose outcome no longer matters.
+    /// Kill the remaining processes of a run whose result no longer matters.
     Cancel {
-        /// Which run.
+        /// The run to cancel.
         run: RunId,
     },
 }
 
 impl Directive {
-    /// What names the run.
+    /// The id of the run that the order starts or cancels.
     #[must_use]
     pub fn run(&self) -> RunId {
         match self {

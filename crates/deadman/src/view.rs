@@ -1,14 +1,14 @@
-//! What can be seen of the deadman from outside: for status, and for checkers. In the client's types, since `status` shows the
-//! same.
+//! The deadman's state as the status and the checkers see it. It uses the client's types, which `status`
+//! returns.
 
 use sitegate_types::{Phase, Receipt, State};
 
 use crate::fence::{Fence, FenceStep, ordinal};
 
-/// A resource as it stands.
+/// The status of a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View<'a> {
-    /// What it does.
+    /// The resource's state.
     pub state: State,
     /// The last receipt.
     pub receipt: Option<&'a Receipt>,
@@ -24,7 +24,7 @@ pub(crate) fn fencing(fence: &Fence) -> State {
     }
 }
 
-/// Making sure after a level that nothing is left still belongs to that level.
+/// The kill that verifies a level's success counts as part of that level.
 fn phase(step: &FenceStep) -> Phase {
     match step {
         FenceStep::Killing { .. } => Phase::Killing,
