@@ -104,9 +104,10 @@ impl Session {
     }
 }
 
-/// A server that stops drops the connections that it has not accepted yet.
+/// A server that stops drops the connections that it has not accepted yet, and ends the sessions that are starting.
 fn is_cut_off(error: &tokio_postgres::Error) -> bool {
     error.is_closed()
+        || error.code() == Some(&SqlState::ADMIN_SHUTDOWN)
         || std::error::Error::source(error).is_some_and(<dyn std::error::Error>::is::<std::io::Error>)
 }
 

@@ -102,7 +102,10 @@ impl Observed {
             Local::Down if self.starts < STARTS_MAX => Upkeep::AwaitLeftovers,
             Local::Down => Upkeep::KillLeftovers,
             _ if self.is_foreign => Upkeep::Stop,
-            _ if self.has_wrong_limits && !self.is_restored => Upkeep::AdaptLimits,
+            // Any other standby may be in the middle of a move, and its promotion lowers the limits.
+            Local::Up(it) if self.has_wrong_limits && (is_streaming || it.is_paused) && !self.is_restored => {
+                Upkeep::AdaptLimits
+            }
             _ if let Some(lasted) = self.bypassed_for => {
                 (is_streaming || self.is_restored || lasted > BYPASS_FOR).then_some(Upkeep::ResumeArchive)?
             }
@@ -277,6 +280,7 @@ pub(super) mod tests {
                 Some(Upkeep::AdaptLimits),
                 Condition::Streaming,
             ),
+            (Observed { has_wrong_limits: true, ..up(|_| {}) }, None, Condition::Waiting),
             (Observed { is_marked_diverged: true, ..streaming }, None, Condition::Waiting),
             (
                 Observed { is_restored: true, still_for: LONG, ..up(|it| it.has_target = true) },
