@@ -59,7 +59,13 @@ impl World {
     /// Begins and ends with a calm formation in which every ticket is held.
     pub(crate) fn test_predictions(&mut self) {
         let is_sound = self.nodes.iter().all(|node| node.votes() && !node.disk.suspect);
+        // A member can only predict what the others do if they agree with it on which tickets are manual.
+        let manual = |i| {
+            let settings = self.settings_in_use(i);
+            Vec::from_iter(settings.tickets.keys().filter(|ticket| settings.is_manual(ticket)).cloned())
+        };
         if !is_sound
+            || (1..self.nodes.len()).any(|i| manual(i) != manual(0))
             || self.plan.tickets.len() > KINDS_MAX
             || self.checks.is_violated()
             || self.rng.percent(50)
