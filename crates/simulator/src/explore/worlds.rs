@@ -133,8 +133,8 @@ const TABLE: &[Row] = &[
         faults: &[Power],
         twist: AsEver,
         size: Small,
-        states: 11_206,
-        transitions: 23_873,
+        states: 11_506,
+        transitions: 24_413,
     },
     Row {
         name: "fenced-crash",
@@ -277,8 +277,8 @@ const TABLE: &[Row] = &[
         faults: &[Power, Straggle],
         twist: AsEver,
         size: Large,
-        states: 801_099,
-        transitions: 1_818_586,
+        states: 828_712,
+        transitions: 1_869_614,
     },
     Row {
         name: "sites-crash",
@@ -325,7 +325,7 @@ const TABLE: &[Row] = &[
         faults: &[Kill],
         twist: Changes(&[Add(3)]),
         size: Large,
-        states: 6_258,
+        states: 6_259,
         transitions: 9_834,
     },
     Row {
@@ -349,7 +349,7 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: Changes(&[Remove(3)]),
         size: Large,
-        states: 932,
+        states: 930,
         transitions: 1_295,
     },
     Row {
@@ -397,7 +397,7 @@ const TABLE: &[Row] = &[
         faults: &[Kill],
         twist: Changes(&[Remove(2), Add(3)]),
         size: Large,
-        states: 8_048,
+        states: 8_047,
         transitions: 10_949,
     },
     Row {
