@@ -127,6 +127,8 @@ PROVEN = [
     Case("crashed", service(FORKING), held=CRASH, warns="resets this host"),
     Case("crashed-orderly", service(FORKING), held=CRASH, orderly=True, warns="crashes"),
     Case("crashed-forgotten", service(FORKING), held=f"{CRASH}; systemctl daemon-reload", warns="crashes"),
+    Case("crashed-kill-first", held=CRASH, warns="crashes",
+         units=service("ExecStartPre={add}\nExecStart={daemon}\nExecStop=/bin/kill $MAINPID\nExecStop={delete}\n")),
     Case("crashed-as-user", warns="crashes", held=CRASH, units=service(
         "User=nobody\nWorkingDirectory=-/usr\nEnvironment=WHO=nobody\nExecStartPre=+{add}\nExecStart={daemon}\n"
         "ExecStop=/bin/sh -c 'test $(id -un)$PWD$SITEGATE_TOKEN = $WHO/usr1'\nExecStop=+{delete}\n")),
@@ -154,9 +156,10 @@ UNPROVEN = [
     Case("stop-fails", BROKEN_STOP, fails="ExecStop=/bin/false exited with code 1", between=FORGET + "; systemctl restart sitegate-fenced"),
     Case("stop-fails-orderly", BROKEN_STOP, fails="exited with code 1", orderly=True),
     Case("stop-failed-by-hand", BROKEN_STOP, fails="exited with code 1", held="systemctl stop {name}; systemctl reset-failed {name}"),
-    Case("stop-times-out", service(ONESHOT + "TimeoutStopSec=300ms\nExecStop=-/bin/sleep 100\n"), fails="did not stop cleanly"),
-    Case("crashed-stop-fails", service("ExecStartPre={add}\nExecStart={daemon}\nExecStop=/bin/kill $MAINPID\n"), held=CRASH,
-         fails="/bin/kill exited with code 1", warns="crashes"),
+    Case("stop-times-out", service(ONESHOT + "TimeoutStopSec=300ms\nExecStop=-/bin/sh -c 'sleep 100; {delete}'\n"),
+         fails="did not stop cleanly"),
+    Case("crashed-stop-fails", held=CRASH, fails="/bin/sh exited with code", warns="crashes",
+         units=service("ExecStartPre={add}\nExecStart={daemon}\nExecStop=/bin/sh -c 'kill $MAINPID && {delete}'\n")),
     Case("crashed-tmp-is-gone", service(PRIVATE_TMP + "ExecStop={delete}\n"), held=CRASH,
          fails="cannot reproduce PrivateTmp=", warns="cannot reproduce PrivateTmp="),
     Case("crashed-unknown", service("StandardInputText=x\nExecStartPre={add}\nExecStart={daemon}\nExecStop={delete}\n"), held=CRASH,
