@@ -24,6 +24,9 @@ def build(release: Release, trees: Trees, work: Path) -> Iterator[Path]:
         tree = work / name
         clone(trees[name], tree)
         (tree / ZSH_COMPLETIONS).rename(tree / "usr/share/zsh/vendor-completions")
+        # An ordinary user's PATH lacks /usr/sbin. The RPMs have no such link, because Fedora merges the two directories.
+        (tree / "usr/bin").mkdir()
+        (tree / "usr/bin/sitegate").symlink_to("../sbin/sitegate")
         for script in ("postinst", "prerm", "postrm"):
             write(tree / "DEBIAN" / script, read(HERE / "debian" / script), 0o755)
         # The units reload with /bin/kill.

@@ -25,9 +25,12 @@ use sitegate_member::tls::Credentials;
 const MANIFEST_FILE: &str = "bundle.toml";
 const CA_FILE: &str = "pki/ca.pem";
 const CRL_FILE: &str = "pki/crl.pem";
+/// All configuration files of a host.
+pub(crate) const CONFIGURATION_FILES: [&str; 3] = [FORMATION_FILE, MEMBER_FILE, FENCED_FILE];
 /// The configuration files that are one host's own, and may have secrets.
 pub(crate) const HOST_FILES: [&str; 2] = [MEMBER_FILE, FENCED_FILE];
-const FORMAT: u32 = 1;
+/// The latest format. It differs from format 1 in that the certificate and key may be missing, and is only written then.
+const FORMAT: u32 = 2;
 /// The size limit, packed or unpacked: three configuration files, and as much again for the certificates.
 const BYTES_MAX: u64 = 4 * FILE_BYTES_MAX;
 /// RFC 1952, section 2.3.1.
@@ -52,12 +55,17 @@ pub(crate) struct Bundle {
     pub(crate) private: BTreeSet<&'static str>,
     /// The CA's certificate, in PEM.
     pub(crate) ca: String,
-    /// The member's certificate, in PEM.
-    pub(crate) cert: String,
-    /// The member's private key, in PEM.
-    pub(crate) key: String,
+    /// `None` if the key is only on the host, which then keeps its certificate.
+    pub(crate) identity: Option<Identity>,
     /// The CA's revocation list, in PEM.
     pub(crate) crl: Option<String>,
+}
+
+/// A certificate and its private key, in PEM.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) cert: String,
+    pub(crate) key: String,
 }
 
 /// Why a file is not a usable bundle.
@@ -70,7 +78,7 @@ pub(crate) enum BundleError {
     #[error("the bundle is damaged: {0}")]
     Damaged(String),
     /// A later release wrote it.
-    #[error("the bundle has format {0}, but this version of sitegate reads only format {FORMAT}")]
+    #[error("the bundle has format {0}, but this version of sitegate reads only formats up to {FORMAT}")]
     Later(u32),
     /// It is whole, but its files are invalid or do not belong together.
     #[error("the bundle is unusable: {0}")]
@@ -120,14 +128,18 @@ impl Bundle {
         }
         let Manifest { formation, member } = toml::from_str(&manifest)
             .map_err(|error| BundleError::Unusable(format!("{MANIFEST_FILE}: {}", error.message())))?;
+        let [cert, key] = certificate_files(&member);
+        let has_identity = format == 1 || files.contains_key(&cert) || files.contains_key(&key);
         let mut required = |name: &str| {
             files.remove(name).ok_or_else(|| BundleError::Unusable(format!("{name} is missing")))
         };
-        let [cert, key] = certificate_files(&member);
         let bundle = Self {
             ca: required(CA_FILE)?,
-            cert: required(&cert)?,
-            key: required(&key)?,
+            identity: if has_identity {
+                Some(Identity { cert: required(&cert)?, key: required(&key)? })
+            } else {
+                None
+            },
             crl: files.remove(CRL_FILE),
             formation_toml: files.remove(FORMATION_FILE),
             member_toml: files.remove(MEMBER_FILE),
@@ -142,8 +154,9 @@ impl Bundle {
     /// The file. The same contents always give the same bytes.
     #[must_use]
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        let format = if self.identity.is_some() { 1 } else { FORMAT };
         let manifest =
-            format!("format = {FORMAT}\nformation = \"{}\"\nmember = \"{}\"\n", self.formation, self.member);
+            format!("format = {format}\nformation = \"{}\"\nmember = \"{}\"\n", self.formation, self.member);
         let [_, key] = certificate_files(&self.member);
         let texts = [
             (MANIFEST_FILE, Some(&*manifest)),
@@ -158,14 +171,21 @@ impl Bundle {
         }))
     }
 
+    /// The configuration files, by their names.
+    pub(crate) fn configuration(&self) -> BTreeMap<String, String> {
+        let texts = [&self.formation_toml, &self.member_toml, &self.fenced_toml];
+        let named = CONFIGURATION_FILES.into_iter().zip(texts);
+        named.filter_map(|(name, text)| Some((name.to_owned(), text.clone()?))).collect()
+    }
+
     /// The certificates and the key, by their paths.
     pub(crate) fn pki_files(&self) -> [(String, Option<&str>); 4] {
         let [cert, key] = certificate_files(&self.member);
         [
             (CA_FILE.to_owned(), Some(&*self.ca)),
             (CRL_FILE.to_owned(), self.crl.as_deref()),
-            (cert, Some(&*self.cert)),
-            (key, Some(&*self.key)),
+            (cert, self.identity.as_ref().map(|identity| &*identity.cert)),
+            (key, self.identity.as_ref().map(|identity| &*identity.key)),
         ]
     }
 
@@ -204,10 +224,11 @@ impl Bundle {
 
     /// Loads the certificate as a daemon would. Daemons read files, and the key must not touch a disk yet, so these are in memory.
     fn verify_certificate(&self) -> Result<(), String> {
+        let Some(Identity { cert, key }) = &self.identity else { return Ok(()) };
         let hold = |text: &str| {
             in_memory(text).map_err(|error| format!("cannot check the certificate on this host: {error}"))
         };
-        let [(_ca, ca), (_cert, cert), (_key, key)] = [hold(&self.ca)?, hold(&self.cert)?, hold(&self.key)?];
+        let [(_ca, ca), (_cert, cert), (_key, key)] = [hold(&self.ca)?, hold(cert)?, hold(key)?];
         let files = TlsFiles { ca, cert, key, crl: None, strict_expiry: false };
         let loaded = Credentials::load(&files)
             .and_then(|credentials| credentials.expect_member(&files, &self.formation, &self.member));

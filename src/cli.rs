@@ -33,6 +33,7 @@ mod init;
 mod look;
 mod member;
 mod notify;
+mod on_host;
 mod pattern;
 mod pki;
 mod postgres;
@@ -90,6 +91,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
             unreachable!("`begin` runs the commands with exit codes of their own")
         }
         Command::RunJoined(args) => run::join(args).await,
+        Command::OnHost(command) => on_host::run(command).await,
         Command::Status(args) => status::run(args).await,
         Command::Explain(args) => look::explain(args).await,
         Command::Drill(args) => drill::run(args).await,

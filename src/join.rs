@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use sitegate_api::Client;
-use sitegate_config::Configuration;
+use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_fence::backends::registry;
 use sitegate_host::errln;
 use sitegate_member::daemon::init::init;
@@ -37,8 +37,9 @@ use args::Step;
 pub(crate) use edit::edit_site;
 use error::{REPEAT, failed};
 use install::Installation;
-use running::{only_added, refuse_unless_ready, reload};
+use running::{only_added, refuse_unless_ready, refuse_without_curl, reload};
 use summary::Summary;
+pub(crate) use units::stop_all as stop_daemons;
 pub(crate) use write::Write;
 
 /// Sets this host up, and prints the progress and the result.
@@ -65,6 +66,8 @@ struct Join<'a> {
     drop_ins: DropIns,
     member: Client,
     last_step: Step,
+    /// Whether daemons run, and are to be reloaded. They may have refused the files that an earlier run has written.
+    reloads: bool,
     /// What is to be done, and then what was done.
     report: Summary,
 }
@@ -93,6 +96,9 @@ impl<'a> Join<'a> {
             .map(|file| sitegate_backend::config::parse(file, &registry()))
             .transpose()?;
         let mut last_step = args.last_step();
+        if last_step >= Step::Start {
+            refuse_without_curl(local)?;
+        }
         if fenced.as_ref().is_some_and(|fenced| fenced.roster.is_shared()) && last_step > Step::Install {
             errln!(
                 "note: Pacemaker starts this site's sitegated; see \"Clusters of several nodes\" in docs/pacemaker.md"
@@ -125,20 +131,21 @@ impl<'a> Join<'a> {
             && Client::unix(&local.fence_socket).is_listening().await;
         let (written, initialized) =
             (installation.written(), last_step >= Step::Init && !installation.has_store());
+        let reloads = !args.no_reload && (is_running || is_deputy);
         let report = Summary {
             formation: bundle.formation.to_string(),
             member: bundle.member.to_string(),
             role: me.role.to_string(),
             reset_risks: new.as_ref().map(reset_risks).unwrap_or_default(),
             changed: !written.is_empty() || !drop_ins.is_empty() || initialized || !started.is_empty(),
-            reloaded: !written.is_empty() && !args.no_reload && (is_running || is_deputy),
+            reloaded: !written.is_empty() && reloads,
             kept: installation.kept.clone(),
             written: written.into_iter().chain(drop_ins.written()).collect(),
             initialized,
             started,
             ..Summary::default()
         };
-        Ok(Self { args, installation, drop_ins, member, last_step, report })
+        Ok(Self { args, installation, drop_ins, member, last_step, reloads, report })
     }
 
     fn note_files(&mut self, bundle: &Bundle) {
@@ -206,8 +213,14 @@ impl<'a> Join<'a> {
             );
             return Err(Failure::new(Exit::Configuration, text).hint(REPEAT));
         }
+        let needs_plans = self.args.overwrite
+            || !self.args.kill_is_enough.is_empty()
+            || self.report.written.contains(&directory.join(FENCED_FILE));
+        if self.reloads && reload(directory, needs_plans)? {
+            self.report.reloaded = true;
+            self.report.changed = true;
+        }
         if self.report.reloaded {
-            reload(directory)?;
             errln!("reloaded the daemons");
         }
         if self.report.initialized {

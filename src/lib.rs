@@ -11,12 +11,15 @@ mod drop_ins;
 mod fence_agent;
 mod join;
 mod keys;
+mod own_directory;
 pub mod pki;
 mod playground;
+mod redact;
 #[cfg(test)]
 mod reference;
 mod reset_risk;
 mod roll;
+mod rollout;
 mod simulate;
 mod ssh;
 mod systemctl;

@@ -2,6 +2,7 @@
 //! the program ends.
 
 pub(crate) mod ask;
+pub(crate) mod diff;
 pub(crate) mod exit;
 pub(crate) mod failure;
 pub(crate) mod manual;

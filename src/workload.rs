@@ -21,7 +21,10 @@ mod postgres;
 mod seat;
 mod unit;
 
-pub(crate) use kind::{Gate, Kind, Pace, quoted};
+pub(crate) use kind::{Gate, Kind, Pace, TicketOptions, quoted};
+
+/// The program that runs an HTTP check.
+pub(crate) const CURL: &str = "/usr/bin/curl";
 
 /// Every kind, in the order of the help.
 pub(crate) const KINDS: [&Kind; 5] =
@@ -42,11 +45,12 @@ pub(crate) struct Workload {
     pub(crate) subject: String,
     /// The units that are stopped once their processes are gone.
     pub(crate) kill_is_enough: Vec<String>,
+    pub(crate) options: TicketOptions,
 }
 
 impl Workload {
-    pub(crate) const fn new(kind: &'static Kind, subject: String) -> Self {
-        Self { kind, subject, kill_is_enough: Vec::new() }
+    pub(crate) fn new(kind: &'static Kind, subject: String) -> Self {
+        Self { kind, subject, kill_is_enough: Vec::new(), options: TicketOptions::default() }
     }
 
     /// The workload under `ticket`. `fence_within` replaces the kind's usual limit.
@@ -60,6 +64,7 @@ impl Workload {
         Gate {
             ticket,
             is_manual,
+            options: &self.options,
             subject: &self.subject,
             kill_is_enough: &self.kill_is_enough,
             fence_within: fence_within.unwrap_or((self.kind.fence_within)(pace)),

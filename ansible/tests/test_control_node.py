@@ -1,12 +1,14 @@
 """The role's decisions and files, without hosts. Needs ansible-core, and `sitegate` in PATH. The lab's suite `ansible` has real hosts."""
 
 import copy
+import os
 import re
 import sys
 import tempfile
 import tomllib
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import yaml
 
@@ -24,6 +26,12 @@ from plugins.plugin_utils.plan import plan
 ROLE = Path(__file__).resolve().parent.parent / "roles/sitegate"
 MANUAL = Path(__file__).resolve().parents[2] / "docs/ansible.md"
 ARBITRATOR = {"sitegate_role": "arbitrator"}
+OLDER_SITEGATE = """#!/bin/sh
+sitegate "$@" || exit
+[ "$1" = create ] || exit 0
+for word; do case $word in --dir=*) cd "${word#--dir=}";; esac; done
+sed -i -e /^without-quorum/d -e 's/^failover-after.*/failover-after = "44s"/' formation.toml hosts/*/fenced.toml
+"""
 BARE_HOST = {
     "packaging": {"manager": "dnf", "architecture": "x86_64", "installed": {}},
     "daemons": {name: {"active": False, "enabled": False, "outdated": False} for name in DAEMONS},
@@ -46,6 +54,7 @@ class Formation(unittest.TestCase):
             "directory": str(self.directory),
             "formation_settings": {},
             "allow_removal": "true",
+            "derive_again": "false",
             "renew_days": "90",
             "certificate_days": 0,
             **dict.fromkeys(("failover_within", "expire", "fence_within"), ""),
@@ -89,6 +98,40 @@ class Formation(unittest.TestCase):
         self.start()
         result = converge(self.inventory(), check_mode=False)
         self.assertEqual((result["changed"], result["transition"], result["formation"]), (False, None, None))
+
+    def use_older_sitegate(self):
+        """It derives no `without-quorum`, and another `failover-after`."""
+        program = Path(self.enterContext(tempfile.TemporaryDirectory()), "sitegate")
+        program.write_text(OLDER_SITEGATE)
+        program.chmod(0o755)
+        self.options["program"] = str(program)
+
+    def failover_after(self):
+        resources = tomllib.loads((self.directory / "hosts/paris/fenced.toml").read_text())["resource"]
+        return {name: table["failover-after"] for name, table in resources.items()}
+
+    def test_an_upgrade_changes_nothing_until_the_inventory_does(self):
+        for has_record in (True, False):
+            self.setUp()
+            self.options["tickets"] = {"job": {"command": "/bin/job"}, "own": {"command": "/bin/own", "fenced": {"failover-after": "7s"}}}
+            self.use_older_sitegate()
+            self.start()
+            if not has_record:
+                (self.directory / ".derived.json").unlink()
+            self.options["program"] = "sitegate"
+            self.assertFalse(converge(self.inventory(), check_mode=False)["changed"])
+            self.options["tickets"] = {"job": {"command": "/bin/job"}, "own": {"command": "/bin/other"}, "new": {"command": "/bin/new"}}
+            self.assertNotIn("without-quorum", converge(self.inventory(), check_mode=False)["formation"])
+            self.assertEqual(self.failover_after(), {"job": "44s", "own": "1s", "new": "1s"})
+            self.options["derive_again"] = "true"
+            self.assertIn("without-quorum", converge(self.inventory(), check_mode=False)["formation"])
+            self.assertEqual(self.failover_after()["job"], "1s")
+
+    def test_a_run_leaves_the_remembered_formation_alone(self):
+        home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        with mock.patch.dict(os.environ, XDG_CONFIG_HOME=str(home)):
+            self.start()
+        self.assertEqual(list(home.iterdir()), [])
 
     def test_a_webhook_is_neither_shown_nor_readable_by_others(self):
         settings = {"packages": "", "member": {"notify": {"webhook": "https://hooks.example.net/services/s3cret"}}, "fenced": {}}

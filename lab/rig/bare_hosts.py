@@ -58,7 +58,7 @@ class InstallLab(HostsLab):
             if host is self.desk:
                 self.do("$", "dpkg --install packages/sitegate_*.deb")
             else:
-                host.run("systemctl", "start", "ssh")
+                host.run("sh", "-c", "systemctl add-wants multi-user.target ssh.service && systemctl start ssh")
 
         self.on_each(list(self.hosts.values()), bring_up)
 

@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper::StatusCode;
@@ -14,13 +14,15 @@ use sitegate_api::{Client, Connect, Connecting, Connection, Error};
 use sitegate_config::{Address, Configuration, attribute_socket};
 use sitegate_host::causes::with_causes;
 use sitegate_member::net::Resolver;
-use sitegate_member::tls::{Credentials, Service, call, explain, is_tls};
+use sitegate_member::tls::{Credentials, Service, call, explain, handshake, is_tls};
 use sitegate_site::seat::{SeatCallError, WayToSeat};
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::place::{Place, PlaceArgs};
+use crate::ssh::args::SshArgs;
+use crate::ssh::tunnel;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -29,8 +31,14 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// How long one of several addresses is tried alone.
 const HEAD_START: Duration = Duration::from_millis(250);
-/// How long a command may be held up by [`refresh`].
-const REFRESH_MAX: Duration = Duration::from_secs(3);
+/// How long the members' ports are tried before ssh is.
+const SSH_AFTER: Duration = Duration::from_secs(1);
+/// How long one login is tried alone.
+const SSH_HEAD_START: Duration = Duration::from_millis(1500);
+/// The address that this process has last reached through ssh.
+static LAST_TUNNEL: Mutex<Option<Address>> = Mutex::new(None);
+/// How long a command may be held up by [`refresh`]. It covers a login through ssh.
+const REFRESH_MAX: Duration = Duration::from_secs(5);
 
 /// What to do when either side does not accept the other's certificate.
 const OTHER_PKI: &str = "check your certificate and CA with `sitegate pki show`: they must come from the same \
@@ -44,8 +52,8 @@ pub(crate) fn client_of(place: Place) -> Client {
         Place::Here(socket, directory) => {
             Client::new(OwnSite { socket: usable(socket), directory, resolver })
         }
-        Place::Member(addresses, credentials) => {
-            Client::new(Remote { addresses, credentials: credentials.into(), resolver })
+        Place::Member(addresses, credentials, ssh) => {
+            Client::new(Remote { addresses, credentials: credentials.into(), resolver, ssh })
         }
     };
     client.on_behalf_of(std::env::var("SUDO_USER").ok().filter(|user| !user.is_empty()))
@@ -105,6 +113,7 @@ struct Remote {
     addresses: Vec<Address>,
     credentials: Arc<Credentials>,
     resolver: Resolver,
+    ssh: SshArgs,
 }
 
 impl Remote {
@@ -117,26 +126,55 @@ impl Remote {
                 sleep(HEAD_START * rank).await;
                 call(&resolver, &address, tls, CONNECT_MAX)
                     .await
+                    .map(|stream| Box::new(stream) as Box<dyn Connection>)
                     .map_err(|error| not_connected_tls(&address, &error))
             });
+        }
+        for (delay, address) in self.tunnels() {
+            calls.spawn(through_ssh(delay, self.ssh.clone(), address, Arc::clone(&self.credentials)));
         }
         let mut failures = Vec::new();
         while let Some(called) = calls.join_next().await {
             match called.expect("a call does not panic") {
-                Ok(stream) => return Ok(Box::new(stream)),
+                Ok(stream) => return Ok(stream),
                 Err(failure) => failures.push(failure),
             }
         }
         if failures.len() > 1 && failures.iter().all(|failure| failure.exit == Exit::Unreachable) {
             let causes: Vec<&str> = failures.iter().map(Failure::text).collect();
             return Err(Failure::new(Exit::Unreachable, format!("no member answers: {}", causes.join("; ")))
-                .hint("check DNS and the firewall, or name another address with --member"));
+                .hint("check DNS and the firewall, name another address with --member, or add --ssh"));
         }
         Err(failures
             .into_iter()
             .min_by_key(|failure| failure.exit == Exit::Unreachable)
             .expect("there is an address"))
     }
+
+    /// The addresses to try through ssh, each with its delay. Once ssh has worked, the port gets no head start any more.
+    fn tunnels(&self) -> impl Iterator<Item = (Duration, Address)> {
+        let last = LAST_TUNNEL.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut addresses = self.addresses.clone();
+        addresses.retain(|address| self.ssh.may_log_in(&address.host.to_string()));
+        addresses.sort_by_key(|address| Some(address) != last.as_ref());
+        let first = if last.is_some() { Duration::ZERO } else { SSH_AFTER };
+        (0..).zip(addresses).map(move |(rank, address)| (first + SSH_HEAD_START * rank, address))
+    }
+}
+
+async fn through_ssh(
+    delay: Duration,
+    ssh: SshArgs,
+    address: Address,
+    credentials: Arc<Credentials>,
+) -> Result<Box<dyn Connection>, Failure> {
+    sleep(delay).await;
+    let unreached = |error| not_connected_tls(&format_args!("{address} through ssh"), &error);
+    let stream = tunnel::connect(&ssh, &address).await.map_err(unreached)?;
+    let stream =
+        handshake(stream, credentials.client_to_any(Service::Api), CONNECT_MAX).await.map_err(unreached)?;
+    *LAST_TUNNEL.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
+    Ok(Box::new(stream))
 }
 
 impl Connect for Remote {
@@ -243,12 +281,12 @@ fn not_connected(path: &dyn Display, error: &io::Error) -> Failure {
     Failure::new(exit, format!("cannot connect to {path}: {error}")).hint(hint)
 }
 
-fn not_connected_tls(address: &Address, error: &io::Error) -> Failure {
+fn not_connected_tls(address: &dyn Display, error: &io::Error) -> Failure {
     let text = format!("cannot connect to {address}: {}", explain(error));
     if is_tls(error) {
         Failure::new(Exit::Forbidden, text).hint(OTHER_PKI)
     } else {
         Failure::new(Exit::Unreachable, text)
-            .hint("check the address, DNS and the firewall, or ask another member")
+            .hint("check the address, DNS and the firewall, ask another member, or add --ssh")
     }
 }

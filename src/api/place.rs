@@ -17,7 +17,9 @@ use sitegate_host::instance::default_path;
 use sitegate_member::tls::{Credentials, validity_of};
 
 use super::workstation;
+use crate::own_directory::own_directory;
 use crate::pki::SetupDirectory;
+use crate::ssh::args::SshArgs;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -50,6 +52,8 @@ pub(crate) struct PlaceArgs {
     /// The certificate of the formation's CA [default: ca.pem next to your certificate] [env: SITEGATE_CA]
     #[arg(long, value_name = "FILE", env = "SITEGATE_CA", hide_env = true)]
     ca: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) ssh: SshArgs,
     /// The configuration directory of an instance that was chosen explicitly; the environment does not override it.
     #[arg(skip)]
     instance: Option<PathBuf>,
@@ -69,8 +73,8 @@ pub(crate) enum Place {
     /// To the member of this host: at its socket, or, if it runs on another node of its site, there. The second is the directory with its
     /// configuration.
     Here(PathBuf, PathBuf),
-    /// To the first member that answers at these addresses, as the identity in the credentials.
-    Member(Vec<Address>, Box<Credentials>),
+    /// To the first member that answers at these addresses, as the identity in the credentials, and through ssh if need be.
+    Member(Vec<Address>, Box<Credentials>, SshArgs),
 }
 
 impl PlaceArgs {
@@ -99,7 +103,7 @@ impl PlaceArgs {
         if let Some(addresses) =
             self.member.clone().map(|address| vec![address]).or_else(|| self.remembered())
         {
-            return Ok(Place::Member(addresses, Box::new(load(&self.tls_files()?)?)));
+            return Ok(Place::Member(addresses, Box::new(load(&self.tls_files()?)?), self.ssh.clone()));
         }
         let socket = self.socket.clone().or_else(|| named_socket().filter(|_| self.instance.is_none()));
         let directory = self.directory();
@@ -180,7 +184,7 @@ impl PlaceArgs {
 
     /// The user's own, unless there is none or the remembered formation has another CA.
     fn usual_certificate(&self) -> Result<PathBuf, Failure> {
-        let own = workstation::own_directory().ok_or_else(|| {
+        let own = own_directory().ok_or_else(|| {
             Failure::new(Exit::Usage, "--member needs a certificate, but HOME is not set")
                 .hint("pass a certificate with --cert")
         });
@@ -239,12 +243,7 @@ pub(crate) fn is_workstation() -> bool {
 
 /// Whether the file `ca` has the CA of `directory`.
 fn trusts(ca: &Path, directory: &SetupDirectory) -> bool {
-    let read =
-        |file: &Path| CertificateDer::pem_file_iter(file).into_iter().flatten().flatten().collect::<Vec<_>>();
-    let trusted = read(ca);
-    [directory.pki().join("ca/ca.pem"), directory.operator_certificate().with_file_name("ca.pem")]
-        .iter()
-        .any(|file| read(file).iter().any(|theirs| trusted.contains(theirs)))
+    directory.has_ca_among(&Vec::from_iter(CertificateDer::pem_file_iter(ca).into_iter().flatten().flatten()))
 }
 
 /// The members warn of their own certificates, but know nothing of a user's.

@@ -11,15 +11,8 @@ use sitegate_config::{FORMATION_FILE, Formation};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::{durable, errln};
 
+use crate::own_directory::own_directory;
 use crate::pki::SetupDirectory;
-
-/// Where a user keeps their certificate, and the remembered formation.
-pub(crate) fn own_directory() -> Option<PathBuf> {
-    let from =
-        |variable: &str| std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let base = from("XDG_CONFIG_HOME").or_else(|| from("HOME").map(|home| home.join(".config")));
-    base.map(|base| base.join("sitegate"))
-}
 
 /// The directory from `create` that commands use: the `given` one, the current one, or the remembered one.
 pub(crate) fn setup_directory(given: Option<&Path>) -> Option<SetupDirectory> {
@@ -30,10 +23,10 @@ pub(crate) fn setup_directory(given: Option<&Path>) -> Option<SetupDirectory> {
 }
 
 /// The formation of that directory, or else of the user's copy.
-pub(super) fn formation(directory: Option<&SetupDirectory>) -> Option<Formation> {
+pub(crate) fn formation(directory: Option<&SetupDirectory>) -> Option<Formation> {
     let copy =
         || Formation::parse_candidate(&Source::read(&own_directory()?.join(FORMATION_FILE)).ok()?).ok();
-    directory.map_or_else(copy, SetupDirectory::last_in_force)
+    directory.and_then(SetupDirectory::last_in_force).or_else(copy)
 }
 
 /// Makes `directory` the one that commands use elsewhere.
@@ -59,7 +52,7 @@ pub(super) fn keep_copy(text: &str) {
 }
 
 /// Lets the directory's formation.toml follow `config`, unless the user has edited it.
-pub(super) fn follow(directory: &SetupDirectory, config: &ConfigText) {
+pub(crate) fn follow(directory: &SetupDirectory, config: &ConfigText) {
     let file = directory.formation_file();
     let is_same = Source::read(&file).is_ok_and(|present| present.text() == config.text);
     // Until the first apply, the member's text is only its own file, which may be the older one.
@@ -68,7 +61,7 @@ pub(super) fn follow(directory: &SetupDirectory, config: &ConfigText) {
             Formation::parse_candidate(&Source::new(FORMATION_FILE, &*config.text)).ok().map(|it| it.members);
         config.version > 0 || members != directory.formation().ok().map(|it| it.members)
     };
-    if is_same || (directory.is_edited() == Some(false) && is_newer()) {
+    if is_same || !file.exists() || (directory.is_edited() == Some(false) && is_newer()) {
         match directory.update_formation(&config.text) {
             Ok(true) => errln!("saved the configuration in force as {}", file.display()),
             Ok(false) => {}

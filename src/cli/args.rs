@@ -28,6 +28,7 @@ use super::init::InitArgs;
 use super::look::{ExplainArgs, MemberListArgs};
 use super::member::{AddArgs, HostArgs, MemberArgs};
 use super::notify::NotifyCommand;
+use super::on_host::OnHostCommand;
 use super::pattern::parse_pattern;
 use super::postgres::PostgresCommand;
 use super::recover::RecoverArgs;
@@ -165,6 +166,9 @@ pub(crate) enum Command {
     /// Internal to `run`: joins the ticket and executes the command
     #[command(hide = true)]
     RunJoined(RunJoinedArgs),
+    /// Internal to --ssh: the part of this host
+    #[command(subcommand, hide = true)]
+    OnHost(OnHostCommand),
     /// Internal to the playground: its hooks
     #[command(subcommand, hide = true)]
     PlaygroundWriter(WriterCommand),
@@ -418,7 +422,7 @@ mod tests {
                 match it.get_long() {
                     Some(flag) => format!(" --{flag} {value}"),
                     None if it.is_required_set() => format!(" {}", value.replace('|', " or ")),
-                    None => format!(" [{value}]"),
+                    None => format!(" [{}]", value.replace('|', " or ")),
                 }
             });
             if command.get_subcommands().next().is_none() {

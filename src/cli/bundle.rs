@@ -9,8 +9,10 @@ use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
 use crate::pki::{HELM_UPGRADE, SetupDirectory, Written};
+use crate::rollout::bundles::{Purpose, Rehearsal};
+use crate::rollout::follow::Edits;
+use crate::rollout::survey::Survey;
 use crate::ssh::args::SshArgs;
-use crate::ssh::bundles::{Purpose, install};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
 
@@ -25,6 +27,9 @@ pub(crate) struct BundleArgs {
     dir: PathBuf,
     #[command(flatten)]
     ssh: SshArgs,
+    /// With --ssh: discard the edits that were made on the hosts, instead of merging them into this directory
+    #[arg(long, requires = "ssh")]
+    overwrite: bool,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -32,6 +37,7 @@ pub(crate) struct BundleArgs {
 
 pub(super) fn run(args: &BundleArgs) -> Result<(), Failure> {
     let directory = SetupDirectory::new(&args.dir);
+    let survey = args.ssh.is_on().then(|| survey(args, &directory)).transpose()?;
     let bundles = directory.write_bundles(&args.members)?;
     if directory.is_edited() == Some(true) {
         let file = directory.formation_file();
@@ -40,8 +46,8 @@ pub(super) fn run(args: &BundleArgs) -> Result<(), Failure> {
             file.display()
         );
     }
-    if args.ssh.is_on() {
-        install(&args.ssh, &directory, &args.members, Purpose::Overwrite, false)?;
+    if let Some(survey) = survey {
+        Rehearsal::new(survey, &directory, Purpose::Overwrite)?.install(&directory)?;
     }
     if args.json {
         let changed = bundles.iter().any(|bundle| bundle.changed);
@@ -53,13 +59,22 @@ pub(super) fn run(args: &BundleArgs) -> Result<(), Failure> {
         .then_some(HELM_UPGRADE)
         .map(|it| format!("In a cluster, {it}.\n"));
     if args.ssh.is_on() {
-        return print(&format!("The hosts have their files.\n{}", helm.unwrap_or_default()));
+        return print(&format!("The files are in force on the hosts.\n{}", helm.unwrap_or_default()));
     }
     print(&format!(
         "{}Run `sitegate join NAME.bundle` on each host, with --overwrite if it has joined before.\n{}",
         bundles_text(&bundles),
         helm.unwrap_or_default()
     ))
+}
+
+/// Every host must answer before the bundles are written: the files of a silent one would be drafted from another's.
+fn survey(args: &BundleArgs, directory: &SetupDirectory) -> Result<Survey, Failure> {
+    let mut survey =
+        Survey::take(&args.ssh, directory, |name| args.members.is_empty() || args.members.contains(name))?;
+    survey.follow(directory, if args.overwrite { Edits::Overwrite } else { Edits::Merge });
+    survey.reached.hosts = std::mem::take(&mut survey.reached).ready()?;
+    Ok(survey)
 }
 
 pub(super) fn bundles_json(bundles: &[Written]) -> Value {

@@ -47,7 +47,7 @@ pub(crate) struct WaitArgs {
     pub(crate) timeout: Period,
     /// Return as soon as the request is recorded, without waiting for it to take effect
     #[arg(long)]
-    no_wait: bool,
+    pub(super) no_wait: bool,
     /// Print the command's progress as JSON, one object per line
     #[arg(long)]
     pub(crate) json: bool,

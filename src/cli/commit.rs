@@ -109,7 +109,8 @@ async fn ask(site: &str, query: &StatusQuery, place: &PlaceArgs) -> Result<Statu
     for address in &member.addresses {
         let credentials =
             Credentials::load(&configuration.local.tls).map_err(|error| never(&error.to_string()))?;
-        let client = client_of(Place::Member(vec![address.clone()], Box::new(credentials)));
+        let client =
+            client_of(Place::Member(vec![address.clone()], Box::new(credentials), place.ssh.clone()));
         match client.status(query).await {
             Ok(status) => return Ok(status),
             Err(error @ sitegate_api::Error::Decode { .. }) => return Err(Unasked::Never(error.into())),

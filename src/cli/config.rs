@@ -16,13 +16,12 @@ use super::text;
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::terminal::ask::{Questions, is_interactive};
+use crate::terminal::diff;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json, print_json_line};
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
-
-mod diff;
 
 /// The commands of `sitegate config`.
 #[derive(Debug, Subcommand)]

@@ -18,7 +18,8 @@ use super::gate::tables::{MEMBERS_FOR_FAILOVER, check_label, described};
 use crate::api::place::is_workstation;
 use crate::api::workstation::remember;
 use crate::pki::{SetupDirectory, Written};
-use crate::ssh::bundles::{self, Purpose};
+use crate::rollout::bundles::{Purpose, Rehearsal};
+use crate::rollout::survey::Survey;
 use crate::terminal::ask::is_interactive;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -93,7 +94,8 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
             (false, _) => "Nothing was changed: this directory already holds",
         };
         let next = if args.dry_run { String::new() } else { next_steps(args, &draft, &directory, &bundles) };
-        print(&format!("{result} formation {name}.\n\n{}{next}", summary(&draft, &checked)))?;
+        let summary = summary(&draft, &checked) + &args.balancer.described();
+        print(&format!("{result} formation {name}.\n\n{summary}{next}"))?;
     }
     warnings.iter().for_each(|warning| errln!("warning: {}", one_line(warning)));
     Ok(())
@@ -111,8 +113,16 @@ fn carry_out(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(b
     if let Some(Err(error)) = (!args.json && is_workstation()).then(|| remember(&directory)) {
         errln!("note: outside this directory, commands need --member: {error}");
     }
-    let has_joined = args.ssh.is_on() && bundles::install(&args.ssh, &directory, &[], Purpose::Join, false)?;
-    Ok((changed || has_joined, written))
+    if !args.ssh.is_on() {
+        return Ok((changed, written));
+    }
+    let rehearsal = try_hosts(args, &directory)?;
+    let changed = changed || rehearsal.is_changed;
+    rehearsal.install(&directory).map(|()| (changed, written))
+}
+
+fn try_hosts(args: &CreateArgs, directory: &SetupDirectory) -> Result<Rehearsal, Failure> {
+    Rehearsal::new(Survey::of_listed(&args.ssh, directory)?, directory, Purpose::Join)
 }
 
 /// The same, with whatever is missing in a temporary directory.
@@ -129,7 +139,7 @@ fn rehearse(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(bo
     if !args.ssh.is_on() {
         return Ok((!is_complete, Vec::new()));
     }
-    let rehearsal = bundles::rehearse(&args.ssh, &directory, &[], Purpose::Join)?;
+    let rehearsal = try_hosts(args, &directory)?;
     args.reset.settle(rehearsal.risks)?;
     Ok((!is_complete || rehearsal.is_changed, Vec::new()))
 }
@@ -168,6 +178,12 @@ fn missing_files(
 
 /// `args` with the answers for what they lack.
 fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
+    if !args.options.is_empty() && (args.observe || args.node_tickets.is_some()) {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--with, --after and --http-check do not apply to --observe or --node-tickets",
+        ));
+    }
     if let Some(unit) = args.node_tickets.clone() {
         return node_tickets::completed(args, &unit);
     }
@@ -205,6 +221,7 @@ fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
         return Err(Failure::new(Exit::Usage, "each ticket gates one unit, resource or command")
             .hint("repeat --ticket, or gate a systemd target or a Pacemaker group"));
     }
+    args.options.assign(&mut args.workloads.0)?;
     let tickets = args.tickets.iter().map(|ticket| format!("ticket {ticket}"));
     check_kubernetes(&args)?;
     let exclusive = args.workloads.0.iter().filter(|workload| workload.kind.usual_subject.is_none());
@@ -265,7 +282,7 @@ fn summary(draft: &Draft<'_>, checked: &Checked) -> String {
                 gate.subject,
                 ms.div_ceil(1000)
             ),
-            None => described(kind, gate, ticket, checked.heartbeat_ms),
+            None => described(kind, gate, ticket, checked.heartbeat_ms, draft.runs_alone()),
         };
     }
     if let Some(more) = draft.gates.len().checked_sub(TICKETS_SHOWN_MAX).filter(|more| *more > 0) {
@@ -297,9 +314,12 @@ fn next_steps(
         let hosts = if draft.is_in_pods() { "arbitrators " } else { "on each host" };
         text += &format!("  {hosts}   sitegate join NAME.bundle\n");
     }
-    let grants = if draft.has_node_tickets() { args.sites.len() } else { 1 };
-    for ((_, gate), site) in draft.gates.iter().zip(&args.sites).take(grants) {
-        text += &format!("  on any host    sitegate grant {} --site {}\n", gate.ticket, site.name);
+    let tickets = Vec::from_iter(draft.gates.iter().map(|(_, gate)| gate.ticket));
+    // Each node has its own ticket. Other tickets start together at the preferred site.
+    let together = if draft.has_node_tickets() { 1 } else { tickets.len() };
+    for (tickets, site) in tickets.chunks(together).zip(&args.sites) {
+        let named = if tickets.len() > TICKETS_SHOWN_MAX { "'*'".to_owned() } else { tickets.join(" ") };
+        text += &format!("  on any host    sitegate grant {named} --site {}\n", site.name);
     }
     text
 }

@@ -10,6 +10,7 @@ use sitegate_member::tls::Credentials;
 
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
+use crate::ssh::args::SshArgs;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output;
@@ -71,8 +72,8 @@ fn members(place: &PlaceArgs) -> Result<Members, Failure> {
 
 fn with_given_certificate(place: PlaceArgs) -> Fallback {
     let connect = move |address: &str| {
-        let Ok(Place::Member(_, credentials)) = place.resolve() else { return None };
-        Some(client_of(Place::Member(vec![address.parse().ok()?], credentials)))
+        let Ok(Place::Member(_, credentials, ssh)) = place.resolve() else { return None };
+        Some(client_of(Place::Member(vec![address.parse().ok()?], credentials, ssh)))
     };
     Fallback { addresses: Vec::new(), is_read_only: false, connect: Box::new(connect) }
 }
@@ -95,7 +96,8 @@ fn with_host_certificate(socket: &Path, directory: &Path) -> Option<Fallback> {
 /// Reads the files for every new client, so that a renewed certificate is used without a restart.
 pub(crate) fn with_certificate(files: TlsFiles) -> Fallback {
     let connect = move |address: &str| {
-        Some(client_of(Place::Member(vec![address.parse().ok()?], Box::new(Credentials::load(&files).ok()?))))
+        let credentials = Box::new(Credentials::load(&files).ok()?);
+        Some(client_of(Place::Member(vec![address.parse().ok()?], credentials, SshArgs::default())))
     };
     Fallback { addresses: Vec::new(), is_read_only: false, connect: Box::new(connect) }
 }

@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use serde::{Deserialize, Serialize};
 use sitegate_api::{
     Client, Command, CommandRequest, DrillRequest, DrillStep, Forecast, HistoryQuery, LocalState,
     StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
 };
-use sitegate_config::parse_ticket;
+use sitegate_config::{Address, parse_ticket};
 use sitegate_host::clock::length;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
@@ -22,6 +23,7 @@ use super::give::{self, GiveArgs};
 use super::verdict::Verdict;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, fence_socket};
+use crate::ssh::Reached;
 use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -35,7 +37,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// `sitegate drill`.
 #[derive(Debug, Args)]
 pub(crate) struct DrillArgs {
-    /// The ticket, which this site must hold
+    /// The ticket; this site must hold it, unless you run the command on a workstation with ssh
     #[arg(value_parser = parse_ticket)]
     ticket: TicketName,
     /// Fail unless the service runs at the other site within this time
@@ -62,6 +64,8 @@ struct Drill<'a> {
     args: &'a DrillArgs,
     client: Client,
     holder: String,
+    /// The holder's addresses, if the drill has to run there over ssh.
+    remote: Option<Vec<Address>>,
     token: u64,
     successor: String,
     expire_ms: u64,
@@ -78,15 +82,62 @@ struct Times {
     recovered: Option<u64>,
 }
 
+/// The arguments of a drill that a workstation has confirmed, and runs at the holder.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Confirmed {
+    ticket: String,
+    within: Option<String>,
+    stay: bool,
+    timeout: String,
+}
+
 /// # Errors
 /// The drill is refused, cancelled, or fails; or the move back does.
 pub(super) async fn run(args: &DrillArgs) -> Result<(), Failure> {
     let drill = Drill::prepare(args).await?;
+    if let Some(addresses) = &drill.remote {
+        let mut reached = Reached::default();
+        reached.reach(&args.place.ssh, &drill.holder.parse()?, addresses)?;
+        let hosts = reached.ready()?;
+        drill.confirm()?;
+        let confirmed = Confirmed {
+            ticket: args.ticket.to_string(),
+            within: args.within.map(|within| within.to_string()),
+            stay: args.stay,
+            timeout: args.timeout.to_string(),
+        };
+        let line = serde_json::to_string(&confirmed).expect("it has only strings") + "\n";
+        return hosts[0]
+            .stream("on-host drill", line.as_bytes())
+            .map_err(|failure| Failure::new(failure.exit, failure.text()));
+    }
     drill.confirm()?;
+    carry_out(&drill, async { drop(tokio::signal::ctrl_c().await) }).await
+}
+
+/// The holder's part in a drill from a workstation. It is cancelled when `cancel` completes.
+pub(super) async fn run_confirmed(
+    confirmed: Confirmed,
+    cancel: impl Future<Output = ()>,
+) -> Result<(), Failure> {
+    let args = DrillArgs {
+        ticket: parse_ticket(&confirmed.ticket)?,
+        within: confirmed.within.map(|within| within.parse()).transpose()?,
+        stay: confirmed.stay,
+        yes: true,
+        timeout: confirmed.timeout.parse()?,
+        fenced_socket: None,
+        place: PlaceArgs::default(),
+    };
+    carry_out(&Drill::prepare(&args).await?, cancel).await
+}
+
+async fn carry_out(drill: &Drill<'_>, cancel: impl Future<Output = ()>) -> Result<(), Failure> {
+    let args = drill.args;
     let mut times = Times::default();
     let watched = tokio::select! {
         watched = drill.watch(&mut times) => watched?,
-        _ = tokio::signal::ctrl_c() => {
+        () = cancel => {
             drill.tell(DrillStep::Cancel).await?;
             return Err(Failure::new(Exit::Interrupted, "the drill is cancelled").hint("`sitegate status` shows where the ticket runs"));
         }
@@ -133,10 +184,15 @@ impl<'a> Drill<'a> {
         let (Some(holder), Some(forecast)) = (ticket.holder, ticket.forecast) else {
             return Err(refusal(format!("no site holds {name} under a lease"), &explain));
         };
-        if is_remote || holder != status.member {
+        let listed =
+            status.members.iter().filter(|member| member.name == holder).flat_map(|member| &member.addresses);
+        let mut addresses: Vec<Address> = listed.filter_map(|address| address.parse().ok()).collect();
+        addresses.retain(|address| args.place.ssh.may_log_in(&address.host.to_string()));
+        let remote = (is_remote || holder != status.member).then_some(addresses);
+        if remote.as_ref().is_some_and(Vec::is_empty) {
             return Err(refusal(
                 format!("a drill tests the fence plan of {holder}"),
-                "run it as root at that site",
+                "add --ssh, or run it as root at that site",
             ));
         }
         if let Some(leader) = ticket.with {
@@ -153,13 +209,16 @@ impl<'a> Drill<'a> {
         else {
             return Err(refusal(format!("no site would take over {name} by itself"), &explain));
         };
-        let socket = args.fenced_socket.clone().unwrap_or_else(fence_socket);
-        fence::judge(&fence::try_plans(&socket, Some(name)).await?)
-            .map_err(|failure| refusal(failure.text().to_owned(), "see `sitegate fence test`"))?;
+        if remote.is_none() {
+            let socket = args.fenced_socket.clone().unwrap_or_else(fence_socket);
+            fence::judge(&fence::try_plans(&socket, Some(name)).await?)
+                .map_err(|failure| refusal(failure.text().to_owned(), "see `sitegate fence test`"))?;
+        }
         let drill = Self {
             args,
             client,
             holder,
+            remote,
             token: ticket.token,
             successor,
             expire_ms: ticket.expire_ms,

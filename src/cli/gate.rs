@@ -1,8 +1,10 @@
 //! What `create` and `ticket add` derive from a ticket's workload: its timers, and its tables in the three files.
 
 mod args;
+mod options;
 pub(super) mod tables;
 mod timers;
 
 pub(super) use args::{TimingArgs, Workloads};
-pub(super) use timers::{ACQUIRE_AFTER_MAX, Timers, fitted};
+pub(super) use options::{BalancerArgs, PerTicket};
+pub(super) use timers::{ACQUIRE_AFTER_MAX, Timers, fitted, invalid};

@@ -14,9 +14,11 @@ use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::api::workstation::setup_directory;
 use crate::pki::SetupDirectory;
-use crate::ssh::args::SshArgs;
-use crate::ssh::bundles::{self, Purpose};
-use crate::ssh::{Host, checked};
+use crate::rollout::bundles::{self, Purpose};
+use crate::rollout::follow::{Edits, record};
+use crate::rollout::probe::{self, Peer};
+use crate::rollout::survey::Survey;
+use crate::ssh::{Host, Reached};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -46,8 +48,6 @@ pub(crate) struct HostArgs {
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     #[command(flatten)]
-    ssh: SshArgs,
-    #[command(flatten)]
     member: MemberArgs,
 }
 
@@ -73,9 +73,20 @@ pub(super) async fn add(args: &AddArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn remove(args: &MemberArgs) -> Result<(), Failure> {
-    Change::Members(args.request(MembersChange::Remove))
-        .give(&args.how.wait.around(None, Some(&args.name)))
-        .await
+    let wait = args.how.wait.around(None, Some(&args.name));
+    let mut addresses = Vec::new();
+    if wait.place.ssh.is_on() && !args.dry_run && !wait.no_wait {
+        let status = client_of(wait.place.resolve()?).status(&StatusQuery::first(1)).await?;
+        let listed = status.members.into_iter().filter(|member| member.name == args.name.as_str());
+        addresses =
+            listed.flat_map(|member| member.addresses).filter_map(|address| address.parse().ok()).collect();
+    }
+    Change::Members(args.request(MembersChange::Remove)).give(&wait).await?;
+    let mut reached = Reached::default();
+    reached.reach(&wait.place.ssh, &args.name, &addresses)?;
+    reached.on_each(|host| host.run("on-host retire", &[]).map(|output| host.tell(&output.out)));
+    reached.tolerate("stop its daemons yourself");
+    Ok(())
 }
 
 pub(super) async fn replace(args: &HostArgs) -> Result<(), Failure> {
@@ -88,7 +99,8 @@ impl HostArgs {
         let wait = &self.member.how.wait.around(self.dir.as_deref(), Some(&self.member.name));
         let directory = self.directory(&wait.place).await?;
         let hosts =
-            match directory.as_ref().filter(|it| self.ssh.is_on() && !it.is_cluster(&self.member.name)) {
+            match directory.as_ref().filter(|it| wait.place.ssh.is_on() && !it.is_cluster(&self.member.name))
+            {
                 Some(directory) => self.check_host(directory, request.role.as_ref(), &wait.place).await?,
                 None => Vec::new(),
             };
@@ -117,13 +129,13 @@ impl HostArgs {
             let failure =
                 Failure::new(Exit::Usage, "--ssh needs the CA, to issue the new member's certificate")
                     .hint("pass the directory that `sitegate create` wrote with --dir");
-            return if self.ssh.is_on() { Err(failure) } else { Ok(None) };
+            return if place.ssh.is_on() { Err(failure) } else { Ok(None) };
         };
         let status = client_of(place.resolve()?).status(&StatusQuery::first(1)).await?;
         let usable = directory.host(&self.member.name).and(directory.authority(&status.formation.parse()?));
         match usable {
             Ok(_) => Ok(Some(directory)),
-            Err(error) if self.dir.is_some() || self.ssh.is_on() => Err(error.into()),
+            Err(error) if self.dir.is_some() || place.ssh.is_on() => Err(error.into()),
             Err(_) => {
                 errln!("note: no bundle is written, because the CA of {} is not in pki/ca", status.formation);
                 Ok(None)
@@ -131,7 +143,7 @@ impl HostArgs {
         }
     }
 
-    /// Tries a bundle on the new host before the formation changes. A dry run issues no certificate, so it only logs in.
+    /// Tries a bundle on the new host before the formation changes. A dry run issues no certificate, so it only logs in and tries the ports.
     async fn check_host(
         &self,
         directory: &SetupDirectory,
@@ -142,9 +154,25 @@ impl HostArgs {
         let config = client_of(place.resolve()?).config(None).await.map_err(too_old)?;
         let text = with_member(&config.text, name, role, &self.address).filter(|_| !self.member.dry_run);
         let source = text.map(|text| Source::new(directory.formation_file(), text));
-        checked(&self.ssh, [(name, &self.address[..])], |host| {
-            let Some(source) = &source else { return Ok(()) };
-            let bundle = directory.render_bundles(source, std::slice::from_ref(name))?.remove(0);
+        let mut others = Survey::take(&place.ssh, directory, |other| other != name)?;
+        if !self.member.dry_run {
+            others.follow(directory, Edits::Merge);
+            directory.ensure_key(name)?;
+        }
+        others.reached.tolerate("going on without it");
+        let mut new = Reached::default();
+        new.reach(&place.ssh, name, &self.address)?;
+        new.on_each(|host| probe::check(host, &bundles::peers(&others.members, &others.reached.hosts)));
+        if let Some(host) = new.hosts.first() {
+            others
+                .reached
+                .on_each(|other| probe::check(other, &[Peer { name, addresses: &self.address, host }]));
+        }
+        new.failures.append(&mut others.reached.failures);
+        // A wrong address should not get into the certificate.
+        let Some(source) = source.filter(|_| new.failures.is_empty()) else { return new.ready() };
+        new.on_each(|host| {
+            let bundle = directory.render_bundles(&source, std::slice::from_ref(name))?.remove(0);
             if bundle.is_doubtful {
                 let files = directory.host(name)?;
                 return Err(Failure::new(
@@ -153,7 +181,8 @@ impl HostArgs {
                 ));
             }
             host.try_bundle(&bundle.bytes, Purpose::Join).map(drop)
-        })
+        });
+        new.ready()
     }
 
     async fn deliver(
@@ -176,7 +205,11 @@ impl HostArgs {
                 "{path} holds a private key (mode 0600); copy it to {name}, and run `sitegate join {name}.bundle` there"
             );
         }
-        hosts.iter().try_for_each(|host| host.install_bundle(&bundles::read(directory, host)?, Purpose::Join))
+        hosts
+            .iter()
+            .try_for_each(|host| host.install_bundle(&bundles::read(directory, host)?, Purpose::Join))?;
+        record(directory, hosts);
+        Ok(())
     }
 
     fn request(&self, change: MembersChange) -> MembersRequest {

@@ -27,10 +27,9 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
 mod archive;
-mod redact;
 
+use crate::redact::{self, Secrets};
 use archive::Archive;
-use redact::Secrets;
 
 const REPORT: &str = "\
 Examples:

@@ -15,11 +15,10 @@ use sitegate_protocol::TicketName;
 
 use super::command::{Change, HowArgs, WaitArgs, obtain, too_old};
 use super::gate::tables::check_label;
-use super::gate::{TimingArgs, Workloads};
+use super::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
 use crate::api::client::client_of;
 use crate::api::place::directory;
 use crate::reset_risk::ResetArgs;
-use crate::ssh::args::SshArgs;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json_line};
@@ -27,6 +26,7 @@ use crate::workload::KINDS;
 
 mod draft;
 mod edit;
+mod releases;
 mod sites;
 
 use draft::Base;
@@ -39,7 +39,11 @@ pub(crate) struct AddTicketArgs {
     #[command(flatten)]
     workloads: Workloads,
     #[command(flatten)]
+    options: PerTicket,
+    #[command(flatten)]
     timing: TimingArgs,
+    #[command(flatten)]
+    balancer: BalancerArgs,
     #[command(flatten)]
     reset: ResetArgs,
     #[command(flatten)]
@@ -52,8 +56,6 @@ pub(crate) struct ChangeArgs {
     /// The ticket's name
     #[arg(value_parser = parse_ticket)]
     ticket: TicketName,
-    #[command(flatten)]
-    ssh: SshArgs,
     /// Also edit the files in this directory from `sitegate create` [default: the current or the remembered one]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -81,21 +83,34 @@ struct InForce {
 
 pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let (change, name) = (&args.change, &args.change.ticket);
-    let [workload] = &args.workloads.0[..] else {
+    let mut workloads = args.workloads.0.clone();
+    args.options.assign(&mut workloads)?;
+    let [workload] = &workloads[..] else {
         let flags = KINDS.map(|kind| format!("--{}", kind.flag)).join(", ");
         return Err(Failure::new(Exit::Usage, format!("say what {name} gates, with one of {flags}")));
     };
     workload.kind.on_nodes.map_or(Ok(()), |_| check_label(name.as_str()))?;
     let (wait, old) = change.begin().await?;
-    let mut sites = Sites::find(&old.formation, &wait.place)?;
-    let draft = Base { file: &old.file, formation: &old.formation, fenced: sites.any_fenced()? }.draft(
-        name,
-        workload,
-        &args.timing,
-    )?;
+    let leader = workload.options.with.as_ref();
+    let status = client_of(wait.place.resolve()?)
+        .status(&StatusQuery::matching(&[leader.unwrap_or(name).to_string()]))
+        .await?;
+    let has_dependencies = leader.is_some() || !workload.options.after.is_empty();
+    has_dependencies.then(|| releases::require(&status.members, (0, 2), "--with and --after")).transpose()?;
+    args.balancer
+        .health_listen
+        .map(|_| releases::require(&status.members, (0, 3), "--health-listen"))
+        .transpose()?;
+    let mut sites = Sites::find(&old.formation, &wait.place, change.dry_run)?;
+    let may_run_alone = releases::all_have(&status.members, (0, 2));
+    let base =
+        Base { file: &old.file, formation: &old.formation, fenced: sites.any_fenced()?, may_run_alone };
+    let mut draft = base.draft(name, workload, &args.timing)?;
+    draft.tables.health_listen = args.balancer.health_listen;
+    draft.summary += &args.balancer.described();
     let edit = SiteEdit { ticket: name.to_string(), tables: Some(draft.tables) };
     let is_new = !old.formation.tickets.contains_key(name);
-    let is_changed = sites.check(&edit, &change.ssh).await? || is_new;
+    let is_changed = sites.check(&edit).await? || is_new;
     args.reset.settle(std::mem::take(&mut sites.risks))?;
     if !wait.json {
         print(&draft.summary)?;
@@ -124,7 +139,8 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     if !lacking.is_empty() {
         errln!("warning: {name} may not be set up at {names}: {again}");
     }
-    let site = &new.tickets[name].order[0];
+    let holder = status.tickets.into_iter().find_map(|ticket| ticket.holder);
+    let site = holder.unwrap_or_else(|| new.tickets[name].order[0].to_string());
     let result = match (is_new, is_changed) {
         (true, _) => format!("{name} is added; start it with `sitegate grant {name} --site {site}`"),
         (false, true) => format!("{name} is set up"),
@@ -145,9 +161,11 @@ pub(super) async fn remove(args: &ChangeArgs) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Refused, format!("{name} is granted; nothing was changed"))
             .hint(format!("stop it first, with `sitegate revoke {name}`")));
     }
-    let (mut sites, edit) =
-        (Sites::find(&old.formation, &wait.place)?, SiteEdit { ticket: name.to_string(), tables: None });
-    let is_changed = sites.check(&edit, &args.ssh).await? || is_listed;
+    let (mut sites, edit) = (
+        Sites::find(&old.formation, &wait.place, args.dry_run)?,
+        SiteEdit { ticket: name.to_string(), tables: None },
+    );
+    let is_changed = sites.check(&edit).await? || is_listed;
     if args.dry_run {
         let result = if is_changed { "would be removed" } else { "is removed already" };
         return finish(&wait, &format!("dry run: {name} {result}; nothing was changed"), is_changed, &[]);

@@ -10,7 +10,7 @@ use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 
 use super::error::{REPEAT, failed};
-use super::running::{only_added, refuse_unless_ready, reload};
+use super::running::{only_added, refuse_unless_ready, refuse_without_curl, reload};
 use super::units;
 use super::write::Write;
 use crate::drop_ins::DropIns;
@@ -38,6 +38,7 @@ pub(crate) async fn edit_site(
     }
     let added = only_added(&resources, directory);
     refuse_unless_ready(&added, true)?;
+    refuse_without_curl(&local)?;
     if dry_run {
         return Ok((!writes.is_empty(), reset_risks(&added)));
     }
@@ -56,13 +57,13 @@ pub(crate) async fn edit_site(
         let is_new = |warning: &&String| !before.warnings.contains(warning);
         checked.warnings.iter().filter(is_new).for_each(|warning| errln!("warning: {warning}"));
         // Also without a change: an earlier run may have been interrupted here.
-        if is_running { reload(directory) } else { Ok(()) }
+        if is_running { reload(directory, true).map(drop) } else { Ok(()) }
     };
     if let Err(failure) = put_in_force() {
         writes.iter().try_for_each(Write::undo).map_err(failed)?;
         DropIns::of(directory, &load(fenced.file(), &registry())?).install()?;
         // One daemon may have taken the new files. The first failure is the one to report.
-        let _ = is_running.then(|| reload(directory));
+        let _ = is_running.then(|| reload(directory, true));
         return Err(failure
             .maybe_hint(Some("the previous files are back; correct this, and repeat the command".into())));
     }

@@ -13,14 +13,14 @@ use sitegate_config::{
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_member::store;
-use sitegate_member::tls::{subject_of, validity_of};
+use sitegate_member::tls::{Principal, Subject, subject_of, validity_of};
 
 use super::args::JoinArgs;
 use super::error::{failed, refused};
 use super::write::Write;
-use crate::bundle::{self, Bundle};
+use crate::bundle::{self, Bundle, Identity};
 use crate::drafts;
-use crate::pki::with_newer_list;
+use crate::pki::with_list;
 use crate::terminal::failure::Failure;
 
 const START_OVER: &str = "to start over, see \"Uninstall\" in docs/install.md; for a second formation, add --config /etc/sitegate/instances/NAME";
@@ -72,6 +72,13 @@ impl Installation {
         }
         let unchecked = Local::parse(&member_file, None)?;
         refuse_foreign_state(bundle, &unchecked)?;
+        if bundle.identity.is_none() && !unchecked.tls.cert.exists() {
+            let cause = "neither the bundle nor this host has the member's certificate";
+            return Err(refused(
+                cause,
+                format!("run `sitegate pki renew pki/{}` for a complete bundle", bundle.member),
+            ));
+        }
 
         let committed = Committed::read(&unchecked.state_dir)?;
         let overwrite_formation = overwrite && is_in_force(bundle, directory, &committed);
@@ -244,9 +251,11 @@ fn refuse_foreign_state(bundle: &Bundle, local: &Local) -> Result<(), Failure> {
         );
         return Err(refused(cause, START_OVER));
     }
+    let ours =
+        Subject { formation: bundle.formation.clone(), principal: Principal::Member(bundle.member.clone()) };
     let subject = |pem: &[u8]| subject_of(certificates(pem).first()?).ok();
     match durable::read(&local.tls.cert).map_err(failed)?.and_then(|pem| subject(&pem)) {
-        Some(theirs) if Some(&theirs) != subject(bundle.cert.as_bytes()).as_ref() => Err(refused(
+        Some(theirs) if theirs != ours => Err(refused(
             format!("{} is the certificate of {theirs}, not of {}", local.tls.cert.display(), bundle.owner()),
             START_OVER,
         )),
@@ -254,7 +263,7 @@ fn refuse_foreign_state(bundle: &Bundle, local: &Local) -> Result<(), Failure> {
     }
 }
 
-/// An old bundle must not undo a renewal or a revocation, so it replaces neither a later certificate nor a later list.
+/// An old bundle must not undo a renewal or a revocation, so it replaces no later certificate, and only adds to the lists.
 fn certificate_writes(
     bundle: &Bundle,
     tls: &TlsFiles,
@@ -264,17 +273,21 @@ fn certificate_writes(
     files.extend((!tls.ca.exists()).then(|| (&tls.ca, bundle.ca.clone())));
     if let Some((path, offered)) = tls.crl.as_ref().zip(bundle.crl.as_ref()) {
         let present = durable::read(path)?.unwrap_or_default();
-        files.extend(with_newer_list(&String::from_utf8_lossy(&present), offered).map(|text| (path, text)));
+        files.extend(with_list(&String::from_utf8_lossy(&present), offered).map(|text| (path, text)));
     }
     let installed = durable::read(&tls.cert)?.and_then(|pem| issued_at(&pem));
-    if installed > issued_at(bundle.cert.as_bytes()) && tls.key.exists() {
-        kept.push(tls.cert.clone());
-    } else {
-        for (path, text) in [(&tls.key, &bundle.key), (&tls.cert, &bundle.cert)] {
-            if durable::read(path)?.as_deref() != Some(text.as_bytes()) {
-                files.push((path, text.clone()));
+    match &bundle.identity {
+        Some(Identity { cert, .. }) if installed > issued_at(cert.as_bytes()) && tls.key.exists() => {
+            kept.push(tls.cert.clone());
+        }
+        Some(Identity { cert, key }) => {
+            for (path, text) in [(&tls.key, key), (&tls.cert, cert)] {
+                if durable::read(path)?.as_deref() != Some(text.as_bytes()) {
+                    files.push((path, text.clone()));
+                }
             }
         }
+        None => {}
     }
     Ok(files
         .into_iter()

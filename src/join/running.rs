@@ -3,32 +3,64 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use serde::Deserialize;
 use sitegate_backend::config::Config as FenceConfig;
-use sitegate_config::FENCED_FILE;
+use sitegate_config::{FENCED_FILE, Local};
 use sitegate_fence::backends::registry;
 use sitegate_fence::watchdog::device::describe;
 use sitegate_host::diagnostic::Source;
+use sitegate_host::errln;
+use sitegate_host::reload::Change;
 
-use super::error::{REPEAT, failed};
+use super::error::{REPEAT, failed, refused};
 use crate::api::place::{CONFIG_VARIABLE, SOCKET_VARIABLE};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::workload;
+use crate::workload::{self, CURL};
 
-/// In a process of its own, because `reload` finds the daemons through the environment and prints its own result.
-pub(super) fn reload(directory: &Path) -> Result<(), Failure> {
+/// The part of the output of `reload --json` that matters here.
+#[derive(Default, Deserialize)]
+struct ReloadResult {
+    daemons: Vec<DaemonResult>,
+}
+
+#[derive(Deserialize)]
+struct DaemonResult {
+    daemon: String,
+    result: String,
+    pending: Vec<Change>,
+}
+
+/// Reloads the daemons, and returns whether one of them has changed. Unless `needs_plans`, only the member has to accept its files.
+///
+/// It runs in a process of its own, because `reload` finds the daemons through the environment and prints its own result.
+pub(super) fn reload(directory: &Path, needs_plans: bool) -> Result<bool, Failure> {
     let mut reload = Command::new(std::env::current_exe().map_err(failed)?);
-    reload.arg("reload").env(CONFIG_VARIABLE, directory).env_remove(SOCKET_VARIABLE);
-    let output = reload.stdin(Stdio::null()).output().map_err(failed)?;
-    if output.status.success() {
-        return Ok(());
+    reload.args(["reload", "--json"]).env(CONFIG_VARIABLE, directory).env_remove(SOCKET_VARIABLE);
+    if !needs_plans {
+        reload.arg("--timeout=1s");
     }
-    let messages = [output.stdout, output.stderr].concat();
-    let text = format!(
-        "the files are installed, but `sitegate reload` fails:\n{}",
-        String::from_utf8_lossy(&messages)
-    );
-    Err(Failure::rendered(Exit::Failed, format!("error: {text}")))
+    let output = reload.stdin(Stdio::null()).output().map_err(failed)?;
+    let ReloadResult { daemons } = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let is_changed = daemons.iter().any(|it| it.result == "reloaded");
+    if output.status.success() {
+        return Ok(is_changed);
+    }
+    let pending = daemons.iter().flat_map(|it| &it.pending).map(|change| format!("pending: {change}\n"));
+    let messages = pending.collect::<String>() + &String::from_utf8_lossy(&output.stderr);
+    let is_member = |name: &str| ["sitegated", "sitegate-arbitrator"].contains(&name);
+    let is_in_force = |result: &str| ["reloaded", "unchanged"].contains(&result);
+    if !needs_plans && daemons.iter().any(|it| is_member(&it.daemon) && is_in_force(&it.result)) {
+        errln!(
+            "warning: the certificates are in force, but the fence plans are not:\n{}",
+            messages.trim_end()
+        );
+        return Ok(is_changed);
+    }
+    Err(Failure::rendered(
+        Exit::Failed,
+        format!("error: the files are installed, but not in force:\n{messages}"),
+    ))
 }
 
 /// `fenced` with only the resources that the file in `directory` lacks.
@@ -52,4 +84,13 @@ pub(super) fn refuse_unless_ready(fenced: &FenceConfig, is_new: bool) -> Result<
     }
     let text = format!("this host is not ready; nothing was changed\n  {}", obstacles.join("\n  "));
     Err(Failure::new(Exit::Refused, text).hint(REPEAT))
+}
+
+/// Refuses a check that `--http-check` has written, if this host could not run it.
+pub(super) fn refuse_without_curl(local: &Local) -> Result<(), Failure> {
+    let mut checks = local.tickets.values().flat_map(|ticket| &ticket.checks);
+    if checks.any(|check| check.hook.command[0] == CURL) && !Path::new(CURL).exists() {
+        return Err(refused(format!("an HTTP check needs {CURL}"), "install the package curl"));
+    }
+    Ok(())
 }

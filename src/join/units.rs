@@ -9,6 +9,7 @@ use super::error::{failed, refused};
 use crate::systemctl::{UnitState, is_booted, last_log_lines, suffix, systemctl};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
+use crate::workload::KINDS;
 
 /// The units for `directory` that are not both enabled and running. A member that `is_running` needs no systemd.
 pub(super) fn to_start(
@@ -38,6 +39,24 @@ pub(super) fn to_start(
         units.extend((!state.is_enabled || !state.is_active).then_some(unit));
     }
     Ok(units)
+}
+
+/// Disables and stops the units for `directory`, and returns those that were enabled or running.
+pub(crate) fn stop_all(directory: &Path) -> Result<Vec<String>, Failure> {
+    let Some(suffix) = suffix(directory).filter(|_| is_booted()) else {
+        return Err(refused("systemd does not run the daemons", "stop them yourself"));
+    };
+    let agents = KINDS.iter().filter_map(|kind| kind.agent);
+    let mut stopped = Vec::new();
+    for daemon in agents.chain(["sitegate-arbitrator", "sitegated", "sitegate-deputy", "sitegate-fenced"]) {
+        let unit = format!("{daemon}{suffix}.service");
+        let state = UnitState::of(&unit).map_err(failed)?;
+        if state.is_enabled || state.is_active {
+            systemctl(&["disable", "--quiet", "--now", &unit]).map_err(failed)?;
+            stopped.push(unit);
+        }
+    }
+    Ok(stopped)
 }
 
 /// Enables and starts `unit`, and waits until its daemon is ready.

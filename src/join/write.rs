@@ -9,11 +9,11 @@ use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 
 pub(crate) struct Write {
-    pub(super) path: PathBuf,
-    pub(super) text: String,
+    pub(crate) path: PathBuf,
+    pub(crate) text: String,
     /// What it replaces, if that is to be kept as `.old`.
-    pub(super) previous: Option<String>,
-    pub(super) is_private: bool,
+    pub(crate) previous: Option<String>,
+    pub(crate) is_private: bool,
 }
 
 impl Write {

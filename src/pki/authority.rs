@@ -162,12 +162,18 @@ impl Authority {
         &self.directory
     }
 
-    /// Signs a certificate for `principal`, valid for `days` or as long as the CA is. Makes a new key unless `key` is given.
+    /// The directory with `ca/` and the certificate directories.
+    pub(super) fn pki(&self) -> &Path {
+        self.directory.parent().unwrap_or(Path::new(""))
+    }
+
+    /// Signs a certificate for `principal`, valid from `not_before`, for `days` or as long as the CA is. Makes a new key unless `key` is given.
     /// Only a member's certificate gets `hosts`.
     pub(super) fn issue(
         &self,
         principal: &Principal,
         hosts: &Hosts,
+        not_before: SystemTime,
         days: u32,
         key: Option<KeyPair>,
     ) -> Result<Issued, PkiError> {
@@ -190,7 +196,7 @@ impl Authority {
             params.subject_alt_names.extend(hosts.alternative_names()?);
         }
         params.serial_number = Some(new_serial()?);
-        params.not_before = (now - BACKDATED).into();
+        params.not_before = not_before.into();
         params.not_after = not_after.into();
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -237,6 +243,11 @@ fn is_key_of(key: &KeyPair, certificate: &CertificateDer<'_>) -> bool {
 fn whole_seconds_now() -> SystemTime {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     SystemTime::UNIX_EPOCH + Duration::from_secs(since.as_secs())
+}
+
+/// When a certificate that is issued now begins.
+pub(super) fn backdated_now() -> SystemTime {
+    whole_seconds_now() - BACKDATED
 }
 
 fn authority_uri(formation: &FormationName) -> String {

@@ -15,6 +15,7 @@ use super::days::{DAYS_MAX, MEMBER_DAYS, PERSON_DAYS};
 use super::error::PkiError;
 use super::hosts::Hosts;
 use super::pack::{FormationCertificates, Pack, certificate_in, usual_days};
+use super::revoke::Revocation;
 use super::setup::SetupDirectory;
 use super::show::{self, rfc3339};
 use super::values::HELM_UPGRADE;
@@ -77,7 +78,8 @@ Also generates a new key, unless you pass --keep-key. The previous files are kep
 writes NAME.bundle next to the PKI directory: run `sitegate join` with it on the member's host, or add --ssh. Connections are replaced one at a \
 time, and no ticket is lost.
 
-A member's certificate keeps its host names and IP addresses, unless --formation or --host replaces them. A certificate that \
+A certificate keeps its lifetime, unless you pass --days. A member's certificate keeps its host names and IP addresses, \
+unless --formation or --host replaces them. A certificate that \
 has none gets them from /etc/sitegate/formation.toml if that file lists the member.";
 
 const RENEW_EXAMPLES: &str = "\
@@ -88,12 +90,16 @@ Examples:
 const REVOKE_ABOUT: &str = "\
 Revoke certificates
 
-Adds the certificates to the CA's revocation list, ca/crl.pem. Members accept them until they have the list. Add --ssh, \
-or copy it to every member, set `crl` under [tls] in member.toml, and run `sitegate reload`.";
+Revokes every certificate that has been issued for a name, also from another copy of the CA. A file that a renewal has \
+replaced, such as NAME.pem.old, stands only for itself and earlier certificates.
+
+The entries go into the CA's revocation list, ca/crl.pem. Members accept the certificates until they have the list. Add --ssh, \
+or run `sitegate bundle`, and then `sitegate join --use-crl` on every member.";
 
 const REVOKE_EXAMPLES: &str = "\
-Example:
-  sitegate pki revoke --pki pki pki/operator-alice";
+Examples:
+  sitegate pki revoke --operator alice --ssh
+  sitegate pki revoke --pki pki pki/paris/paris.pem.old";
 
 const SHOW_EXAMPLES: &str = "\
 Examples:
@@ -204,7 +210,7 @@ pub struct RenewArgs {
     packs: Vec<PathBuf>,
     #[command(flatten)]
     hosts: HostArgs,
-    /// How long the certificates are valid [default: 1826 for a member or deputy, 365 for an operator or viewer]
+    /// How long the certificates are valid [default: as long as before]
     #[arg(long, value_name = "DAYS", value_parser = days())]
     days: Option<u32>,
     /// Keep the private key
@@ -220,8 +226,14 @@ pub struct RevokeArgs {
     #[command(flatten)]
     directory: PkiDirectory,
     /// The certificates or certificate directories to revoke
-    #[arg(required = true, value_name = "CERT|DIR")]
+    #[arg(required_unless_present_any = ["operator", "viewer"], value_name = "CERT|DIR")]
     certificates: Vec<PathBuf>,
+    /// Revoke this operator, whose files need not be here; can be repeated
+    #[arg(long, value_name = "NAME")]
+    operator: Vec<PersonName>,
+    /// Revoke this viewer, whose files need not be here; can be repeated
+    #[arg(long, value_name = "NAME")]
+    viewer: Vec<PersonName>,
     #[command(flatten)]
     ssh: SshArgs,
 }
@@ -245,30 +257,50 @@ fn days() -> clap::builder::RangedI64ValueParser<u32> {
 pub(crate) struct Rollout<'a> {
     pub(crate) ssh: &'a SshArgs,
     pub(crate) directory: SetupDirectory,
-    /// Those whose current certificate is renewed or revoked.
+    /// The members whose current certificate is renewed or revoked.
     pub(crate) members: Vec<MemberName>,
+    /// Whether a name is revoked of which no certificate is here. Members before 0.3.0 would not refuse it.
+    pub(crate) is_by_name_only: bool,
 }
 
 impl PkiCommand {
     /// `None` without `--ssh`.
-    pub(crate) fn rollout(&self) -> Option<Rollout<'_>> {
-        let (ssh, PkiDirectory { pki }, paths) = match self {
-            Self::Renew(args) => (&args.ssh, &args.directory, &args.packs),
-            Self::Revoke(args) => (&args.ssh, &args.directory, &args.certificates),
-            _ => return None,
-        };
-        let authority = Authority::load(pki).ok().filter(|_| ssh.is_on())?;
-        let member = |path: &PathBuf| {
-            let file = if path.is_dir() { certificate_in(path).ok()? } else { path.clone() };
-            let (Principal::Member(name), _) = authority.names_in(&file).ok()? else { return None };
-            let current = certificate_in(&pki.join(name.as_str())).ok()?;
-            (std::fs::read(file).ok()? == std::fs::read(current).ok()?).then_some(name)
-        };
-        Some(Rollout {
+    pub(crate) fn rollout(&self) -> Result<Option<Rollout<'_>>, PkiError> {
+        let rollout = |ssh, pki: &Path, members| Rollout {
             ssh,
             directory: SetupDirectory::around(pki),
-            members: paths.iter().filter_map(member).collect(),
+            members,
+            is_by_name_only: false,
+        };
+        let member = |principal| if let Principal::Member(name) = principal { Some(name) } else { None };
+        Ok(match self {
+            Self::Renew(args) if args.ssh.is_on() => {
+                let authority = Authority::load(&args.directory.pki)?;
+                // A directory that is missing gets its certificate from the member's host.
+                let name = |pack: &PathBuf| match certificate_in(pack) {
+                    Ok(file) => member(authority.names_in(&file).ok()?.0),
+                    Err(_) => pack.file_name()?.to_str()?.parse().ok(),
+                };
+                Some(rollout(&args.ssh, &args.directory.pki, args.packs.iter().filter_map(name).collect()))
+            }
+            Self::Revoke(args) if args.ssh.is_on() => {
+                let revocations = args.revocations(&Authority::load(&args.directory.pki)?)?;
+                let is_by_name_only = revocations.iter().any(|it| it.serials.is_empty());
+                let current = revocations.into_iter().filter(|it| !it.spares_current);
+                let members = current.filter_map(|it| member(it.principal)).collect();
+                Some(Rollout { is_by_name_only, ..rollout(&args.ssh, &args.directory.pki, members) })
+            }
+            _ => None,
         })
+    }
+}
+
+impl RevokeArgs {
+    fn revocations(&self, authority: &Authority) -> Result<Vec<Revocation>, PkiError> {
+        let operators = self.operator.iter().cloned().map(Principal::Operator);
+        let names = operators.chain(self.viewer.iter().cloned().map(Principal::Viewer));
+        let by_name = names.map(|name| Ok(authority.revocation_of_name(&name)));
+        self.certificates.iter().map(|path| authority.revocation_of(path)).chain(by_name).collect()
     }
 }
 
@@ -364,7 +396,8 @@ fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
         renewals.push((path, principal, hosts));
     }
     for (path, principal, hosts) in renewals {
-        let days = args.days.unwrap_or_else(|| usual_days(&principal));
+        let days = args.days.or(authority.lifetime_in(&certificate_in(path)?));
+        let days = days.unwrap_or_else(|| usual_days(&principal));
         let pack = authority.renew_pack(path, principal, hosts, days, args.keep_key)?;
         say_pack(out, &pack)?;
         note_if_without_hosts(&pack, talk)?;
@@ -379,10 +412,17 @@ fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
 /// Writes a member's bundle, and says how the renewed certificate gets to its owner, unless ssh takes it there. The renewal stands even without a bundle.
 fn deliver(authority: &Authority, pack: &Pack, pki: &Path, uses_ssh: bool) -> Option<String> {
     let directory = pack.directory.display();
-    if let Principal::Deputy(site) = &pack.principal {
-        return Some(format!(
-            "hint: copy the files in {directory} to the nodes of {site}; for a Kubernetes cluster, run `sitegate bundle`"
-        ));
+    let site = pack.principal.name().parse().ok().filter(|site| SetupDirectory::around(pki).has_nodes(site));
+    match (&pack.principal, site) {
+        (Principal::Deputy(_) | Principal::Viewer(_), Some(site)) => {
+            return Some(deliver_to_nodes(pki, site));
+        }
+        (Principal::Deputy(site), None) => {
+            return Some(format!(
+                "hint: copy the files in {directory} to the nodes of {site}, and reload their deputies"
+            ));
+        }
+        _ => {}
     }
     let Principal::Member(member) = &pack.principal else {
         return Some(format!("hint: give the files in {directory} to their owner"));
@@ -405,6 +445,23 @@ fn deliver(authority: &Authority, pack: &Pack, pki: &Path, uses_ssh: bool) -> Op
             one_line(&error.to_string())
         ),
     })
+}
+
+/// Packs the files of a Kubernetes or Patroni cluster again, and returns how they get to its nodes.
+fn deliver_to_nodes(pki: &Path, site: MemberName) -> String {
+    match SetupDirectory::around(pki).write_bundles(&[site]).map(|mut written| written.pop()) {
+        Ok(Some(written)) => {
+            let advice = if written.is_for_helm() {
+                HELM_UPGRADE
+            } else {
+                "unpack it in /etc/sitegate on each database host, and run `systemctl reload sitegate-deputy` there"
+            };
+            format!("wrote {}, which holds private keys (mode 0600)\nhint: {advice}", written.path.display())
+        }
+        Ok(None) | Err(_) => {
+            "warning: the nodes' files were not packed; `sitegate bundle` names the cause".to_owned()
+        }
+    }
 }
 
 fn read_formation(path: &Path) -> Result<Formation, PkiError> {
@@ -453,17 +510,32 @@ fn note_if_without_hosts(pack: &Pack, talk: &mut dyn Write) -> Result<(), PkiErr
 
 fn revoke(args: &RevokeArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<(), PkiError> {
     let authority = Authority::load(&args.directory.pki)?;
-    for path in &args.certificates {
-        let revoked = authority.revoke(path)?;
-        let how = if revoked.already { "was already revoked" } else { "is revoked" };
-        say(out, &format!("{}: the certificate of {} {how}", revoked.list.display(), revoked.principal))?;
+    let revocations = args.revocations(&authority)?;
+    for revocation in &revocations {
+        let who = &revocation.principal;
+        let how = if authority.revoke(revocation)? { "was already revoked" } else { "is revoked" };
+        let list = authority.revoked_file();
+        say(
+            out,
+            &format!("{}: the certificate of {who} {how}, and so are all earlier ones", list.display()),
+        )?;
+        if revocations.iter().all(|other| other.principal != *who || other.spares_current) {
+            say(
+                talk,
+                &format!(
+                    "note: the current certificate of {who} stays valid; pass its directory to revoke it too"
+                ),
+            )?;
+        } else if revocation.serials.is_empty() {
+            say(talk, &format!("note: no certificate of {who} is in this directory, so check the spelling"))?;
+        }
     }
     if args.ssh.is_on() {
         return Ok(());
     }
     say(
         talk,
-        "hint: add --ssh, or copy the list to every member, set `crl` under [tls] in member.toml, and run `sitegate reload`",
+        "hint: members accept it until they have the list; add --ssh, or run `sitegate bundle` and then `sitegate join --use-crl` on each",
     )
 }
 

@@ -36,7 +36,7 @@ impl HostFiles {
         let text = match find(MEMBER_FILE)? {
             Some((model, file)) if model.name == member.name => file.text().to_owned(),
             Some((_, file)) => renamed(&file, &member.name, &mut doubts)?,
-            None => member_toml(&member.name),
+            None => member_toml(&member.name, ""),
         };
         let (mut fenced, mut nodes) = (None, Vec::new());
         match if member.role == Role::Site { find(FENCED_FILE)? } else { None } {
@@ -127,14 +127,14 @@ fn drop_dns(resource: &mut dyn TableLike) -> bool {
     found
 }
 
-/// The member.toml of a new member.
-pub(crate) fn member_toml(name: &MemberName) -> String {
+/// The member.toml of a new member, with further `keys` before its first table.
+pub(crate) fn member_toml(name: &MemberName, keys: &str) -> String {
     format!(
         r#"# /etc/sitegate/member.toml: this host's own settings. After a change, run `sitegate check` and `sitegate reload`.
 
 # Which member of formation.toml this host is.
 name = "{name}"
-
+{keys}
 # Paths are relative to this file. Only the daemon may read the key.
 [tls]
 ca = "pki/ca.pem"

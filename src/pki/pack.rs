@@ -9,7 +9,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use sitegate_config::{FormationName, MemberName, PersonName, TlsFiles};
 use sitegate_host::diagnostic::Diagnostic;
-use sitegate_member::tls::{Credentials, Principal, Validity, subject_of};
+use sitegate_member::tls::{Credentials, Principal, Validity, subject_of, validity_of};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
@@ -119,7 +119,7 @@ impl Authority {
         days: u32,
     ) -> Result<Pack, PkiError> {
         let directory = check_place(pki, principal)?;
-        let issued = self.issue(principal, &hosts, days, None)?;
+        let issued = self.issue(principal, &hosts, self.next_beginning(principal)?, days, None)?;
         files::make_directory(&directory, Readers::All)?;
         self.write_pack(&directory, principal, &issued)?;
         Ok(Pack { principal: principal.clone(), directory, hosts, not_after: issued.not_after })
@@ -131,11 +131,18 @@ impl Authority {
         let [_, cert, key] = paths(&directory, principal.name());
         let (ca, crl) = (self.certificate_file(), Some(self.revoked_file()).filter(|list| list.exists()));
         let files = TlsFiles { ca, cert, key, crl, strict_expiry: true };
-        let Validity { not_before, not_after } = Credentials::load(&files).ok()?.reports().first()?.validity;
-        let issued_for = not_after.duration_since(not_before).ok()?.as_secs() / DAY.as_secs();
-        let is_as_long = issued_for == u64::from(days) || not_after == self.validity().not_after;
+        let not_after = Credentials::load(&files).ok()?.reports().first()?.validity.not_after;
+        let is_as_long = self.lifetime_in(&files.cert).is_none_or(|issued_for| issued_for == days);
         let (owner, hosts) = self.names_in(&files.cert).ok()?;
         (owner == *principal && is_as_long).then_some(Pack { principal: owner, directory, hosts, not_after })
+    }
+
+    /// For how many days the certificate in `file` was issued. `None` if it was cut short by the CA's expiry, or is unreadable.
+    pub(super) fn lifetime_in(&self, file: &Path) -> Option<u32> {
+        let Validity { not_before, not_after } =
+            validity_of(&CertificateDer::from_pem_file(file).ok()?).ok()?;
+        let days = not_after.duration_since(not_before).ok()?.as_secs() / DAY.as_secs();
+        u32::try_from(days.max(1)).ok().filter(|_| not_after != self.validity().not_after)
     }
 
     /// Replaces the certificate of `principal` in `pack`, and its key unless `keep_key`. The replaced files are kept as `.old`.
@@ -149,7 +156,7 @@ impl Authority {
     ) -> Result<Pack, PkiError> {
         let [_, cert, key] = paths(pack, principal.name());
         let kept_key = if keep_key { Some(read_pack_key(&key)?) } else { None };
-        let issued = self.issue(&principal, &hosts, days, kept_key)?;
+        let issued = self.issue(&principal, &hosts, self.next_beginning(&principal)?, days, kept_key)?;
         files::keep_old(&cert, Readers::All)?;
         if !keep_key && key.exists() {
             files::keep_old(&key, Readers::Owner)?;

@@ -1,4 +1,4 @@
-//! The list of revoked certificates.
+//! Revokes names and certificates, in the CA's revocation list.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -7,53 +7,122 @@ use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, Ser
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use sitegate_host::diagnostic::Diagnostic;
-use sitegate_member::tls::Principal;
+use sitegate_member::tls::{Principal, Subject, serial_of_name, validity_of};
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 
-use super::authority::Authority;
+use super::authority::{Authority, DAY, backdated_now};
 use super::days::CA_DAYS;
 use super::error::PkiError;
 use super::files::{self, Readers};
-use super::pack::certificate_in;
+use super::pack::{certificate_in, paths, place_of};
+use super::revocation_list::RevocationList;
 
-/// What [`Authority::revoke`] did.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Revoked {
-    /// Whose certificate it was.
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The entries that revoke one name.
+#[derive(Clone, Debug)]
+pub(super) struct Revocation {
     pub(super) principal: Principal,
-    /// Whether it was already in the list.
-    pub(super) already: bool,
-    /// The list.
-    pub(super) list: PathBuf,
+    /// Whether a later certificate of that name stays valid.
+    pub(super) spares_current: bool,
+    /// The certificates of which there is a copy. Members before 0.3.0 refuse only these.
+    pub(super) serials: Vec<Vec<u8>>,
+    /// Every certificate of the name is revoked whose validity begins at this time or earlier.
+    up_to: SystemTime,
 }
 
-struct Entry {
+/// A certificate that this CA has signed.
+#[derive(PartialEq, Eq)]
+struct Signed {
     serial: Vec<u8>,
-    revoked: SystemTime,
+    not_before: SystemTime,
 }
 
 impl Authority {
-    /// Adds the certificate in `file`, or in the pack `file`, to the CA's list.
-    pub(super) fn revoke(&self, file: &Path) -> Result<Revoked, PkiError> {
-        let file = if file.is_dir() { certificate_in(file)? } else { file.to_owned() };
-        let (principal, _) = self.names_in(&file)?;
-        let serial = self.serial_of(&file)?;
-        let list = self.revoked_file();
-        let (number, mut entries) = self.read_list()?;
-        let already = entries.iter().any(|entry| entry.serial == serial);
-        if !already {
-            entries.push(Entry { serial, revoked: SystemTime::now() });
-            let pem = self.sign_list(number + 1, &entries)?;
-            files::write(&list, &pem, Readers::All)?;
+    /// Covers every certificate that `principal` has been issued so far, from any copy of the CA.
+    pub(super) fn revocation_of_name(&self, principal: &Principal) -> Revocation {
+        let known = self.known(principal);
+        Revocation {
+            principal: principal.clone(),
+            spares_current: false,
+            up_to: known.iter().map(|it| it.not_before).fold(backdated_now(), SystemTime::max),
+            serials: known.into_iter().map(|it| it.serial).collect(),
         }
-        Ok(Revoked { principal, already, list })
     }
 
-    /// The serial number of a certificate that this CA signed.
-    fn serial_of(&self, file: &Path) -> Result<Vec<u8>, PkiError> {
+    /// Covers the name in a certificate directory or file. A file that a renewal has replaced stands only for itself and earlier
+    /// certificates.
+    pub(super) fn revocation_of(&self, path: &Path) -> Result<Revocation, PkiError> {
+        let file = if path.is_dir() { certificate_in(path)? } else { path.to_owned() };
+        let (principal, _) = self.names_in(&file)?;
+        let given = self.signed(&file)?;
+        let mut revocation = self.revocation_of_name(&principal);
+        revocation.up_to = revocation.up_to.max(given.not_before);
+        let current = self.signed(&self.current_file(&principal)).ok();
+        if let Some(current) =
+            current.filter(|it| !path.is_dir() && *it != given && it.not_before >= given.not_before)
+        {
+            revocation.spares_current = true;
+            revocation.up_to = given.not_before.min(current.not_before - SECOND);
+            let earlier = self.known(&principal).into_iter().filter(|it| it.not_before <= revocation.up_to);
+            revocation.serials = earlier.map(|it| it.serial).collect();
+        }
+        revocation.serials.push(given.serial);
+        Ok(revocation)
+    }
+
+    /// Adds `revocation` to the list. Returns whether the list had its known certificates already.
+    pub(super) fn revoke(&self, revocation: &Revocation) -> Result<bool, PkiError> {
+        let old = self.read_list()?;
+        let mut new = old.clone();
+        for serial in &revocation.serials {
+            new.entries.entry(serial.clone()).or_insert_with(SystemTime::now);
+        }
+        let was_listed = !revocation.serials.is_empty() && new.entries == old.entries;
+        new.add(self.serial_of_name(&revocation.principal), revocation.up_to);
+        self.replace_list(&old, &new).map(|()| was_listed)
+    }
+
+    /// Adds the entries of this CA's lists in `pem`, which another copy of the CA may have signed.
+    pub(crate) fn add_lists(&self, pem: &str) -> Result<(), PkiError> {
+        let old = self.read_list()?;
+        let mut new = old.clone();
+        for der in CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).flatten() {
+            let Ok(list) = self.own_list(&der) else { continue };
+            new.number = new.number.max(list.number);
+            list.entries.into_iter().for_each(|(serial, date)| new.add(serial, date));
+        }
+        self.replace_list(&old, &new)
+    }
+
+    /// When a new certificate of `principal` may begin: after those that are revoked, and after the one that it replaces.
+    pub(super) fn next_beginning(&self, principal: &Principal) -> Result<SystemTime, PkiError> {
+        let revoked = self.read_list()?.entries.remove(&self.serial_of_name(principal));
+        let taken = self.known(principal).into_iter().map(|it| it.not_before).chain(revoked);
+        Ok(taken.map(|time| time + SECOND).fold(backdated_now(), SystemTime::max))
+    }
+
+    fn serial_of_name(&self, principal: &Principal) -> Vec<u8> {
+        serial_of_name(&Subject { formation: self.formation().clone(), principal: principal.clone() })
+    }
+
+    fn current_file(&self, principal: &Principal) -> PathBuf {
+        let [_, cert, _] = paths(&place_of(self.pki(), principal), principal.name());
+        cert
+    }
+
+    /// The current certificate of `principal` and the one before, as far as they are here.
+    fn known(&self, principal: &Principal) -> Vec<Signed> {
+        let current = self.current_file(principal);
+        [current.with_added_extension("old"), current]
+            .iter()
+            .filter_map(|file| self.signed(file).ok())
+            .collect()
+    }
+
+    fn signed(&self, file: &Path) -> Result<Signed, PkiError> {
         let text = files::read(file, "pass a certificate in PEM form")?;
         let wrong = |cause: &str| {
             Diagnostic::of_file(file, cause)
@@ -63,91 +132,56 @@ impl Authority {
             .map_err(|_| wrong("no certificate in PEM form"))?;
         let (_, certificate) =
             X509Certificate::from_der(&der).map_err(|_| wrong("not an X.509 certificate"))?;
-        if !self.has_signed(&certificate) {
+        let is_ours = X509Certificate::from_der(self.certificate())
+            .is_ok_and(|(_, own)| certificate.verify_signature(Some(own.public_key())).is_ok());
+        if !is_ours {
             return Err(wrong("another CA signed this certificate").into());
         }
-        Ok(certificate.raw_serial().to_vec())
+        let validity = validity_of(&der).map_err(|error| error.of_file(file))?;
+        Ok(Signed { serial: certificate.raw_serial().to_vec(), not_before: validity.not_before })
     }
 
-    fn has_signed(&self, certificate: &X509Certificate<'_>) -> bool {
-        X509Certificate::from_der(self.certificate())
-            .is_ok_and(|(_, own)| certificate.verify_signature(Some(own.public_key())).is_ok())
-    }
-
-    /// The list as it is: its number and entries; number 0 if there is none yet.
-    fn read_list(&self) -> Result<(u64, Vec<Entry>), PkiError> {
+    /// Empty, with number 0, if there is no list yet.
+    fn read_list(&self) -> Result<RevocationList, PkiError> {
+        const RESTORE: &str = "restore the revocation list from a backup";
         let file = self.revoked_file();
         if !file.exists() {
-            return Ok((0, Vec::new()));
+            return Ok(RevocationList::default());
         }
-        let wrong =
-            |cause: &str| Diagnostic::of_file(&file, cause).hint("restore the revocation list from a backup");
-        let text = files::read(&file, "restore the revocation list from a backup")?;
-        let der = CertificateRevocationListDer::from_pem_slice(text.as_bytes())
-            .map_err(|_| wrong("no revocation list in PEM form"))?;
-        let (_, list) =
-            CertificateRevocationList::from_der(&der).map_err(|_| wrong("not a revocation list"))?;
-        let signed = X509Certificate::from_der(self.certificate())
-            .is_ok_and(|(_, own)| list.verify_signature(own.public_key()).is_ok());
-        if !signed {
-            return Err(wrong("another CA signed this revocation list").into());
-        }
-        let entries = list.iter_revoked_certificates().map(|entry| Entry {
-            serial: entry.raw_serial().to_vec(),
-            revoked: SystemTime::UNIX_EPOCH
-                + Duration::from_secs(u64::try_from(entry.revocation_date.timestamp()).unwrap_or(0)),
-        });
-        Ok((number_of(&list), entries.collect()))
+        let der = CertificateRevocationListDer::from_pem_slice(files::read(&file, RESTORE)?.as_bytes());
+        let list = der.map_err(|_| "no revocation list in PEM form").and_then(|der| self.own_list(&der));
+        Ok(list.map_err(|cause| Diagnostic::of_file(&file, cause).hint(RESTORE))?)
     }
 
-    fn sign_list(&self, number: u64, entries: &[Entry]) -> Result<String, PkiError> {
+    fn own_list(&self, der: &[u8]) -> Result<RevocationList, &'static str> {
+        let (_, list) = CertificateRevocationList::from_der(der).map_err(|_| "not a revocation list")?;
+        let is_ours = X509Certificate::from_der(self.certificate())
+            .is_ok_and(|(_, own)| list.verify_signature(own.public_key()).is_ok());
+        is_ours.then(|| RevocationList::of(&list)).ok_or("another CA signed this revocation list")
+    }
+
+    /// Signs and writes `new` under the next number, unless it has the entries of `old`.
+    fn replace_list(&self, old: &RevocationList, new: &RevocationList) -> Result<(), PkiError> {
+        if new.entries == old.entries {
+            return Ok(());
+        }
         let now = SystemTime::now();
-        let entries = entries.iter().map(|entry| RevokedCertParams {
-            serial_number: SerialNumber::from_slice(&entry.serial),
-            revocation_time: entry.revoked.into(),
+        let entries = new.entries.iter().map(|(serial, date)| RevokedCertParams {
+            serial_number: SerialNumber::from_slice(serial),
+            revocation_time: (*date).into(),
             reason_code: None,
             invalidity_date: None,
         });
         let list = CertificateRevocationListParams {
             this_update: now.into(),
-            // Members believe a list however old it is; others that read it should too.
-            next_update: (now + Duration::from_secs(24 * 3600) * CA_DAYS).into(),
-            crl_number: SerialNumber::from(number),
+            // Members accept a list of any age, and other programs should too.
+            next_update: (now + DAY * CA_DAYS).into(),
+            crl_number: SerialNumber::from(new.number + 1),
             issuing_distribution_point: None,
             revoked_certs: entries.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let list = list.signed_by(&self.issuer).map_err(PkiError::making("revocation list"))?;
-        list.pem().map_err(PkiError::making("revocation list"))
+        let pem = list.signed_by(&self.issuer).and_then(|list| list.pem());
+        files::write(&self.revoked_file(), pem.map_err(PkiError::making("revocation list"))?, Readers::All)
     }
-}
-
-/// The file of revocation lists `present`, with `offered` in place of an earlier list of the same CA. `None` if it has that list
-/// already, or a later one. The lists of other CAs stay.
-pub(crate) fn with_newer_list(present: &str, offered: &str) -> Option<String> {
-    let (issuer, number) = origin_of(offered)?;
-    let mut text = String::new();
-    for list in present.split_inclusive("-----END X509 CRL-----") {
-        match origin_of(list) {
-            Some((same, later)) if same == issuer && later >= number => return None,
-            Some((other, _)) if other != issuer => text.extend([list.trim(), "\n"]),
-            _ => {}
-        }
-    }
-    Some(text + offered)
-}
-
-/// The CA of a list in PEM, by name and key, and the list's number. A formation's CAs all have the same name.
-fn origin_of(pem: &str) -> Option<([Vec<u8>; 2], u64)> {
-    let der = CertificateRevocationListDer::from_pem_slice(pem.as_bytes()).ok()?;
-    let (_, list) = CertificateRevocationList::from_der(&der).ok()?;
-    let key = list.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::AuthorityKeyIdentifier(authority) => Some(authority.key_identifier.as_ref()?.0),
-        _ => None,
-    });
-    Some(([list.issuer().as_raw().to_vec(), key.unwrap_or_default().to_vec()], number_of(&list)))
-}
-
-fn number_of(list: &CertificateRevocationList<'_>) -> u64 {
-    list.crl_number().and_then(|number| number.to_u64_digits().first().copied()).unwrap_or(0)
 }

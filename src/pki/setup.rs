@@ -6,13 +6,16 @@
 //! hosts/NAME/nodes/fenced.toml, hosts/NAME/nodes/deputy.toml   only for a Kubernetes cluster
 //! hosts/NAME/patroni/, with the same two, and patroni.conf     only for Patroni
 //! pki/
+//! .hosts/NAME.json                                             the files that the member's hosts had when last seen
 //! NAME.bundle, or NAME.values.yaml for a cluster; NAME.patroni.tar.gz for the database hosts
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
 use sitegate_config::{
     DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, Member,
     MemberName,
@@ -28,13 +31,17 @@ use super::files::{self, Readers};
 use super::host_files::{HostFiles, NODES_DIRECTORY, PATRONI_DIRECTORY};
 use super::hosts::Hosts;
 use super::pack::{paths, place_of, usual_days};
-use crate::bundle::{Bundle, HOST_FILES, archive, is_private};
+use crate::bundle::{Bundle, HOST_FILES, Identity, archive, is_private};
 use crate::drafts;
 
 /// A copy of formation.toml as it was last seen in force.
 const IN_FORCE_FILE: &str = ".in-force.toml";
+const SEEN_DIRECTORY: &str = ".hosts";
 /// The operator whom a new formation gets a certificate for.
 const OPERATOR: &str = "admin";
+
+/// A host's configuration files, by their names.
+pub(crate) type FileTexts = BTreeMap<String, String>;
 
 /// The directory that `sitegate create` writes.
 #[derive(Clone, Debug)]
@@ -62,13 +69,6 @@ pub(crate) struct Rendered {
     pub(crate) bytes: Vec<u8>,
     /// Whether its files were just drafted, and need corrections.
     pub(crate) is_doubtful: bool,
-}
-
-impl Rendered {
-    fn write(self) -> Result<Written, PkiError> {
-        let changed = files::write_if_different(&self.path, &self.bytes, Readers::Owner)?;
-        Ok(Written { member: self.member, path: self.path, changed })
-    }
 }
 
 impl SetupDirectory {
@@ -173,6 +173,13 @@ impl SetupDirectory {
         self.pki().join(format!("operator-{OPERATOR}/{OPERATOR}.pem"))
     }
 
+    /// Whether the CA of this directory is one of `trusted`. The CA's own directory may be in offline storage.
+    pub(crate) fn has_ca_among(&self, trusted: &[CertificateDer<'_>]) -> bool {
+        let files = [self.pki().join("ca/ca.pem"), self.operator_certificate().with_file_name("ca.pem")];
+        let mut own = files.iter().flat_map(CertificateDer::pem_file_iter).flatten().flatten();
+        own.any(|certificate| trusted.contains(&certificate))
+    }
+
     /// Replaces formation.toml with the text in force, and keeps a different one as `.old`. Returns whether it differed.
     pub(crate) fn update_formation(&self, text: &str) -> Result<bool, PkiError> {
         let path = self.formation_file();
@@ -210,7 +217,75 @@ impl SetupDirectory {
         for site in rendered.iter().map(|it| it.member.clone()).collect::<Vec<_>>() {
             rendered.extend(self.patroni_archive(&formation, site)?);
         }
-        rendered.into_iter().map(Rendered::write).collect()
+        rendered.into_iter().map(|bundle| self.write(bundle)).collect()
+    }
+
+    fn write(&self, Rendered { member, path, bytes, .. }: Rendered) -> Result<Written, PkiError> {
+        let earlier = self.packed(&member).filter(|_| !self.seen_file(&member).exists());
+        let changed = files::write_if_different(&path, &bytes, Readers::Owner)?;
+        // Until its hosts have been seen, the first bundle is the best guess at what they have.
+        if let Some(earlier) = earlier.filter(|_| changed) {
+            self.write_seen(&member, &BTreeMap::from([(String::new(), earlier)]))?;
+        }
+        Ok(Written { member, path, changed })
+    }
+
+    /// The configuration files in the bundle that was last written for `member`.
+    pub(crate) fn packed(&self, member: &MemberName) -> Option<FileTexts> {
+        Some(Bundle::from_bytes(&std::fs::read(self.bundle_file(member)).ok()?).ok()?.configuration())
+    }
+
+    /// The files that the hosts of `member` had when they were last seen, by destination. The key `""` stands for any other host.
+    pub(crate) fn seen(&self, member: &MemberName) -> BTreeMap<String, FileTexts> {
+        let bytes = std::fs::read(self.seen_file(member)).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
+    }
+
+    pub(crate) fn write_seen(
+        &self,
+        member: &MemberName,
+        seen: &BTreeMap<String, FileTexts>,
+    ) -> Result<(), PkiError> {
+        files::make_directory(&self.0.join(SEEN_DIRECTORY), Readers::Owner)?;
+        let bytes = serde_json::to_vec(seen).expect("it has only strings");
+        files::write_if_different(&self.seen_file(member), &bytes, Readers::Owner).map(drop)
+    }
+
+    fn seen_file(&self, member: &MemberName) -> PathBuf {
+        self.0.join(SEEN_DIRECTORY).join(format!("{member}.json"))
+    }
+
+    /// Records the certificate that the host of `member` has, unless one is here. Otherwise a bundle would replace it with a new one.
+    pub(crate) fn adopt_certificate(
+        &self,
+        member: &MemberName,
+        ca: &str,
+        cert: &str,
+    ) -> Result<(), PkiError> {
+        let pack = place_of(&self.pki(), &Principal::Member(member.clone()));
+        if pack.exists() {
+            return Ok(());
+        }
+        let [ca_file, cert_file, _] = paths(&pack, member.as_str());
+        write_with_parents(&ca_file, ca).and_then(|()| write_with_parents(&cert_file, cert))
+    }
+
+    /// Renews an adopted certificate, because a new host needs the key too.
+    pub(crate) fn ensure_key(&self, member: &MemberName) -> Result<(), PkiError> {
+        let pack = place_of(&self.pki(), &Principal::Member(member.clone()));
+        let [_, cert, key] = paths(&pack, member.as_str());
+        if key.exists() || !cert.exists() {
+            return Ok(());
+        }
+        let authority = Authority::load(&self.pki())?;
+        let (principal, hosts) = authority.names_in(&cert)?;
+        let days = authority.lifetime_in(&cert).unwrap_or(MEMBER_DAYS);
+        authority.renew_pack(&pack, principal, hosts, days, false).map(drop)
+    }
+
+    /// Whether the nodes of `site` get their certificates from this directory, as Helm values or as an archive for Patroni.
+    pub(super) fn has_nodes(&self, site: &MemberName) -> bool {
+        self.is_cluster(site) || self.host(site).is_ok_and(|host| host.join(PATRONI_DIRECTORY).is_dir())
     }
 
     /// What the database hosts of `site` have in /etc/sitegate, if it has any. They ask for the holder as a viewer.
@@ -318,8 +393,7 @@ impl SetupDirectory {
         member: &MemberName,
         pack: &Path,
     ) -> Result<Written, PkiError> {
-        let pki = authority.directory().parent().unwrap_or(Path::new(""));
-        let renewal = certificates(authority.formation(), member, pack, pki)?;
+        let renewal = certificates(authority.formation(), member, pack, authority.pki())?;
         let text = |path: PathBuf| Source::read(&path).ok().map(|file| file.text().to_owned());
         let host = self.host(member)?;
         let complete = Bundle {
@@ -330,7 +404,7 @@ impl SetupDirectory {
             ..renewal.clone()
         };
         let is_complete = complete.member_toml.is_some() && complete.verify().is_ok();
-        self.render(if is_complete { &complete } else { &renewal })?.write()
+        self.write(self.render(if is_complete { &complete } else { &renewal })?)
     }
 
     fn render(&self, bundle: &Bundle) -> Result<Rendered, PkiError> {
@@ -398,6 +472,8 @@ fn certificates(
     let read =
         |path: &Path| files::read(path, "restore the file, or issue a certificate with `sitegate pki renew`");
     let [ca, cert, key] = paths(pack, member.as_str());
+    // Only a member's key can be on its host alone.
+    let is_member = pack.file_name() == Some(member.as_str().as_ref());
     let list = Authority::revoked_file_in(pki);
     Ok(Bundle {
         formation: formation.clone(),
@@ -407,8 +483,11 @@ fn certificates(
         fenced_toml: None,
         private: BTreeSet::new(),
         ca: read(&ca)?,
-        cert: read(&cert)?,
-        key: read(&key)?,
+        identity: if key.exists() || !is_member {
+            Some(Identity { cert: read(&cert)?, key: read(&key)? })
+        } else {
+            None
+        },
         crl: list.exists().then(|| read(&list)).transpose()?,
     })
 }

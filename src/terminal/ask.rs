@@ -2,13 +2,16 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 use super::exit::Exit;
 use super::failure::Failure;
 
 /// More than the names of all members.
 const ANSWER_BYTES_MAX: u64 = 1024;
+
+/// The longest line that a terminal delivers; see termios(3).
+const LINE_BYTES_MAX: usize = 4096;
 
 /// A statement, and questions with the one answer that confirms each.
 #[derive(Debug)]
@@ -25,19 +28,25 @@ pub(crate) fn is_interactive() -> bool {
 /// Asks for a password, without echo.
 ///
 /// # Errors
-/// The terminal fails.
+/// The terminal fails, or the user presses Ctrl-C.
 pub(crate) fn secret(question: &str) -> Result<String, Failure> {
-    let ask = || -> io::Result<String> {
-        let (stdin, mut answer) = (io::stdin(), String::new());
+    let ask = || -> io::Result<Option<String>> {
+        let stdin = io::stdin();
         let before = tcgetattr(&stdin)?;
+        let interrupt = before.special_codes[SpecialCodeIndex::VINTR];
+        // Ctrl-C ends the line instead of the process, which would leave the echo off.
         let mut quiet = before.clone();
-        quiet.local_modes = (quiet.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+        quiet.local_modes = (quiet.local_modes - LocalModes::ECHO - LocalModes::ISIG) | LocalModes::ICANON;
+        quiet.special_codes[SpecialCodeIndex::VEOL] = interrupt;
         tcsetattr(&stdin, OptionalActions::Flush, &quiet)?;
-        let read = write!(io::stderr(), "{question}").and_then(|()| stdin.read_line(&mut answer));
+        let mut line = [0; LINE_BYTES_MAX];
+        let read = write!(io::stderr(), "{question}").and_then(|()| Ok(rustix::io::read(&stdin, &mut line)?));
         tcsetattr(&stdin, OptionalActions::Now, &before)?;
-        read.map(|_| answer.trim_end_matches('\n').to_owned())
+        writeln!(io::stderr())?;
+        Ok(line[..read?].strip_suffix(b"\n").map(|typed| String::from_utf8_lossy(typed).into_owned()))
     };
-    ask().map_err(|error| Failure::machine("ask", &error))
+    let answer = ask().map_err(|error| Failure::machine("ask", &error))?;
+    answer.ok_or_else(|| Failure::new(Exit::Interrupted, "interrupted at the password prompt"))
 }
 
 impl Questions {

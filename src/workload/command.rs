@@ -15,6 +15,7 @@ pub(super) const KIND: Kind = Kind {
     // Nothing restarts the command.
     failover_after: Some(Period::from_secs(1)),
     short_outages: "change nothing",
+    replicates: false,
     terms: String::new,
     hooks,
     level,

@@ -1,7 +1,10 @@
 //! What describes a kind of workload.
 
+use std::collections::BTreeSet;
+
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_host::diagnostic::{Period, Rejected};
+use sitegate_protocol::TicketName;
 
 /// Time for systemd or Pacemaker to restart a service.
 pub(super) const FAILOVER_AFTER: Option<Period> = Some(Period::from_secs(30));
@@ -39,6 +42,8 @@ pub(crate) struct Kind {
     pub(crate) failover_after: Option<Period>,
     /// The effect of network outages that the lease outlasts, as in "change nothing".
     pub(crate) short_outages: &'static str,
+    /// Whether the service's data reaches the other site without the user's doing.
+    pub(crate) replicates: bool,
     /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.
     pub(crate) terms: fn() -> String,
     /// The keys `start`, `stop` and `status` of `[resource.TICKET]` in fenced.toml, with comments.
@@ -67,6 +72,16 @@ pub(crate) struct Gate<'a> {
     pub(crate) kill_is_enough: &'a [String],
     pub(crate) fence_within: Period,
     pub(crate) is_manual: bool,
+    pub(crate) options: &'a TicketOptions,
+}
+
+/// The options that a ticket of any kind can have.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TicketOptions {
+    pub(crate) with: Option<TicketName>,
+    pub(crate) after: BTreeSet<TicketName>,
+    /// A URL that must answer at the holder.
+    pub(crate) http_check: Option<String>,
 }
 
 /// `text` as a TOML string.

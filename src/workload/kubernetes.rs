@@ -16,6 +16,7 @@ pub(super) const KIND: Kind = Kind {
     spans_nodes: true,
     failover_after: FAILOVER_AFTER,
     short_outages: "change nothing",
+    replicates: false,
     terms: String::new,
     hooks: |_| HOOKS.to_owned(),
     level: |gate| seat::level(gate, 0),

@@ -24,6 +24,7 @@ pub(crate) const KIND: Kind = Kind {
     spans_nodes: true,
     failover_after: None,
     short_outages: "change nothing",
+    replicates: false,
     hooks,
     level,
     preparation: |gate| {

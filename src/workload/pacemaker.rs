@@ -17,6 +17,7 @@ pub(super) const KIND: Kind = Kind {
     spans_nodes: true,
     failover_after: FAILOVER_AFTER,
     short_outages: "change nothing",
+    replicates: false,
     terms: String::new,
     hooks,
     level,

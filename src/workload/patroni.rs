@@ -22,6 +22,7 @@ pub(crate) const KIND: Kind = Kind {
     // Patroni's own failover comes first, and takes its `ttl` of 30 s.
     failover_after: Some(Period::from_secs(60)),
     short_outages: "change nothing",
+    replicates: true,
     terms: || {
         format!(
             "# Only a standby cluster that was last seen within `max-lag` takes over by itself.\nprerequisites = [{}]\n",

@@ -15,6 +15,7 @@ pub(super) const KIND: Kind = Kind {
     // Nothing else restarts the server, so this only has to outlast a short stall.
     failover_after: Some(Period::from_secs(10)),
     short_outages: "move nothing, but commits wait while the standby is cut off",
+    replicates: true,
     terms: || {
         format!(
             "# Only a standby that has every acknowledged commit takes over by itself.\nprerequisites = [{}]\n",

@@ -18,6 +18,7 @@ pub(super) const KIND: Kind = Kind {
     spans_nodes: false,
     failover_after: FAILOVER_AFTER,
     short_outages: "change nothing",
+    replicates: false,
     terms: String::new,
     hooks,
     level,

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::Command;
 
 use clap::Parser;
 use rustls::pki_types::CertificateDer;
@@ -272,7 +273,7 @@ fn revoked_certificates_are_refused_and_renewed_ones_are_not() {
     let directory = initialised();
     let said =
         pki(directory.path(), "revoke --pki @/pki @/pki/paris @/pki/operator-admin/admin.pem").unwrap();
-    assert!(said.starts_with("@/pki/ca/crl.pem: the certificate of member paris is revoked\n"), "{said}");
+    assert!(said.starts_with("@/pki/ca/crl.pem: the certificate of member paris is revoked,"), "{said}");
     let again = pki(directory.path(), "revoke --pki @/pki @/pki/paris").unwrap();
     assert!(again.contains("the certificate of member paris was already revoked"), "{again}");
 
@@ -286,6 +287,64 @@ fn revoked_certificates_are_refused_and_renewed_ones_are_not() {
     assert!(with_list("tiebreak", "tiebreak").is_ok());
     pki(directory.path(), "renew --pki @/pki @/pki/paris").unwrap();
     assert!(with_list("paris", "paris").is_ok());
+}
+
+/// Whether the certificate directory `at` is accepted under the revocation lists in `lists`.
+fn is_accepted(directory: &Path, at: &str, name: &str, lists: &str) -> bool {
+    let crl = Some(directory.join(lists));
+    match Credentials::load(&TlsFiles { crl, ..pack(directory, at, name) }) {
+        Ok(_) => true,
+        Err(error) if error.to_string().contains("was revoked") => false,
+        Err(error) => panic!("{error}"),
+    }
+}
+
+fn copy(directory: &Path, from: &str, to: &str) {
+    assert!(Command::new("cp").args(["-a", from, to]).current_dir(directory).status().unwrap().success());
+}
+
+#[test]
+fn a_revocation_covers_every_certificate_of_its_name_from_any_copy() {
+    let directory = initialised();
+    let at = directory.path();
+    copy(at, "pki", "copy");
+    pki(at, "issue --pki @/pki --operator alice").unwrap();
+    copy(at, "pki/operator-admin", "pki/first");
+    (0..3).for_each(|_| drop(pki(at, "renew --pki @/pki @/pki/operator-admin").unwrap()));
+    pki(at, "revoke --pki @/pki @/pki/operator-admin").unwrap();
+    assert!(!is_accepted(at, "first", "admin", "pki/ca/crl.pem"));
+
+    assert!(pki(at, "revoke --pki @/copy --operator alice").unwrap().contains("check the spelling"));
+    let both = ["pki", "copy"].map(|pki| fs::read_to_string(at.join(pki).join("ca/crl.pem")).unwrap());
+    fs::write(at.join("both.pem"), both.concat()).unwrap();
+    let accepted = |pack, name| is_accepted(at, pack, name, "both.pem");
+    assert!(
+        !accepted("operator-alice", "alice")
+            && !accepted("operator-admin", "admin")
+            && accepted("paris", "paris")
+    );
+}
+
+#[test]
+fn a_replaced_certificate_is_revoked_without_its_successor() {
+    let directory = initialised();
+    let at = directory.path();
+    copy(at, "pki/paris", "pki/first");
+    (0..2).for_each(|_| drop(pki(at, "renew --pki @/pki @/pki/paris").unwrap()));
+    assert!(pki(at, "revoke --pki @/pki @/pki/paris/paris.pem.old").unwrap().contains("stays valid"));
+    assert!(
+        is_accepted(at, "paris", "paris", "pki/ca/crl.pem")
+            && !is_accepted(at, "first", "paris", "pki/ca/crl.pem")
+    );
+}
+
+#[test]
+fn a_renewal_keeps_the_lifetime() {
+    let directory = initialised();
+    pki(directory.path(), "issue --pki @/pki --viewer paris --days 900").unwrap();
+    pki(directory.path(), "renew --pki @/pki @/pki/viewer-paris").unwrap();
+    let credentials = Credentials::load(&pack(directory.path(), "viewer-paris", "paris")).unwrap();
+    assert_eq!(credentials.reports()[0].validity.days_left(std::time::SystemTime::now()), 899);
 }
 
 #[test]

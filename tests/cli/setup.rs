@@ -452,7 +452,7 @@ fn a_damaged_bundle_writes_nothing() {
 fn a_bundle_whose_files_do_not_belong_together_writes_nothing() {
     let desk = Desk::acme();
     for (name, text, words) in [
-        ("bundle.toml", "format = 2".to_owned(), "upgrade sitegate"),
+        ("bundle.toml", "format = 3".to_owned(), "upgrade sitegate"),
         ("pki/paris.key", desk.read("pki/lyon/lyon.key"), "pki/paris.key: the private key does not match"),
         ("member.toml", desk.read("hosts/lyon/member.toml"), "is for lyon"),
         ("formation.toml", desk.read("formation.toml").replace("acme", "shop"), "does not list member paris"),
@@ -524,7 +524,88 @@ fn join_installs_a_newer_revocation_list_and_never_an_older_one() {
     let third = revoke("cat", "pki");
     assert_eq!(join("tiebreak.bundle")["changed"], true);
     assert_eq!(join("old.bundle")["changed"], false);
-    assert_eq!(desk.read("host/pki/crl.pem"), foreign + &third);
+    assert_eq!(desk.read("host/pki/crl.pem"), foreign.clone() + &third);
+
+    // As from a backup that lacks the earlier revocations.
+    fs::remove_file(desk.path("pki/ca/crl.pem")).unwrap();
+    let restored = revoke("dan", "pki");
+    join("tiebreak.bundle");
+    assert_eq!(desk.read("host/pki/crl.pem"), foreign + &third + &restored);
+}
+
+#[test]
+fn a_bundle_without_the_key_updates_a_host_and_sets_none_up() {
+    let desk = Desk::acme();
+    desk.ok("join tiebreak.bundle --no-start");
+    fs::remove_file(desk.path("pki/tiebreak/tiebreak.key")).unwrap();
+    desk.edit("hosts/tiebreak/member.toml", "\nname =", "\n# Edited.\nname =");
+    desk.ok("bundle tiebreak");
+    assert_eq!(
+        desk.json("join tiebreak.bundle --files-only --overwrite")["written"],
+        json!([desk.path("host/member.toml")])
+    );
+    desk.refuses("join tiebreak.bundle --no-start --config elsewhere", 1, "pki renew pki/tiebreak");
+}
+
+#[test]
+fn a_host_shows_its_files_and_no_key() {
+    let desk = Desk::acme();
+    desk.ok("join paris.bundle --no-start");
+    fs::write(
+        desk.path("host/pki/paris.pem"),
+        desk.read("pki/paris/paris.key") + &desk.read("pki/paris/paris.pem"),
+    )
+    .unwrap();
+    let shown: Value = serde_json::from_str(&desk.ok("on-host show")).unwrap();
+    assert_eq!(shown["files"]["fenced.toml"], desk.read("hosts/paris/fenced.toml"));
+    assert_eq!(shown["cert"], desk.read("pki/paris/paris.pem"));
+}
+
+#[test]
+fn the_options_of_a_ticket_belong_to_the_one_before_them() {
+    let desk = Desk::new();
+    let app = "--ticket app --with db --http-check http://localhost/up --unit app";
+    let created = desk.json(&format!(
+        "create acme {MEMBERS} {WORKER} {app} --ticket web --unit web --after app --health-listen"
+    ));
+    let timers = |name: &str| {
+        let ticket =
+            created["tickets"].as_array().unwrap().iter().find(|ticket| ticket["name"] == name).unwrap();
+        (ticket["acquire_after_ms"].as_u64().unwrap(), ticket["failover_ms"].as_u64().unwrap())
+    };
+    assert!(
+        timers("db") == timers("app") && timers("db").0 == 15_000 && timers("db").1 <= 30_000,
+        "{created}"
+    );
+    let parsed = |name: &str| json!(desk.read(name).parse::<toml::Table>().unwrap());
+    let (formation, member) = (parsed("formation.toml"), parsed("hosts/lyon/member.toml"));
+    assert_eq!(
+        (&formation["ticket"]["app"], &formation["ticket"]["web"]["after"]),
+        (&json!({ "with": "db" }), &json!(["app"]))
+    );
+    assert!(member["ticket"]["app"]["check"]["command"].to_string().contains("http://localhost/up"));
+    assert_eq!((&member["ticket"]["db"], &member["health-listen"]), (&json!({}), &json!("[::]:9930")));
+    for (options, words) in [
+        ("--with nope", "no ticket is named"),
+        ("--with db", "cycle"),
+        ("--http-check localhost", "not an HTTP URL"),
+    ] {
+        desk.refuses(&format!("create acme {MEMBERS} {WORKER} {options} --dir other"), 2, words);
+    }
+}
+
+#[test]
+fn every_failover_time_from_the_shortest_on_is_accepted() {
+    let desk = Desk::new();
+    let create = |seconds: u64| {
+        desk.run(
+            format!("create acme {MEMBERS} --ticket db --unit db --dry-run --failover-within {seconds}s")
+                .split(' '),
+        )
+    };
+    let shortest = (1..30).find(|seconds| create(*seconds).0 == Some(0)).unwrap();
+    assert!(create(shortest - 1).2.contains(&format!("allow {shortest}s or more")));
+    assert_eq!((shortest..=30).find(|seconds| create(*seconds).0 != Some(0)), None);
 }
 
 #[test]

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import tempfile
 from pathlib import Path
 
 from ..module_utils.cli import Failure, Json
 from ..module_utils.host import file_diff, masked, replace, text_of
-from . import toml
+from . import derived, toml
 from .authority import Authority
 from .documents import Documents, refuse_to_orphan, transition
 from .inventory import Inventory
@@ -34,7 +35,7 @@ def converge(inventory: Inventory, check_mode: bool) -> Json:
         validate(tool, texts, listed)
     first = transition(running, documents.formation, tool) if running and running.text else None
     if not check_mode:
-        write(directory, texts)
+        write(directory, {**texts, derived.FILE: json.dumps(documents.record, indent=1) + "\n"})
     authority.converge(running, listed)
     repacked = not check_mode and tool.read("bundle", f"--dir={directory}", "--", *listed)["changed"]
     return {

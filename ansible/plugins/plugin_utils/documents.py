@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ..module_utils.cli import Failure, Json, few
 from ..module_utils.host import CONFIG, text_of
-from . import toml
+from . import derived, toml
 from .inventory import WORKLOADS, Inventory, Member
 from .running import Running
 from .tool import Tool
@@ -20,17 +20,21 @@ class Documents:
     formation: Json
     # member.toml and fenced.toml of each member that has a host in the play.
     hosts: dict[str, dict[str, Json]]
+    # The keys that `sitegate create` has derived, for the next run.
+    record: Json
 
     @classmethod
     def derive(cls, inventory: Inventory, running: Running | None, tool: Tool, has_crl: bool) -> Documents:
         with tempfile.TemporaryDirectory() as scratch:
-            tool.run("create", f"--dir={scratch}", *create_arguments(inventory))
+            # With --json, the control node does not remember the scratch directory as its formation.
+            tool.read("create", f"--dir={scratch}", *create_arguments(inventory))
             formation = toml.parse(text_of(Path(scratch, "formation.toml")))
             hosts = {
                 name: {path.name: toml.parse(text_of(path)) for path in sorted(Path(scratch, "hosts", name).iterdir())}
-                for name, member in inventory.members.items()
-                if member.present
+                for name in inventory.members
             }
+        record = derived.keep(inventory, running, formation, [files for files in hosts.values() if "fenced.toml" in files])
+        hosts = {name: files for name, files in hosts.items() if inventory.members[name].present}
         formation = toml.merged(formation, inventory.options["formation_settings"], 2)
         formation["ticket"] = {
             name: toml.merged(formation["ticket"][name], ticket.get("formation", {})) for name, ticket in inventory.tickets.items()
@@ -42,7 +46,8 @@ class Documents:
                 files.get("fenced.toml", {}).get("resource", {}).get(name, {}).pop("failover-after", None)
         formation["member"] = listed_members(inventory, running, formation["member"])
         leave_out_future_sites(formation, inventory)
-        return cls(formation, {name: host_files(inventory, inventory.members[name], files, has_crl) for name, files in hosts.items()})
+        hosts = {name: host_files(inventory, inventory.members[name], files, has_crl) for name, files in hosts.items()}
+        return cls(formation, hosts, record)
 
 
 def create_arguments(inventory: Inventory) -> list[str]:

@@ -22,7 +22,7 @@ TICKET_KEYS = (*WORKLOADS, *FILES, "promoted", "site")
 # `-e NAME=VALUE` and INI inventories give strings, and Ansible validates a role's variables without converting them.
 CONVERSIONS: dict[str, Callable[[Any], Any]] = {
     "formation": str,
-    "allow_removal": check_type_bool,
+    **dict.fromkeys(("allow_removal", "derive_again"), check_type_bool),
     **dict.fromkeys(("certificate_days", "renew_days"), check_type_int),
     **dict.fromkeys(("operators", "viewers", "revoked_users", "readmit"), lambda value: [str(name) for name in check_type_list(value)]),
 }

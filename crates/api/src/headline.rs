@@ -61,6 +61,7 @@ const fn words(id: &ProblemId) -> Option<&'static str> {
         ProblemId::MemberChangeWaiting => "a change of the members is waiting",
         ProblemId::ConfigFileOutdated => "formation.toml at {member} is outdated",
         ProblemId::ConfigUnused => "a part of the configuration at {member} has no effect",
+        ProblemId::ReloadRefused => "a daemon at {member} has refused a reload",
         ProblemId::RegisterLimit => "the store is nearly full",
         ProblemId::SharedKey => "members share a key",
         ProblemId::PostgresDegraded => "the PostgreSQL pair of {ticket} is degraded",

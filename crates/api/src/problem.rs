@@ -144,6 +144,8 @@ open_enum! {
         PlanBroken = "plan-broken",
         /// A site cannot stop a ticket's service, and keeps the ticket, because that has reset another host already.
         StopFails = "stop-fails",
+        /// A daemon has refused its last reload, so its files are not in force.
+        ReloadRefused = "reload-refused",
     }
 }
 

@@ -150,8 +150,7 @@ pub const LOCAL: Table<Local> = Table {
             "health-listen",
             "none",
             "At a site, one or more `IP:port` for the [health check of load balancers](clients.md#health-check).",
-            [Restart],
-            it => it.health_listen
+            []
         ),
     ],
 };

@@ -12,6 +12,7 @@ use rustls::pki_types::CertificateDer;
 use sitegate_host::diagnostic::Rejected;
 
 mod call;
+mod callers;
 mod certificate;
 mod credentials;
 mod explain;
@@ -25,9 +26,11 @@ mod service;
 mod trust;
 mod verifier;
 
-pub use call::{call, server_name};
+pub use call::{call, handshake, server_name};
+pub(crate) use callers::NodeCertificates;
 pub use certificate::{
-    BY_AUTHFILE, CertificateReport, Fingerprint, Standing, Validity, fingerprint_of, subject_of, validity_of,
+    BY_AUTHFILE, CertificateReport, Fingerprint, Standing, Validity, fingerprint_of, serial_of_name,
+    subject_of, validity_of,
 };
 pub use credentials::Credentials;
 pub use explain::{explain, explain_tls, is_tls};

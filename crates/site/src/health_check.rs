@@ -26,7 +26,7 @@ use sitegate_member::state::shared::Shared;
 use sitegate_protocol::{Bar, LocalState, TicketName, Token};
 use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinHandle, yield_now};
+use tokio::task::{AbortHandle, JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
@@ -65,23 +65,44 @@ struct Site {
     handle: Handle,
 }
 
-/// Serves the addresses of `health-listen`, if there are any. A failure is only reported: the site's tickets matter more.
-pub(super) fn start(shared: &Arc<Shared>, handle: &Handle, started: &Started) {
-    let addresses = shared.configuration.get().local.health_listen.clone();
-    if addresses.is_empty() {
-        return;
+/// The listeners of `health-listen`.
+#[derive(Debug)]
+pub(super) struct Listeners {
+    shared: Arc<Shared>,
+    router: Router,
+    /// Started with the first listener.
+    thread: Option<ApiThread>,
+    tasks: BTreeMap<SocketAddr, AbortHandle>,
+}
+
+impl Listeners {
+    pub(super) fn start(shared: &Arc<Shared>, handle: &Handle, started: &Started) -> Self {
+        let router = Router::new()
+            .route("/tickets/{*ticket}", get(check).options(check))
+            .route("/standbys/{*ticket}", get(check_standby).options(check_standby))
+            .fallback(async || (StatusCode::NOT_FOUND, "ask for /tickets/NAME\n"))
+            .with_state(Site { started: started.clone(), handle: handle.clone() });
+        let mut listeners = Self { shared: Arc::clone(shared), router, thread: None, tasks: BTreeMap::new() };
+        listeners.follow_configuration();
+        listeners
     }
-    let thread = match ApiThread::start() {
-        Ok(thread) => thread,
-        Err(error) => return error!(%error, "cannot answer the health checks of load balancers"),
-    };
-    let router = Router::new()
-        .route("/tickets/{*ticket}", get(check).options(check))
-        .route("/standbys/{*ticket}", get(check_standby).options(check_standby))
-        .fallback(async || (StatusCode::NOT_FOUND, "ask for /tickets/NAME\n"))
-        .with_state(Site { started: started.clone(), handle: handle.clone() });
-    for address in addresses {
-        thread.spawn(serve(address, router.clone(), Arc::clone(shared)));
+
+    /// Serves the configured addresses, and no others. A failure is only reported: the site's tickets matter more.
+    pub(super) fn follow_configuration(&mut self) {
+        let addresses = &self.shared.configuration.get().local.health_listen;
+        self.tasks
+            .extract_if(.., |address, _| !addresses.contains(address))
+            .for_each(|(_, task)| task.abort());
+        if self.thread.is_none() && !addresses.is_empty() {
+            let failed =
+                |error: &io::Error| error!(%error, "cannot answer the health checks of load balancers");
+            self.thread = ApiThread::start().inspect_err(failed).ok();
+        }
+        let Some(thread) = &self.thread else { return };
+        for &address in addresses {
+            let listen = || thread.spawn(serve(address, self.router.clone(), Arc::clone(&self.shared)));
+            self.tasks.entry(address).or_insert_with(listen);
+        }
     }
 }
 

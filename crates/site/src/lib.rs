@@ -53,12 +53,14 @@ pub fn attach(port: SitePort) -> Router {
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
     departure::resume(&configuration.local.runtime_dir, &port.handle);
     let started = health_check::Started::default();
-    health_check::start(&shared, &port.handle, &started);
+    let listeners = health_check::Listeners::start(&shared, &port.handle, &started);
     let routes = reload::router(&port)
         .merge(departure::router(port.handle.clone()))
         .merge(roll::router(Arc::clone(&shared)));
     match Runner::new(&mark(&configuration.local.state_dir)) {
-        Ok(runner) => drop(tokio::spawn(SiteLoop::new(port, Arc::clone(&nodes), runner, started).serve())),
+        Ok(runner) => {
+            drop(tokio::spawn(SiteLoop::new(port, Arc::clone(&nodes), runner, started, listeners).serve()));
+        }
         // Without a thread that kills, no hook may run; nor will anything be acquired.
         Err(error) => tracing::error!(%error, "cannot run hooks: this site will not acquire tickets"),
     }

@@ -52,7 +52,16 @@ async fn reload_fence_daemon(State(host): State<Host>, request: Request) -> Json
     if let Err(why) = load(host.directory.clone()).await {
         return Json(Outcome::Refused { why });
     }
-    Json(host.ask_fence_daemon(&request).await)
+    let outcome = host.ask_fence_daemon(&request).await;
+    let refusal = &host.shared.fence_reload_refusal;
+    match &outcome {
+        Outcome::Refused { why } if matches!(request, Request::Reload {}) => {
+            refusal.swap(Some((host.shared.metrics.fence_losses.get(), why.clone())));
+        }
+        Outcome::Reloaded(_) => refusal.swap(None),
+        _ => {}
+    }
+    Json(outcome)
 }
 
 async fn allow(State(host): State<Host>) -> Json<Outcome> {

@@ -35,7 +35,7 @@ use super::budget::{self, Errors};
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
 use super::findings::FenceFindings;
-use super::health_check::Started;
+use super::health_check::{Listeners, Started};
 use super::hooks::{Launchers, Run};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
@@ -74,6 +74,7 @@ pub(super) struct SiteLoop {
     spared: BTreeMap<TicketName, AbortHandle>,
     released: Replies<(Line, Order, OrderOutcome)>,
     started: Started,
+    health_listeners: Listeners,
     link: Option<Link>,
     /// What the loop is to be told, as soon as it takes it; [`SitePump`] says why there is never much of it.
     outbox: VecDeque<Event>,
@@ -119,7 +120,13 @@ struct Link {
 }
 
 impl SiteLoop {
-    pub(super) fn new(port: SitePort, nodes: Arc<Nodes>, runner: Runner, started: Started) -> Self {
+    pub(super) fn new(
+        port: SitePort,
+        nodes: Arc<Nodes>,
+        runner: Runner,
+        started: Started,
+        health_listeners: Listeners,
+    ) -> Self {
         let (ask, trials) = mpsc::channel(WAITING_MAX);
         port.shared.trial_checks.set(ask).expect("a process attaches one site");
         let (client, fenced) = watch::channel(None);
@@ -137,6 +144,7 @@ impl SiteLoop {
             spared: BTreeMap::new(),
             released: mpsc::unbounded_channel(),
             started,
+            health_listeners,
             link: None,
             outbox: VecDeque::new(),
             checking: BTreeMap::new(),
@@ -672,6 +680,7 @@ impl SiteLoop {
     /// Checks go on by the new configuration, which may also fit the fence daemon better, or worse: the protocol gets it when that
     /// is known.
     fn reload(&mut self, done: oneshot::Sender<()>) {
+        self.health_listeners.follow_configuration();
         self.examine(done);
         self.pump.watch_anew();
         info!("reloaded the hooks");

@@ -8,7 +8,7 @@ SUITE = Suite(
     main.inside,
     main.SCENARIOS,
     [PACKAGE, STACK],
-    HOST_NEEDS | SSH_NEEDS | CLUSTER_NEEDS | {"sudo": "sudo", "pcs": "pcs"},
+    HOST_NEEDS | SSH_NEEDS | CLUSTER_NEEDS | {"sudo": "sudo", "pcs": "pcs", "curl": "curl", "haproxy": "haproxy"},
     [
         Ci("set-up", "install", "--scenarios quick --package {package}"),
         Ci("set-up", "node-tickets", "--scenarios node-tickets --package {package}"),

@@ -21,9 +21,11 @@ from lab.suites.install.clusters import NODES, node_tickets
 from lab.suites.install.deploys import bad_deploy
 from lab.suites.install.outages import Outages, put_state_on_a_disk
 from lab.suites.install.servers import Gated
+from lab.suites.install.team import team
 from lab.suites.install.workstation import day_two, lost_workstation
 from lab.suites.pacemaker.stops import corosync_conf
 from lab.suites.systemd.cases import SERVERS, Server
+from lab.suites.workloads.postgres.lab import PostgresLab
 
 CREATE, COPY, JOIN, GRANT = "sitegate create acme", "scp $host.bundle", "join lyon.bundle", "grant db --site paris"
 UNIT = "--unit mydb.service"
@@ -114,6 +116,7 @@ def operations(lab: InstallLab) -> None:
         lab.do("$", f"sitegate pki renew pki/{name} --days 900 && ssh root@{name} sitegate join - <{name}.bundle", says="reloaded")
         expect_days_left(lab, name, 899)
     lab.follow(OPERATIONS, "pki renew pki/paris")
+    lab.do("$", "sitegate pki renew pki/paris --days 1826 --ssh")
     expect_days_left(lab, "paris", 1825)
     lab.do("$", "scp packages/sitegate_*.deb root@rome:sitegate.deb && ssh root@rome dpkg --install sitegate.deb")
     lab.follow(OPERATIONS, "member add rome")
@@ -211,17 +214,20 @@ def outages(lab: InstallLab) -> None:
     Outages(lab).play()
 
 
-SCENARIOS: dict[str, Callable[[InstallLab], None]] = {
+SCENARIOS: dict[str, Callable[[Any], None]] = {
     scenario.__name__.replace("_", "-"): scenario
     for scenario in (
         *(verbatim, quick, obstacles, operations, command, pacemaker, by_hand, outages),
-        *(day_two, lost_workstation, node_tickets, bad_deploy),
+        *(day_two, lost_workstation, node_tickets, bad_deploy, team),
     )
 } | {server.package: partial(packaged, server) for server in SERVERS}
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     options.runs = 1
+    if options.scenarios == "team":
+        options.postgres = None
+        return PostgresLab(options, ground, say, ("bastion",)).play(InstallLab.boot, SCENARIOS, ["app"])
     more = ["rome"] if options.scenarios in ("operations", "day-two", "bad-deploy") else []
     lab = InstallLab(options, ground, say, more, NODES if options.scenarios == "node-tickets" else SITES)
     return lab.play(InstallLab.boot, SCENARIOS, [] if any(server.package == options.scenarios for server in SERVERS) else ["db"])

@@ -10,7 +10,7 @@ RUNBOOKS = Page(ROOT / "docs/runbooks.md")
 # It ends the command that has run it, right after the first login that changes a host.
 INTERRUPTING_SSH = """#!/bin/sh
 /usr/bin/ssh "$@"; code=$?
-case "$*" in *--dry-run* | *--version* | *"id -u"*) exit $code ;; esac
+case "$*" in -G* | *--dry-run* | *--version* | *"id -u"* | *on-host*) exit $code ;; esac
 kill -KILL $PPID
 """
 WEB = "[Service]\nExecStart=/bin/sleep infinity\n"
@@ -70,6 +70,8 @@ def day_two(lab: InstallLab) -> None:
     lab.do("root@rome#", "dpkg --purge sitegate && rm -r /etc/sitegate && dpkg --install sitegate.deb")
     lab.do("$", "sitegate member replace rome --address rome --ssh")
     expect_all_ok(lab, names, "1 of 1 ticket running, 4 of 4")
+    lab.do("$", "sitegate member remove rome --ssh", says="stopped and disabled sitegated")
+    expect_all_ok(lab, names[:-1], "1 of 1 ticket running, 3 of 3")
     expect(lab.expect_at("paris") == token, "db has kept its token")
 
 

@@ -8,7 +8,7 @@ use sitegate_config::{Address, FormationName, MemberName, parse_ticket};
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::TicketName;
 
-use crate::cli::gate::{TimingArgs, Workloads};
+use crate::cli::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
 use crate::ssh::args::SshArgs;
 use crate::workload::{node, patroni};
 
@@ -23,7 +23,9 @@ pub(crate) struct CreateArgs {
     /// An arbitrator and its addresses; can be repeated
     #[arg(long = "arbitrator", value_name = "NAME=HOST[:PORT]")]
     pub(super) arbitrators: Vec<NewMember>,
-    /// A ticket; for several, repeat it, each followed by what it gates
+    #[command(flatten)]
+    pub(super) options: PerTicket,
+    /// A ticket; for several, repeat it, each followed by what it gates and by its options
     #[arg(long = "ticket", value_name = "TICKET", value_parser = parse_ticket)]
     pub(super) tickets: Vec<TicketName>,
     #[command(flatten)]
@@ -36,6 +38,8 @@ pub(crate) struct CreateArgs {
     pub(super) patroni: Option<String>,
     #[command(flatten)]
     pub(super) timing: TimingArgs,
+    #[command(flatten)]
+    pub(super) balancer: BalancerArgs,
     #[command(flatten)]
     pub(super) reset: crate::reset_risk::ResetArgs,
     /// Start and stop nothing: only record the failovers that would have happened, under the ticket TICKET.shadow

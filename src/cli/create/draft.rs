@@ -52,13 +52,21 @@ impl<'a> Draft<'a> {
             check_sources(&Source::new(FORMATION_FILE, text), None, Some(&Source::new(FENCED_FILE, fenced)))
         };
         let measured = check(&self.formation_toml(&BTreeMap::new()), self.plans(None))?;
-        let acquire_after = measured.tickets.iter().filter_map(|ticket| {
-            Some((
-                ticket.name.as_str(),
-                self.timers.acquire_after(ticket.fencing.as_ref()?.acquire_after_min_ms),
-            ))
-        });
-        let text = self.formation_toml(&acquire_after.collect());
+        let leaders: BTreeMap<&str, &str> = self
+            .gates
+            .iter()
+            .filter_map(|(_, gate)| Some((gate.ticket, gate.options.with.as_ref()?.as_str())))
+            .collect();
+        // A follower has the `acquire-after` of its first leader, which must cover both plans. The check has ruled out cycles.
+        let mut acquire_after = BTreeMap::new();
+        for ticket in &measured.tickets {
+            let Some(fencing) = &ticket.fencing else { continue };
+            let chain = std::iter::successors(Some(&*ticket.name), |name| leaders.get(name).copied());
+            let needed = self.timers.acquire_after(fencing.acquire_after_min_ms);
+            let shared = acquire_after.entry(chain.last().unwrap_or(&ticket.name)).or_insert(needed);
+            *shared = needed.max(*shared);
+        }
+        let text = self.formation_toml(&acquire_after);
         check(&text, self.fenced_toml(None)).map(|checked| (text, checked))
     }
 
@@ -88,7 +96,7 @@ formation = "{}"
         if self.is_manual() {
             text += "# Two members cannot tell a dead peer from a broken link, so only operators move tickets\n\
                      # (docs/operations.md, \"Run without an arbitrator\").\nmanual = true\n";
-            return text + &self.tables("ticket", |_, _| String::new());
+            return text + &self.tables("ticket", |_, gate| tables::dependencies(gate.options));
         }
         let order =
             self.args.sites.iter().map(|site| quoted(site.name.as_str())).collect::<Vec<_>>().join(", ");
@@ -102,11 +110,13 @@ formation = "{}"
         } else {
             format!("# The takeover order, preferred site first.\norder = [{order}]\n")
         };
-        if self.gates.iter().any(|(kind, _)| !kind.spans_nodes) {
+        if self.runs_alone() {
             text += RUN_IF_ALONE;
         }
         text + &self.tables("ticket", |kind, gate| {
-            tables::acquire_after(*acquire_after.get(gate.ticket).unwrap_or(&ACQUIRE_AFTER_MAX))
+            let own = acquire_after.get(gate.ticket).copied().unwrap_or(ACQUIRE_AFTER_MAX);
+            (if gate.options.with.is_none() { tables::acquire_after(own) } else { String::new() })
+                + &tables::dependencies(gate.options)
                 + &if self.observes() {
                     "# Back to the preferred site, so that each of its outages counts.\nfailback = true\n"
                         .to_owned()
@@ -116,6 +126,11 @@ formation = "{}"
                     (kind.terms)()
                 }
         })
+    }
+
+    /// Whether a holder needs no quorum while no other site could take over.
+    pub(super) fn runs_alone(&self) -> bool {
+        !self.is_manual() && self.gates.iter().any(|(kind, _)| !kind.spans_nodes)
     }
 
     pub(super) fn has_node_tickets(&self) -> bool {
@@ -193,9 +208,12 @@ formation = "{}"
     pub(super) fn member_toml(&self, member: &NewMember, role: Role) -> String {
         let has_checks = role == Role::Site
             && !self.observes()
-            && self.gates.iter().any(|(kind, gate)| !(kind.checks)(gate).is_empty());
-        let checks = has_checks.then(|| self.tables("ticket", |kind, gate| (kind.checks)(gate)));
-        member_toml(&member.name) + &checks.unwrap_or_default()
+            && self.gates.iter().any(|(kind, gate)| !tables::checks(kind, gate).is_empty());
+        let checks = has_checks.then(|| self.tables("ticket", tables::checks));
+        let address = self.args.balancer.health_listen.filter(|_| role == Role::Site);
+        let listen =
+            address.map(|address| format!("\n{}health-listen = \"{address}\"\n", tables::HEALTH_LISTEN));
+        member_toml(&member.name, &listen.unwrap_or_default()) + &checks.unwrap_or_default()
     }
 
     /// A table `[parent.TICKET]` for each ticket. Only the first of each kind keeps its comments.

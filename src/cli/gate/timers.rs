@@ -59,33 +59,33 @@ pub(crate) fn fitted<D>(
     let Some(target) = args.failover_within.or(is_usual.then_some(FAILOVER_DEFAULT)).map(Period::get) else {
         return relaxed();
     };
-    let pace = if target < TIGHT_BELOW { Pace::Tight } else { Pace::Quick };
-    let with_lease = |seconds| drafted(Timers { pace, expire: Period::from_secs(seconds) });
-    let (_, shortest) = with_lease(EXPIRE_MIN_S)?;
-    let timed = shortest
-        .tickets
-        .iter()
-        .filter(|ticket| subjects.contains_key(&*ticket.name))
-        .filter_map(|ticket| Some((ticket, ticket.failover_last_ms?)));
-    let Some((slowest, least_ms)) = timed.max_by_key(|(_, ms)| *ms) else { return relaxed() };
-    match target.checked_sub(Duration::from_millis(least_ms)) {
-        // Each second of the lease costs a little more, for the drift of the clocks.
-        Some(spare) => with_lease((EXPIRE_MIN_S + spare.div_f64(1.0021).as_secs()).min(EXPIRE_MAX_S)),
-        None if args.failover_within.is_none() => relaxed(),
-        None => {
-            let subject = subjects[&*slowest.name];
-            let fencing_s = slowest.acquire_after_ms / 1000;
-            Err(Failure::new(
-                Exit::Usage,
-                format!("fencing {subject} needs {fencing_s} s, and the lease at least {EXPIRE_MIN_S} s"),
-            )
-            .hint("allow more time, or shorten the plan with --fence-within"))
+    // A tight plan leaves fencing no time to spare, so it is used only for a target that was asked for and needs it.
+    let paces = [(Pace::Quick, target >= TIGHT_BELOW), (Pace::Tight, args.failover_within.is_some())];
+    let mut refusal = None;
+    for (pace, _) in paces.into_iter().filter(|(_, is_allowed)| *is_allowed) {
+        let with_lease = |seconds| drafted(Timers { pace, expire: Period::from_secs(seconds) });
+        let (_, shortest) = with_lease(EXPIRE_MIN_S)?;
+        let timed = shortest
+            .tickets
+            .iter()
+            .filter(|ticket| subjects.contains_key(&*ticket.name))
+            .filter_map(|ticket| Some((ticket, ticket.failover_last_ms?)));
+        let Some((slowest, least_ms)) = timed.max_by_key(|(_, ms)| *ms) else { return relaxed() };
+        if let Some(spare) = target.checked_sub(Duration::from_millis(least_ms)) {
+            // Each second of the lease costs a little more, for the drift of the clocks.
+            return with_lease((EXPIRE_MIN_S + spare.div_f64(1.0021).as_secs()).min(EXPIRE_MAX_S));
         }
+        let (subject, fencing_s) = (subjects[&*slowest.name], slowest.acquire_after_ms / 1000);
+        let text = format!("fencing {subject} needs {fencing_s} s, and the lease at least {EXPIRE_MIN_S} s");
+        let hint =
+            format!("allow {}s or more, or shorten the plan with --fence-within", least_ms.div_ceil(1000));
+        refusal = Some(Failure::new(Exit::Usage, text).hint(hint));
     }
+    refusal.filter(|_| args.failover_within.is_some()).map_or_else(relaxed, Err)
 }
 
 /// The drafts are made from the arguments, so a line number in them would not help.
-fn invalid(error: &ConfigError) -> Failure {
+pub(crate) fn invalid(error: &ConfigError) -> Failure {
     let first = &error.diagnostics()[0];
     Failure::new(Exit::Usage, first.cause()).maybe_hint(first.advice().map(str::to_owned))
 }

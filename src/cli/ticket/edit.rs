@@ -1,13 +1,14 @@
 //! The change of a site's files that adds or removes one ticket. It travels to the sites as JSON.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use sitegate_config::{FENCED_FILE, MEMBER_FILE};
+use sitegate_config::{FENCED_FILE, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
-use toml_edit::{DocumentMut, Item};
+use toml_edit::{Array, Decor, DocumentMut, Item, Key, value};
 
-use crate::cli::gate::tables::header;
+use crate::cli::gate::tables::{HEALTH_LISTEN, header};
 use crate::drafts::editable;
 use crate::join::{Write, edit_site};
 use crate::pki::NODES_DIRECTORY;
@@ -32,6 +33,12 @@ pub(super) struct Tables {
     pub(super) checks: String,
     /// In the fenced.toml of a Kubernetes cluster's nodes.
     pub(super) on_nodes: Option<String>,
+    /// The URL that `checks` has.
+    #[serde(default)]
+    pub(super) http_check: Option<String>,
+    /// An address that `health-listen` is to have.
+    #[serde(default)]
+    pub(super) health_listen: Option<SocketAddr>,
 }
 
 impl SiteEdit {
@@ -82,7 +89,21 @@ impl SiteEdit {
             return Err(Failure::new(Exit::Refused, text)
                 .hint("choose another name, or run `sitegate ticket remove` first"));
         }
-        Ok([self.edited(&directory.join(MEMBER_FILE), "ticket", tables.map(|it| &*it.checks))?, fenced])
+        let (member, mut text) =
+            self.edited(&directory.join(MEMBER_FILE), "ticket", tables.map(|it| &*it.checks))?;
+        if let Some((url, present)) = tables.and_then(|it| it.http_check.as_ref()).zip(table(
+            &editable(&member)?,
+            "ticket",
+            &self.ticket,
+        )) && !names(present, url)
+        {
+            let text = format!("in {}, {} already has other checks", member.file().display(), self.ticket);
+            return Err(Failure::new(Exit::Refused, text).hint("leave --http-check out, and edit that file"));
+        }
+        if let Some(address) = tables.and_then(|it| it.health_listen) {
+            text = with_health_listen(&Source::new(member.file(), text), address)?;
+        }
+        Ok([(member, text), fenced])
     }
 
     fn edited(&self, path: &Path, parent: &str, keys: Option<&str>) -> Result<(Source, String), ConfigError> {
@@ -123,6 +144,20 @@ pub(super) fn without(file: &Source, parent: &str, ticket: &str) -> Result<Strin
     let removed =
         document.get_mut(parent).and_then(Item::as_table_like_mut).and_then(|tables| tables.remove(ticket));
     Ok(if removed.is_some() { document.to_string() } else { file.text().to_owned() })
+}
+
+/// The text of a member.toml with `address` in `health-listen`, unless that has its port already.
+fn with_health_listen(file: &Source, address: SocketAddr) -> Result<String, ConfigError> {
+    let mut addresses = Local::parse(file, None)?.health_listen;
+    if addresses.iter().any(|present| present.port() == address.port()) {
+        return Ok(file.text().to_owned());
+    }
+    addresses.push(address);
+    let mut document = editable(file)?;
+    let key = Key::new("health-listen").with_leaf_decor(Decor::new(format!("\n{HEALTH_LISTEN}"), " "));
+    *document.entry_format(&key).or_insert(Item::None) =
+        value(Array::from_iter(addresses.iter().map(ToString::to_string)));
+    Ok(document.to_string())
 }
 
 /// Whether one of the strings in `item` is `subject`.

@@ -12,8 +12,9 @@ use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
 use crate::pki::{HELM_UPGRADE, SetupDirectory};
 use crate::reset_risk::ResetRisk;
-use crate::ssh::args::SshArgs;
-use crate::ssh::{self, Host};
+use crate::rollout::follow::{follow_host, record};
+use crate::rollout::installed::Installed;
+use crate::ssh::{Host, Reached};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -25,13 +26,15 @@ pub(super) struct Sites<'a> {
     /// The configuration of this host, if it is a site.
     here: Option<PathBuf>,
     setup: Option<SetupDirectory>,
+    reached: Reached,
     hosts: Vec<Host>,
     /// What the check of an edit has found.
     pub(super) risks: Vec<ResetRisk>,
 }
 
 impl<'a> Sites<'a> {
-    pub(super) fn find(formation: &'a Formation, place: &PlaceArgs) -> Result<Self, Failure> {
+    /// With `--ssh`, logs in at the sites. Unless `dry_run`, their edits are merged into the directory.
+    pub(super) fn find(formation: &'a Formation, place: &PlaceArgs, dry_run: bool) -> Result<Self, Failure> {
         let here = match place.resolve()? {
             Place::Here(_, directory) => {
                 Some(directory).filter(|directory| directory.join(FENCED_FILE).exists())
@@ -45,11 +48,27 @@ impl<'a> Sites<'a> {
                 Failure::new(Exit::Usage, text).hint("pass the directory that `sitegate create` wrote")
             );
         }
-        Ok(Self { formation, here, setup, hosts: Vec::new(), risks: Vec::new() })
+        let is_host =
+            |site: &&Member| place.ssh.is_on() && !setup.as_ref().is_some_and(|it| it.is_cluster(&site.name));
+        let mut reached = Reached::default();
+        for site in formation.sites().filter(is_host) {
+            reached.reach(&place.ssh, &site.name, &site.addresses)?;
+        }
+        for host in reached.hosts.iter().filter(|_| !dry_run) {
+            // The host's files are edited in place, so a conflict with the directory's does not matter yet.
+            if let Some(Err(failure)) = setup.as_ref().map(|setup| follow_host(setup, host)) {
+                errln!("warning: {}", failure.text());
+            }
+        }
+        Ok(Self { formation, here, setup, reached, hosts: Vec::new(), risks: Vec::new() })
     }
 
     /// The fenced.toml of some site, or an empty one.
     pub(super) fn any_fenced(&self) -> Result<Source, Failure> {
+        let installed = self.reached.hosts.first().map(Installed::on).transpose()?.flatten();
+        if let Some(text) = installed.and_then(|mut installed| installed.files.remove(FENCED_FILE)) {
+            return Ok(Source::new(FENCED_FILE, text));
+        }
         let file = self.here.clone().into_iter().chain(self.in_setup().map(|(_, host)| host)).next();
         Ok(file.map_or_else(|| Ok(Source::new(FENCED_FILE, "")), |it| Source::read(&it.join(FENCED_FILE)))?)
     }
@@ -58,20 +77,17 @@ impl<'a> Sites<'a> {
     ///
     /// # Errors
     /// One of the places would refuse it.
-    pub(super) async fn check(&mut self, edit: &SiteEdit, ssh: &SshArgs) -> Result<bool, Failure> {
+    pub(super) async fn check(&mut self, edit: &SiteEdit) -> Result<bool, Failure> {
         let (mut is_changed, mut risks) = self.edit_locally(edit, true).await?;
-        if ssh.is_on() {
-            let is_host = |site: &&Member| !self.setup.as_ref().is_some_and(|it| it.is_cluster(&site.name));
-            let sites = self.formation.sites().filter(is_host).map(|site| (&site.name, &site.addresses[..]));
-            self.hosts = ssh::checked(ssh, sites, |host| {
-                let out = host.run("ticket edit-site --dry-run", &json(edit))?.out;
-                risks.extend(out.lines().filter_map(|line| serde_json::from_str::<ResetRisk>(line).ok()));
-                let is_done = out.ends_with(UNCHANGED);
-                host.tell(if is_done { UNCHANGED } else { "ready" });
-                is_changed |= !is_done;
-                Ok(())
-            })?;
-        }
+        self.reached.on_each(|host| {
+            let out = host.run("ticket edit-site --dry-run", &json(edit))?.out;
+            risks.extend(out.lines().filter_map(|line| serde_json::from_str::<ResetRisk>(line).ok()));
+            let is_done = out.ends_with(UNCHANGED);
+            host.tell(if is_done { UNCHANGED } else { "ready" });
+            is_changed |= !is_done;
+            Ok(())
+        });
+        self.hosts = std::mem::take(&mut self.reached).ready()?;
         self.risks = risks;
         Ok(is_changed)
     }
@@ -82,7 +98,9 @@ impl<'a> Sites<'a> {
             host.tell(&said.messages);
             host.tell(said.out.lines().last().unwrap_or_default());
         }
-        self.edit_locally(edit, false).await.map(drop)
+        self.edit_locally(edit, false).await?;
+        self.setup.iter().for_each(|setup| record(setup, &self.hosts));
+        Ok(())
     }
 
     /// Packs the directory's files again, with `formation` if that is not in force yet.
@@ -104,9 +122,10 @@ impl<'a> Sites<'a> {
         for site in self.formation.sites() {
             let credentials = place.identity().and_then(|files| Credentials::load(&files).ok());
             let status = match credentials {
-                Some(it) => {
-                    client_of(Place::Member(site.addresses.clone(), Box::new(it))).fence_status().await.ok()
-                }
+                Some(it) => client_of(Place::Member(site.addresses.clone(), Box::new(it), place.ssh.clone()))
+                    .fence_status()
+                    .await
+                    .ok(),
                 None => None,
             };
             found.push((

@@ -1,6 +1,7 @@
 //! A formation that `create` and `join` set up, with real daemons. The tests start the daemons in place of systemd.
 
 use std::fs;
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::{Value, json};
@@ -197,4 +198,58 @@ fn a_ticket_is_added_site_by_site_and_removed_again() {
     assert!(formation.ok("paris", "ticket remove guided/jobs").contains("nothing was changed"));
     assert_eq!(fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap().trim(), before.trim());
     assert_eq!(formation.db("paris"), held);
+}
+
+#[test]
+fn a_follower_gets_timers_that_fit_its_plan_and_its_leaders() {
+    let formation = Formation::start();
+    let add = "ticket add app --command /bin/worker --with db --fence-within 40s --dry-run";
+    let shown = formation.ok("lyon", add);
+    assert!(shown.contains("then 47 s for fencing") && shown.contains("db shares these timers"), "{shown}");
+    let shown = formation.ok("lyon", &format!("{add} --failover-within 2m"));
+    assert!(shown.contains("fails over within 120 s instead of"), "{shown}");
+    formation.fails("lyon", &add.replace("db", "nope"), 2, &["no ticket is named `nope`"]);
+}
+
+#[test]
+fn a_refused_reload_is_a_problem_and_no_repeat_hides_it() {
+    let mut formation = Formation::empty();
+    let addresses = [(); 3].map(|()| free_address());
+    let [paris, lyon, tiebreak] = &addresses;
+    let members = format!("--site paris={paris} --site lyon={lyon} --arbitrator tiebreak={tiebreak}");
+    formation.ok("", &format!("create acme {members} --ticket db --command /bin/worker"));
+    confine(&formation, "paris", true);
+    edit(&formation, "hosts/paris/member.toml", &[("\nname =", &format!("\nlisten = \"{paris}\"\nname ="))]);
+    formation.ok("", "bundle paris");
+    formation.ok("paris", "join paris.bundle --no-start");
+    formation.boot("paris");
+    let is_refused = |status: &Value| status["problems"].to_string().contains("reload-refused");
+    let send = "join paris.bundle --files-only --overwrite";
+    let added = "[log]\nformat = \"json\"\n";
+    for (file, anchor) in [("member", "[tls]"), ("fenced", "[resource.db]")] {
+        let file = format!("hosts/paris/{file}.toml");
+        edit(&formation, &file, &[(anchor, &format!("{added}{anchor}"))]);
+        formation.ok("", "bundle paris");
+        (0..2).for_each(|_| formation.fails("paris", send, 7, &["not in force", "cannot change"]));
+        formation.wait_until("paris", "the problem", is_refused);
+        edit(&formation, &file, &[(added, "")]);
+        formation.ok("", "bundle paris");
+        formation.ok("paris", send);
+        formation.wait_until("paris", "the end of the problem", |status| !is_refused(status));
+    }
+
+    let balancers = free_address();
+    edit(
+        &formation,
+        "paris/member.toml",
+        &[("\nname =", &format!("\nhealth-listen = \"{balancers}\"\nname ="))],
+    );
+    assert_eq!(
+        serde_json::from_str::<Value>(&formation.ok("paris", "join paris.bundle --files-only --json"))
+            .unwrap()["changed"],
+        true
+    );
+    wait_for("the listener", || TcpStream::connect(&balancers).ok());
+    formation.ok("paris", send);
+    wait_for("the end of the listener", || TcpStream::connect(&balancers).err());
 }

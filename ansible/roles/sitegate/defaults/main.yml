@@ -20,6 +20,7 @@ sitegate_certificate_days: 0
 sitegate_renew_days: 90
 
 sitegate_allow_removal: false
+sitegate_derive_again: false
 sitegate_allow_downgrade: false
 sitegate_readmit: []
 

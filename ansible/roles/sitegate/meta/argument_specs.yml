@@ -100,6 +100,10 @@ argument_specs:
         description: Remove the members and tickets that the inventory lacks. Otherwise the role stops if there are any.
         type: bool
         default: false
+      sitegate_derive_again:
+        description: Replace the derived timers, hooks and plans with those of the sitegate on the control node.
+        type: bool
+        default: false
       sitegate_allow_downgrade:
         description: Install packages that are older than the installed ones.
         type: bool

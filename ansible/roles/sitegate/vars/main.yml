@@ -16,6 +16,7 @@ sitegate_options:
   certificate_days: "{{ sitegate_certificate_days }}"
   renew_days: "{{ sitegate_renew_days }}"
   allow_removal: "{{ sitegate_allow_removal }}"
+  derive_again: "{{ sitegate_derive_again }}"
   readmit: "{{ sitegate_readmit }}"
 
 sitegate_path: "{{ [playbook_dir, sitegate_directory | expanduser] | path_join }}"
@@ -25,5 +26,5 @@ sitegate_package_files: "{{ sitegate_host.packages | map('basename') | map('rege
 
 # These problems do not make a restart riskier, or are what the run is about to fix.
 sitegate_harmless_problems: >-
-  {{ ['certificate-expiring', 'config-file-outdated', 'config-unused', 'shared-key', 'version-differs']
+  {{ ['certificate-expiring', 'config-file-outdated', 'config-unused', 'reload-refused', 'shared-key', 'version-differs']
      + (sitegate_tolerated_problems.split(',') if sitegate_tolerated_problems is string else sitegate_tolerated_problems) }}

@@ -92,13 +92,22 @@ impl Api {
         if let Some(nodes) = shared.nodes.get() {
             nodes.status(&shared.site(), &mut node_findings);
         }
+        let own_refusal =
+            Option::clone(&shared.reload_refusal.get()).map(|error| ("the member's daemon", error));
+        let fence_refusal = Option::clone(&shared.fence_reload_refusal.get())
+            .filter(|(losses, _)| *losses == shared.metrics.fence_losses.get())
+            .map(|(_, error)| ("sitegate-fenced", error));
         Host {
             standing_detail: self.standing_detail(observed),
             is_commit_stuck: observed.stuck_for().is_some(),
             is_log_blocked: sitegate_host::log::is_blocked(),
             notify_failure: Option::clone(&shared.notify_failure.get()),
             unused: self.monitor.unused_settings(&configuration),
-            health_listen_failures: shared.health_listen_failures.get().values().cloned().collect(),
+            health_listen_failures: (configuration.local.health_listen.iter())
+                .filter_map(|address| shared.health_listen_failures.get().get(address).cloned())
+                .collect(),
+            node_certificates: shared.node_certificates.due(std::time::Instant::now(), now),
+            reload_refusals: own_refusal.into_iter().chain(fence_refusal).collect(),
             missing_addresses: configuration.local.listen.missing(),
             authority_expires: authorities.filter(|it| it.is_due(now)).map(|it| it.not_after).min(),
             has_shared_key: certificates.iter().any(|certificate| certificate.by_authfile),

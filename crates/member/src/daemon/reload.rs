@@ -58,6 +58,7 @@ impl Reloader {
         self.service.reloading();
         let done = self.reload().await;
         self.service.ready();
+        self.shared.reload_refusal.swap(done.as_ref().err().cloned());
         match &done {
             Ok(done) if done.changed.is_empty() && done.changes.is_empty() => {
                 info!("reloaded; nothing has changed");
@@ -69,9 +70,9 @@ impl Reloader {
         let _ = reply.send(done);
     }
 
-    async fn reload(&self) -> Result<Reloaded, String> {
-        let _alone = self.shared.reloading.lock().await;
-        let (setup, old) = (self.setup.clone(), self.shared.configuration.get());
+    /// Loads the files, unless they cannot replace `old`. Also returns their warnings.
+    async fn load(&self, old: &Configuration) -> Result<(Configuration, MemberTls, Vec<String>), String> {
+        let setup = self.setup.clone();
         let committed = Some(old.committed().clone());
         let read = tokio::task::spawn_blocking(move || {
             let loaded = load_checked(&setup.program, &setup.arguments, committed);
@@ -84,19 +85,26 @@ impl Reloader {
             Ok::<_, String>((configuration, tls.map_err(|error| error.to_string())?, warnings))
         });
         let (new, tls, warnings) = read.await.map_err(|error| error.to_string())??;
-        if new.is_edited_in_vain(&old) {
+        if new.is_edited_in_vain(old) {
             return Err(format!(
                 "error: formation.toml has been edited, but the quorum has committed the configuration (version {})\n\
                  hint: commit the file with `sitegate config apply`, or replace it with the output of `sitegate config show`",
                 old.version()
             ));
         }
-        needs_restart(&old, &new)?;
+        needs_restart(old, &new)?;
         let dependencies = &new.formation.dependencies;
         if !dependencies.is_empty() && *dependencies != old.formation.dependencies {
             outdated::check(&self.peers, &self.shared.names)
                 .map_err(|error| format!("error: {error}\nhint: {}", outdated::ADVICE))?;
         }
+        Ok((new, tls, warnings))
+    }
+
+    async fn reload(&self) -> Result<Reloaded, String> {
+        let _alone = self.shared.reloading.lock().await;
+        let old = self.shared.configuration.get();
+        let (new, tls, warnings) = self.load(&old).await?;
         let changed = self.changes(&old, &new, &tls);
         let changes = self.values(&old, &new, &tls);
         new.warnings().iter().chain(&warnings).for_each(|warning| warn!("{warning}"));
@@ -126,6 +134,10 @@ impl Reloader {
             }
         }
         self.shared.following.followed(&reported, self.shared.configuration.get().version());
+        // The committed change may be what a refused reload was waiting for.
+        if self.shared.reload_refusal.get().is_some() {
+            self.shared.reload_refusal.swap(self.load(&self.shared.configuration.get()).await.err());
+        }
     }
 
     /// Returns once commands and the status reflect `new`.
@@ -157,6 +169,8 @@ impl Reloader {
         compare_hooks(&mut changes, &old.local, &new.local);
         let [before, after] = [old, new].map(|it| &it.local.attribute_writers);
         changes.compare(["", "", "attribute-writer"], &before, &after, |writers| list(writers.rights()));
+        let [before, after] = [old, new].map(|it| &it.local.health_listen);
+        changes.compare(["", "", "health-listen"], &before, &after, |addresses| list(*addresses));
         NOTIFY.compare(&mut changes, "", &old.local.notify, &new.local.notify);
         changes.finish()
     }
@@ -168,6 +182,9 @@ impl Reloader {
         }
         if old.local.attribute_writers != new.local.attribute_writers {
             changed.push("attribute writers".into());
+        }
+        if old.local.health_listen != new.local.health_listen {
+            changed.push("health-listen".into());
         }
         if old.local.notify != new.local.notify {
             changed.push("notify".into());

@@ -232,6 +232,16 @@ impl Port {
     }
 
     async fn serve_api(&self, stream: TlsStream<TcpStream>, address: SocketAddr, peer: Peer) {
+        // Deputies have a certificate under their site's name, and so have the viewers on the hosts of a Patroni cluster.
+        let is_node = matches!(peer.principal, Principal::Deputy(_) | Principal::Viewer(_))
+            && peer.principal.name() == self.shared.configuration.get().local.name.as_str();
+        let _open = is_node.then(|| {
+            self.shared.node_certificates.record(
+                &peer,
+                address.ip().to_canonical(),
+                std::time::Instant::now(),
+            )
+        });
         let valid_for = peer.validity.not_after.duration_since(SystemTime::now()).unwrap_or_default();
         let (principal, who) = (peer.principal.clone(), self.who(peer, address));
         // An expired member certificate is still accepted, but no longer speaks for the site.

@@ -2,7 +2,7 @@
 //! other members show them too.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use sitegate_api::{ProblemId, Role};
@@ -11,6 +11,7 @@ use sitegate_protocol::{ATTRIBUTE_REGISTERS_MAX, Bar, MemberId, REGISTERS_MAX, S
 
 use super::members::Sighting;
 use crate::peers::{LinkState, Slowness};
+use crate::tls::Principal;
 
 /// How long a member may not vote: it bootstraps or recovers its state after most starts.
 const STANDING_GRACE: Duration = Duration::from_secs(5);
@@ -37,6 +38,10 @@ pub(crate) struct Host {
     pub(crate) health_listen_failures: Vec<String>,
     /// When the first of the trusted CAs that are due expires.
     pub(crate) authority_expires: Option<SystemTime>,
+    /// The certificates of this site's nodes that are due, each with its first expiry and the node that has it.
+    pub(crate) node_certificates: BTreeMap<Principal, (SystemTime, IpAddr)>,
+    /// The daemons that have refused their last reload, each with its error.
+    pub(crate) reload_refusals: Vec<(&'static str, String)>,
     pub(crate) has_shared_key: bool,
     /// The names whose lookups fail or are slow, each with the reason.
     pub(crate) dns: Vec<(String, String)>,
@@ -179,6 +184,23 @@ impl Own<'_> {
         symptoms.extend(host.authority_expires.map(|not_after| {
             let text = format!("the certificate of the CA {}; replace the CA", expiry(not_after, self.now));
             Symptom::new(ProblemId::CertificateExpiring, text).common(Some(unix_seconds(not_after)))
+        }));
+        symptoms.extend(host.node_certificates.iter().map(|(owner, (not_after, node))| {
+            let kind = owner.kind();
+            let text = format!(
+                "the certificate of {owner} on the node {node} {}; run `sitegate pki renew pki/{kind}-{me}`",
+                expiry(*not_after, self.now)
+            );
+            self.symptom(ProblemId::CertificateExpiring, text).with_detail(kind)
+        }));
+        symptoms.extend(host.reload_refusals.iter().map(|(daemon, error)| {
+            // Further lines may quote the file.
+            let cause = error.lines().next().unwrap_or_default().trim_start_matches("error: ");
+            let text = format!(
+                "{daemon} at {me} has refused a reload, so no change of its files takes effect: {cause}; `sitegate reload` there shows \
+                 whether it needs a restart or a correction"
+            );
+            self.symptom(ProblemId::ReloadRefused, text).with_detail(*daemon)
         }));
         if host.has_shared_key {
             let text = "whoever has booth's authfile can act as any member; issue certificates with `sitegate pki init`";

@@ -19,7 +19,7 @@ use crate::site::facts::{SiteFacts, SiteNodes};
 use crate::state::live::Live;
 use crate::state::metrics::Metrics;
 use crate::state::settings::{Names, settings};
-use crate::tls::{LiveTls, MemberTls};
+use crate::tls::{LiveTls, MemberTls, NodeCertificates};
 
 /// What all parts of one process look at.
 #[derive(Debug)]
@@ -38,6 +38,12 @@ pub struct Shared {
     pub settings: Live<Settings>,
     /// Certificates, as of the last reload.
     pub tls: LiveTls,
+    /// The certificates of this site's nodes.
+    pub(crate) node_certificates: NodeCertificates,
+    /// Why this daemon has refused its last reload, if it has.
+    pub(crate) reload_refusal: Live<Option<String>>,
+    /// Why the fence daemon has refused its last reload, with the count of its lost connections at that time. A restart ends it.
+    pub fence_reload_refusal: Live<Option<(u64, String)>>,
     /// What is counted.
     pub metrics: Metrics,
     /// What is said about strangers.
@@ -94,6 +100,9 @@ impl Shared {
             stand_down: tokio::sync::Notify::new(),
             files: OnceLock::new(),
             tls: LiveTls::new(tls),
+            node_certificates: NodeCertificates::default(),
+            reload_refusal: Live::new(None),
+            fence_reload_refusal: Live::new(None),
             metrics: Metrics::default(),
             complaints: Complaints::default(),
             boot,

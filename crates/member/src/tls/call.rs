@@ -9,6 +9,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use sitegate_api::MEMBER_DNS_NAME;
 use sitegate_config::Address;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -47,13 +48,28 @@ async fn call_at(
     config: Arc<ClientConfig>,
     accept_within: Duration,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let late = |why: String| io::Error::new(io::ErrorKind::TimedOut, why);
     let tcp = timeout(accept_within, hedged(STAGGER, || connect(socket, Packets::Small))).await;
     let tcp = tcp.map_err(|_| late(format!("connection timed out after {accept_within:?}")))??;
     tcp.set_nodelay(true)?;
-    let within = HANDSHAKE_WITHIN.max(accept_within);
-    let shaken = timeout(within, TlsConnector::from(config).connect(server_name(), tcp)).await;
+    handshake(tcp, config, accept_within).await
+}
+
+/// Runs the client's TLS handshake on `stream`. It gets `within`, and at least as long as a member waits for it.
+///
+/// # Errors
+/// The handshake fails or times out.
+pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    config: Arc<ClientConfig>,
+    within: Duration,
+) -> io::Result<TlsStream<S>> {
+    let within = HANDSHAKE_WITHIN.max(within);
+    let shaken = timeout(within, TlsConnector::from(config).connect(server_name(), stream)).await;
     shaken.map_err(|_| late(format!("connected, but the TLS handshake timed out after {within:?}")))?
+}
+
+fn late(why: String) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, why)
 }
 
 /// The name to pass to rustls' clients. It goes nowhere: certificates are checked by identity, and no SNI is sent.

@@ -102,6 +102,15 @@ pub fn subject_of(certificate: &CertificateDer<'_>) -> Result<Subject, Rejected>
     }
 }
 
+/// The serial number under which a revocation list revokes a whole name: every certificate of `subject` whose validity begins at the
+/// entry's date or earlier. That covers certificates of which the revoking operator has no copy. Other TLS programs ignore the entry.
+pub fn serial_of_name(subject: &Subject) -> Vec<u8> {
+    // A serial number is positive, and has at most 20 bytes (RFC 5280 §4.1.2.2).
+    let mut serial = digest(&SHA256, subject.to_string().as_bytes()).as_ref()[..20].to_vec();
+    serial[0] = serial[0] & 0x7f | 0x40;
+    serial
+}
+
 const HINT_REISSUE: &str = "issue one with `sitegate pki issue`";
 
 /// The SHA-256 fingerprint of a certificate or revocation list in DER, in lower-case hexadecimal.

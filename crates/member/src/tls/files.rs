@@ -49,7 +49,7 @@ pub(super) fn read_key(file: &Path) -> Result<PrivateKeyDer<'static>, ConfigErro
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| not_pem(file, "private key", &error))
 }
 
-/// The lists of revoked certificates of a file, at most one of each CA in `anchors` or `intermediates`, and of nobody else.
+/// The revocation lists in a file. Each must come from a CA in `anchors` or `intermediates`.
 pub(super) fn read_revoked(
     file: &Path,
     anchors: &[TrustAnchor<'_>],
@@ -79,9 +79,6 @@ pub(super) fn read_revoked(
                 "if that is an intermediate of your CA, append its certificate to `ca`; otherwise {HINT_CRL}"
             );
             return Err(Diagnostic::of_file(file, cause).hint(hint).into());
-        }
-        if lists.iter().any(|(earlier, _)| earlier.issuer() == list.issuer()) {
-            return Err(wrong("two revocation lists from the same CA".to_owned()));
         }
         lists.push((list, fingerprint_of(&der)));
     }

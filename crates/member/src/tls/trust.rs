@@ -5,12 +5,9 @@ use std::time::{Duration, SystemTime};
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use sitegate_config::FormationName;
-use webpki::{
-    CertRevocationList, EndEntityCert, ExtendedKeyUsageValidator, RevocationOptionsBuilder,
-    UnknownStatusPolicy,
-};
+use webpki::{CertRevocationList, EndEntityCert, KeyUsage, RevocationOptionsBuilder, UnknownStatusPolicy};
 
-use super::certificate::{Standing, Validity, subject_of, validity_of};
+use super::certificate::{Standing, Validity, serial_of_name, subject_of, validity_of};
 use super::principal::{Principal, Subject};
 use super::reasons::in_words;
 
@@ -19,11 +16,11 @@ use super::reasons::in_words;
 pub(super) struct Trust {
     /// At least one; two while a CA is being replaced.
     pub(super) anchors: Vec<TrustAnchor<'static>>,
-    /// At most one for each anchor and each of our own intermediate CAs. Signatures are verified with each chain.
+    /// From the anchors and our own intermediate CAs. Several lists of one CA add up. Signatures are verified with each chain.
     pub(super) revoked: Vec<CertRevocationList<'static>>,
     /// The only formation to which others may belong.
     pub(super) formation: FormationName,
-    /// Whether a member whose certificate has expired is refused too.
+    /// Whether a member or deputy whose certificate has expired is refused too.
     pub(super) strict_expiry: bool,
 }
 
@@ -108,21 +105,21 @@ impl Refusal {
 impl Trust {
     /// Checks the certificate that somebody showed.
     ///
-    /// A member whose certificate has expired is still accepted unless `strict_expiry`: a forgotten renewal must
+    /// A member or deputy whose certificate has expired is still accepted unless `strict_expiry`: a forgotten renewal must
     /// not take a site down, nor must a wall clock that lost its battery. Its chain is then checked as of the nearest moment
     /// at which the certificate was valid.
     pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: impl ExtendedKeyUsageValidator,
+        usage: KeyUsage,
         now: UnixTime,
     ) -> Result<Peer, Refusal> {
         let unusable =
             |rejected: sitegate_host::diagnostic::Rejected| Refusal::Unusable(rejected.cause().to_owned());
         let validity = validity_of(certificate).map_err(unusable)?;
         let subject = subject_of(certificate);
-        let lenient = !self.strict_expiry && matches!(&subject, Ok(subject) if is_member(subject));
+        let lenient = !self.strict_expiry && matches!(&subject, Ok(subject) if is_daemon(subject));
         let moment = if lenient { nearest_moment(&validity, now) } else { now };
         match self.check_chain(certificate, intermediates, usage, moment) {
             Ok(()) => {}
@@ -135,33 +132,45 @@ impl Trust {
         if subject.formation != self.formation {
             return Err(Refusal::OtherFormation(subject, self.formation.clone()));
         }
+        if self.revokes_name(certificate, &subject, &validity) {
+            return Err(Refusal::Revoked(subject.principal));
+        }
         Ok(Peer { principal: subject.principal, validity })
+    }
+
+    /// Whether a list of the certificate's CA has an entry for the whole name; see [`serial_of_name`].
+    fn revokes_name(&self, certificate: &CertificateDer<'_>, subject: &Subject, validity: &Validity) -> bool {
+        let Ok(certificate) = EndEntityCert::try_from(certificate) else { return true };
+        let serial = serial_of_name(subject);
+        let lists = self.revoked.iter().filter(|list| list.issuer() == certificate.issuer());
+        let mut entries = lists.filter_map(|list| list.find_serial(&serial).ok().flatten());
+        entries.any(|entry| unix_time(validity.not_before) <= entry.revocation_date)
     }
 
     fn check_chain(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: impl ExtendedKeyUsageValidator,
+        usage: KeyUsage,
         moment: UnixTime,
     ) -> Result<(), webpki::Error> {
-        let lists: Vec<&CertRevocationList<'_>> = self.revoked.iter().collect();
-        // Without any list there is nothing to check against. While a CA is replaced, only one of the two may have a list. A
-        // list does not go out of date: an old one is better than none.
-        let revocation = RevocationOptionsBuilder::new(&lists)
-            .ok()
-            .map(|options| options.with_status_policy(UnknownStatusPolicy::Allow).build());
-        EndEntityCert::try_from(certificate)?
-            .verify_for_usage(
-                webpki::ALL_VERIFICATION_ALGS,
-                &self.anchors,
-                intermediates,
-                moment,
-                usage,
-                revocation,
-                None,
-            )
-            .map(|_| ())
+        let certificate = EndEntityCert::try_from(certificate)?;
+        let verify = |lists: &[&CertRevocationList<'_>]| {
+            // While a CA is replaced, only one of the two may have a list. A list does not go out of date: an old one is better
+            // than none.
+            let revocation = RevocationOptionsBuilder::new(lists)
+                .ok()
+                .map(|options| options.with_status_policy(UnknownStatusPolicy::Allow).build());
+            let algorithms = webpki::ALL_VERIFICATION_ALGS;
+            certificate
+                .verify_for_usage(algorithms, &self.anchors, intermediates, moment, usage, revocation, None)
+                .map(drop)
+        };
+        if self.revoked.is_empty() {
+            return verify(&[]);
+        }
+        // One at a time, because webpki consults only the first list of each CA.
+        self.revoked.iter().try_for_each(|list| verify(&[list]))
     }
 
     fn refusal(
@@ -188,8 +197,8 @@ impl Trust {
     }
 }
 
-fn is_member(subject: &Subject) -> bool {
-    matches!(subject.principal, Principal::Member(_))
+fn is_daemon(subject: &Subject) -> bool {
+    matches!(subject.principal, Principal::Member(_) | Principal::Deputy(_))
 }
 
 fn nearest_moment(validity: &Validity, now: UnixTime) -> UnixTime {

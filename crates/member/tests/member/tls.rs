@@ -193,6 +193,16 @@ fn expired_members_stay_in_unless_strict() {
 }
 
 #[test]
+fn expired_deputies_stay_in_like_members() {
+    let mut ca = Authority::alone();
+    let paris_files = ca.issue("sitegate://acme/member/paris", -1..9);
+    let deputy = Credentials::load(&ca.issue("sitegate://acme/deputy/paris", -9..-1)).unwrap();
+    let call = |files: &TlsFiles| handshake(deputy.client_to_any(Service::Api), &load(files, "paris")).server;
+    assert!(call(&paris_files).is_ok());
+    assert!(call(&TlsFiles { strict_expiry: true, ..paris_files }).is_err());
+}
+
+#[test]
 fn members_of_the_future_stay_in() {
     let mut ca = Authority::alone();
     let paris = load(&ca.issue("sitegate://acme/member/paris", 3..9), "paris");

@@ -27,8 +27,8 @@ DAEMONS = ("sitegate-fenced", "sitegated", "sitegate-postgres")
 
 
 class PostgresLab(InstallLab):
-    def __init__(self, options: Namespace, ground: Path, say: Say) -> None:
-        super().__init__(options, ground, say, [])
+    def __init__(self, options: Namespace, ground: Path, say: Say, more: tuple[str, ...] = ()) -> None:
+        super().__init__(options, ground, say, list(more))
         self.sites = [self.hosts[site] for site in SITES]
         programs = options.postgres and subprocess.run(
             [options.postgres / "bin/postgres", "-V"], capture_output=True, text=True, check=True
@@ -50,6 +50,11 @@ class PostgresLab(InstallLab):
     def prepare(self) -> None:
         """Fresh hosts, and the manual up to the bundles."""
         self.boot()
+        self.prepare_servers()
+        self.follow(MANUAL, "sitegate create", self.changes)
+
+    def prepare_servers(self) -> None:
+        """The manual up to `create`."""
 
         def install_postgresql(host: Host) -> None:
             host.run("sh", "-c", "rm -rf /etc/postgresql/* /var/lib/postgresql/*")
@@ -63,7 +68,7 @@ class PostgresLab(InstallLab):
         self.follow(INSTALL, "dpkg --install")
         (self.shared / "desk/sitegate.conf").write_text(MANUAL.block("ini", "wal_log_hints"))
         (self.shared / "desk/hba.conf").write_text(MANUAL.block("text", "hostssl") + f"host postgres client {PREFIX}.0/24 trust\n")
-        for has in ("postgres.password", "/unused", "sitegate create"):
+        for has in ("postgres.password", "/unused"):
             self.follow(MANUAL, has, self.changes)
 
     def shorten(self, expire_s: int, acquire_after_s: int) -> None:

@@ -23,6 +23,9 @@ def strict(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
         expect_stall()
         primary.end()
         standby.boot()
+        # By now the primary has run alone, so the takeover needs an attestation.
+        lab.expect_problem("takeover-unconfirmed", "attest-dead")
+        lab.tiebreak.run("sitegate", "attest-dead", primary.name, "--reason=off", "--yes-i-have-seen-it-dead")
         until("it is promoted", lambda: lab.psql(standby, "SELECT pg_is_in_recovery()").stdout == "f\n", PATIENCE_S)
         lab.expect_problem("postgres-degraded", f"until {primary.name} streams")
         expect(lab.sql(standby, "SHOW synchronous_standby_names") == "sitegate", "the new primary waits too")

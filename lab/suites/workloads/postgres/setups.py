@@ -52,6 +52,10 @@ def archiving(lab: PostgresLab, delay_s: float = 0) -> Iterator[Path]:
     try:
         with restarted_with(lab, f"archive_mode = on\narchive_command = '{store}'\nrestore_command = 'cp {there}/%f %p 2>/dev/null'"):
             yield archive
+        # Otherwise the next archive would rightly lack the files since this one's last.
+        for host in lab.sites:
+            position = ["test", "-e", f"/var/lib/sitegate-postgres{lab.data}/archived"]
+            until(f"{host.name} forgets the archive", lambda host=host, test=position: host.run(*test, check=False).returncode, PATIENCE_S)
     finally:
         shutil.rmtree(archive)
 

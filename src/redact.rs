@@ -1,4 +1,4 @@
-//! Keeps secrets out of a report.
+//! Keeps secrets out of reports and diffs.
 //!
 //! Configuration files are rewritten from an allow-list. Programs may also have printed a secret into a journal or log, so the
 //! secrets that the configuration refers to are removed from every file.
@@ -16,7 +16,7 @@ const SECRET_BYTES_MIN: usize = 6;
 
 /// The secrets that this host's configuration has or refers to.
 #[derive(Debug)]
-pub(super) struct Secrets {
+pub(crate) struct Secrets {
     found: BTreeSet<String>,
     /// The keys whose values are none.
     public: BTreeSet<&'static str>,
@@ -31,7 +31,7 @@ impl Default for Secrets {
 impl Secrets {
     /// The TOML file `text` without comments, and with only the values of known keys. Remembers its secrets. Relative paths start at
     /// `directory`. `None` if it is not TOML.
-    pub(super) fn configuration(&mut self, text: &str, directory: &Path) -> Option<String> {
+    pub(crate) fn configuration(&mut self, text: &str, directory: &Path) -> Option<String> {
         let Ok(mut table) = text.parse::<Table>() else {
             text.lines()
                 .filter_map(|line| line.split_once('='))
@@ -43,7 +43,7 @@ impl Secrets {
     }
 
     /// `text` without any known secret.
-    pub(super) fn remove(&self, text: &str) -> String {
+    pub(crate) fn remove(&self, text: &str) -> String {
         let mut found: Vec<&String> = self.found.iter().filter(|secret| text.contains(*secret)).collect();
         // One secret may be part of another.
         found.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
@@ -191,7 +191,7 @@ impl Secrets {
 }
 
 /// A log without the lines that errors quote from configuration files, and with URLs cut down to their hosts.
-pub(super) fn log(text: &str) -> String {
+pub(crate) fn log(text: &str) -> String {
     let is_quote =
         |before: &str| before.rsplit([' ', 'n']).next().is_some_and(|number| number.parse::<u32>().is_ok());
     let word = |word: &str| match word.split_once("://").filter(|(scheme, _)| !scheme.ends_with("sitegate")) {
@@ -214,7 +214,7 @@ pub(super) fn log(text: &str) -> String {
 }
 
 /// The journal without the entries of the PostgreSQL agent's unit. The server logs there too, with statements and the values of rows.
-pub(super) fn without_postgres(text: &str) -> String {
+pub(crate) fn without_postgres(text: &str) -> String {
     let mut is_dropped = false;
     let is_kept = |line: &&str| {
         // journalctl indents the further lines of an entry. The first has the time, the host, and PROGRAM[PID].

@@ -1,0 +1,132 @@
+//! `sitegate on-host`: a host's part in the commands that a workstation runs over ssh. Each reads its arguments from standard input.
+
+use std::io::{self, BufRead, Read, Write};
+use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use clap::Subcommand;
+use serde::de::DeserializeOwned;
+use sitegate_config::{Address, Configuration};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+use super::drill;
+use crate::api::place::directory;
+use crate::rollout::installed::Installed;
+use crate::rollout::probe::try_ports;
+use crate::ssh::tunnel::CONNECTED;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{print, print_json_line};
+
+/// More than the addresses of any formation.
+const LINE_BYTES_MAX: u64 = 1024 * 1024;
+/// How long the member's port may take to accept a connection from its own host.
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+/// How long a removed member may take to learn of its removal, and how often that is checked.
+const RETIRED_WITHIN: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum OnHostCommand {
+    /// Print this host's configuration files and certificates, without keys
+    #[command(hide = true)]
+    Show,
+    /// Try the ports of other members
+    #[command(hide = true)]
+    Probe,
+    /// Relay standard input and output to this host's member
+    #[command(hide = true)]
+    Connect,
+    /// Run a confirmed drill, and cancel it when standard input ends
+    #[command(hide = true)]
+    Drill,
+    /// Stop and disable the daemons of a removed member
+    #[command(hide = true)]
+    Retire,
+}
+
+pub(super) async fn run(command: &OnHostCommand) -> Result<(), Failure> {
+    match command {
+        OnHostCommand::Show => print_json_line(&Installed::read(&directory())?),
+        OnHostCommand::Probe => {
+            let addresses =
+                read_json::<Vec<String>>()?.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+            print_json_line(&try_ports(addresses).await)
+        }
+        OnHostCommand::Connect => {
+            let address: Address = read_line()?.trim().parse()?;
+            connect(&address)
+                .and_then(relay)
+                .map_err(|error| Failure::new(Exit::Unreachable, error.to_string()))
+        }
+        OnHostCommand::Drill => drill::run_confirmed(read_json()?, end_of_input()).await,
+        OnHostCommand::Retire => retire().await,
+    }
+}
+
+fn read_line() -> Result<String, Failure> {
+    let mut line = String::new();
+    let read = io::stdin().lock().take(LINE_BYTES_MAX).read_line(&mut line);
+    read.map(|_| line).map_err(|error| Failure::machine("read standard input", &error))
+}
+
+fn read_json<T: DeserializeOwned>() -> Result<T, Failure> {
+    serde_json::from_str(&read_line()?)
+        .map_err(|error| Failure::new(Exit::Usage, format!("cannot read the arguments: {error}")))
+}
+
+async fn end_of_input() {
+    let (ended, has_ended) = oneshot::channel();
+    std::thread::spawn(move || ended.send(io::copy(&mut io::stdin(), &mut io::sink())));
+    let _ = has_ended.await;
+}
+
+/// Loopback comes first, because a host behind NAT may not reach its own public address.
+fn connect(address: &Address) -> io::Result<TcpStream> {
+    let open = |socket: SocketAddr| TcpStream::connect_timeout(&socket, CONNECT_WITHIN);
+    let loopback = open((Ipv4Addr::LOCALHOST, address.port).into())
+        .or_else(|_| open((Ipv6Addr::LOCALHOST, address.port).into()));
+    loopback.or_else(|error| {
+        let mut sockets = (address.host.to_string(), address.port).to_socket_addrs()?;
+        sockets.find_map(|socket| open(socket).ok()).ok_or(error)
+    })
+}
+
+/// Ends when either side closes.
+fn relay(member: TcpStream) -> io::Result<()> {
+    member.set_nodelay(true)?;
+    let mut upstream = member.try_clone()?;
+    std::thread::spawn(move || {
+        let _ = copy_unbuffered(io::stdin().lock(), &mut upstream);
+        upstream.shutdown(Shutdown::Both)
+    });
+    copy_unbuffered(CONNECTED.as_bytes().chain(member), &mut io::stdout().lock())
+}
+
+/// Unlike `io::copy`, this leaves nothing in the line buffer of standard output.
+fn copy_unbuffered(mut from: impl Read, to: &mut impl Write) -> io::Result<()> {
+    let mut buffer = [0; 16 * 1024];
+    loop {
+        match from.read(&mut buffer)? {
+            0 => return Ok(()),
+            count => to.write_all(&buffer[..count]).and_then(|()| to.flush())?,
+        }
+    }
+}
+
+/// The host's own store must show the removal: a mistyped or reused address must not stop a member.
+async fn retire() -> Result<(), Failure> {
+    let until = Instant::now() + RETIRED_WITHIN;
+    while !Configuration::load(&directory())?.is_retired() {
+        if Instant::now() >= until {
+            return Err(Failure::new(
+                Exit::Unfinished,
+                "the member on this host has not learnt of a removal",
+            ));
+        }
+        sleep(POLL_EVERY).await;
+    }
+    let stopped = crate::join::stop_daemons(&directory())?;
+    print(&stopped.iter().flat_map(|unit| ["stopped and disabled ", unit, "\n"]).collect::<String>())
+}
