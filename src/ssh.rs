@@ -16,9 +16,6 @@ pub(crate) mod tunnel;
 use args::SshArgs;
 pub(crate) use host::Host;
 
-/// Where the units expect the program. An ordinary user's `PATH` may lack that directory.
-const PROGRAM: &str = "/usr/sbin/sitegate";
-
 /// The hosts that could be reached, and the failures of the members that have none.
 #[derive(Default)]
 pub(crate) struct Reached {

@@ -9,8 +9,7 @@ use sitegate_config::MemberName;
 use sitegate_host::errln;
 use sitegate_host::text::printable;
 
-use super::PROGRAM;
-use super::login::{Login, MARK, Messages, after_mark, quoted_refusal};
+use super::login::{Login, MARK, Messages, PROGRAM, after_mark, quoted_refusal};
 use crate::terminal::ask::{is_interactive, secret};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;

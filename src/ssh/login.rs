@@ -8,6 +8,8 @@ use std::process::{Command, Stdio};
 
 use sitegate_host::text::printable;
 
+/// Where the units expect the program. An ordinary user's `PATH` may lack that directory.
+pub(super) const PROGRAM: &str = "/usr/sbin/sitegate";
 /// The line that the host prints on both streams before it runs a command. Anything earlier comes from ssh or a login script.
 pub(super) const MARK: &str = "sitegate-logged-in";
 /// ssh's defaults as `ssh -G` prints them, each with the option that replaces it. By default ssh waits minutes for a dead host, and

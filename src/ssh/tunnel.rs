@@ -6,9 +6,8 @@ use sitegate_config::Address;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
-use super::PROGRAM;
 use super::args::SshArgs;
-use super::login::{after_mark, quoted_refusal};
+use super::login::{PROGRAM, after_mark, quoted_refusal};
 
 /// The line that `sitegate on-host connect` prints before the member's first byte.
 pub(crate) const CONNECTED: &str = "sitegate-connected\n";
