@@ -66,7 +66,7 @@ pub(super) async fn keep(
     session.ensure_slot(ARCHIVE_SLOT).await?;
     let stored: Option<Lsn> = stored(&server, POSITION)?.trim().parse().ok();
     let position = if is_standby {
-        archive.unarchived_at_standby().await?
+        archive.unarchived_at_standby(stored).await?
     } else {
         if let Some(from) = stored.or(row.get(5)).filter(|_| !has_succeeded) {
             archive.complete(from).await?;
@@ -114,8 +114,6 @@ fn stored_gap(server: &Server) -> Result<Vec<String>> {
 
 impl Archive<'_> {
     /// The beginning of the first segment that is not archived. A segment is marked for the archiver only a moment after its end.
-    ///
-    /// Segments before the `stored` position do not count: PostgreSQL also marks old ones, from before there was an archive.
     async fn unarchived_at_primary(&self, stored: Option<Lsn>) -> Result<Lsn> {
         let row = self
             .session
@@ -127,21 +125,21 @@ impl Archive<'_> {
         let name = format!("{:.8}{}", name, last.segment(self.segment_bytes));
         let is_unmarked =
             self.server.has_file(&format!("pg_wal/{name}")) && !self.server.has_file(&status(&name, "done"));
-        // A restore leaves the stored position in the future.
-        let least = stored.filter(|stored| *stored <= current).unwrap_or_default();
-        let waiting = self.waiting()?.into_iter().map(|(begin, _)| begin).find(|begin| *begin >= least);
+        let waiting = self.waiting(stored, current)?.first().map(|(begin, _)| *begin);
         Ok(waiting.unwrap_or(current).min(if is_unmarked { last } else { current }))
     }
 
     /// The primary's position. Before it, this server may have files from its own time as primary that the other one never had, so it
     /// archives those itself.
-    async fn unarchived_at_standby(&self) -> Result<Lsn> {
+    async fn unarchived_at_standby(&self, stored: Option<Lsn>) -> Result<Lsn> {
         if !Receiving::of(self.session).await?.is_streaming {
             return Err(Error::NotReady);
         }
         let Lsn(position) = Peer(self.server).first_unarchived(self.segment_bytes).await?;
         let position = Lsn(position - position % self.segment_bytes);
-        for (begin, name) in self.waiting()?.into_iter().filter(|(begin, _)| *begin < position) {
+        for (begin, name) in
+            self.waiting(stored, position)?.into_iter().filter(|(begin, _)| *begin < position)
+        {
             if !self.has(&name).await? && !self.store(&name).await? {
                 return Ok(begin);
             }
@@ -151,13 +149,18 @@ impl Archive<'_> {
     }
 
     /// The segments that are marked for the archiver, in order, each with its beginning.
-    fn waiting(&self) -> Result<Vec<(Lsn, String)>> {
+    ///
+    /// Those before the `stored` position do not count: PostgreSQL also marks old ones, from before there was an archive.
+    fn waiting(&self, stored: Option<Lsn>, current: Lsn) -> Result<Vec<(Lsn, String)>> {
+        // A restore leaves the stored position in the future.
+        let least = stored.filter(|stored| *stored <= current).unwrap_or_default();
         let segment = |file: String| {
             let name = file.strip_suffix(".ready")?;
             Some((Lsn::of_segment(split_name(name)?.1, self.segment_bytes)?, name.to_owned()))
         };
         let mut waiting: Vec<_> =
             self.server.list("pg_wal/archive_status")?.into_iter().filter_map(segment).collect();
+        waiting.retain(|(begin, _)| *begin >= least);
         waiting.sort();
         Ok(waiting)
     }
