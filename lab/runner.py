@@ -23,6 +23,7 @@ from lab import ROOT, suites
 from lab.rig import cluster_stack
 from lab.rig.call import OWN_PROCESSES, calling
 from lab.rig.machine import thaw_all
+from lab.rig.stalls import Stalls
 from lab.rig.times import PACEMAKER, PACEMAKER_MANY
 from lab.suite import Suite, absolute, has_programs
 
@@ -139,8 +140,10 @@ def inside(options: argparse.Namespace) -> int:
     threading.Thread(target=end_with_input, daemon=True).start()
     play = suite_of(options.suite).inside
     assert play
+    stalls = Stalls()
+    stalls.start()
     try:
-        verdict = play(options, ground, say)
+        verdict = play(options, ground, say) | {"stalled_s": round(stalls.longest_s, 2)}
     finally:
         thaw_all()
     (options.directory / "verdict.json").write_text(json.dumps(verdict, indent=1) + "\n")

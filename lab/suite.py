@@ -37,6 +37,8 @@ class Suite:
     # Programs, and the Debian packages that have them.
     needs: Mapping[str, str] = field(default_factory=dict)
     ci: Sequence[Ci] = ()
+    # The arguments of each of its runs in `lab.whole`, which fills in the tools that it lists, such as {booth}.
+    whole: Sequence[str] = ("",)
 
 
 def option(flag: str, about: str, **arguments: Any) -> Option:

@@ -1,7 +1,7 @@
 """Decides whether a failed run of the lab may be repeated: python3 -m lab.judge.chance DIRECTORY
 
-Exits with 0 only if every verdict in the directory is good, ran out of time, or could not set its scene. Any other reason is a
-finding, and so is a reason that this script does not know.
+Exits with 0 only if every verdict in the directory is good, could not set its scene, or ran out of time while the machine stalled.
+Any other reason is a finding, and so is a reason that this script does not know.
 """
 
 import json
@@ -26,6 +26,8 @@ UNSAFE_TO_MISS = re.compile(
 SET_UP = "the set-up: "
 # Numbers in a verdict that count violations of safety.
 VIOLATIONS = ("overlaps", "writes_after_receipts")
+# A machine has stalled if the lab's own timer was so late.
+STALL_S = 0.5
 
 
 def is_timeout(reason: str) -> bool:
@@ -40,7 +42,8 @@ def is_excused(verdict: dict[str, Any]) -> bool:
     if verdict.get("tenures") == 0:
         return True  # the checker saw no write at all, so the scene was never set
     reasons = verdict.get("why") or [str(verdict.get("seen"))]
-    return all(reason.startswith(SET_UP) or is_timeout(reason) for reason in reasons)
+    has_stalled = verdict.get("stalled_s", 0) >= STALL_S
+    return all(reason.startswith(SET_UP) or (has_stalled and is_timeout(reason)) for reason in reasons)
 
 
 def may_repeat(directory: Path) -> bool:

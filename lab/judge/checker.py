@@ -103,7 +103,8 @@ def outages_of(writes, tenures, ticket, begin, end):
     pauses = [Span(before[1], after[0]) for before, after in zip(stretches, stretches[1:] + [[end]])]
     is_within_tenure = lambda pause: any(t.first <= pause.begin and pause.end <= t.last for t in tenures)
     # Only the write that fails to come begins an outage.
-    return [Span(pause.begin + PAUSE_S, pause.end) for pause in pauses if begin <= pause.begin < end
+    holder = lambda pause: max((t for t in tenures if t.first <= pause.begin), key=lambda t: t.first).site
+    return [Span(pause.begin + PAUSE_S, pause.end, site=holder(pause)) for pause in pauses if begin <= pause.begin < end
             and pause.end - pause.begin > (STEADY_S if is_within_tenure(pause) else PAUSE_S)]
 
 

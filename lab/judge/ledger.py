@@ -1,8 +1,10 @@
 """The ledger of downtime: each second in which a granted ticket runs nowhere is charged to a fault or a command, or is needless.
 
-A fault is charged with what follows its beginning, up to the failover time, and `noticed_s` more if it has that. While no site could
-run the ticket, it is also charged with that time, and with the failover time after it. A ticket with confirmed takeover may wait for
-any fault to end. A reset is needless unless a fault has struck that host.
+A fault at the ticket's holder is charged with what follows its beginning, up to the failover time, and `noticed_s` more if it has that.
+A fault at another site can prolong such an outage, but not begin one. While no site could run the ticket, the faults are charged with
+that time, and with the failover time after it. A ticket with confirmed takeover may wait for a site's fault to end.
+
+A reset is needless unless a fault has kept that host's fence daemon from working.
 """
 
 import itertools
@@ -14,12 +16,16 @@ from typing import Any, NamedTuple
 Event = Mapping[str, Any]
 # From the ticket to the first write: two Python programs start, on a busy machine.
 START_S = 1.0
+# The kinds of faults after which a host may have no other way to fence in time.
+HINDER_FENCING = ("kill-fenced", "kill-both", "freeze-fenced", "freeze-both", "fenced-stalls", "disk-frozen")
 
 
 class Span(NamedTuple):
     begin: float
     end: float
     cause: str = ""
+    # Of an outage: the site that wrote last. Empty if that is unknown.
+    site: str = ""
 
 
 def faults_of(events: Sequence[Event]) -> Iterator[tuple[Span, Event]]:
@@ -48,17 +54,38 @@ def could_run(faults: Iterable[Event], roles: Mapping[str, str]) -> bool:
     return False
 
 
-def excuses(events: Sequence[Event], plan: Event, ticket: str) -> Iterator[Span]:
+def strikes(fault: Event, sites: set[str], roles: Mapping[str, str]) -> bool:
+    """Whether `fault` strikes one of `sites`. A partition does not strike its majority."""
+    return any(lost & sites and not ("group" in fault and 2 * len(lost) > len(roles)) for lost in struck(fault, roles))
+
+
+def failovers(events: Sequence[Event], plan: Event, site: str = "") -> Iterator[Span]:
+    """The failover time after each fault at `site`, or at any site."""
+    sites = {site} if site else {member for member, role in plan["roles"].items() if role == "site"}
+    for span, fault in faults_of(events):
+        if strikes(fault, sites, plan["roles"]):
+            yield Span(span.begin, span.begin + plan["failover_s"] + START_S + fault.get("noticed_s", 0), span.cause)
+
+
+def waits(events: Sequence[Event], plan: Event, ticket: str) -> Iterator[Span]:
+    """The times in which no site could run the ticket, and those of its commands."""
     allowed_s, faults = plan["failover_s"] + START_S, list(faults_of(events))
-    yield from (Span(span.begin, span.begin + allowed_s + fault.get("noticed_s", 0), span.cause) for span, fault in faults)
+    sites = {member for member, role in plan["roles"].items() if role == "site"}
     moments = sorted({at for span, _ in faults for at in (span.begin, span.end)})
     for begin, end in itertools.pairwise(moments):
         present = [fault for span, fault in faults if span.begin <= begin < span.end]
-        if not could_run(present, plan["roles"]) or (present and ticket in plan.get("confirmed", ())):
+        awaits_proof = ticket in plan.get("confirmed", ()) and any(strikes(fault, sites, plan["roles"]) for fault in present)
+        if not could_run(present, plan["roles"]) or awaits_proof:
             yield Span(begin, end + allowed_s, present[-1]["kind"])
     for event in events:
         if event["event"] in ("move", "revoke") and event["ticket"] == ticket:
             yield Span(event["at"], event["at"] + allowed_s, "command")
+
+
+def excuses(outage: Span, known: list[Span], events: Sequence[Event], plan: Event) -> list[Span]:
+    causes = [*known, *failovers(events, plan, outage.site)]
+    has_cause = any(cause.begin < outage.end and outage.begin < cause.end for cause in causes)
+    return [*causes, *failovers(events, plan)] if has_cause else []
 
 
 def charge(outage: Span, spans: Iterable[Span]) -> Iterator[Span]:
@@ -77,7 +104,7 @@ def charge(outage: Span, spans: Iterable[Span]) -> Iterator[Span]:
 def needless_resets(events: Sequence[Event], plan: Event) -> Iterator[Event]:
     for reset in (event for event in events if event["event"] == "reset"):
         recent = [fault for span, fault in faults_of(events) if span.begin <= reset["at"] <= span.end + plan["failover_s"]]
-        if not any(reset["member"] in lost for fault in recent for lost in struck(fault, plan["roles"])):
+        if not any(fault["kind"] in HINDER_FENCING and fault.get("member") == reset["member"] for fault in recent):
             yield reset
 
 
@@ -86,8 +113,8 @@ def ledger(outages: Mapping[str, Sequence[Span]], events: Sequence[Event], plan:
     charged: Counter[str] = Counter()
     needless: list[dict[str, Any]] = []
     for ticket, spans in outages.items():
-        known = list(excuses(events, plan, ticket))
-        for part in (part for outage in spans for part in charge(outage, known)):
+        known = list(waits(events, plan, ticket))
+        for part in (part for outage in spans for part in charge(outage, excuses(outage, known, events, plan))):
             if part.cause:
                 charged[part.cause] += round(1000 * (part.end - part.begin))
             else:

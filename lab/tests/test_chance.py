@@ -18,7 +18,7 @@ def timeout(what):
 
 
 def failed(*why, **more):
-    return {"ok": False, "why": list(why), "overlaps": 0, "tenures": 3, **more}
+    return {"ok": False, "why": list(why), "overlaps": 0, "tenures": 3, "stalled_s": 2.0, **more}
 
 
 def may_repeat(*verdicts):
@@ -33,16 +33,20 @@ def may_repeat(*verdicts):
 
 
 class Chance(unittest.TestCase):
-    def test_timeouts_are_repeated_however_a_suite_reports_them(self):
+    def test_timeouts_on_a_stalled_machine_are_repeated_however_a_suite_reports_them(self):
         for error in (timeout("lyon votes"), subprocess.TimeoutExpired(["sitegate", "status"], 30)):
             for reason in (str(error), repr(error), f"the lab failed: {error!r}"):
                 self.assertTrue(may_repeat({"ok": True}, failed(reason)), reason)
         self.assertTrue(may_repeat(failed("db was not written steadily within 9.5 s after 20.1 s")))
-        self.assertTrue(may_repeat({"ok": False, "seen": str(timeout("the guest boots"))}))
+        self.assertTrue(may_repeat({"ok": False, "seen": str(timeout("the guest boots")), "stalled_s": 2.0}))
+
+    def test_a_timeout_on_a_machine_that_ran_is_a_finding(self):
+        for reason in ("db was not written steadily within 20.0 s after 31.0 s", "paris does not report service-down within 40.0 s"):
+            self.assertFalse(may_repeat(failed(reason, stalled_s=0.1)), reason)
 
     def test_a_scene_that_was_never_set_is_repeated(self):
         self.assertTrue(may_repeat(failed("RuntimeError('corosync failed')", "db was never written", tenures=0)))
-        self.assertTrue(may_repeat(failed("the set-up: initdb failed")))
+        self.assertTrue(may_repeat(failed("the set-up: initdb failed", stalled_s=0)))
 
     def test_a_finding_is_never_repeated_even_beside_a_timeout(self):
         late = str(timeout("lyon votes"))

@@ -5,6 +5,7 @@ import unittest
 from lab.judge.ledger import START_S, Span, ledger
 
 PLAN = {"roles": {"paris": "site", "lyon": "site", "tiebreak": "arbitrator"}, "failover_s": 10 - START_S}
+CUT_OFF_LYON = {"group": ["lyon"], "members": list(PLAN["roles"])}
 
 
 def fault(begin, end, **detail):
@@ -40,6 +41,21 @@ class Ledger(unittest.TestCase):
         found = ledger(outages, fault(100, 200, member="paris"), {**PLAN, "confirmed": ["db"]})
         self.assertEqual({part["ticket"]: part["seconds"] for part in found["needless"]}, {"db": 5, "web": 105})
 
-    def test_a_reset_needs_a_fault_at_that_host(self):
+    def test_only_a_fault_at_the_holder_begins_an_outage(self):
+        at_paris = (100, 108, "", "paris")
+        for detail in ({"member": "tiebreak"}, {"member": "lyon"}, {"members": ["lyon", "tiebreak"]}, CUT_OFF_LYON):
+            self.assertEqual(needless_s(at_paris, *fault(100, 102, **detail)), 8, detail)
+        self.assertEqual(needless_s((100, 108, "", "lyon"), *fault(100, 102, **CUT_OFF_LYON)), 0)
+
+    def test_a_fault_at_the_successor_prolongs_an_outage(self):
+        self.assertEqual(needless_s((100, 120, "", "paris"), *fault(100, 101, member="paris"), *fault(108, 109, member="lyon")), 2)
+
+    def test_a_reset_needs_a_fault_that_hinders_fencing_at_that_host(self):
         resets = [{"at": at, "event": "reset", "member": member} for at, member in ((105, "paris"), (105, "lyon"), (300, "paris"))]
-        self.assertEqual(ledger({}, [*fault(100, 200, member="paris"), *resets], PLAN)["needless_resets"], resets[1:])
+
+        def needless(**detail):
+            return ledger({}, [*fault(100, 200, **detail), *resets], PLAN)["needless_resets"]
+
+        self.assertEqual(needless(kind="freeze-fenced", member="paris"), resets[1:])
+        self.assertEqual(needless(kind="service-dies", member="paris"), resets)
+        self.assertEqual(needless(**CUT_OFF_LYON), resets)

@@ -12,4 +12,5 @@ SUITE = Suite(
         at_once(3),
     ],
     ci=[Ci("chaos", "administrator", "--seed 1 --acts 8")],
+    whole=["--minutes 20 --seed {seed}"],
 )

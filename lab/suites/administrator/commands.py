@@ -98,13 +98,10 @@ def carry_out(desk: Desk, command: Command, host: str, interrupt_s: float = 0) -
         was_granted = desk.granted.pop(name, None)
     for stopped in command.stops:
         desk.log("move", ticket=stopped)
-        # An unmet prerequisite revokes a manual ticket, as docs/operations.md says.
-        if command.words[0] == "attr" and desk.drawn[stopped].is_manual:
-            desk.granted.pop(stopped, None)
     done = desk.type(host, *command.words, *TIMEOUT, interrupt_s=interrupt_s)
     if command.grants and done.returncode == 0:
         desk.granted[name] = time.monotonic()
-    elif command.grants and done.returncode == REFUSED and was_granted and not desk.drawn[name].is_manual:
+    elif command.grants and done.returncode == REFUSED and was_granted:
         desk.granted[name] = was_granted
     return done
 

@@ -2,6 +2,7 @@
 
 import signal
 import time
+import tomllib
 from collections.abc import Callable
 from typing import Any
 
@@ -9,6 +10,7 @@ from lab.faults.fault import Fault
 from lab.faults.kinds import KINDS
 from lab.suites.administrator import commands, edits
 from lab.suites.administrator.desk import Desk, Picture, Violation
+from lab.suites.administrator.expectation import Facts
 from lab.suites.administrator.judges import NO_HARM, NOTICED_WITHIN_S, TRUE_HEALTH, kept, no_needless_second, watch
 
 LENGTHS_S = (0.5, 2, 8, NOTICED_WITHIN_S + 3)
@@ -71,6 +73,22 @@ def forecasts(desk: Desk, before: Picture) -> dict[str, dict[str, Any]]:
     return {it["ticket"]: it["forecast"] for it in tickets if it["ticket"] in before and (it.get("forecast") or {}).get("within_ms")}
 
 
+def must_fail_over(desk: Desk, before: Picture) -> list[str]:
+    """By the administrator's own reasoning. Sitegate must forecast the same."""
+    texts = {desk.ask(host, "config", "show").stdout for host in desk.hosts}
+    status = desk.status(desk.hosts[0])
+    # Members whose files differ need not agree on a successor.
+    if len(texts) > 1 or not status:
+        return []
+    holders = {name: desk.formation.member_of(before[name][0]) for name in desk.drawn if name in before}
+    facts = Facts.of(tomllib.loads(texts.pop()), status, holders)
+    expected = [name for name in holders if facts.successors(name)]
+    if not desk.comes_true(lambda: set(expected) <= forecasts(desk, before).keys(), NOTICED_WITHIN_S) and desk.picture() == before:
+        missed = {name: sorted(facts.successors(name)) for name in expected if name not in forecasts(desk, before)}
+        raise Violation(TRUE_HEALTH, f"no failover is forecast, although these sites could take over: {missed}")
+    return expected
+
+
 def still_held(desk: Desk, paused: list[str]) -> None:
     for name in paused:
         if not desk.drawn[name].needs and not desk.ticket(desk.hosts[0], name).get("holder"):
@@ -79,7 +97,7 @@ def still_held(desk: Desk, paused: list[str]) -> None:
 
 def strike(desk: Desk, restore: Callable[[Desk], None]) -> None:
     dice, before = desk.dice, desk.settled()
-    promised = forecasts(desk, before)
+    promised = {*must_fail_over(desk, before), *forecasts(desk, before)}
     paused = [it["ticket"] for it in desk.status(desk.hosts[0]).get("tickets", []) if it["paused"] and it["holder"]]
     kind = dice.choices(list(FAULTS), [WEIGHTS.get(kind, 1) * desk.liking(kind) for kind in FAULTS])[0]
     fault = FAULTS[kind](desk, dice, f"fault{len(desk.story)}")
@@ -106,7 +124,7 @@ def strike(desk: Desk, restore: Callable[[Desk], None]) -> None:
     if not command:
         kept(desk, before, desk.picture(), exposed, kind)
         still_held(desk, paused if kind == "service-dies" else [])
-        free = [name for name in promised if not desk.drawn[name].needs and (kind != "service-dies" or desk.drawn[name].fails_over)]
+        free = [name for name in sorted(promised) if not desk.drawn[name].needs and (kind != "service-dies" or desk.drawn[name].fails_over)]
         no_needless_second(desk, free, since)
     restore(desk)
 
@@ -114,6 +132,7 @@ def strike(desk: Desk, restore: Callable[[Desk], None]) -> None:
 def test_forecast(desk: Desk, restore: Callable[[Desk], None]) -> None:
     """The holder loses power, and what a member has forecast must happen."""
     before = desk.settled()
+    must_fail_over(desk, before)
     if not (promised := forecasts(desk, before)):
         return
     holder = before[desk.dice.choice(sorted(promised))][0]

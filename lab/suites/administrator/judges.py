@@ -1,5 +1,6 @@
 """The judges that look at the services' writes and at what members say meanwhile. Those of single commands are in commands.py."""
 
+import json
 import time
 from collections.abc import Collection
 
@@ -11,6 +12,8 @@ from lab.suites.administrator.formation import STEP
 
 NEVER_TWO, TRUE_COMMANDS, TRUE_HEALTH, NO_HARM, WAY_OUT = "never two", "commands", "health", "no harm", "way out"
 NOTICED_WITHIN_S, STARTS_WITHIN_S = 10, 2
+# The exit codes of `health`.
+OK, WARNING = 0, 1
 # The clocks of a receipt and of a write are read at different moments.
 SKEW_S = 0.02
 
@@ -30,17 +33,23 @@ def never_two(desk: Desk) -> None:
 
 
 def true_health(desk: Desk) -> None:
-    """No member says OK about a ticket that has long run nowhere."""
+    """While a ticket has long run nowhere, no member says OK. Only one that does not vote, and so cannot know, may merely warn."""
 
     def is_missed(name: str) -> bool:
         lasts = [desk.last_write(resource) for resource in desk.drawn[name].resources]
         return any(time.monotonic() - max(last.at if last else 0, desk.granted[name]) > NOTICED_WITHIN_S for last in lasts)
 
+    def is_too_mild(host: str, code: int) -> bool:
+        if code != WARNING:
+            return code == OK
+        shown = desk.ask(host, "status", "--json").stdout
+        return not shown.startswith("{") or json.loads(shown)["standing"] == "voting"
+
     for name in filter(is_missed, desk.granted):
         for host in desk.up():
             done = desk.ask(host, "health", "--timeout", "1s")
             # A problem ends when its cause does, a moment before the service is back.
-            if done.returncode == 0 and not desk.comes_true(lambda name=name: not is_missed(name), STARTS_WITHIN_S):
+            if is_too_mild(host, done.returncode) and not desk.comes_true(lambda name=name: not is_missed(name), STARTS_WITHIN_S):
                 raise Violation(TRUE_HEALTH, f"{name} has not run for {NOTICED_WITHIN_S} s, and {host} says {done.stdout.split('|')[0]}")
 
 

@@ -54,6 +54,9 @@ def start_again(desk: Desk, host: str, problem: Problem) -> None:
         do(desk, host, "config", "apply", file)
     let_sites_take(desk, host, problem)
     for name in tickets_of(desk, problem):
+        # No site takes a manual ticket by itself.
+        if desk.drawn[name].is_manual and name in desk.granted and name not in desk.picture():
+            grant_somewhere(desk, host, name)
         for needed in desk.drawn[name].needs:
             if needed not in desk.picture():
                 grant_somewhere(desk, host, needed)

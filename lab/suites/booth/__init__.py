@@ -9,4 +9,5 @@ SUITE = Suite(
     main.NAMES,
     [RUNS, KINDS, systems("sitegate,booth"), at_once(4), BOOTH, NO_KEY, STACK],
     CLUSTER_NEEDS | SSH_NEEDS | HOST_NEEDS | {"crm": "crmsh"},
+    whole=["--booth {booth}"],
 )

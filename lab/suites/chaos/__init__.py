@@ -19,4 +19,5 @@ SUITE = Suite(
         # Faults that must cost no ticket, alone: a loop that waits for its log, or for an answer that it lost count of, loses some here.
         Ci("chaos", "stalls", "--kinds log-stuck,fenced-stalls --faults 6 --members 3 --seed {seed}"),
     ],
+    whole=["--seed {seed}"],
 )

@@ -17,4 +17,5 @@ SUITE = Suite(
         "corosync": "corosync",
         "crm_mon": "pacemaker pacemaker-cli-utils",
     },
+    whole=["--software dlm", "--software pacemaker"],
 )

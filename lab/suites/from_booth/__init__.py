@@ -8,4 +8,5 @@ SUITE = Suite(
     main.inside,
     options=[BOOTH, STACK],
     needs=SHELL_NEEDS,
+    whole=["--booth {booth}"],
 )

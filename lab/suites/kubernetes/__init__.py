@@ -10,4 +10,5 @@ SUITE = Suite(
     [RUNS, FAULTS, PACKAGE, path("--kubernetes", "the tools: see lab/get_kubernetes.sh")],
     HOST_NEEDS | SSH_NEEDS | {"openssl": "openssl", "umoci": "umoci"},
     [Ci("kubernetes", "kubernetes", "--runs 1 --scenarios failover --package {package} --kubernetes {scratch}/kubernetes")],
+    whole=["--kubernetes {kubernetes}"],
 )

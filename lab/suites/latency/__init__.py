@@ -28,4 +28,5 @@ SUITE = Suite(
     run,
     inside,
     options=[RUNS, systems("sitegate,booth"), BOOTH, NO_KEY],
+    whole=["--booth {booth}"],
 )

@@ -10,4 +10,5 @@ SUITE = Suite(
     [*main.STORIES, main.CLUSTER],
     [at_once(4), RELEASE, *pacemaker.SUITE.options],
     ci=[Ci("workloads", "membership", "--scenarios recovered")],
+    whole=["--release {release}", "--scenarios cluster"],
 )

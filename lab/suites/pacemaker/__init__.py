@@ -27,4 +27,5 @@ SUITE = Suite(
             "--runs 1 --cluster-stack {scratch}/stack --scenarios moved,set-by-reference,supported-version,agent-validates",
         ),
     ],
+    whole=["", "--cluster-stack {pacemaker}"],
 )

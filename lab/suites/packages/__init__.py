@@ -9,4 +9,5 @@ SUITE = Suite(
     main.SCENARIOS,
     [PACKAGE, PREVIOUS, RELEASE],
     HOST_NEEDS | {"git": "git", "rpmbuild": "rpm"},
+    whole=["--release {release}"],
 )

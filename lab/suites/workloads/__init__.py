@@ -19,4 +19,5 @@ SUITE = Suite(
     ],
     HOST_NEEDS | SSH_NEEDS | SERVERS,
     [Ci("workloads", "workloads", "--runs 1 --scenarios move,with-move --package {package}")],
+    whole=["--runs 1", *(f"--runs 1 --patroni {{patroni}} --scenarios {','.join(part)}" for part in main.ON_REQUEST)],
 )

@@ -25,6 +25,7 @@ PARTS: dict[str, ModuleType] = {
     "patroni": patroni_pair,
     "rabbitmq": rabbitmq,
 }
+ON_REQUEST = [part.ON_REQUEST for part in PARTS.values() if hasattr(part, "ON_REQUEST")]
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
@@ -35,7 +36,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
 
 def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:
     """Scenarios in a part's `ON_REQUEST` run only if they are named."""
-    on_request = [name for part in PARTS.values() for name in getattr(part, "ON_REQUEST", ())]
+    on_request = [name for names in ON_REQUEST for name in names]
     names = chosen(options, [name for part in PARTS.values() for name in part.SCENARIOS], say)
     names = [name for name in names if options.scenarios or name not in on_request]
     plan = {title: own for title, part in PARTS.items() if (own := [name for name in names if name in part.SCENARIOS])}
