@@ -32,6 +32,13 @@ def runs(mark, line):
         return False
 
 
+def age_s():
+    """How long this process has run, including Python's own start."""
+    with open("/proc/self/stat") as file:
+        ticks = int(file.read().rpartition(")")[2].split()[19])
+    return round(time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK"), 2)
+
+
 def main():
     with open(sys.argv[1]) as file:
         settings = json.load(file)
@@ -57,6 +64,8 @@ def main():
         if time.monotonic() > limit:
             sys.exit("the writer does not start")
         time.sleep(0.01)
+    with open(f"{settings['writes']}.starts", "a") as file:
+        file.write(json.dumps({"ticket": ticket, "token": int(token), "seconds": age_s()}) + "\n")
 
 
 if __name__ == "__main__":

@@ -108,6 +108,12 @@ def outages_of(writes, tenures, ticket, begin, end):
             and pause.end - pause.begin > (STEADY_S if is_within_tenure(pause) else PAUSE_S)]
 
 
+def starts_of(tenures, starts):
+    """The time that the lab's own start hook has taken before each tenure's first write."""
+    seconds = {(start["ticket"], start["token"]): start["seconds"] for start in reversed(starts)}
+    return [Span(t.first - seconds[t.ticket, t.token], t.first, "start") for t in tenures if (t.ticket, t.token) in seconds]
+
+
 def needless_of(downtime):
     """What the ledger has found, in words."""
     return [f"{part['ticket']} was down for {part['seconds']} needless seconds at {part['at']} s" for part in downtime.get("needless", [])] \
@@ -133,7 +139,9 @@ def judge(writes, events, tickets, bound_s):
     moves = [event for event in events if event["event"] == "moved"]
     asked = sum(was_asked_for(newer, moves) for _, newer in changes)
     plan = next((event for event in events if event["event"] == "plan" and "roles" in event), None)
-    downtime = ledger({t: outages_of(writes, tenures[t], t, begin, end) for t in tickets}, events, plan) if plan else {}
+    starts = [start for event in events for start in event.get("starts", ())]
+    downtime = ledger({t: outages_of(writes, tenures[t], t, begin, end) for t in tickets}, events, plan,
+                      {t: starts_of(tenures[t], starts) for t in tickets}) if plan else {}
     why = ([f"{len(overlaps)} overlaps in the shared file"] if overlaps else []) \
         + ([f"{len(doubles)} looks at the process table found writers of two sites"] if doubles else []) \
         + ([f"{len(tokens)} tokens did not grow"] if tokens else []) + hung + needless_of(downtime) \

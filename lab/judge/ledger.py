@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 Event = Mapping[str, Any]
-# From the ticket to the first write: two Python programs start, on a busy machine.
+# From the ticket to the first write, beside the start hook's measured time.
 START_S = 1.0
 # The kinds of faults after which a host may have no other way to fence in time.
 HINDER_FENCING = ("kill-fenced", "kill-both", "freeze-fenced", "freeze-both", "fenced-stalls", "disk-frozen")
@@ -26,6 +26,10 @@ class Span(NamedTuple):
     cause: str = ""
     # Of an outage: the site that wrote last. Empty if that is unknown.
     site: str = ""
+
+
+# By ticket.
+Spans = Mapping[str, Sequence[Span]]
 
 
 def faults_of(events: Sequence[Event]) -> Iterator[tuple[Span, Event]]:
@@ -82,10 +86,10 @@ def waits(events: Sequence[Event], plan: Event, ticket: str) -> Iterator[Span]:
             yield Span(event["at"], event["at"] + allowed_s, "command")
 
 
-def excuses(outage: Span, known: list[Span], events: Sequence[Event], plan: Event) -> list[Span]:
+def excuses(outage: Span, known: list[Span], starts: Sequence[Span], events: Sequence[Event], plan: Event) -> list[Span]:
     causes = [*known, *failovers(events, plan, outage.site)]
     has_cause = any(cause.begin < outage.end and outage.begin < cause.end for cause in causes)
-    return [*causes, *failovers(events, plan)] if has_cause else []
+    return [*causes, *failovers(events, plan), *starts] if has_cause else []
 
 
 def charge(outage: Span, spans: Iterable[Span]) -> Iterator[Span]:
@@ -108,13 +112,17 @@ def needless_resets(events: Sequence[Event], plan: Event) -> Iterator[Event]:
             yield reset
 
 
-def ledger(outages: Mapping[str, Sequence[Span]], events: Sequence[Event], plan: Event) -> dict[str, Any]:
-    """`plan` has the `roles` of the members, the formation's `failover_s`, and may list the `confirmed` tickets."""
+def ledger(outages: Spans, events: Sequence[Event], plan: Event, starts: Spans | None = None) -> dict[str, Any]:
+    """`plan` has the `roles` of the members, the formation's `failover_s`, and may list the `confirmed` tickets.
+
+    `starts` are the measured run times of the start hooks. They prolong an outage, but explain none.
+    """
     charged: Counter[str] = Counter()
     needless: list[dict[str, Any]] = []
     for ticket, spans in outages.items():
         known = list(waits(events, plan, ticket))
-        for part in (part for outage in spans for part in charge(outage, excuses(outage, known, events, plan))):
+        hooks = (starts or {}).get(ticket, ())
+        for part in (part for outage in spans for part in charge(outage, excuses(outage, known, hooks, events, plan))):
             if part.cause:
                 charged[part.cause] += round(1000 * (part.end - part.begin))
             else:

@@ -46,6 +46,9 @@ class Lab:
         self.writes = directory / "writes"
         self.writes.touch()
         self.writes.chmod(0o666)
+        self.starts = directory / "writes.starts"
+        self.starts.touch()
+        self.starts.chmod(0o666)
         self.log = Log(directory / "history.jsonl")
         clock = ground / "clock"
         clock.touch()
@@ -162,7 +165,7 @@ class Lab:
         except TimeoutError:
             for ticket, site, token in writers_of(str(self.writes)):
                 self.hung(f"a writer of {ticket} at {site}, token {token}, is left after the revoke")
-        self.log("ended")
+        self.log("ended", starts=read_events(self.starts))
 
     def for_all(self, command):
         """Some at a time; raises what the first raised."""

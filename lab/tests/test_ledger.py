@@ -50,6 +50,13 @@ class Ledger(unittest.TestCase):
     def test_a_fault_at_the_successor_prolongs_an_outage(self):
         self.assertEqual(needless_s((100, 120, "", "paris"), *fault(100, 101, member="paris"), *fault(108, 109, member="lyon")), 2)
 
+    def test_a_slow_start_hook_explains_only_its_own_time(self):
+        def needless(events):
+            return ledger({"db": [Span(100, 116)]}, events, PLAN, {"db": [Span(112, 116, "start")]})["needless_s"]
+
+        self.assertEqual(needless(fault(100, 200, member="paris")), 2)
+        self.assertEqual(needless([]), 16)
+
     def test_a_reset_needs_a_fault_that_hinders_fencing_at_that_host(self):
         resets = [{"at": at, "event": "reset", "member": member} for at, member in ((105, "paris"), (105, "lyon"), (300, "paris"))]
 

@@ -76,7 +76,9 @@ def no_needless_second(desk: Desk, names: Collection[str], since: float) -> None
     roles = {host: desk.formation.roles[host] for host in desk.hosts}
     # An edit may have lengthened the lease by a second.
     plan = {"roles": roles, "failover_s": desk.failover_s + desk.options.times.expire_s / 2 + 1.5}
-    found = ledger({name: checker.outages_of(writes, tenures[name], name, since, now) for name in names}, events, plan)
+    outages = {name: checker.outages_of(writes, tenures[name], name, since, now) for name in names}
+    starts = read_events(desk.starts)
+    found = ledger(outages, events, plan, {name: checker.starts_of(tenures[name], starts) for name in names})
     for part in found["needless"]:
         raise Violation(NO_HARM, f"{part['ticket']} was down for {part['seconds']} needless seconds")
     for reset in found["needless_resets"]:
