@@ -1,13 +1,15 @@
-//! The deadline that a node of a site keeps while the site's member runs on another one (docs/dev/protocol.md, "Sites of several nodes").
+//! The deadline on a node whose site's member runs on another node
+//! (docs/dev/protocol.md, "Sites of several nodes").
 
 use sitegate_protocol::{Deadline, Drift, Now, Span};
 
-/// `asked`: when the seat was asked, by this node's clocks. `left`: of its deadline, when it answered.
+/// Converts the seat's deadline to this node's clocks. `asked` is when the request left, and `left` is the
+/// time that remained at the seat when it replied.
 ///
-/// What is left counts from the question, and not from when the answer came: so it is never later here than there, whatever the way took, and
-/// however the clocks differ.
+/// The time counts from the request, not from the reply. So the node's deadline is never later than the
+/// seat's, whatever the network delay and the clock drift.
 #[must_use]
 pub fn deadline(asked: Now, left: Span, drift: Drift) -> Deadline {
-    // Once for the seat's clock, which may be fast, and once for this node's, which may be slow.
+    // Drift applies twice: the seat's clock may be fast, and this node's may be slow.
     Deadline::after(asked, drift.at_most(drift.at_most(left)))
 }

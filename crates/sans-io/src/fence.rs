@@ -1,4 +1,5 @@
-//! The fence daemon around its deadman: requests on their way in, and on their way out records, leases, programs, and answers.
+//! The fence daemon's event loop around the deadman. It takes requests, and orders the writes, lease
+//! publications, programs and replies that follow.
 
 mod action;
 mod asker;
@@ -33,44 +34,47 @@ use self::hand_over::{Failure, HandOver};
 use self::publication::{Held, Publication};
 use self::waiting::{Awaited, Waiting};
 
-/// Room for actions that is kept: what happens to all tickets at once happens seldom.
+/// The capacity that the action queue keeps when idle. Bursts that involve all tickets are rare.
 const ACTIONS_KEPT: usize = 64;
 
-/// A fence daemon without its machine.
+/// The fence daemon's logic, without I/O.
 ///
 /// # Contract
 ///
-/// - What happens is told by the methods that take it, with both clocks read after it has.
-/// - After each of them, or after several of one turn, [`FencePump::next`] gives out what is to be done, until nothing is left.
-/// - Actions are begun in their order and none is waited for, neither here nor by whoever carries them out.
-/// - When [`FencePump::next_timeout`] has passed on either clock, [`FencePump::tick`] is called.
+/// - The caller reports each event through its method, with both clocks read after the event.
+/// - After an event, or a batch of events, the caller drains [`FencePump::next`].
+/// - The caller starts actions in order, and never blocks on one.
+/// - When [`FencePump::next_timeout`] has passed on either clock, the caller calls [`FencePump::tick`].
 ///
-/// # What waits for what
+/// # Ordering
 ///
-/// Records are written and levels begun at once. What rests on the leases waits until they are published: kills, since a program
-/// on its way to exec must find its lease gone before the kill that may miss it; other programs; and all that clients hear. A
-/// publication that fails fails the requests that rest on it. A kill is then begun all the same, but counts only if all leases
-/// could be withdrawn before. Nor does one count that was begun because half of its time had passed.
+/// Writes and fence levels start at once. Kills, other programs and all messages to clients wait until the
+/// leases are published. A kill waits because it can miss a program that is about to exec; that program must
+/// find its lease gone.
 ///
-/// One publication is under way at a time; what comes meanwhile goes into the next. A disk or a runtime directory that hangs keeps
-/// nobody from being fenced: levels need neither.
+/// If a publication fails, so do the requests that depend on it. A kill then starts anyway, but counts as
+/// proof only if all leases could be withdrawn first. A kill that starts because half of its time has passed
+/// is no proof either.
+///
+/// One publication runs at a time, and later changes go into the next. A hung disk or runtime directory never
+/// prevents fencing, because levels need neither.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FencePump<A> {
     deadman: Deadman,
     waiting: Waiting<A>,
-    /// Answers that rest on the leases of the next step.
+    /// Replies that wait for the leases of the next step.
     unsent: Vec<(A, FenceReply)>,
     publication: Publication<A>,
-    /// Why nothing can be written any more, if so.
+    /// The error that made the store unwritable.
     store_failed: Option<String>,
-    /// Kills whose success would prove nothing, and why.
+    /// Kills whose success would prove nothing, each with the reason.
     unproven: BTreeMap<RunId, String>,
     hand_over: HandOver,
     actions: VecDeque<FenceAction<A>>,
 }
 
 impl<A: Asker> FencePump<A> {
-    /// A pump around a deadman that has just been recovered.
+    /// Wraps a deadman that has just been recovered.
     #[must_use]
     pub fn new(deadman: Deadman) -> Self {
         Self {
@@ -85,7 +89,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// What to do next.
+    /// The next action to carry out.
     #[expect(clippy::should_implement_trait, reason = "it goes on after it has ended once")]
     pub fn next(&mut self) -> Option<FenceAction<A>> {
         loop {
@@ -106,47 +110,47 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// How everything stands.
+    /// The deadman, for reading its state.
     #[must_use]
     pub const fn deadman(&self) -> &Deadman {
         &self.deadman
     }
 
-    /// Why nothing can be written any more, if so.
+    /// The error that made the store unwritable, if any.
     #[must_use]
     pub const fn store_failed(&self) -> Option<&String> {
         self.store_failed.as_ref()
     }
 
-    /// Whether the daemon can start anew at no cost: it will find the lease of all that is armed, and no plan is interrupted, which would
-    /// begin again and take twice the time that others leave it.
+    /// Whether the daemon can restart without harm: every armed lease is published, and no fence plan is
+    /// running. An interrupted plan would start over, and take twice the time that other sites allow for it.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         let writes = self.store_failed.is_none();
         self.publication.is_done() && self.deadman.views().all(|(_, view)| is_settled(&view.state, writes))
     }
 
-    /// One resource, as it stands.
+    /// The state of one resource.
     #[must_use]
     pub fn view(&self, resource: &Name) -> Option<View<'_>> {
         self.deadman.view(resource)
     }
 
-    /// Whether a client still has to hear something.
+    /// Whether a client still has unanswered requests.
     #[must_use]
     pub fn owes(&self, client: ClientId) -> bool {
         let said = |action: &FenceAction<A>| matches!(action, FenceAction::Reply(asker, _) if asker.client() == client);
         self.waiting.owes(client) || self.actions.iter().any(said)
     }
 
-    /// When [`tick`](Self::tick) is due: the earliest on each clock.
+    /// When [`tick`](Self::tick) is due: the earliest timeout on each clock.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Deadline> {
         let own = self.publication.kills_begin_by().chain(self.hand_over.timeouts());
         own.chain(self.deadman.next_timeout()).reduce(Deadline::earlier)
     }
 
-    /// Lets time pass.
+    /// Handles the timeouts that have passed.
     pub fn tick(&mut self, now: Now) {
         for (run, kill) in self.publication.take_late_kills(now) {
             self.unproven.insert(
@@ -161,7 +165,7 @@ impl<A: Asker> FencePump<A> {
         self.deadman.tick(now);
     }
 
-    /// Like [`arm`](Self::arm), but also under the token of the last receipt, which is void from then on.
+    /// Like [`arm`](Self::arm), but also accepts the token of the last receipt, and voids that receipt.
     pub fn arm_again(&mut self, now: Now, asker: A, arming: Arming, incarnation: Incarnation) {
         if self.store_failed.is_none() && self.waiting.has_room(asker.client()) {
             self.deadman.void_receipt(now, &arming);
@@ -169,35 +173,36 @@ impl<A: Asker> FencePump<A> {
         self.arm(now, asker, arming, incarnation);
     }
 
-    /// A client has gone: it is told nothing more. What it has asked for goes on.
+    /// Drops the pending replies of a disconnected client. The work that it requested continues.
     pub fn gone(&mut self, client: ClientId) {
         self.waiting.forget(client);
         self.unsent.retain(|(asker, _)| asker.client() != client);
         self.publication.forget(client);
     }
 
-    /// Something runs of which nothing is armed: it is fenced. False if something is armed or being fenced by now.
+    /// Fences a resource that was found running while unarmed. Returns false if the resource is armed or
+    /// being fenced by now.
     pub fn stray(&mut self, now: Now, resource: &Name) -> bool {
         self.deadman.stray(now, resource)
     }
 
-    /// Adds a resource of which nothing is armed, with its last receipt.
+    /// Adds an unarmed resource, with its last receipt.
     pub fn add(&mut self, resource: Name, schedule: Schedule, receipt: Option<Arc<Receipt>>) {
         self.deadman.add(resource, schedule, receipt);
     }
 
-    /// Forgets a resource of which nothing is armed or being fenced, and gives its last receipt.
+    /// Removes a resource that is neither armed nor being fenced, and returns its last receipt.
     ///
     /// # Errors
-    /// [`InUse`]; then nothing has changed.
+    /// [`InUse`] if the resource is armed or being fenced. Nothing changes then.
     pub fn remove(&mut self, resource: &Name) -> Result<Option<Arc<Receipt>>, InUse> {
         self.deadman.remove(resource)
     }
 
-    /// Puts an edit of a resource in force, with its new `schedule` if the plan has changed.
+    /// Applies an edit of a resource, with its new `schedule` if the plan has changed.
     ///
     /// # Errors
-    /// [`InUse`] if the edit has to wait; then the plan is the old one.
+    /// [`InUse`] if the edit has to wait. The old plan then stays in force.
     pub fn edit(&mut self, resource: &Name, edit: Edit, schedule: Option<&Schedule>) -> Result<(), InUse> {
         if self.view(resource).is_some_and(|view| edit.waits(&view.state)) {
             return Err(InUse);
@@ -205,8 +210,8 @@ impl<A: Asker> FencePump<A> {
         schedule.map_or(Ok(()), |schedule| self.deadman.reschedule(resource, schedule, edit.suits_lease()))
     }
 
-    /// The level that has just begun as `run` may take `within`, and its failure resets the site's only host. If the lease is safe,
-    /// the site gets that time to hand its other tickets over.
+    /// Notes that a failure of the level `run`, whose limit is `within`, would reset the site's only host. If
+    /// the fence is voluntary, the site may use that time to hand its other tickets over.
     pub fn precedes_reset(&mut self, now: Now, resource: &Name, run: RunId, within: Span) {
         let state = self.view(resource).map(|view| view.state);
         if matches!(state, Some(State::Fencing { rounds: 0, reason, .. }) if reason.is_voluntary())
@@ -216,7 +221,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// What was begun has ended.
+    /// Reports the result of a kill, level, `start` or `stop`.
     pub fn ended(&mut self, now: Now, resource: &Name, run: RunId, end: End) {
         let unproven = self.unproven.remove(&run).filter(|_| !planted!(UnprovenKillCounts));
         match end {
@@ -239,7 +244,8 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// Records are durable; or they are not, which is final: nothing can be armed any more, and no receipt given.
+    /// Reports the result of a write. A failure is final: from then on nothing is armed, and no receipt is
+    /// issued.
     pub fn written(&mut self, now: Now, result: Result<Vec<Saved>, (String, Vec<Unsaved>)>) {
         match result {
             Ok(saved) => saved.into_iter().for_each(|saved| self.deadman.saved(now, saved)),
@@ -250,7 +256,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// Nothing can be written, from now on.
+    /// Marks the store as unwritable for good, and fails the requests that need it.
     pub fn fail_store(&mut self, why: String) {
         let refused = FenceReply::Refused(Refusal::StoreFailed { cause: why.clone() });
         self.fail_all(Awaited::Arm, &refused);
@@ -258,7 +264,8 @@ impl<A: Asker> FencePump<A> {
         self.store_failed = Some(why);
     }
 
-    /// The publication under way has ended; with an error the leases published are still the old ones.
+    /// Reports the result of the running publication. After an error, the old leases are still the published
+    /// ones.
     pub fn published(&mut self, result: Result<(), String>) {
         let Err(why) = result else {
             if let Some(held) = self.publication.done() {
@@ -276,7 +283,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// All leases are withdrawn, or why they are not.
+    /// Reports the result of withdrawing all leases.
     pub fn withdrawn(&mut self, result: Result<(), String>) {
         let Some(why) = self.publication.withdrawn() else { return };
         let held = self.publication.failed();
@@ -324,7 +331,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// Of several deadlines that were set in one turn, the last is in force.
+    /// Puts the current deadline into an `Armed` notice, since one turn can set several.
     fn brought_up_to_date(&self, notice: Notice) -> Notice {
         let Notice::Armed { resource, token, .. } = &notice else { return notice };
         match self.deadman.view(resource).map(|view| view.state) {
@@ -335,7 +342,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// The leases that these rest on are published.
+    /// Releases the actions that waited for a successful publication.
     fn let_out(&mut self, held: Vec<Held<A>>) {
         for held in held {
             match held {
@@ -347,7 +354,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// They are not: whoever relies on them is told.
+    /// Releases the actions that waited for a failed publication. Requests that depended on it fail.
     fn let_out_failed(&mut self, held: Vec<Held<A>>, why: &str, unproven: Option<&String>) {
         for held in held {
             match held {
@@ -370,7 +377,8 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// A kill that was held for so long that nobody waits for it any more must not fall on what comes next.
+    /// Starts a directive. A kill that the deadman no longer awaits is dropped, because it could hit a later
+    /// start.
     fn begin(&mut self, order: Directive) {
         if let Directive::Kill { run, resource, .. } = &order
             && !self.deadman.awaits_kill(resource, *run)
@@ -392,9 +400,9 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    // Requests of clients.
+    // Client requests.
 
-    /// Arms a resource, or sets its deadline again.
+    /// Arms a resource, or resets its deadline.
     pub fn arm(&mut self, now: Now, asker: A, arming: Arming, incarnation: Incarnation) {
         let result = match &self.store_failed {
             Some(cause) => Err(Refusal::StoreFailed { cause: cause.clone() }),
@@ -404,12 +412,12 @@ impl<A: Asker> FencePump<A> {
         self.wait(asker, arming.resource, Awaited::Arm, arming.token, result);
     }
 
-    /// What is being armed has no `start`: it counts as started once it is armed.
+    /// Marks a resource that is being armed as having no `start`: it counts as started once it is armed.
     pub fn skip_start(&mut self, resource: &Name) {
         self.deadman.skip_start(resource);
     }
 
-    /// Sets deadlines of armed resources.
+    /// Sets the deadlines of armed resources.
     pub fn extend(&mut self, now: Now, asker: A, incarnation: Incarnation, set: &[Extension]) {
         if !self.waiting.has_room(asker.client()) {
             return self.turn_away(asker);
@@ -458,7 +466,7 @@ impl<A: Asker> FencePump<A> {
         self.wait(asker, resource, Awaited::Stop, token, result);
     }
 
-    /// Fences everything of a resource with a token up to this one.
+    /// Fences a resource for all tokens up to and including `token`.
     pub fn fence(&mut self, now: Now, asker: A, resource: Name, token: Token, reason: Reason) {
         if !self.waiting.has_room(asker.client()) {
             return self.turn_away(asker);
@@ -478,7 +486,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// Lets a request wait for its notice, unless it was refused.
+    /// Queues a request until its notice arrives, or replies with the refusal.
     fn wait(
         &mut self,
         asker: A,
@@ -500,13 +508,14 @@ impl<A: Asker> FencePump<A> {
     }
 }
 
-/// Whether this very token is being fenced: what ran once more has no receipt for now.
+/// Whether exactly this token is being fenced. A resource that ran again after its receipt has no valid
+/// receipt meanwhile.
 fn is_fencing(state: &State, token: Token) -> bool {
     matches!(state, State::Fencing { token: fencing, .. } if *fencing == token)
 }
 
-/// Whether a resource is neither on its way to being armed nor to being fenced in the time that others leave for that. Where the disk `writes`
-/// nothing any more, no receipt comes.
+/// Whether a resource is neither being armed, nor in the first round of its fence plan, which other sites
+/// time. If the disk no longer `writes`, waiting for a receipt is pointless.
 const fn is_settled(state: &State, writes: bool) -> bool {
     match state {
         State::Unarmed | State::Armed { .. } => true,

@@ -1,8 +1,8 @@
-//! What stands between the protocol and the machine, as state machines without I/O, clocks or threads.
+//! The daemons' event loops, as state machines without I/O, clocks or threads.
 //!
-//! A *pump* is told what happened and says what it wants done; whoever runs it does that and tells what came of it. The daemons are
-//! tokio around the pumps, the simulator and the explorer run them with faults in every place that tokio fills. The bounds and the
-//! order of all queues are the pumps' own.
+//! A *pump* takes events and returns actions. Its caller carries the actions out and reports their results.
+//! In the daemons that caller is built on tokio; the simulator and the explorer take its place and inject
+//! faults. The pumps themselves decide the bounds and the order of all queues.
 
 #![no_std]
 

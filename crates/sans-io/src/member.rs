@@ -1,8 +1,8 @@
-//! A member's loop: what happened goes in, what it led to is committed, and only then done.
+//! A member's event loop: handle events, commit the resulting records, and only then carry out the effects.
 //!
-//! One turn takes what has queued up until it is full, and one commit covers it. While a commit runs, heartbeats and their answers are
-//! still handled, as they write nothing, and answered at once: a slow disk must not make others believe that we are gone. Everything
-//! else waits in bounded queues, and behind those the network waits.
+//! A turn takes queued events until it is full, and one commit covers the turn. Heartbeats and their replies
+//! write nothing, so they are handled even during a commit: a slow disk must not make this member look dead.
+//! All other events wait in bounded queues, which apply backpressure to the network.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -22,75 +22,80 @@ pub use lanes::{FRAMES_MAX, Lane, REQUESTS_MAX, SITE_EVENTS_MAX};
 
 use lanes::Lanes;
 
-/// Events that one turn takes at most: enough for a burst, few enough that what follows does not wait for long.
+/// The most events in one turn: enough for a burst, but few enough not to delay the next turn.
 const EVENTS_PER_TURN_MAX: usize = 512;
-/// Whatever is due still after its timers were run so often waits for the next turn, which may bring news.
+/// The most timer runs in one turn. Timers that are still due wait for the next turn, which may bring new
+/// events.
 const TICKS_PER_TURN_MAX: usize = 16;
 
-/// What the pump comes to next.
+/// The result of [`MemberPump::next`].
 #[must_use]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Next {
-    /// An event was handled. To be given back ([`MemberPump::add`]); observers may look at it before.
+    /// An event was handled. The caller may inspect the result, and must pass it to [`MemberPump::add`].
     Handled(Handled),
-    /// To be done, in this order.
+    /// An action to carry out, in the order given.
     Do(MemberAction),
-    /// Nothing, until something happens or [`MemberPump::next_timeout`] has come.
+    /// There is nothing to do until the next event or [`MemberPump::next_timeout`].
     Wait,
 }
 
-/// Something that the pump wants done.
+/// An action for the caller to carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MemberAction {
-    /// Make this turn durable, and say its proposals meanwhile: they bind nobody before it is. Answer: [`MemberPump::committed`]. If it
-    /// fails, there is no answer: the process ends, or goes on as if the commit hung.
+    /// Make this turn durable, and send its proposals meanwhile: they bind nobody until the commit ends.
+    /// Answer: [`MemberPump::committed`]. A failed commit gets no answer: the process exits, or continues as
+    /// if the commit hung.
     Commit(Box<Turn>, Vec<(MemberId, Frame)>),
-    /// Do this. What it rests on is durable.
+    /// Carry out these effects. The state that they depend on is durable.
     Effects(Effects),
 }
 
-/// An event that was handled, and what it led to.
+/// The result of handling one event.
 #[must_use = "a step that is dropped loses what the member believes to have written"]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Handled {
     step: Step,
-    /// What it leads to rests on no commit, unless it writes.
+    /// Whether the step's effects may bypass the commit, provided that the step writes nothing.
     prompt: bool,
 }
 
 impl Handled {
-    /// What it led to.
+    /// The records and effects that the event produced.
     pub const fn step(&self) -> &Step {
         &self.step
     }
 }
 
-/// A member's loop.
+/// A member's event loop, without I/O.
 ///
 /// # Contract
 ///
-/// - Whatever happens is offered ([`MemberPump::offer`]); what is not taken for want of room is offered again later, in its order.
-/// - [`MemberPump::next`] is called until there is nothing to do: after each offer, commit, and timeout, with both clocks read at each
-///   call. What it wants done is done in order; only a commit may take its time.
-/// - One commit runs at a time. [`MemberPump::committed`] tells its end.
+/// - The caller passes every event to [`MemberPump::offer`]. It offers rejected events again later, in their
+///   original order.
+/// - After each offer, commit and timeout, the caller calls [`MemberPump::next`] until it returns
+///   [`Next::Wait`], and reads both clocks for each call. It carries out actions in order; only a commit may
+///   run in the background.
+/// - One commit runs at a time, and the caller reports its end with [`MemberPump::committed`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MemberPump {
     member: Member,
     lanes: Lanes,
-    /// What the next commit will cover.
+    /// The steps that the next commit will cover.
     turn: Turn,
-    /// Whether something was added to that turn.
+    /// Whether `turn` has any steps.
     open: bool,
-    /// Events of this turn so far.
+    /// The number of events in this turn so far.
     taken: usize,
-    /// How often timers were run in this turn.
+    /// The number of timer runs in this turn so far.
     ticks: usize,
     committing: bool,
     actions: VecDeque<MemberAction>,
 }
 
 impl MemberPump {
-    /// Starts a member from what its store holds. Its first step is to be added as any other.
+    /// Starts a member from its stored state. Pass the returned first step to [`MemberPump::add`] like any
+    /// other.
     pub fn start(
         settings: impl Into<Arc<Settings>>,
         durable: Durable,
@@ -111,16 +116,16 @@ impl MemberPump {
         (pump, Handled { step, prompt: false })
     }
 
-    /// The member, to look at.
+    /// The member, for reading its state.
     #[must_use]
     pub const fn member(&self) -> &Member {
         &self.member
     }
 
-    /// Takes something that happened, unless the queue that it belongs to is full.
+    /// Queues an event.
     ///
     /// # Errors
-    /// The event, if there is no room for it.
+    /// Returns the event if its queue is full.
     #[expect(clippy::result_large_err, reason = "whoever offers it keeps it for later")]
     pub fn offer(&mut self, event: Event) -> Result<(), Event> {
         self.lanes.offer(event)
@@ -132,32 +137,33 @@ impl MemberPump {
         self.lanes.has_room(lane)
     }
 
-    /// Whether a commit runs.
+    /// Whether a commit is running.
     #[must_use]
     pub const fn is_committing(&self) -> bool {
         self.committing
     }
 
-    /// Whether everything that was handled is durable and done: only then may anybody be told how it stands.
+    /// Whether every handled event is durable and its effects are done. Only then may the member's state be
+    /// reported.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         !self.committing && !self.open && self.actions.is_empty()
     }
 
-    /// Whether nothing waits to be handled.
+    /// Whether all queues are empty.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.lanes.is_empty()
     }
 
-    /// When to call [`MemberPump::next`] at the latest, if nothing happens. Timers wait for a commit that runs: what they lead to may
-    /// rest on it.
+    /// When to call [`MemberPump::next`] if no event arrives. During a commit only the heartbeat timer runs,
+    /// because the effects of other timers may depend on that commit.
     #[must_use]
     pub fn next_timeout(&self) -> Timeouts {
         if self.committing { self.member.next_pulse() } else { self.member.next_timeout() }
     }
 
-    /// What to do next.
+    /// Handles the next event or timer, or returns the next action.
     pub fn next(&mut self, now: Now) -> Next {
         if let Some(action) = self.actions.pop_front() {
             return Next::Do(action);
@@ -169,7 +175,8 @@ impl MemberPump {
             let is_due = self.member.next_pulse().due(now);
             return if is_due { Next::Handled(self.handle(now, Event::Pulse)) } else { Next::Wait };
         }
-        // Timers come last in a turn, so that they go by all that has happened. A full one has run some with its last event.
+        // Timers run last in a turn, so that they see all of its events. A full turn has run some with its
+        // last event.
         if self.ticks < TICKS_PER_TURN_MAX && !self.turn.is_full() && self.member.next_timeout().due(now) {
             self.ticks += 1;
             return Next::Handled(self.handle(now, Event::Tick));
@@ -185,7 +192,7 @@ impl MemberPump {
         }
     }
 
-    /// The effects that are next to be done, if some are.
+    /// Takes the next action if it is a set of effects, not a commit.
     pub fn take_effects(&mut self) -> Option<Effects> {
         match self.actions.pop_front()? {
             MemberAction::Effects(effects) => Some(effects),
@@ -196,7 +203,7 @@ impl MemberPump {
         }
     }
 
-    /// Takes what an event has led to into this turn. Answers to heartbeats rest on no commit.
+    /// Adds a handled event to this turn. Replies to heartbeats need no commit, and go out at once.
     pub fn add(&mut self, handled: Handled, now: Now) {
         let Handled { step, prompt } = handled;
         if step.is_empty() {
@@ -211,7 +218,7 @@ impl MemberPump {
         self.open = true;
     }
 
-    /// The commit that ran is done.
+    /// Reports that the running commit has succeeded.
     pub fn committed(&mut self, committed: Committing, now: Now) {
         self.committing = false;
         self.begin_turn();
@@ -244,7 +251,7 @@ impl MemberPump {
         self.lanes.begin_turn();
     }
 
-    /// Has the turn committed, or does its effects at once where there is nothing to write.
+    /// Requests the turn's commit, or carries out its effects at once if it writes nothing.
     fn finish_turn(&mut self, now: Now) {
         self.open = false;
         let mut turn = core::mem::take(&mut self.turn);
@@ -274,12 +281,12 @@ fn is_nothing(effects: &Effects) -> bool {
         && fatal.is_none()
 }
 
-/// Commits a turn that has nothing to commit.
+/// Completes a turn that has no records.
 fn without_commit(turn: Turn) -> Committing {
     turn.commit(&mut Nowhere).unwrap_or_else(|never| match never {})
 }
 
-/// Takes no records, as there are none.
+/// A store for turns without records.
 struct Nowhere;
 
 impl Store for Nowhere {

@@ -1,4 +1,5 @@
-//! When started services are checked, and what follows from the results (docs/fencing.md, "Monitor the service").
+//! Schedules the checks of started services, and evaluates their results
+//! (docs/fencing.md, "Monitor the service").
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -49,8 +50,8 @@ enum Stage {
 }
 
 impl Monitor {
-    /// Monitors a service, with a first check `at` that time. For a service that is monitored already, a routine check is brought
-    /// forward to it.
+    /// Starts to monitor a service, with a first check at `at`. If the service is already monitored, its next
+    /// routine check moves up to `at`.
     pub fn watch(&mut self, resource: &Name, token: Token, at: Boot) {
         let turn = Turn { at, is_urgent: false };
         match self.services.get_mut(resource) {
@@ -117,12 +118,13 @@ impl Monitor {
         self.services.get(&check.resource).is_some_and(|it| it.stage == Stage::Checking(check.began))
     }
 
-    /// Frees the place of a check whose service has been forgotten.
+    /// Frees the slot of a check whose service has been forgotten.
     pub fn abandon(&mut self) {
         self.schedule.ended();
     }
 
-    /// Takes the result of a check, and schedules the next one. Returns what is certain enough to report.
+    /// Takes the result of a check, and schedules the next one. Returns a verdict if the result is certain
+    /// enough to report.
     pub fn end(
         &mut self,
         now: Boot,

@@ -1,9 +1,11 @@
-//! What a deputy tells its seat, and has its node's fence daemon do (docs/dev/protocol.md, "The roll").
+//! A deputy's logic: its reports to the seat, and its requests to the node's fence daemon
+//! (docs/dev/protocol.md, "The roll").
 //!
 //! # Contract
 //!
-//! A turn is: read the fence daemon's state, [`Deputy::report`], ask the seat, [`Deputy::answered`], and send the orders. Orders and the
-//! next reading go over one connection, so that the reading shows their effect. Only the answer to the latest report counts.
+//! In each turn the caller reads the fence daemon's state, calls [`Deputy::report`], sends the report to the
+//! seat, calls [`Deputy::answered`], and sends the resulting requests. The requests and the next read share
+//! one connection, so that the read shows their effect. Only the answer to the latest report counts.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,13 +22,13 @@ const RETRY_AFTER: Span = Span::from_secs(5);
 /// A resource at this node's fence daemon.
 #[derive(Clone, Debug)]
 pub struct Local {
-    /// What it does.
+    /// The resource's state.
     pub state: State,
     /// The token of its last receipt.
     pub receipt: Option<Token>,
-    /// How long fencing it may take.
+    /// The worst-case duration of its fence plan.
     pub fence_within: Span,
-    /// Whether this node has a use for the ticket.
+    /// Whether this node is meant to run the ticket.
     pub is_wanted: bool,
 }
 
@@ -45,12 +47,12 @@ pub enum NodeRequest {
     Fence,
 }
 
-/// A deputy. It stores nothing: a new one learns all that it needs from its first answer.
+/// A deputy. It stores nothing: after a restart, the seat's first answer has all that it needs.
 #[derive(Clone, Debug)]
 pub struct Deputy {
     node: Node,
     last: Answer,
-    /// When starts have failed.
+    /// When each ticket's start last failed.
     failed: BTreeMap<Name, Now>,
 }
 
@@ -61,13 +63,14 @@ impl Deputy {
         Self { node, last: Answer::default(), failed: BTreeMap::new() }
     }
 
-    /// Whether the last answer had this node on the roll.
+    /// Whether the seat's last answer listed this node as enrolled.
     #[must_use]
     pub fn is_enrolled(&self) -> bool {
         !self.last.enrolled.is_empty()
     }
 
-    /// The next question. `locals` are all resources of the fence daemon, which forgets none that it has not fenced.
+    /// Builds the next report to the seat. `locals` are all resources of the fence daemon, which never drops
+    /// an unfenced resource.
     #[must_use]
     pub fn report(&self, now: Now, locals: &BTreeMap<Name, Local>) -> Report {
         let mut tickets: BTreeMap<Name, Standing> =
@@ -105,7 +108,8 @@ impl Deputy {
         }
     }
 
-    /// Takes the answer to `report`, which left at `asked`. Returns the orders, each with its ticket and token.
+    /// Takes the seat's answer to `report`, which was sent at `asked`. Returns the requests to the fence
+    /// daemon, each with its ticket and token.
     pub fn answered(
         &mut self,
         (asked, report): (Now, &Report),
@@ -142,7 +146,8 @@ impl Deputy {
     }
 }
 
-/// Never later than at the seat, and earlier by as much as this node's plan is longer than the seat's.
+/// The node's deadline. It is never later than the seat's, and earlier by as much as this node's plan is
+/// longer than the seat's.
 fn deadline(asked: Now, tenure: &Tenure, local: &Local, drift: Drift) -> Deadline {
     let excess = local.fence_within.minus(tenure.fence_within);
     let excess = if planted!(LongerNodePlanIgnored) { Span::ZERO } else { drift.at_least(excess) };

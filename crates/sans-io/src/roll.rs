@@ -1,8 +1,10 @@
-//! The seat's roll: on which nodes something of a ticket may run (docs/dev/protocol.md, "The roll").
+//! The seat's roll: the nodes on which each ticket's resources may be running
+//! (docs/dev/protocol.md, "The roll").
 //!
 //! # Contract
 //!
-//! An [`Answer`] may be sent only when [`Roll::stored`] is durable in its version or a later one.
+//! The caller may send an [`Answer`] only once [`Roll::stored`] is durable in the answer's version or a later
+//! one.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -11,16 +13,17 @@ use sitegate_mutant::planted;
 use sitegate_types::roll::{Answer, Enrolment, Node, Report, Standing, StoredRoll, Tenure};
 use sitegate_types::{Guard, Name, Now, Span, Token};
 
-/// A node that has not asked for this long is silent. A deputy asks at least once a second.
+/// A node that has not reported for this long is silent. A deputy reports at least once a second.
 pub const SILENT_AFTER: Span = Span::from_secs(5);
-/// How many nodes may be in contact. Kubernetes supports as many.
+/// How many nodes may be in contact. Kubernetes has the same limit.
 pub const NODES_MAX: usize = 5000;
-/// The leases of manual tickets never end, and there is no waiting for that.
+/// The longest lease that the roll waits out. Leases of manual tickets never expire, so they count as this
+/// long.
 pub const HORIZON_MAX: Span = Span::from_secs(600);
-/// A doubt that ends within this only delays a receipt, as a slow stop would.
+/// A doubt about the roll that ends within this time only delays a receipt, as a slow stop would.
 const BRIEF_DOUBT: Span = Span::from_secs(15);
 
-/// The enrolments, and what the nodes have said last.
+/// The enrolments, and each node's latest report.
 #[derive(Clone, Debug)]
 pub struct Roll {
     stored: StoredRoll,
@@ -30,7 +33,8 @@ pub struct Roll {
     opened: Now,
     /// Whether the roll is known to be the newest, or to be lost.
     is_proven: bool,
-    /// While a tenure could show that the roll is an older copy: the tickets whose earlier tenures are over since it was opened.
+    /// The tickets whose earlier leases have ended since the roll was opened. `None` if no lease could reveal
+    /// the roll as an older copy.
     checked: Option<BTreeSet<Name>>,
 }
 
@@ -45,14 +49,16 @@ struct Contact {
 pub enum Unproven {
     /// The roll was lost, or replaced by an older one.
     Lost,
-    /// These nodes have not handed in their receipts.
+    /// These nodes have not reported their receipts.
     Nodes(Vec<Node>),
-    /// The seat has rebooted or moved. For this much longer, a node that the roll lacks could still run something.
+    /// The seat has rebooted or moved. For this much longer, a node that is missing from the roll could still
+    /// be running the ticket.
     Doubt(Span),
 }
 
 impl Roll {
-    /// `stored` is what the disk has. `proof` is the last version that was durable during this boot of the machine.
+    /// Opens the roll from the `stored` state on disk. `proof` is the last version that was durable during
+    /// this boot of the host.
     #[must_use]
     pub fn open(now: Now, stored: Option<StoredRoll>, proof: Option<u64>) -> Self {
         let missing = StoredRoll { is_lost: !planted!(LostRollTrusted), ..StoredRoll::default() };
@@ -72,7 +78,7 @@ impl Roll {
         roll
     }
 
-    /// What has to be durable.
+    /// The state that must be made durable.
     #[must_use]
     pub const fn stored(&self) -> &StoredRoll {
         &self.stored
@@ -84,25 +90,25 @@ impl Roll {
         self.doubt(now).is_none()
     }
 
-    /// Until this is over, the roll may be an older one that no node has exposed yet. A copy from before the first tenure does not
-    /// know how long leases are, until the next tenure shows it.
+    /// The period in which the roll may be an older copy that no node has exposed yet. A copy from before the
+    /// first lease does not know how long leases are, so it assumes the maximum until it sees one.
     fn doubt(&self, now: Now) -> Option<Guard> {
         let is_unknown = self.stored.horizon == Span::ZERO && !planted!(UnusedRollTrusted);
         let doubt = Guard::after(self.opened, if is_unknown { HORIZON_MAX } else { self.stored.horizon });
         (!self.is_proven && !doubt.is_over(now)).then_some(doubt)
     }
 
-    /// Somebody knows of version `seen`. If that is newer than this roll, enrolments may be missing.
+    /// Marks the roll as lost if version `seen` is newer, because enrolments may then be missing.
     fn compare(&mut self, seen: u64) {
         if seen > self.stored.version && !planted!(OlderRollTrusted) {
             (self.stored.is_lost, self.stored.version) = (true, seen.saturating_add(1));
         }
     }
 
-    /// The seat arms or fences `ticket` under `token`. Returns whether the roll has changed.
+    /// Notes that the seat arms or fences `ticket` under `token`. Returns whether the roll has changed.
     ///
-    /// `is_inherited`: the tenure began before this process. If the roll has not seen it, then the roll is an older copy. No wait makes
-    /// up for that, because the tenure may be of a manual ticket.
+    /// `is_inherited` means that the lease began before this process started. A roll that has not seen such a
+    /// lease is an older copy. Waiting cannot repair that, because the ticket may be manual.
     pub fn witness(&mut self, ticket: &Name, token: Token, is_inherited: bool) -> bool {
         if self.stored.newest.as_ref().and_then(|all| all.get(ticket)).copied().unwrap_or_default() >= token {
             return false;
@@ -114,8 +120,8 @@ impl Roll {
         true
     }
 
-    /// Takes a node's report. `tenures` are those that are armed at the seat, and `is_served` tells the tickets that run on nodes.
-    /// `None` if there are too many nodes.
+    /// Takes a node's report. `tenures` are the leases armed at the seat, and `is_served` selects the tickets
+    /// that run on nodes. Returns `None` if there are too many nodes.
     pub fn hear(
         &mut self,
         now: Now,
@@ -136,7 +142,7 @@ impl Roll {
                 tenure.is_some_and(|tenure| tenure.is_open)
             };
             match *standing {
-                // Always a new enrolment, which no receipt that is still on its way can end.
+                // Always enrol afresh, so that a receipt still in transit cannot end this enrolment.
                 Standing::Enrol(token) if is_open(token) => {
                     if !planted!(EnrolmentReused) || self.enrolment(ticket, node).is_none() {
                         self.enrol(ticket, node, token);
@@ -175,7 +181,8 @@ impl Roll {
         Some(Answer { version: self.stored.version, tenures, enrolled })
     }
 
-    /// The nodes whose last lease and plan have certainly ended. A timed takeover trusts as much.
+    /// The silent nodes whose last lease and fence plan have certainly ended. A timed takeover makes the same
+    /// assumption.
     #[must_use]
     pub fn lapsed(&self, now: Now) -> Vec<Node> {
         let horizon = self.stored.horizon;
@@ -232,7 +239,8 @@ impl Roll {
         }
     }
 
-    /// With a margin, so that the next renewal needs no write.
+    /// Extends the horizon to cover the longest lease and plan, with a margin so that the next renewal needs
+    /// no write.
     fn widen_horizon(&mut self, tenures: &BTreeMap<Name, Tenure>) {
         let longest = tenures.values().map(|tenure| tenure.left.plus(tenure.fence_within)).max();
         let longest = longest.unwrap_or_default().min(HORIZON_MAX);
@@ -242,8 +250,9 @@ impl Roll {
         }
     }
 
-    /// An operator attests that the silent nodes which `is_dead` selects run nothing. Returns those that were enrolled. With `is_whole`,
-    /// the operator vouches for every node that is not in contact, so a lost roll counts again.
+    /// Applies an operator's attestation that the silent nodes selected by `is_dead` run nothing. Returns
+    /// those that were enrolled. With `is_whole`, the operator vouches for every node that is not in contact,
+    /// which makes a lost roll valid again.
     pub fn attest(&mut self, now: Now, is_dead: impl Fn(&Node) -> bool, is_whole: bool) -> Vec<Node> {
         let mut dead = self.silent(now);
         dead.retain(is_dead);
@@ -260,7 +269,7 @@ impl Roll {
         dead
     }
 
-    /// Why the site cannot give a receipt for `ticket` now; `None` if it can, provided that no tenure is open.
+    /// Why the site cannot give a receipt for `ticket` now; `None` if it can, provided that no lease is open.
     #[must_use]
     pub fn unproven(&self, now: Now, ticket: &Name) -> Option<Unproven> {
         let is_waited_for =
@@ -276,8 +285,9 @@ impl Roll {
         }
     }
 
-    /// Whether every node has had the time to ask since the roll was opened. A report that was already under way then may come
-    /// from a node that an earlier roll has enrolled since, so it must no longer count as contact.
+    /// Whether every live node has had time to report since the roll was opened. A report that was already in
+    /// transit then may come from a node that an earlier roll has enrolled since, so this waits until such a
+    /// report no longer counts as contact.
     #[must_use]
     pub fn knows_contacts(&self, now: Now) -> bool {
         now.certainly_past(self.opened, SILENT_AFTER.times(2))
@@ -297,7 +307,8 @@ impl Roll {
         silent
     }
 
-    /// Whether a receipt for `ticket` needs a silent node, an operator, or the end of a long doubt.
+    /// Whether a receipt for `ticket` must wait for a silent node, an operator, or the end of a long doubt
+    /// about the roll.
     #[must_use]
     pub fn is_blocked(&self, now: Now, ticket: &Name) -> bool {
         self.stored.is_lost

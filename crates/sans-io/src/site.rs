@@ -1,4 +1,4 @@
-//! The protocol's orders on their way to the fence daemon, and what comes back.
+//! Carries the protocol's orders to the fence daemon, and turns the replies into protocol events.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -19,91 +19,96 @@ use deadlines::Deadlines;
 pub use deadlines::{Renewal, Renewed};
 pub use findings::Finding;
 
-/// Numbers the connections to the fence daemon: what an older one still has to say does not count.
+/// Numbers the connections to the fence daemon, so that late replies on an older connection are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Line(pub u64);
 
-/// Something that the pump wants done, in this order.
+/// An action for the caller to start, in the order given.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SiteAction {
-    /// Tell the protocol.
+    /// Deliver an event to the protocol.
     Tell(Event),
-    /// Connect to the fence daemon, however long it takes. Answer: [`SitePump::linked`].
+    /// Connect to the fence daemon, without a timeout. Answer: [`SitePump::linked`].
     Connect(Line),
-    /// Ask the fence daemon on this connection for anything but deadlines. Answer: [`SitePump::answered`], with the same two; or the connection is lost, which
-    /// answers everything that was asked on it.
+    /// Send an order other than a renewal on this connection. Answer: [`SitePump::answered`] with the same
+    /// line and order, or the loss of the connection, which ends all of its requests.
     Ask(Line, Order),
-    /// Ask it to set deadlines. Answer: [`SitePump::renewed`], with the same two; or the connection is lost.
+    /// Ask the fence daemon to set deadlines. Answer: [`SitePump::renewed`] with the same line and renewals,
+    /// or the loss of the connection.
     Renew(Line, Vec<Renewal>),
-    /// Run the check before acquiring. Answer: [`SitePump::checked`].
+    /// Run the `before-acquire` check. Answer: [`SitePump::checked`].
     Check(TicketName, CheckId),
-    /// Have health checks watch over what runs, in place of any that do. They say [`SitePump::ill`].
+    /// Start the ticket's health checks, replacing any that are running. They report a failure with
+    /// [`SitePump::ill`].
     Watch(TicketName, Token),
-    /// End the health checks of a ticket.
+    /// Stop the ticket's health checks.
     Unwatch(TicketName),
-    /// A [`Finding::FailoverDue`] has been acted on. Leave it out from now on: after a restart here, only a new failure counts.
+    /// A [`Finding::FailoverDue`] has been acted on. Omit it from now on: after the service restarts here,
+    /// only a new failure counts.
     FailsOver(TicketName),
-    /// For the log: the fence daemon did not do what it was asked to, and why.
+    /// Log that the fence daemon failed an order, and why.
     Complain(Order, String),
 }
 
-/// What the fence daemon answered.
+/// The fence daemon's reply to an order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum OrderOutcome {
-    /// To [`Order::Arm`]: it is armed until then.
+    /// Reply to [`Order::Arm`]: the resource is armed until this deadline.
     Armed(Deadline),
-    /// The same, and there is nothing to start.
+    /// Reply to [`Order::Arm`]: the resource is armed until this deadline, and has no `start` hook.
     Ready(Deadline),
-    /// To [`Order::Start`] and [`Order::Stop`]: the program has ended well.
+    /// Reply to [`Order::Start`] or [`Order::Stop`]: the hook has succeeded.
     Ended,
-    /// To [`Order::Fence`]: nothing runs under this token, or a smaller one.
+    /// Reply to [`Order::Fence`]: nothing runs under this token or a smaller one.
     Receipt(Token),
-    /// To all: it does not, or it failed.
+    /// The order was refused, or failed.
     Failed(String),
 }
 
-/// What the fence daemon says without being asked.
+/// An unsolicited message from the fence daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Notice {
-    /// Under this token, or a smaller one, nothing runs.
+    /// Nothing runs under this token or a smaller one.
     Receipt(TicketName, Token),
-    /// It fences.
+    /// The fence daemon has begun to fence the ticket.
     Fencing(TicketName),
-    /// It has found the service running although nothing is armed, and fences it.
+    /// The fence daemon has found the service running while unarmed, and is fencing it.
     Stray(TicketName),
-    /// All levels of the plan have failed, so many times in a row.
+    /// The whole fence plan has failed this many times in a row.
     Failing(TicketName, Token, u64),
 }
 
-/// A site between its protocol and its fence daemon, without I/O.
+/// The link between a site's protocol and its fence daemon, without I/O.
 ///
 /// # Contract
 ///
-/// - What happened is told by the methods that take it, in the order in which it happened, as far as there is one.
-/// - After each of them [`SitePump::next`] gives out what is to be done, until nothing is left.
-/// - What is wanted may be done in any order and take any time, but for [`SiteAction::Tell`]: those are told in order.
+/// - The caller reports each event through its method, in the order of occurrence where there is one.
+/// - After each event, the caller drains [`SitePump::next`].
+/// - Actions may complete in any order and take any time, except that [`SiteAction::Tell`] events are
+///   delivered in order.
 ///
-/// Its queues hold an entry or two for each ticket at most, however long the fence daemon hangs: of deadlines the last, and one
-/// order of each other kind, as the protocol gives no second before it has heard of the first.
+/// However long the fence daemon hangs, the queues hold only a few entries per ticket: the latest deadline,
+/// and one order of each other kind. The protocol issues no second order before the first has a result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SitePump {
     line: Line,
     linked: bool,
     deadlines: Deadlines,
-    /// The newest receipt that the protocol was told of: the fence daemon may tell of one twice.
+    /// The newest receipt of each ticket that the protocol has received. The fence daemon may report a
+    /// receipt twice.
     receipts: Table<TicketName, Token>,
     watched: Table<TicketName, Token>,
-    /// What is being fenced again, because it ran after its receipt.
+    /// The tickets that are being fenced again, because they ran after their receipts.
     strays: Table<TicketName, ()>,
-    /// The results of the site's tests of itself that the protocol has.
+    /// The results of the site's self-tests, as last passed to the protocol.
     reviews: Arc<Reviews>,
-    /// The failovers that are due, but whose services this site does not know to have started yet.
+    /// The failovers that are due, for services that this site does not yet know to have started.
     failovers: Table<TicketName, Token>,
     actions: VecDeque<SiteAction>,
 }
 
 impl SitePump {
-    /// A pump that wants to be connected.
+    /// Creates a pump whose first action is to connect.
     #[must_use]
     pub fn new() -> Self {
         let mut pump = Self::default();
@@ -111,26 +116,26 @@ impl SitePump {
         pump
     }
 
-    /// What to do next.
+    /// The next action to carry out.
     #[expect(clippy::should_implement_trait, reason = "it goes on after it has ended once")]
     pub fn next(&mut self) -> Option<SiteAction> {
         self.actions.pop_front()
     }
 
-    /// The connection that counts.
+    /// The current connection.
     #[must_use]
     pub const fn line(&self) -> Line {
         self.line
     }
 
-    /// Whether that connection is up.
+    /// Whether the current connection is up.
     #[must_use]
     pub const fn is_linked(&self) -> bool {
         self.linked
     }
 
-    /// The protocol orders something. Without a connection nothing is asked: the protocol hears of the next one and orders again
-    /// what still matters.
+    /// Takes an order from the protocol. Without a connection the order is dropped: after the next
+    /// connection, the protocol repeats the orders that still matter.
     pub fn order(&mut self, order: Order) {
         if let Order::Stop(ticket, _) | Order::Fence(ticket, ..) = &order {
             self.unwatch(&ticket.clone());
@@ -147,17 +152,18 @@ impl SitePump {
         }
     }
 
-    /// The protocol wants to know whether this site could run what the ticket gates.
+    /// Requests the `before-acquire` check, which tests whether this site could run the ticket's service.
     pub fn check(&mut self, ticket: TicketName, check: CheckId) {
         self.actions.push_back(SiteAction::Check(ticket, check));
     }
 
-    /// A check before acquiring has ended.
+    /// Reports the result of a `before-acquire` check.
     pub fn checked(&mut self, ticket: TicketName, check: CheckId, result: CheckResult) {
         self.tell(Event::Checked(ticket, check, result));
     }
 
-    /// A health check has failed too often; whether that still matters.
+    /// Reports that a health check has failed too often. Returns whether the ticket was still being checked
+    /// under this token.
     pub fn ill(&mut self, ticket: &TicketName, token: Token) -> bool {
         let matters = self.watched.get(ticket) == Some(&token);
         if matters {
@@ -167,18 +173,18 @@ impl SitePump {
         matters
     }
 
-    /// The health checks have changed: those that run are begun anew.
+    /// Restarts the running health checks after their configuration has changed.
     pub fn watch_anew(&mut self) {
         let watched = self.watched.iter().map(|(ticket, token)| SiteAction::Watch(ticket.clone(), *token));
         self.actions.extend(watched);
     }
 
-    /// What this site can run has changed. To be told before whatever rests on it.
+    /// Passes new settings to the protocol. Call this before reporting any event that depends on them.
     pub fn reconfigured(&mut self, settings: Arc<Settings>) {
         self.tell(Event::Reload(settings));
     }
 
-    /// The findings have changed, and these are all that hold now.
+    /// Replaces the current findings.
     pub fn found(&mut self, findings: impl IntoIterator<Item = Finding>) {
         let (reviews, failovers) = findings::sort(findings);
         if *self.reviews != reviews {
@@ -198,7 +204,7 @@ impl SitePump {
         }
     }
 
-    /// The fence daemon answers on `line`, and says how everything stands.
+    /// Reports that `line` is connected, with the fence daemon's state of each resource.
     pub fn linked(&mut self, line: Line, reports: Vec<FenceReport>) {
         if line != self.line || self.linked {
             return;
@@ -213,7 +219,7 @@ impl SitePump {
         self.tell(Event::Fence(FenceEvent::Up(reports)));
     }
 
-    /// The connection is lost; whether it was the one that counts.
+    /// Reports that `line` is lost. Returns whether it was the current connection.
     pub fn unlinked(&mut self, line: Line) -> bool {
         if line != self.line || !self.linked {
             return false;
@@ -236,7 +242,7 @@ impl SitePump {
             self.actions.push_back(SiteAction::Complain(order.clone(), why.clone()));
         }
         match (order, answer) {
-            // Those have an answer of their own.
+            // Renewals are answered through `renewed`.
             (Order::Extend(_), _) => {}
             (Order::Arm(asked), OrderOutcome::Armed(deadline)) => {
                 self.tell(Event::Fence(FenceEvent::Armed(Arming { deadline, ..asked })));
@@ -258,7 +264,7 @@ impl SitePump {
                 self.tell(Event::Fence(FenceEvent::Started(ticket.clone(), token, well)));
                 self.fail_over_if_due(&ticket);
             }
-            // The fence plan comes next in any case: it makes certain.
+            // The fence plan follows even a successful stop, and provides the proof.
             (Order::Stop(ticket, token), answer) => {
                 self.tell(Event::Fence(FenceEvent::Stopped(ticket, token, answer == OrderOutcome::Ended)));
             }
@@ -269,7 +275,7 @@ impl SitePump {
         }
     }
 
-    /// The fence daemon has set these deadlines on `line`, all but some; or why it has not.
+    /// Reports the fence daemon's reply to `renewals` on `line`.
     pub fn renewed(&mut self, line: Line, renewals: Vec<Renewal>, answer: Result<Renewed, String>) {
         if line != self.line || !self.linked {
             return;
@@ -286,7 +292,8 @@ impl SitePump {
                 let refused = refused.into_iter().collect();
                 self.tell(Event::Fence(FenceEvent::Extended { taken, refused }));
             }
-            // Nothing is known to be in force: the protocol goes on counting, and orders again.
+            // No new deadline is known to be in force. The protocol keeps the old ones, and repeats its
+            // order.
             Err(why) => {
                 if !planted!(FailedRequestAwaited) {
                     self.deadlines.failed();
@@ -298,14 +305,14 @@ impl SitePump {
         self.extend();
     }
 
-    /// The fence daemon says something on `line` without being asked.
+    /// Takes an unsolicited message from the fence daemon on `line`.
     pub fn notice(&mut self, line: Line, notice: Notice) {
         if line != self.line || !self.linked {
             return;
         }
         match notice {
             Notice::Receipt(ticket, token) => {
-                // Not by an answer, which may be that of the fence before.
+                // Only a notice clears a stray: a reply might belong to the previous fence.
                 if self.strays.remove(&ticket).is_some() {
                     self.tell(Event::Fence(FenceEvent::Stray(ticket.clone(), false)));
                 }
@@ -316,7 +323,7 @@ impl SitePump {
                 self.strays.insert(ticket.clone(), ());
                 self.tell(Event::Fence(FenceEvent::Stray(ticket, true)));
             }
-            // A plan that fails for hours is said ever less often.
+            // Report a plan that keeps failing at growing intervals.
             Notice::Failing(ticket, token, rounds) if rounds.is_power_of_two() => {
                 self.tell(Event::Fence(FenceEvent::Failing(ticket, token)));
             }
@@ -339,7 +346,7 @@ impl SitePump {
         }
     }
 
-    /// The same receipt may come as an answer and as a notice: the protocol is told once.
+    /// Passes a receipt to the protocol once, although it may arrive both as a reply and as a notice.
     fn receipt(&mut self, ticket: TicketName, token: Token) {
         self.unwatch(&ticket);
         let newest = self.receipts.or_default(ticket.clone());

@@ -1,4 +1,4 @@
-//! What the pump wants done, and how what it wanted has ended.
+//! The actions that the fence pump requests, and their results.
 
 use alloc::format;
 use alloc::string::String;
@@ -7,77 +7,83 @@ use alloc::vec::Vec;
 use sitegate_deadman::{Changes, Directive, RunId, Save};
 use sitegate_types::{CohortId, Deadline, Name, Notice, Proof, Receipt, Refusal, Token};
 
-/// Something that the pump wants done, in this order.
+/// An action for the caller to start, in the order given.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FenceAction<A> {
-    /// Kill the control groups at these deadlines, or at once where there is none any more.
+    /// Kill the control groups at these deadlines, or at once where a deadline was removed.
     Aim(Changes),
-    /// Write records, in this order, however long that takes. Answer: [`FencePump::written`](crate::FencePump::written).
+    /// Write these records in order, without a timeout. Answer:
+    /// [`FencePump::written`](crate::FencePump::written).
     Write(Vec<Save>),
-    /// Publish the leases with these changes, all at once or not at all; those of publications that failed are still to be
-    /// published. However long it takes. Answer: [`FencePump::published`](crate::FencePump::published).
+    /// Publish the leases with these changes, atomically and without a timeout. Include the changes of
+    /// earlier publications that failed. Answer: [`FencePump::published`](crate::FencePump::published).
     Publish(Changes),
-    /// Withdraw all leases, in a way that may work where publishing does not. Answer: [`FencePump::withdrawn`](crate::FencePump::withdrawn).
+    /// Withdraw all leases, by a method that may work when publishing does not. Answer:
+    /// [`FencePump::withdrawn`](crate::FencePump::withdrawn).
     WithdrawAll,
-    /// Begin this. Answer: [`FencePump::ended`](crate::FencePump::ended), with its run.
+    /// Start a kill, level or hook. Answer: [`FencePump::ended`](crate::FencePump::ended), with its run.
     Begin(Directive),
-    /// End what was begun: its outcome no longer matters.
+    /// Cancel a run whose outcome no longer matters.
     Cancel(RunId),
     /// Answer a request.
     Reply(A, FenceReply),
-    /// Tell those who watch.
+    /// Send a notice to the subscribed clients.
     Tell(Notice),
-    /// Tell those who watch a resource of these cohorts that it has a new deadline.
+    /// Notify the subscribers of these cohorts' resources of the new deadline.
     TellExtended(Vec<CohortId>),
-    /// Tell the site to hand its other tickets over: this resource did not stop, for this reason, and the host is about to be reset.
-    /// That holds until the resource has a receipt, or its whole plan has failed.
+    /// Ask the site to hand its other tickets over: this resource failed to stop for this reason, and the
+    /// host is about to be reset. The request stands until the resource has a receipt, or its whole plan has
+    /// failed.
     ResetDue(Name, String),
 }
 
-/// The answer to a request; each gets one, unless its client has gone.
+/// The reply to a request. Each request gets one, unless its client has disconnected.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FenceReply {
-    /// To [`FencePump::arm`](crate::FencePump::arm): durable and published, with the deadline in force.
+    /// Reply to [`FencePump::arm`](crate::FencePump::arm): the lease is durable and published, with this
+    /// deadline.
     Armed(Deadline),
-    /// To [`FencePump::extend`](crate::FencePump::extend).
+    /// Reply to [`FencePump::extend`](crate::FencePump::extend).
     Extended(Extended),
-    /// To [`FencePump::start`](crate::FencePump::start): it has ended, and why it failed if so.
+    /// Reply to [`FencePump::start`](crate::FencePump::start): the hook has ended, with its error if it
+    /// failed.
     Started(Option<String>),
-    /// To [`FencePump::stop`](crate::FencePump::stop): it has ended, and why it failed if so.
+    /// Reply to [`FencePump::stop`](crate::FencePump::stop): the hook has ended, with its error if it failed.
     Stopped(Option<String>),
-    /// To [`FencePump::fence`](crate::FencePump::fence): it is durable that nothing runs.
+    /// Reply to [`FencePump::fence`](crate::FencePump::fence): the resource is stopped, and that is recorded
+    /// on disk.
     Receipt(Receipt),
-    /// It was not done.
+    /// The request was refused, and had no effect.
     Refused(Refusal),
-    /// It was not done, or not as asked for.
+    /// The request failed, possibly after a partial effect.
     Failed(String),
 }
 
-/// What became of deadlines: all are in force but for these.
+/// The result of setting deadlines. Every deadline that is not listed as refused or unknown is in force.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Extended {
-    /// Resources by themselves, and why they were refused.
+    /// The resources that were refused, each with the reason.
     pub refused: Vec<(Name, Token, Refusal)>,
-    /// The cohorts that were to be, in their order.
+    /// The ids of the newly formed cohorts, in the order of the request.
     pub cohorts: Vec<CohortId>,
-    /// Cohorts that there are no more: their resources have to be named.
+    /// Cohorts that no longer exist. The client must list their resources again.
     pub unknown: Vec<CohortId>,
 }
 
-/// How something that was begun has ended.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum End {
-    /// Nothing of what was started is left, or why that is not certain.
+    /// Proof that no started process is left, or the reason why that is uncertain.
     Kill(Result<Proof, String>),
-    /// A level of a plan.
+    /// The result of a fence level.
     Level(Result<Proof, String>),
-    /// `start`.
+    /// The result of the `start` hook.
     Start(Result<(), String>),
-    /// `stop`.
+    /// The result of the `stop` hook.
     Stop(Result<(), String>),
 }
 
-/// What an order to fence is answered while no receipt can be given.
+/// The reply to a fence request while the store is unwritable.
 pub(super) fn no_receipt(why: &str) -> FenceReply {
     FenceReply::Failed(format!(
         "the resource is being fenced, but no receipt can be issued: the state cannot be written: {why}"

@@ -1,11 +1,11 @@
-//! Whom to answer.
+//! The return address of a request.
 
-/// Numbers the connections of clients, for ever.
+/// Identifies a client connection. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId(pub u64);
 
-/// Whom to answer.
+/// The return address of a request.
 pub trait Asker: Clone {
-    /// Whose request it is.
+    /// The connection that sent the request.
     fn client(&self) -> ClientId;
 }

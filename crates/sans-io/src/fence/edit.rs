@@ -18,7 +18,7 @@ pub struct Edit {
 }
 
 impl Edit {
-    /// Whether a lease that is armed may go on under the new plan.
+    /// Whether an armed lease may continue under the new plan.
     #[must_use]
     pub const fn suits_lease(self) -> bool {
         !self.is_longer || self.fits_lease

@@ -10,7 +10,8 @@ use alloc::vec::Vec;
 use sitegate_deadman::{Deadman, RunId, State};
 use sitegate_types::{Deadline, Name, Notice, Now, Span};
 
-/// What the site gets to release a ticket after its receipt. If that is not enough, the ticket fails over when its lease has expired.
+/// How long the site gets to release a ticket after its receipt. If that is too short, the ticket fails over
+/// when its lease expires.
 const RELEASE_TAKES: Span = Span::from_secs(1);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -20,7 +21,7 @@ pub(super) struct HandOver {
     failures: Vec<Failure>,
     /// The resources whose receipts the reset waits for.
     awaited: BTreeSet<Name>,
-    /// When the site has had the time to release the last of them.
+    /// When the site will have had time to release the last awaited resource.
     released_by: Option<Deadline>,
 }
 
@@ -43,7 +44,7 @@ impl HandOver {
         self.limits.remove(&run);
     }
 
-    /// A level has ended, perhaps with a `failure`. Returns whether that is held back.
+    /// Takes the end of a level. Returns whether its `failure` is held back.
     pub(super) fn holds_back(
         &mut self,
         now: Now,
@@ -81,7 +82,7 @@ impl HandOver {
         })
     }
 
-    /// The failures that are held back no longer.
+    /// Removes and returns the failures that can be held back no longer.
     pub(super) fn take_due(&mut self, now: Now) -> Vec<Failure> {
         if self.awaited.is_empty() && !self.failures.is_empty() {
             self.released_by.get_or_insert(now.after(RELEASE_TAKES));

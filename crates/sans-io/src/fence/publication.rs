@@ -1,4 +1,5 @@
-//! The leases on their way to where programs and the next start of the daemon read them, and what waits for that.
+//! Tracks the publication of leases to the runtime directory, where hooks and a restarted daemon read them,
+//! and holds the actions that wait for it.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -9,11 +10,11 @@ use sitegate_types::{CohortId, Deadline, Notice, Now};
 use super::action::FenceReply;
 use super::asker::{Asker, ClientId};
 
-/// How many things may wait before news that is no answer to anybody is left out. Far more than a turn of ten thousand resources
-/// has; a runtime directory that hangs must not fill the memory.
+/// How many actions may wait before repetitive notices are dropped. A turn with 10 000 resources stays far
+/// below this; the limit keeps a hung runtime directory from filling the memory.
 const NEWS_MAX: usize = 65_536;
 
-/// What may be let out once the leases of its step are published.
+/// An action that waits until the leases of its step are published.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Held<A> {
     Begin(Directive),
@@ -25,20 +26,20 @@ pub(super) enum Held<A> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Publication<A> {
     state: State,
-    /// What has changed since the last publication was begun.
+    /// The changes since the last publication began.
     changes: Changes,
-    /// What waits for the publication under way.
+    /// The actions that wait for the running publication.
     now: Vec<Held<A>>,
-    /// What waits for the one after it.
+    /// The actions that wait for the next publication.
     next: Vec<Held<A>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum State {
-    /// All that was to be published is.
+    /// All changes so far are published.
     Done,
     UnderWay,
-    /// It has failed, and so all leases are being withdrawn.
+    /// A publication failed with this error, and all leases are being withdrawn.
     Withdrawing(String),
     Failed,
 }
@@ -56,7 +57,7 @@ impl<A: Asker> Publication<A> {
         self.next.push(held);
     }
 
-    /// Holds what no request waits for: there may be too much of it.
+    /// Holds a notice that no request waits for. Repetitive notices are dropped beyond [`NEWS_MAX`].
     pub(super) fn hold_news(&mut self, news: Held<A>) {
         let again = matches!(
             news,
@@ -70,7 +71,7 @@ impl<A: Asker> Publication<A> {
         }
     }
 
-    /// Begins a publication if one is due and none is under way.
+    /// Begins a publication if one is due and none is running.
     pub(super) fn begin(&mut self) -> Option<Changes> {
         let due = match self.state {
             State::Done => !self.changes.is_empty(),
@@ -84,18 +85,18 @@ impl<A: Asker> Publication<A> {
         })
     }
 
-    /// Whether the newest leases are where the next start of the daemon reads them.
+    /// Whether the newest leases are published, so that a restarted daemon would find them.
     pub(super) fn is_done(&self) -> bool {
         self.state == State::Done && self.changes.is_empty()
     }
 
-    /// What waits although everything is published.
+    /// Takes the held actions if there is nothing left to publish.
     pub(super) fn release(&mut self) -> Option<Vec<Held<A>>> {
         let free = self.state == State::Done && !self.next.is_empty();
         free.then(|| core::mem::take(&mut self.next))
     }
 
-    /// What waits for the publication under way, which is done.
+    /// Ends the running publication as a success, and returns the actions that waited for it.
     pub(super) fn done(&mut self) -> Option<Vec<Held<A>>> {
         let under_way = self.state == State::UnderWay;
         under_way.then(|| {
@@ -104,7 +105,7 @@ impl<A: Asker> Publication<A> {
         })
     }
 
-    /// What waits for the publication under way, which has failed.
+    /// Ends the running publication as a failure, and returns the actions that waited for it.
     pub(super) fn failed(&mut self) -> Vec<Held<A>> {
         self.state = State::Failed;
         core::mem::take(&mut self.now)
@@ -114,17 +115,17 @@ impl<A: Asker> Publication<A> {
         self.state = State::Withdrawing(why.to_string());
     }
 
-    /// Why the leases are being withdrawn, if they are.
+    /// The error that caused the running withdrawal, if there is one.
     pub(super) fn withdrawn(&self) -> Option<String> {
         if let State::Withdrawing(why) = &self.state { Some(why.clone()) } else { None }
     }
 
-    /// Whether anything like this waits for the publication under way.
+    /// Whether a matching action waits for the running publication.
     pub(super) fn waits(&self, like: impl Fn(&Held<A>) -> bool) -> bool {
         self.now.iter().any(like)
     }
 
-    /// When the kills that wait have to begin at the latest.
+    /// The latest start time of each held kill.
     pub(super) fn kills_begin_by(&self) -> impl Iterator<Item = Deadline> {
         self.now.iter().chain(&self.next).filter_map(|held| match held {
             Held::Begin(Directive::Kill { begin_by, .. }) => Some(*begin_by),
@@ -132,7 +133,7 @@ impl<A: Asker> Publication<A> {
         })
     }
 
-    /// The kills that can wait no longer.
+    /// Removes and returns the kills that can wait no longer.
     pub(super) fn take_late_kills(&mut self, now: Now) -> Vec<(RunId, Directive)> {
         let mut late = Vec::new();
         if !self.kills_begin_by().any(|begin_by| begin_by.has_passed(now)) {
@@ -150,7 +151,7 @@ impl<A: Asker> Publication<A> {
         late
     }
 
-    /// Forgets a run that has not begun; whether there was one.
+    /// Drops a run that has not begun. Returns whether it was held here.
     pub(super) fn cancel(&mut self, run: RunId) -> bool {
         let before = self.now.len() + self.next.len();
         let other = |held: &Held<A>| !matches!(held, Held::Begin(order) if order.run() == run);
@@ -159,7 +160,7 @@ impl<A: Asker> Publication<A> {
         self.now.len() + self.next.len() < before
     }
 
-    /// A client has gone.
+    /// Drops the replies to a disconnected client.
     pub(super) fn forget(&mut self, client: ClientId) {
         let other = |held: &Held<A>| !matches!(held, Held::Reply(asker, _) if asker.client() == client);
         self.now.retain(other);

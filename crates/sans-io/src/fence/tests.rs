@@ -1,4 +1,4 @@
-//! What a fence daemon's loop does while its runtime directory or its disk does not do what it should.
+//! Tests of the fence pump with a hung or failing runtime directory or disk.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -32,7 +32,7 @@ fn at(ms: u64) -> Now {
     Now { boot: Boot(1).plus(since), raw: Raw(1).plus(since) }
 }
 
-/// Killing is all there is to do to `db`.
+/// A pump whose only resource, `db`, is fenced by a kill alone.
 fn pump() -> FencePump<Somebody> {
     let schedule = Schedule { kill_within_ns: KILL.as_nanos(), level_within_ns: vec![] };
     let schedules = [(db(), schedule)].into();
@@ -41,7 +41,8 @@ fn pump() -> FencePump<Somebody> {
     pump
 }
 
-/// Works off what there is to do, with a disk that is quick, and gives the rest.
+/// Drains the pump. Writes complete at once, and so do publications if `publishes`. Returns the other
+/// actions.
 fn work(pump: &mut FencePump<Somebody>, now: Now, publishes: bool) -> Vec<FenceAction<Somebody>> {
     let mut rest = Vec::new();
     while let Some(action) = pump.next() {

@@ -1,4 +1,4 @@
-//! The requests that wait for something to happen. Each gets exactly one answer.
+//! Pending client requests. Each gets exactly one reply.
 
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
@@ -9,11 +9,12 @@ use sitegate_types::{Name, Notice, Refusal, Token};
 use super::action::FenceReply;
 use super::asker::{Asker, ClientId};
 
-/// How many requests of one client may be unanswered at once: two for each of ten thousand resources. A client that exceeds this
-/// asks without ever listening. It is a bound for each client, so that none can keep another from its deadlines.
+/// How many requests of one client may be pending: two for each of 10 000 resources. A client that exceeds
+/// this is not reading its replies. The limit is per client, so that one client cannot keep another from
+/// setting deadlines.
 pub const WAITING_MAX: usize = 20_000;
 
-/// What is waited for.
+/// The kind of a pending request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Awaited {
     Arm,
@@ -25,7 +26,7 @@ pub(super) enum Awaited {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Waiting<A> {
     waiting: BTreeMap<(Name, Awaited), Vec<(Token, A)>>,
-    /// How many requests of each client have no answer yet, where there are any.
+    /// The number of unanswered requests of each client that has any.
     counts: BTreeMap<ClientId, usize>,
 }
 
@@ -39,7 +40,7 @@ impl<A: Asker> Waiting<A> {
         self.counts.get(&client).is_none_or(|count| *count < WAITING_MAX)
     }
 
-    /// Whether a client has requests without an answer.
+    /// Whether a client has unanswered requests.
     pub(super) fn owes(&self, client: ClientId) -> bool {
         self.counts.contains_key(&client)
     }
@@ -53,7 +54,7 @@ impl<A: Asker> Waiting<A> {
         *self.counts.entry(client).or_default() += 1;
     }
 
-    /// One request of a client has its answer.
+    /// Notes that one request of a client was answered.
     pub(super) fn uncount(&mut self, client: ClientId) {
         if let Some(count) = self.counts.get_mut(&client) {
             *count -= 1;
@@ -63,7 +64,8 @@ impl<A: Asker> Waiting<A> {
         }
     }
 
-    /// The answers that a notice makes due. They count until they are given.
+    /// Removes the requests that `notice` completes, and returns their replies. They count against the
+    /// client's limit until they are sent.
     pub(super) fn settle(&mut self, notice: &Notice) -> Vec<(A, FenceReply)> {
         match notice {
             Notice::Armed { resource, token, deadline } => {
@@ -75,7 +77,7 @@ impl<A: Asker> Waiting<A> {
             Notice::Stopped { resource, token, failed } => {
                 self.take(resource, Awaited::Stop, |t| t == *token, &FenceReply::Stopped(failed.clone()))
             }
-            // An arming overtaken by its own deadline, or by an order to fence.
+            // The resource's deadline or a fence request came before the arming was complete.
             Notice::Fencing { resource, token, .. } => {
                 let answer = FenceReply::Refused(Refusal::BeingFenced { fencing: *token });
                 self.take(resource, Awaited::Arm, |_| true, &answer)
@@ -88,7 +90,7 @@ impl<A: Asker> Waiting<A> {
         }
     }
 
-    /// Ends all waiting for this. They count until they are answered.
+    /// Removes all requests of one kind. They count against their clients' limits until they are answered.
     pub(super) fn take_all(&mut self, awaited: Awaited) -> Vec<A> {
         let mut askers = Vec::new();
         self.waiting.retain(|(_, waits_for), waiting| {
@@ -101,7 +103,7 @@ impl<A: Asker> Waiting<A> {
         askers
     }
 
-    /// A client has gone.
+    /// Drops the requests of a disconnected client.
     pub(super) fn forget(&mut self, client: ClientId) {
         self.waiting.retain(|_, waiting| {
             waiting.retain(|(_, asker)| asker.client() != client);

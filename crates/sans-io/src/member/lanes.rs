@@ -1,24 +1,26 @@
-//! What waits for a member, each kind in a bounded queue of its own, and the order in which it is taken.
+//! A member's bounded event queues, one for each kind of event, and the order in which they are served.
 
 use alloc::collections::VecDeque;
 
 use sitegate_protocol::Event;
 
-/// Frames that wait, of each kind. When there are as many, readers wait, and then the network does.
+/// The capacity of each queue of frames. When one is full, the readers block, and so the network does.
 pub const FRAMES_MAX: usize = 64;
-/// Requests that wait: commands, and what belongs to them.
+/// The capacity of the queue of commands and related requests.
 pub const REQUESTS_MAX: usize = 64;
-/// Events of the site that wait. More than that stay with the site pump, which knows what becomes outdated.
+/// The capacity of the queue of site events. Further events stay in the site pump, which can drop outdated
+/// ones.
 pub const SITE_EVENTS_MAX: usize = 256;
 
-/// A kind of event.
+/// The queue that an event belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Heartbeats and their answers, which may pass a running commit.
+    /// Heartbeats and their replies, which are handled even during a commit.
     Prompt,
-    /// What the site has to say: its fence daemon, its checks, and its settings, which neither of these may overtake.
+    /// Events from the fence daemon and from checks. Reloads share this queue, so that those events cannot
+    /// overtake one.
     Site,
-    /// Commands, suspicion.
+    /// Commands and other local requests.
     Requests,
     /// All other frames.
     Other,
@@ -27,7 +29,7 @@ pub enum Lane {
 impl Lane {
     const ALL: [Self; 4] = [Self::Prompt, Self::Site, Self::Requests, Self::Other];
 
-    /// Where an event belongs.
+    /// The lane of `event`.
     #[must_use]
     pub fn of(event: &Event) -> Self {
         match event {
@@ -62,7 +64,7 @@ impl Lane {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Lanes {
     queues: [VecDeque<Event>; 4],
-    /// Which is the next to take from: a fair share for each.
+    /// The lane to serve next, round robin.
     next: usize,
 }
 
@@ -85,8 +87,8 @@ impl Lanes {
         self.queues.iter().all(VecDeque::is_empty)
     }
 
-    /// What need not wait for the commit that runs: what writes nothing, and what ends the process, after which nothing that the
-    /// commit led to may be done.
+    /// Takes an event that need not wait for the running commit: a heartbeat, which writes nothing, or
+    /// [`Event::Suspect`], which ends the process so that the commit's effects never happen.
     pub(super) fn take_urgent(&mut self) -> Option<Event> {
         let requests = &mut self.queues[Lane::Requests as usize];
         match requests.iter().position(|event| *event == Event::Suspect) {
@@ -95,14 +97,15 @@ impl Lanes {
         }
     }
 
-    /// The fence daemon's next word, if it `is_prompt`. It may pass the results of checks.
+    /// Takes the fence daemon's next event if it `is_prompt`. That event may overtake the results of checks,
+    /// but not a reload.
     pub(super) fn take_from_fence(&mut self, is_prompt: impl Fn(&Event) -> bool) -> Option<Event> {
         let site = &mut self.queues[Lane::Site as usize];
         let place = site.iter().position(|event| matches!(event, Event::Fence(_) | Event::Reload(_)))?;
         is_prompt(&site[place]).then(|| site.remove(place))?
     }
 
-    /// Each turn begins with heartbeats.
+    /// Restarts the round robin, so that each turn begins with heartbeats.
     pub(super) const fn begin_turn(&mut self) {
         self.next = 0;
     }

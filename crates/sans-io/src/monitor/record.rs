@@ -1,4 +1,4 @@
-//! What a series of checks says about one service.
+//! Derives the state of one service from its recent checks.
 
 use alloc::string::String;
 
@@ -9,9 +9,9 @@ use sitegate_types::{Boot, Health, Span};
 pub struct Terms {
     /// The time between two checks.
     pub every: Span,
-    /// How long the service may take to come up again.
+    /// How long a restart of the service may take.
     pub start_within: Span,
-    /// How long it may be down before the site gives the ticket up; `None` to keep the ticket.
+    /// How long the service may be down before the site gives the ticket up; `None` to keep the ticket.
     pub failover_after: Option<Span>,
 }
 
@@ -26,10 +26,10 @@ pub enum Verdict {
         why: String,
         /// How long the site waits before it gives the ticket up. It does not wait for a service that nothing restarts.
         failover_after: Option<Span>,
-        /// Whether that time is over.
+        /// Whether `failover_after` has passed.
         is_due: bool,
     },
-    /// Why the check gives no answer.
+    /// The check gave no result, for this reason.
     Unknown(String),
 }
 
@@ -40,12 +40,13 @@ pub(super) struct Record {
     failures: u32,
     down_since: Option<Boot>,
     changing_since: Option<Boot>,
-    /// Whether the last check has found it ended.
+    /// Whether the last check found that the service had ended.
     has_ended: bool,
 }
 
 impl Record {
-    /// Adds the result of a check. One failure proves nothing, except that a hook has timed out: the service may be restarting.
+    /// Adds the result of a check. A single failure yields no verdict, since the service may be restarting. A
+    /// hook's timeout is reported at once.
     pub(super) fn add(
         &mut self,
         now: Boot,
@@ -101,8 +102,8 @@ impl Record {
 mod tests {
     use super::*;
 
-    /// The verdicts on checks a second apart, a letter each: up, changing, down, ended (`x`), error, timeout. `-` is no verdict, and
-    /// `F` a failover that is due after 2 s.
+    /// The verdicts for checks a second apart, one letter each: up, changing, down, ended (`x`), error,
+    /// timeout. In the result, `-` is no verdict, and `F` is a failover, due after 2 s.
     fn verdicts(checks: &str) -> String {
         let mut record = Record::default();
         let terms = Terms {

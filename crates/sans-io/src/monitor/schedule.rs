@@ -4,17 +4,18 @@ use alloc::collections::BTreeSet;
 
 use sitegate_types::{Boot, Name, Span};
 
-/// The shortest time between the beginnings of two checks: 40 a second, however many services there are.
+/// The shortest time between the starts of two checks: at most 40 a second, however many services there are.
 const GAP: Span = Span::from_millis(25);
 /// How many checks run at once. Only hooks that hang reach this limit.
 const AT_ONCE: usize = 32;
 
-/// A place in the schedule.
+/// A check's position in the schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
     /// When the check is due.
     pub at: Boot,
-    /// The check does not queue behind overdue routine checks: it confirms a first failure, or follows a start.
+    /// Whether the check overtakes overdue routine checks, because it confirms a first failure or follows a
+    /// start.
     pub is_urgent: bool,
 }
 
@@ -38,7 +39,8 @@ impl Schedule {
         self.queue(turn).remove(&(turn.at, resource));
     }
 
-    /// When [`pop`](Self::pop) returns a service; `None` if none waits, or too many checks run.
+    /// When [`pop`](Self::pop) will return a service; `None` if none is scheduled, or too many checks are
+    /// running.
     #[must_use]
     pub fn due(&self) -> Option<Boot> {
         let first = self.routine.first().into_iter().chain(self.urgent.first()).map(|(at, _)| *at).min();
@@ -55,7 +57,7 @@ impl Schedule {
         Some(resource)
     }
 
-    /// Frees the place of a check that has ended.
+    /// Frees the slot of a check that has ended.
     pub fn ended(&mut self) {
         self.running -= 1;
     }

@@ -1,7 +1,7 @@
-//! Deadlines on their way to the fence daemon. One request is under way at a time; what is ordered meanwhile waits, and
-//! of several deadlines for one ticket or cohort only the last matters. So a fence daemon that hangs costs an entry for each.
+//! Batches the deadlines for the fence daemon. One request is in flight at a time, and only the latest
+//! deadline of each ticket or cohort waits for the next. So a hung fence daemon costs one entry for each.
 //!
-//! The tickets of a cohort are named once: the fence daemon gives them a number, by which their deadline is set from then on.
+//! A cohort's tickets are listed once. The fence daemon assigns them a number, which later requests use.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -12,42 +12,42 @@ use sitegate_protocol::{CohortId, Deadline, Extension, TicketName, Tickets, Toke
 use sitegate_types as fence;
 use sitegate_types::Whose;
 
-/// Cohorts whose numbers are remembered. Of those that are over nobody tells.
+/// How many cohort numbers are remembered. A limit is needed because the end of a cohort is not reported.
 const KNOWN_MAX: usize = 256;
 
-/// What waits to be sent.
+/// The deadlines that wait to be sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Deadlines {
     cohorts: BTreeMap<CohortId, Extension>,
-    /// Of tickets by themselves.
+    /// The deadlines of tickets outside any cohort.
     tickets: BTreeMap<TicketName, (Token, Deadline)>,
     under_way: bool,
-    /// The fence daemon's numbers, and which tickets it was told that they stand for.
+    /// For each cohort, the tickets that the fence daemon knows it by, and its number there.
     known: BTreeMap<CohortId, (Tickets, fence::CohortId)>,
 }
 
 /// A deadline that the fence daemon is asked to set.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Renewal {
-    /// As the protocol has ordered it.
+    /// The deadline and its tickets, as the protocol ordered them.
     pub extension: Extension,
-    /// What the fence daemon calls its tickets, if it knows them.
+    /// The fence daemon's number for these tickets, if it has one.
     number: Option<fence::CohortId>,
 }
 
-/// What became of deadlines: all are in force but for these.
+/// The result of setting deadlines. Every deadline that is not listed as refused or unknown is in force.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Renewed {
-    /// Tickets that go on by the deadlines that they had.
+    /// The tickets that keep their previous deadlines.
     pub refused: BTreeSet<(TicketName, Token)>,
-    /// The numbers of those that were to have one, in their order.
+    /// The numbers of the newly formed cohorts, in the order of the request.
     pub cohorts: Vec<fence::CohortId>,
     /// Numbers that the fence daemon does not know.
     pub unknown: Vec<fence::CohortId>,
 }
 
 impl Renewed {
-    /// Those of the tickets that were not refused.
+    /// The subset of `tickets` that was not refused.
     fn taken_of(&self, tickets: &Tickets) -> Tickets {
         if self.refused.is_empty() {
             return Arc::clone(tickets);
@@ -57,7 +57,7 @@ impl Renewed {
 }
 
 impl Renewal {
-    /// As the fence daemon is asked.
+    /// This renewal as a request to the fence daemon.
     #[must_use]
     pub fn request(&self) -> fence::Extension {
         let tickets = || self.extension.tickets.to_vec();
@@ -69,20 +69,20 @@ impl Renewal {
         fence::Extension { deadline: self.extension.deadline, whose }
     }
 
-    /// Whether it was sent by one of these numbers.
+    /// Whether this renewal was sent under one of these cohort numbers.
     #[must_use]
     pub fn is_among(&self, numbers: &[fence::CohortId]) -> bool {
         self.number.is_some_and(|number| numbers.contains(&number))
     }
 
-    /// One ticket is named as quickly as a number.
+    /// Whether to ask for a cohort number. A single ticket gains nothing from one.
     fn wants_number(&self) -> bool {
         self.number.is_none() && self.extension.cohort.is_some() && self.extension.tickets.len() > 1
     }
 }
 
 impl Deadlines {
-    /// Something is ordered.
+    /// Queues deadlines, replacing older ones for the same tickets.
     pub(super) fn order(&mut self, extensions: Vec<Extension>) {
         for extension in extensions {
             if let Some(cohort) = extension.cohort {
@@ -100,7 +100,7 @@ impl Deadlines {
         }
     }
 
-    /// What to send now, if it is time to send anything.
+    /// The next request, unless one is in flight or nothing waits.
     pub(super) fn next(&mut self) -> Option<Vec<Renewal>> {
         if self.under_way || (self.cohorts.is_empty() && self.tickets.is_empty()) {
             return None;
@@ -113,7 +113,7 @@ impl Deadlines {
                 group.or_insert_with(|| Extension { deadline, cohort: None, tickets: Tickets::default() });
             Arc::make_mut(&mut group.tickets).push((ticket, token));
         }
-        // A ticket that has just left a cohort comes after it: its own deadline is the one that counts.
+        // Cohorts go first, so that the own deadline of a ticket that has just left one prevails.
         let all = core::mem::take(&mut self.cohorts).into_values().chain(groups.into_values());
         Some(all.map(|extension| Renewal { number: self.number_of(&extension), extension }).collect())
     }
@@ -123,7 +123,8 @@ impl Deadlines {
         (*tickets == extension.tickets).then_some(*number)
     }
 
-    /// The request under way has been answered. Gives what is in force but for tickets that were refused.
+    /// Takes the reply to the request in flight. Returns the extensions in force, which still include any
+    /// refused tickets.
     pub(super) fn renewed(&mut self, renewals: Vec<Renewal>, renewed: &Renewed) -> Vec<Extension> {
         self.under_way = false;
         let alone = if renewed.unknown.is_empty() { BTreeSet::new() } else { alone_among(&renewals) };
@@ -138,7 +139,8 @@ impl Deadlines {
                 }
                 if is_unknown && !planted!(UnknownCohortTaken) {
                     self.known.remove(&id);
-                    // Those that have left it since have deadlines of their own, maybe sooner ones.
+                    // Tickets that have left the cohort since have their own deadlines, possibly earlier
+                    // ones.
                     Arc::make_mut(&mut extension.tickets).retain(|(ticket, _)| !alone.contains(ticket));
                     self.cohorts.entry(id).or_insert(extension);
                     continue;
@@ -147,18 +149,18 @@ impl Deadlines {
             taken.push(extension);
         }
         if self.known.len() > KNOWN_MAX {
-            // Whatever is still renewed is in every other request.
+            // A cohort that is still being renewed appears in at least every other request.
             self.known.retain(|id, _| taken.iter().any(|extension| extension.cohort == Some(*id)));
         }
         taken
     }
 
-    /// The request under way has failed.
+    /// Notes that the request in flight has failed.
     pub(super) const fn failed(&mut self) {
         self.under_way = false;
     }
 
-    /// The connection is lost, with what was on its way.
+    /// Drops all deadlines and cohort numbers after the connection is lost.
     pub(super) fn unlinked(&mut self) {
         if !planted!(LostRequestAwaited) {
             *self = Self::default();
@@ -166,7 +168,7 @@ impl Deadlines {
     }
 }
 
-/// Tickets that have deadlines of their own.
+/// The tickets that are renewed outside any cohort.
 fn alone_among(renewals: &[Renewal]) -> BTreeSet<TicketName> {
     let alone = renewals.iter().filter(|renewal| renewal.extension.cohort.is_none());
     alone.flat_map(|renewal| renewal.extension.tickets.iter()).map(|(ticket, _)| ticket.clone()).collect()
@@ -237,7 +239,7 @@ mod tests {
         let numbered = |number| vec![Whose::Cohort(fence::CohortId(number))];
         assert_eq!(ask(cohort(&["a", "b"], 1), &[3], &[]), (named(cohort(&["a", "b"], 1)), 1));
         assert_eq!(ask(cohort(&["a", "b"], 2), &[], &[]), (numbered(3), 1));
-        // One has come, and then the fence daemon does not know them.
+        // A ticket joins the cohort, and later the fence daemon forgets the cohort.
         assert_eq!(ask(cohort(&["a", "b", "c"], 3), &[4], &[]), (named(cohort(&["a", "b", "c"], 3)), 1));
         assert_eq!(ask(cohort(&["a", "b", "c"], 4), &[], &[4]), (numbered(4), 0));
         let again = deadlines.next().unwrap();

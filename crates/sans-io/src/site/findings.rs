@@ -1,4 +1,4 @@
-//! What a site does about the findings of its fence daemon, and about its own.
+//! The findings of the fence daemon and of the site itself that change the site's behaviour.
 
 use sitegate_protocol::{NoReceipt, Reviews, Table, TicketName, Token};
 
