@@ -1,4 +1,5 @@
-//! What is said about a ticket at one site, and what has to be said there before the site may hold it (docs/dev/protocol.md, "Attributes").
+//! A ticket's attributes at one site, and the prerequisites that they must meet for that site to hold the
+//! ticket (docs/dev/protocol.md, "Attributes").
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -24,38 +25,39 @@ pub fn is_unmanaged(is_paused: bool, token: Token, attributes: Option<&Attribute
 /// The attribute with which an agent or a job reports that a site could not run the ticket's service. Its value has no meaning.
 pub const UNREADY: &str = "sitegate-unready";
 
-/// Time of day in ms since 1970, by the clock that people set. Nothing rests on it but the age of attributes.
+/// Wall-clock time in ms since 1970. Only the age of attributes depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Date(pub u64);
 
-/// Everything that is said about one ticket at one site.
+/// All attributes of one ticket at one site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Attributes {
-    /// Grows with every change.
+    /// Increases with every write.
     pub version: u64,
-    /// By name.
+    /// The attributes, by name.
     pub of: BTreeMap<String, Attribute>,
-    /// The request that made this version.
+    /// The id of the request that wrote this version.
     pub request: u64,
 }
 
-/// One of them.
+/// One attribute's value and date.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Attribute {
-    /// Text without meaning to the protocol, but for prerequisites that compare numbers.
+    /// Opaque text, except for prerequisites that compare numbers.
     pub value: String,
-    /// When it was set last, by the clock of the member that took the command, unless that is ahead of most members' clocks.
+    /// When the attribute was last set, by the clock of the member that took the command, unless that clock
+    /// is ahead of most members' clocks.
     pub at: Date,
 }
 
 /// A change of one attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Change {
-    /// Of which.
+    /// The attribute's name.
     pub name: String,
-    /// What it is from now on; `None` deletes it.
+    /// The new value; `None` deletes the attribute.
     pub value: Option<String>,
-    /// When that was asked for.
+    /// When the change was requested.
     pub at: Date,
     /// What must hold for the change to be made.
     pub only_if: OnlyIf,
@@ -81,7 +83,7 @@ impl OnlyIf {
     }
 }
 
-/// What a register of attributes remembers of its writers, from its first conditional write on.
+/// The history of writers that a register of attributes keeps from its first conditional write on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Writers {
     /// The greatest token that has written the register.
@@ -111,22 +113,24 @@ impl Writers {
 }
 
 impl Attributes {
-    /// The most that one ticket has at one site, names and values together, in bytes: every member stores them, and has to tell others
-    /// that have forgotten.
+    /// The most bytes of names and values that one ticket may have at one site. Every member stores them, and
+    /// sends them to peers that recover.
     pub const BYTES_MAX: usize = 1000;
     /// The longest value, in bytes.
     pub const VALUE_MAX: usize = 255;
-    /// What an attribute takes beside its name and value, in bytes.
+    /// The overhead of one attribute, in bytes.
     const EACH: usize = 16;
 
-    /// With one change more; `None` if there is no room for it, or an unconditional change has nothing to delete.
+    /// Applies `change`. Returns `None` if the result is too large, or if an unconditional delete finds
+    /// nothing to delete.
     pub(crate) fn changed(mut self, change: &Change, request: u64) -> Option<Self> {
         match &change.value {
             Some(value) => {
                 let attribute = Attribute { value: value.clone(), at: change.at };
                 self.of.insert(change.name.clone(), attribute);
             }
-            // It makes a version even if there is nothing to delete, so that a late write of the attribute is refused.
+            // A conditional delete always makes a new version, so that a late write of the attribute is
+            // refused.
             None if change.only_if.is_conditional() => drop(self.of.remove(&change.name)),
             None => drop(self.of.remove(&change.name)?),
         }
@@ -134,19 +138,19 @@ impl Attributes {
         self.are_bounded().then_some(Self { version, request, ..self })
     }
 
-    /// Whether all of it is within bounds.
+    /// Whether the attributes fit into [`Attributes::BYTES_MAX`].
     pub(crate) fn are_bounded(&self) -> bool {
         let bytes = self.of.iter().map(|(name, attribute)| name.len() + attribute.value.len() + Self::EACH);
         bytes.sum::<usize>() <= Self::BYTES_MAX
     }
 }
 
-/// What keeps sites from a ticket, beside their checks.
+/// The configured limits on which sites may hold a ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Conditions {
-    /// Sites that never hold it.
+    /// The sites that never hold the ticket.
     pub never: Vec<MemberId>,
-    /// What must be said of it at a site.
+    /// The conditions that a site's attributes must meet.
     pub prerequisites: Vec<Prerequisite>,
 }
 
@@ -163,61 +167,62 @@ impl Conditions {
     }
 }
 
-/// What an attribute must be for a site to hold the ticket.
+/// A condition on an attribute that a site must meet to hold the ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Prerequisite {
-    /// When that is asked.
+    /// When the prerequisite applies.
     pub asked: Asked,
-    /// Of which attribute.
+    /// The attribute's name.
     pub name: String,
-    /// How it is compared.
+    /// The operator.
     pub comparison: Comparison,
-    /// With what.
+    /// The value that the attribute is compared with.
     pub value: String,
-    /// How long ago it may have been set.
+    /// How long ago the attribute may have been set.
     pub max_age: Option<Span>,
 }
 
-/// When a prerequisite is asked.
+/// When a prerequisite applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Asked {
-    /// When somebody grants the ticket to the site, or moves it there: booth's `manual`.
+    /// On a grant or move to the site: booth's `manual`.
     Granted,
-    /// When the site would take it by itself: booth's `auto`.
+    /// On an automatic takeover: booth's `auto`.
     Takeover,
-    /// Each time, and for as long as the site holds it.
+    /// On every acquisition, and for as long as the site holds the ticket.
     Always,
 }
 
 /// How an attribute is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Comparison {
-    /// The same text.
+    /// The texts are equal.
     Equal,
-    /// Another text, or not set.
+    /// The texts differ, or the attribute is not set.
     NotEqual,
-    /// A smaller number.
+    /// The attribute is a smaller number.
     Less,
-    /// A greater number.
+    /// The attribute is a greater number.
     Greater,
 }
 
-/// Why a site looks at its prerequisites.
+/// The situation in which a site tests its prerequisites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
-    /// An administrator has given it the ticket.
+    /// An administrator has granted or moved the ticket to the site.
     Granted,
-    /// It would take the ticket by itself.
+    /// The site would take the ticket over automatically.
     Takeover,
-    /// It holds the ticket, or returns to it.
+    /// The site holds the ticket, or is taking it back.
     Held,
 }
 
 impl Prerequisite {
-    /// A date in the future counts as fresh within this, or within `max-age` if that is longer. Beyond it the age is unknown.
+    /// A date in the future counts as fresh within this margin, or within `max-age` if that is longer. Beyond
+    /// that, its age is unknown.
     const CLOCKS_DIFFER_MAX: Span = Span::from_secs(5);
 
-    /// Whether it is asked then.
+    /// Whether the prerequisite applies on this occasion.
     #[must_use]
     pub fn applies(&self, occasion: Occasion) -> bool {
         match self.asked {
@@ -227,13 +232,14 @@ impl Prerequisite {
         }
     }
 
-    /// Whether it keeps a site with these `attributes` from the ticket on that occasion.
+    /// Whether the prerequisite applies on this occasion, and these `attributes` fail it.
     #[must_use]
     pub fn is_unmet(&self, occasion: Occasion, attributes: Option<&Attributes>, today: Option<Date>) -> bool {
         self.applies(occasion) && !self.is_met(attributes.and_then(|all| all.of.get(&self.name)), today)
     }
 
-    /// Whether `attribute` is as it must be, at `today`; without that nothing is young enough.
+    /// Whether `attribute` meets the prerequisite at the time `today`. If the time is unknown, every
+    /// `max-age` fails.
     #[must_use]
     pub fn is_met(&self, attribute: Option<&Attribute>, today: Option<Date>) -> bool {
         if planted!(UnmetOverlooked) {
@@ -261,7 +267,7 @@ impl Prerequisite {
 }
 
 impl fmt::Display for Prerequisite {
-    /// As in a configuration: `auto lag lt 30 max-age 60s`.
+    /// Formats it as in the configuration: `auto lag lt 30 max-age 60s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { asked, name, comparison, value, max_age } = self;
         write!(f, "{asked} {name} {comparison} {value}")?;

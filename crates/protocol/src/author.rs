@@ -1,4 +1,4 @@
-//! Who gave a command.
+//! The author of a command.
 
 use alloc::string::String;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::MemberId;
 
-/// Who gave a command, for the record.
+/// The author of a command, as stored with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Author {
     /// The user or certificate, at most [`Author::LENGTH_MAX`] bytes.
@@ -16,15 +16,15 @@ pub struct Author {
 }
 
 impl Author {
-    /// Bounds what every member stores per ticket.
+    /// Limits how much text every member stores per ticket.
     pub const LENGTH_MAX: usize = 128;
 
-    /// Cuts a name or reason to the length that is stored.
+    /// Truncates a name or reason to the stored length.
     pub(crate) fn shorten(text: &str) -> String {
         text[..text.floor_char_boundary(Self::LENGTH_MAX)].into()
     }
 
-    /// Nobody.
+    /// The author of a value that no command has written yet.
     #[must_use]
     pub const fn none() -> Self {
         Self { who: String::new(), via: None }

@@ -1,4 +1,4 @@
-//! What administrators ask for, and what they are answered.
+//! Administrators' commands, and the replies to them.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -19,33 +19,34 @@ use crate::value::{Intent, StandbyMode};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CommandId(pub u64);
 
-/// What an administrator may want. See the table in docs/dev/protocol.md, "Desired state".
+/// An administrator's command. See the table in docs/dev/protocol.md, "Desired state".
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Command {
-    /// A site should hold a free ticket, and others after it should that site be lost.
+    /// Grants a free ticket to a site, with automatic failover.
     Grant(TicketName, MemberId),
-    /// Nobody should hold it.
+    /// Revokes a ticket and stops its resources.
     Revoke(TicketName),
-    /// Another site should hold it.
+    /// Moves a ticket to another site.
     Move(TicketName, MemberId),
-    /// No new tenure.
+    /// Prevents new leases of a ticket. The current one continues.
     Pause(TicketName),
-    /// New tenures again.
+    /// Allows new leases of a paused ticket again.
     Resume(TicketName),
-    /// The site takes no tickets, and with `Vacate` keeps none.
+    /// Sets a site's standby mode. On standby it acquires no tickets, and with `Vacate` it releases those it
+    /// holds.
     Standby(MemberId, StandbyMode),
-    /// The operator vouches that nothing of the site runs: of one ticket, or of all that it holds.
-    /// With a token, only for that tenure.
+    /// Attests that a site runs nothing of one ticket, or of all tickets that it holds. With a token, this
+    /// covers only that lease.
     AttestDead(MemberId, Option<TicketName>, Option<Token>),
-    /// Takes a member with a new identity back.
+    /// Readmits a member that has a new identity.
     Readmit(MemberId),
-    /// Something else is said about a ticket at a site.
+    /// Sets or deletes an attribute of a ticket at a site.
     Attribute(TicketName, MemberId, Change),
-    /// Asks a majority what a ticket's registers hold.
+    /// Reads a ticket's registers from a quorum.
     Inspect(TicketName),
-    /// This site should hold a manual ticket, whatever others say.
+    /// Grants a manual ticket to a site without asking the other sites (`--force`).
     GrantUnasked(TicketName, MemberId),
-    /// This site should give a manual ticket up.
+    /// Revokes a manual ticket at one site.
     RevokeAt(TicketName, MemberId),
     /// Revokes a ticket, and clears its pause and its attributes: a new ticket of the same name inherits only its tokens.
     Forget(TicketName),
@@ -55,7 +56,7 @@ pub enum Command {
     Configure(Arc<Draft>),
     /// Reads a ticket's attributes at a site from a majority.
     ReadAttributes(TicketName, MemberId),
-    /// A revoke on further terms, as a fence agent gives it. Not for manual tickets.
+    /// A revoke with options, as a fence agent needs. Not for manual tickets.
     RevokeWith(TicketName, Revocation),
 }
 
@@ -69,13 +70,13 @@ pub struct Revocation {
 }
 
 impl Command {
-    /// Whether it changes nothing.
+    /// Whether the command changes nothing.
     #[must_use]
     pub const fn is_read(&self) -> bool {
         matches!(self, Self::Inspect(_) | Self::ReadAttributes(..))
     }
 
-    /// The ticket that it is about, if it names one.
+    /// The ticket that the command names, if any.
     #[must_use]
     pub const fn ticket(&self) -> Option<&TicketName> {
         match self {
@@ -101,16 +102,16 @@ impl Command {
     }
 }
 
-/// What an administrator wants of a site with a manual ticket.
+/// A request to one site about a manual ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Errand {
-    /// To say whether it would take it.
+    /// Report whether the site would take the ticket.
     Offer,
-    /// To take it, if no other site holds it.
+    /// Take the ticket, if no other site holds it.
     Take,
-    /// To take it, whoever else holds it.
+    /// Take the ticket, even if another site holds it.
     TakeUnasked,
-    /// To give it up.
+    /// Release the ticket.
     GiveUp,
 }
 
@@ -119,68 +120,69 @@ pub enum Errand {
 pub struct Caller {
     /// The user or certificate.
     pub who: String,
-    /// What they say for it; may be empty.
+    /// The reason that the caller gave; may be empty.
     pub reason: String,
-    /// Made up by whoever relays: the same number is the same command.
+    /// An id chosen by the relaying member. Retries of one command share it.
     pub request: u64,
 }
 
-/// What became of a command so far.
+/// The progress of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Reply {
-    /// The wish is chosen: it will come true even if nobody waits.
+    /// The desired state is chosen. It takes effect even if the client stops waiting.
     Recorded,
-    /// What was asked for holds.
+    /// The command has taken full effect.
     Done(Done),
-    /// Nothing was changed, or what was changed cannot lead there.
+    /// The command changed nothing, or its change can no longer lead to the requested state.
     Refused(CommandRefusal),
 }
 
-/// What holds now.
+/// The result of a completed command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Done {
     /// The site holds the ticket under this token, and its fence daemon is armed.
     Held(MemberId, Token),
-    /// The ticket is free, for good.
+    /// The ticket is free, and no lease can begin without a later command.
     Free(Ownership),
-    /// The wish holds; there is nothing to wait for.
+    /// The desired state is recorded, and there is nothing else to wait for.
     Wish,
-    /// The member is back, in this epoch.
+    /// The member is readmitted, in this epoch.
     Readmitted(Epoch),
-    /// What a majority knows.
+    /// A ticket's registers, as read from a quorum.
     Inspected {
-        /// The newest ownership that a majority knows.
+        /// The newest ownership that the quorum reports.
         ownership: Ownership,
-        /// The intent, chosen.
+        /// The chosen desired state.
         intent: Intent,
     },
-    /// A manual ticket is given up wherever a site answered. These sites did not confirm it, and are not known to hold it. Never sent
-    /// to another member.
+    /// A manual ticket is released at every site that answered. These sites did not confirm the release, but
+    /// are not known to hold the ticket. Never sent to another member.
     Unconfirmed(Vec<MemberId>),
-    /// The change is settled, with these members. For a dry run: it would end with these. Never sent to another member.
+    /// The change of members is complete, with this result. For a dry run, the result that it would have.
+    /// Never sent to another member.
     Members(Arc<Membership>),
     /// The configuration is committed as this version. Never sent to another member.
     Configured(u64),
     /// A conditional write has made this version of the attributes. Never sent to another member.
     Written(u64),
-    /// The attributes that are chosen, and the greatest token that has written them. Never sent to another member.
+    /// The chosen attributes, and the greatest token that has written them. Never sent to another member.
     Attributes(Arc<Attributes>, Option<Token>),
 }
 
 /// Why a command was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CommandRefusal {
-    /// This member does not vote now.
+    /// This member is not voting.
     NotVoting,
-    /// Too many commands wait here.
+    /// Too many commands are pending at this member.
     Busy,
-    /// The formation has no such ticket, and nobody has heard of it.
+    /// The ticket is neither configured nor in any register.
     NoSuchTicket,
     /// The member is not a site.
     NotASite(MemberId),
-    /// Another site holds it: move it instead.
+    /// Another site holds the ticket: move it instead.
     HeldElsewhere(MemberId),
-    /// Nobody holds it: grant it instead.
+    /// No site holds the ticket: grant it instead.
     NotHeld,
     /// The ticket is paused: resume it first.
     Paused,
@@ -188,39 +190,40 @@ pub enum CommandRefusal {
     Revoked,
     /// The site is on standby: take it online first.
     OnStandby(MemberId),
-    /// The site does not want the ticket.
+    /// The site declines the ticket.
     Unwilling(MemberId, Refusal),
-    /// The site could not be asked.
+    /// The site did not answer.
     Unreachable(MemberId),
-    /// The site was heard since the command was given: it is not dead.
+    /// The site has sent a message since the command was given, so it is not dead.
     Heard(MemberId),
     /// The site holds nothing that could be attested.
     NothingHeld(MemberId),
-    /// Another command has changed the wish since.
+    /// Another command has changed the desired state since.
     Overruled,
-    /// Another site got it.
+    /// Another site has acquired the ticket.
     WentTo(MemberId),
-    /// The member is not in quarantine, or has not been heard with its new identity.
+    /// The member is not in quarantine, or has not connected with its new identity.
     NotQuarantined(MemberId),
-    /// With so few members, one cannot be readmitted: build the formation anew.
+    /// The formation is too small to readmit a member, and has to be rebuilt.
     TooFewMembers,
     /// The site never holds this ticket, by configuration.
     Excluded(MemberId),
-    /// What is said about the ticket there keeps the site from it, and what that was.
+    /// The site fails this prerequisite, with this value of the attribute.
     Unmet(MemberId, Prerequisite, Option<Attribute>),
     /// The attribute to be deleted is not set, or there is no room for another.
     NoSuchAttribute,
     /// Another site holds the manual ticket.
     ClaimedBy(MemberId),
-    /// The site does not say whether it holds the manual ticket.
+    /// The site has not confirmed that it does not hold the manual ticket.
     Unanswered(MemberId),
-    /// The ticket is a manual one: that is granted, moved and revoked, and nothing else.
+    /// The ticket is manual, so it can only be granted, moved and revoked.
     Manual,
-    /// The ticket is not a manual one: nobody can have it without being asked.
+    /// The ticket is not manual, so a grant cannot be forced.
     NotManual,
-    /// It needs a new register, and this member has reached this limit. Never sent to another member.
+    /// The command needs a new register, but this member has reached this limit. Never sent to another
+    /// member.
     Full(usize),
-    /// The members cannot be changed like this. Never sent to another member.
+    /// The change of members is not possible. Never sent to another member.
     Members(Obstacle),
     /// The write's token is smaller than this one. Never sent to another member.
     StaleToken(Token),
@@ -230,7 +233,7 @@ pub enum CommandRefusal {
     VersionMismatch(u64),
     /// The conditional write was proposed, and this member cannot find out whether it took effect. Never sent to another member.
     OutcomeUnknown,
-    /// The ticket is held only with this one, which this other site holds. Never sent to another member.
+    /// The ticket follows this leader, which this other site holds. Never sent to another member.
     Follows(TicketName, MemberId),
     /// The previous installation of this member may still run this ticket without a quorum.
     RunsAlone(TicketName, MemberId),

@@ -17,9 +17,10 @@ pub struct Dependencies {
 /// What one ticket depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Needs {
-    /// The ticket is held only at the site that holds this one, starts after it, and is stopped before it.
+    /// The ticket's leader. The ticket is held only at the leader's site, starts after it, and stops before
+    /// it.
     pub with: Option<TicketName>,
-    /// The ticket starts only once these have started, at whichever sites.
+    /// The ticket starts only once these tickets have started, at any site.
     pub after: Vec<TicketName>,
 }
 
@@ -31,18 +32,18 @@ pub struct Cycle(pub Vec<TicketName>);
 struct Links {
     needs: Needs,
     followers: Vec<TicketName>,
-    /// Those that name this ticket with either key.
+    /// The tickets that name this one in `with` or `after`.
     dependents: Vec<TicketName>,
     depth: usize,
 }
 
 impl Needs {
-    /// The tickets of both keys.
+    /// The tickets named in `with` and `after`.
     pub fn all(&self) -> impl Iterator<Item = &TicketName> {
         self.with.iter().chain(&self.after)
     }
 
-    /// Whether the ticket depends on none.
+    /// Whether the ticket has no dependencies.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.with.is_none() && self.after.is_empty()
@@ -50,10 +51,10 @@ impl Needs {
 }
 
 impl Dependencies {
-    /// Takes time in proportion to the number of dependencies.
+    /// Builds the graph, in time proportional to the number of dependencies.
     ///
     /// # Errors
-    /// One cycle, if there are any.
+    /// One of the cycles, if there are any.
     pub fn new(tickets: impl IntoIterator<Item = (TicketName, Needs)>) -> Result<Self, Cycle> {
         let mut of: Table<TicketName, Links> = Table::new();
         for (ticket, needs) in tickets.into_iter().filter(|(_, needs)| !needs.is_empty()) {
@@ -70,7 +71,8 @@ impl Dependencies {
         Ok(dependencies)
     }
 
-    /// Kahn's algorithm: a ticket is taken once all that it needs are taken. What remains is in a cycle, or depends on one.
+    /// Kahn's algorithm: a ticket is processed after all of its dependencies. The remaining tickets are in a
+    /// cycle, or depend on one.
     fn measure_depths(&mut self) -> Result<(), Cycle> {
         let mut open: Table<TicketName, usize> =
             self.of.unordered().map(|(ticket, links)| (ticket.clone(), links.needs.all().count())).collect();
@@ -112,7 +114,7 @@ impl Dependencies {
         self.of.contains_key(ticket)
     }
 
-    /// What `ticket` depends on.
+    /// The dependencies of `ticket`.
     #[must_use]
     pub fn needs(&self, ticket: &TicketName) -> &Needs {
         const NONE: &Needs = &Needs { with: None, after: Vec::new() };
@@ -152,7 +154,7 @@ impl Dependencies {
         self.of.get(ticket).map_or(&[], |links| &links.dependents)
     }
 
-    /// How many tickets start one after the other before `ticket` can, at most.
+    /// The length of the longest chain of tickets that must start before `ticket`.
     #[must_use]
     pub fn depth(&self, ticket: &TicketName) -> usize {
         self.of.get(ticket).map_or(0, |links| links.depth)

@@ -1,4 +1,4 @@
-//! What a holder and an acceptor compare to know that they mean the same tickets at the same ballots.
+//! Digests that let members check that they have the same tickets at the same ballots.
 
 use core::hash::Hasher;
 
@@ -8,7 +8,7 @@ use sitegate_mutant::planted;
 use crate::ids::{Ballot, Nonce, TicketName};
 use crate::key::Key;
 
-/// The digest of a set: the sum of its entries' hashes, so that it follows every change at the cost of one hash.
+/// The digest of a set: the sum of its entries' hashes, so that each update costs one hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Digest(pub(crate) u128);
 
@@ -25,7 +25,8 @@ impl Digest {
     }
 }
 
-/// The hash of one supported ticket under the acceptor's nonce: no two processes agree by accident.
+/// The hash of one supported ticket. It is keyed by the acceptor's nonce, so that two processes never agree
+/// by accident.
 pub(crate) fn entry_hash(nonce: Nonce, ticket: &TicketName, ballot: Ballot) -> u128 {
     if planted!(DigestCountsChanges) {
         return 1;
@@ -37,8 +38,8 @@ pub(crate) fn entry_hash(nonce: Nonce, ticket: &TicketName, ballot: Ballot) -> u
     hasher.finish128().as_u128()
 }
 
-/// The hash of one register that is known to be chosen. Members of all versions compare it: it hashes bytes, and not how a type is laid
-/// out.
+/// The hash of one register that is known to be chosen. Members of all versions compare it, so it hashes
+/// explicit bytes instead of a type's layout.
 pub(crate) fn chosen_hash(key: &Key, ballot: Ballot) -> u128 {
     let mut hasher = SipHasher24::new();
     hasher.write_u64(ballot.round());

@@ -1,4 +1,4 @@
-//! What happens to a member, and what it wants done: the whole traffic across the seam.
+//! A member's inputs and outputs. The *shell* is the code around the protocol that does the I/O.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -15,44 +15,47 @@ use crate::order::{FenceEvent, Order};
 use crate::review::Reviews;
 use crate::settings::Settings;
 
-/// What happened.
+/// An input to the member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A peer said something.
+    /// A frame has arrived from a peer.
     Frame(ValidFrame),
-    /// A time that `next_timeout` named has come, or any other: early is harmless.
+    /// The time returned by `next_timeout` has come. An early tick is harmless.
     Tick,
-    /// An administrator wants something.
+    /// An administrator has given a command.
     Command(CommandId, Command, Caller),
-    /// Whoever gave the command no longer waits. What it wrote stays.
+    /// The command's client has stopped waiting. Anything that the command has written stays.
     Abandon(CommandId),
-    /// The check before acquiring has ended.
+    /// The `before-acquire` check has ended.
     Checked(TicketName, CheckId, CheckResult),
     /// The health check of a held ticket failed too often.
     Unhealthy(TicketName, Token),
-    /// The fence daemon said something.
+    /// An event from the fence daemon.
     Fence(FenceEvent),
-    /// This site's tests of itself have other results.
+    /// The results of this site's self-tests have changed.
     Reviewed(Arc<Reviews>),
-    /// What time of day it was when the boot clock began, as this machine's clock has it; said again when somebody sets that.
+    /// The wall-clock time at which the boot clock was zero. Sent again whenever the wall clock is set.
     Dated(Date),
-    /// The configuration was read again.
+    /// The configuration was reloaded.
     Reload(Arc<Settings>),
-    /// Whether this site is about to go down in order. While it is, it gives up its leased tickets and takes none, as on standby.
-    /// Nothing of that is stored or sent: the next process starts as a candidate, and the standby register is left to administrators.
+    /// Whether this site is about to shut down cleanly. Meanwhile it releases its leased tickets and acquires
+    /// none, as on standby. This is neither stored nor sent: the next process starts as a candidate, and only
+    /// administrators write the standby register.
     Departing(bool),
-    /// Begins or cancels a rehearsal of the loss of this tenure. Nothing of that is stored.
+    /// Begins or cancels a drill, which simulates the loss of this lease. Drills are not stored.
     Drill(TicketName, Token, bool),
-    /// The shell has seen that this machine was put back in time (a resumed snapshot): nothing in memory counts.
+    /// The shell has detected that this machine was resumed from a snapshot. No state in memory can be
+    /// trusted.
     Suspect,
-    /// A member has presented these members when it connected. Frames cannot bring them if it is unknown here, or this member is retired.
+    /// A peer presented this membership when it connected. Frames cannot deliver it if the peer is unknown
+    /// here, or if this member is retired.
     Membership(Arc<Membership>),
-    /// The time that `Member::next_pulse` has named has come, and a commit keeps the timers from running.
+    /// The time returned by `Member::next_pulse` has come, while a commit keeps the timers from running.
     Pulse,
 }
 
 impl Event {
-    /// Whether it may be handled while a commit is running: it writes nothing.
+    /// Whether the event writes nothing, and so may be handled during a commit.
     #[must_use]
     pub fn is_prompt(&self) -> bool {
         *self == Self::Pulse || matches!(self, Self::Frame(frame) if frame.is_prompt())
@@ -63,34 +66,34 @@ impl Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CheckId(pub u64);
 
-/// How a check before acquiring ended.
+/// The result of a `before-acquire` check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CheckResult {
-    /// The site could run it.
+    /// The site could run the ticket's service.
     Passed,
-    /// It could not.
+    /// The site could not run the ticket's service.
     Failed,
 }
 
-/// What the shell must do. All of it stands on a finished commit.
+/// The actions for the shell to carry out. The state that they depend on is already committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Effects {
-    /// One frame per peer and slice.
+    /// The frames to send: one per peer and slice of messages.
     pub frames: Vec<(MemberId, Frame)>,
-    /// For the fence daemon, in this order.
+    /// The orders for the fence daemon, in sequence.
     pub orders: Vec<Order>,
-    /// Checks to run before acquiring.
+    /// The `before-acquire` checks to run.
     pub checks: Vec<(TicketName, CheckId)>,
-    /// For those who gave commands.
+    /// The replies to commands.
     pub replies: Vec<(CommandId, Reply)>,
-    /// For the journal.
+    /// The entries for the journal.
     pub notes: Vec<Note>,
-    /// The process ends here.
+    /// Set if the process must exit.
     pub fatal: Option<Fatal>,
 }
-/// Ends the process: the shell commits what came with it, says why, and exits.
+/// A reason to exit. The shell commits the accompanying records, logs the reason, and exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fatal {
-    /// It must start again and look for witnesses.
+    /// The member must restart and recover from its peers.
     StartAgain,
 }

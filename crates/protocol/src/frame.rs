@@ -1,4 +1,4 @@
-//! One [`Frame`] carries everything for one peer of one loop turn. What comes from outside is checked here, once.
+//! A [`Frame`] carries one turn's messages to one peer. Incoming frames are validated here, once.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -17,51 +17,52 @@ use crate::settings::Settings;
 use crate::value::Value;
 use sitegate_types::Span;
 
-/// One message to one peer.
+/// A batch of messages to one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Frame {
-    /// Who speaks, and what it knows of the others.
+    /// The sender, and its knowledge of the other members.
     pub header: Header,
-    /// What it says.
+    /// The messages.
     pub bodies: Vec<Body>,
 }
 
-/// Who speaks.
+/// Identifies the sender of a frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Header {
-    /// The epoch of identities that the sender lives in.
+    /// The sender's epoch.
     pub epoch: Epoch,
     /// The sender.
     pub from: MemberId,
-    /// Its identity.
+    /// The sender's identity.
     pub identity: Identity,
-    /// Its life.
+    /// The sender's life.
     pub life: Life,
-    /// What it has committed.
+    /// The sender's commit count.
     pub lsn: Lsn,
-    /// The addressee's nonce as far as the sender knows: replies count only under the right one.
+    /// The addressee's nonce, as far as the sender knows it. A reply counts only if this is the receiver's
+    /// current nonce.
     pub to: Option<Nonce>,
     /// The newest life that the sender knows of every other member.
     pub known: Vec<(MemberId, Life)>,
 }
 
-/// A peer that breaks the protocol. The frame is dropped whole.
+/// A peer's violation of the protocol. The whole frame is dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Misbehaved {
-    /// The frame says another sender than its certificate.
+    /// The frame names a different sender than the certificate.
     WrongSender {
-        /// By the certificate.
+        /// The sender according to the certificate.
         authenticated: MemberId,
-        /// By the frame.
+        /// The sender according to the frame.
         claimed: MemberId,
     },
     /// The frame names a member that the formation does not have.
     UnknownMember(MemberId),
     /// A value in a register of another kind.
     WrongKind(Key),
-    /// A proposal at somebody else's ballot.
+    /// A proposal under another member's ballot.
     ForeignBallot(Ballot),
-    /// A round or a span that cannot be.
+    /// A round, duration or size is out of range.
     OutOfRange,
     /// A page whose entries are not in order, or not after the page before.
     Unsorted,
@@ -84,7 +85,8 @@ impl fmt::Display for Misbehaved {
 
 impl core::error::Error for Misbehaved {}
 
-/// A frame that has been checked: from its authenticated sender, in range, every value where it belongs.
+/// A validated frame: it is from its authenticated sender, its numbers are in range, and each value fits its
+/// register.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ValidFrame(Frame);
 
@@ -92,10 +94,10 @@ pub struct ValidFrame(Frame);
 const LEASE_MAX: Span = Span::from_secs(10 * 366 * 86_400);
 
 impl ValidFrame {
-    /// Checks `frame`, which came over a connection that the certificate of `authenticated` opened.
+    /// Validates `frame`, which arrived on a connection authenticated as `authenticated`.
     ///
     /// # Errors
-    /// What the peer did wrong.
+    /// The peer's violation.
     pub fn check(frame: Frame, authenticated: MemberId, settings: &Settings) -> Result<Self, Misbehaved> {
         let claimed = frame.header.from;
         if claimed != authenticated {
@@ -111,7 +113,7 @@ impl ValidFrame {
         Ok(Self(frame))
     }
 
-    /// What was checked.
+    /// The validated frame.
     #[must_use]
     pub const fn as_frame(&self) -> &Frame {
         &self.0
@@ -121,14 +123,14 @@ impl ValidFrame {
         (self.0.header, self.0.bodies)
     }
 
-    /// Whether everything in it may pass a running commit.
+    /// Whether all of the frame's messages may be handled during a commit.
     #[must_use]
     pub fn is_prompt(&self) -> bool {
         self.0.bodies.iter().all(Body::is_prompt)
     }
 }
 
-/// The settings, if the frame can name no other members than theirs.
+/// The settings, if the frame may name only their members.
 type Fixed<'a> = Option<&'a Settings>;
 
 fn check_body(body: &Body, from: MemberId, settings: Fixed<'_>) -> Result<(), Misbehaved> {
@@ -201,7 +203,7 @@ fn check_value(key: &Key, ballot: Ballot, value: &Value, settings: Fixed<'_>) ->
         Value::Configuration(revision) if revision.text.len() > Revision::TEXT_BYTES_MAX => {
             Err(Misbehaved::OutOfRange)
         }
-        // Whoever passes it on: nobody else has a say in it.
+        // Any member may forward a claim, but only its own site may make one.
         Value::Claim(_) if !matches!(key, Key::Claim(_, site) if ballot.is_of(*site)) => {
             Err(Misbehaved::ForeignBallot(ballot))
         }
@@ -250,7 +252,7 @@ fn check_own(ballot: Ballot, from: MemberId) -> Result<(), Misbehaved> {
     if ballot.is_of(from) { Ok(()) } else { Err(Misbehaved::ForeignBallot(ballot)) }
 }
 
-/// Far enough from the last round that whoever follows can go on.
+/// Rejects rounds so close to the maximum that later proposers could run out.
 fn check_round(ballot: Ballot) -> Result<(), Misbehaved> {
     if ballot.round() < Ballot::ROUND_MAX - Ballot::ROUND_LEAP { Ok(()) } else { Err(Misbehaved::OutOfRange) }
 }

@@ -1,4 +1,4 @@
-//! Who is who: members, their lives, ballots, tokens and ticket names.
+//! Identifiers: members, their lives, ballots, tokens and ticket names.
 
 use core::fmt;
 use core::num::NonZeroU8;
@@ -12,7 +12,7 @@ pub use sitegate_types::{Incarnation, Name as TicketName, Token};
 pub struct MemberId(NonZeroU8);
 
 impl MemberId {
-    /// The member with number `id`; `None` for 0, which is nobody.
+    /// The member with number `id`; `None` for 0.
     #[must_use]
     pub const fn new(id: u8) -> Option<Self> {
         match NonZeroU8::new(id) {
@@ -40,24 +40,26 @@ impl fmt::Debug for MemberId {
     }
 }
 
-/// What `init` made up for a member: a member that lost its disk comes back with another.
+/// The identity that `init` generates for a member. A member that has lost its disk returns with a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Identity(pub u128);
 
-/// Counts the changes of the set of identities; 0 at birth.
+/// Counts the changes to the set of identities; 0 after bootstrap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Epoch(pub u64);
 
-/// What one process made up at its start: two processes never share one, whatever their disks say.
+/// A random number that each process draws at its start, so that two processes differ even if they start from
+/// the same disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Nonce(pub u64);
 
-/// One life of a member: newer lives have larger incarnations; two lives of one incarnation are a rolled-back disk.
+/// One run of a member's daemon. Later lives have larger incarnations; two lives with the same incarnation
+/// reveal a rolled-back disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Life {
-    /// Which start of the member.
+    /// The member's start count.
     pub incarnation: Incarnation,
-    /// Which process.
+    /// The process's nonce.
     pub nonce: Nonce,
 }
 
@@ -65,17 +67,18 @@ pub struct Life {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lsn(pub u64);
 
-/// Names a cohort: tenures that their site renews as one. Counts from 1 in each process, and is never used again.
+/// Identifies a cohort: leases that their site renews together. Ids count from 1 in each process, and are not
+/// reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CohortId(pub u64);
 
-/// Orders the proposals for one register (Lamport, Paxos Made Simple, §2.2): by round, and where that is the same by the member that
-/// made it. One number, since there are many: the round stands in the upper 56 bits.
+/// Orders the proposals for one register (Lamport, Paxos Made Simple, §2.2): by round, then by proposer. To
+/// save memory it is a single number, with the round in the upper 56 bits.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Written", into = "Written")]
 pub struct Ballot(u64);
 
-/// A ballot as it stands in messages and on the disk.
+/// A ballot as encoded in messages and on disk.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Ballot")]
 struct Written {
@@ -84,30 +87,31 @@ struct Written {
 }
 
 impl Ballot {
-    /// Below every proposal.
+    /// The ballot below every proposal.
     pub const ZERO: Self = Self(0);
     /// A token has 56 bits for the round.
     pub const ROUND_MAX: u64 = (1 << 56) - 1;
-    /// How far above its own round an acceptor follows a proposer; a wild round could use up all there are.
+    /// How far above its own round an acceptor follows a proposer. Without a limit, a faulty proposer could
+    /// use up all rounds.
     pub const ROUND_LEAP: u64 = 1 << 40;
 
-    /// That of `member` in this round; 0 is nobody and stands only in bounds.
+    /// The ballot of `member` in `round`. Member 0 is used only for bounds.
     ///
     /// # Panics
-    /// Beyond [`Ballot::ROUND_MAX`].
+    /// If `round` exceeds [`Ballot::ROUND_MAX`].
     #[must_use]
     pub const fn new(round: u64, member: u8) -> Self {
         assert!(round <= Self::ROUND_MAX, "ballot rounds are used up");
         Self((round << 8) | member as u64)
     }
 
-    /// Compared first.
+    /// The ballot's round.
     #[must_use]
     pub const fn round(self) -> u64 {
         self.0 >> 8
     }
 
-    /// Whose it is.
+    /// The id of the ballot's proposer.
     #[must_use]
     pub const fn member(self) -> u8 {
         self.0.to_le_bytes()[0]
@@ -134,7 +138,8 @@ impl Ballot {
         self.member() == member.get()
     }
 
-    /// The least bound above every ballot of this round: nobody's, so no promise to anybody.
+    /// The least bound above every ballot of this round. It belongs to no member, so it is no promise to any
+    /// proposer.
     ///
     /// # Panics
     /// After 2^56 rounds.
@@ -143,13 +148,13 @@ impl Ballot {
         Self::new(self.round() + 1, 0)
     }
 
-    /// The token of the tenure that this ballot begins: the whole ballot in one number.
+    /// The token of the lease that this ballot begins: the whole ballot as one number.
     #[must_use]
     pub const fn token(self) -> Token {
         Token(self.0)
     }
 
-    /// The ballot that began the tenure with this token.
+    /// The ballot that began the lease with this token.
     #[must_use]
     pub const fn of(token: Token) -> Self {
         Self(token.0)
@@ -187,12 +192,13 @@ impl fmt::Debug for Ballot {
 }
 
 impl Epoch {
-    /// Above every life of a member that was readmitted before this epoch.
+    /// An incarnation above every life of a member that was readmitted before this epoch.
     pub(crate) const fn first_incarnation(self) -> Incarnation {
         Incarnation(self.0 << 32)
     }
 
-    /// The epoch in which the identity that lives `incarnation` was readmitted; 0 for a member's first identity.
+    /// The epoch in which the identity with this `incarnation` was readmitted; 0 for a member's first
+    /// identity.
     pub(crate) const fn of(incarnation: Incarnation) -> Self {
         Self(incarnation.0 >> 32)
     }

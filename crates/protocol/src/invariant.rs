@@ -1,5 +1,5 @@
-//! Invariants that one member can see, as functions; asserted in release where they matter. The numbers are those of
-//! docs/dev/protocol.md; what takes more than one member to see is checked by the simulator.
+//! The invariants that a single member can check. Some are asserted in release builds too. They are numbered
+//! as in docs/dev/protocol.md; the simulator checks those that span members.
 
 use crate::durable::Durable;
 use crate::ids::TicketName;
@@ -11,9 +11,9 @@ use crate::support::Support;
 /// A broken invariant: a bug, or a disk that cannot be trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// Its number, as in docs/dev/protocol.md.
+    /// The invariant's number in docs/dev/protocol.md.
     pub number: &'static str,
-    /// What was seen.
+    /// A description of the violation.
     pub what: alloc::string::String,
 }
 
@@ -23,14 +23,14 @@ impl core::fmt::Display for Broken {
     }
 }
 
-/// I5: neither what was promised nor what was accepted ever goes back.
+/// I5: neither the promised nor the accepted ballot ever decreases.
 ///
 /// # Errors
 /// If either does.
 pub fn never_regresses(before: &Durable, key: &Key, new: &Register) -> Result<(), Broken> {
     let accepted = |register: &Register| register.accepted().map(|accepted| accepted.ballot);
     match before.registers.get(key) {
-        // It was purged and opened again in one commit.
+        // The register was purged and created again in one commit.
         Some(old) if old.accepted().is_some() && new.accepted().is_none() => Ok(()),
         Some(old) if new.promised() < old.promised() || accepted(new) < accepted(old) => {
             Err(Broken { number: "I5", what: alloc::format!("{key:?} went from {old:?} to {new:?}") })
@@ -39,7 +39,7 @@ pub fn never_regresses(before: &Durable, key: &Key, new: &Register) -> Result<()
     }
 }
 
-/// I6: a member never supports a site for a ticket and has promised it to another.
+/// I6: a member never supports one site for a ticket that it has promised to another.
 ///
 /// # Errors
 /// If it does.

@@ -6,19 +6,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{MemberId, TicketName};
 
-/// Names one register. Ordered, so that all of them can be listed in pages.
+/// Names one register. Keys are ordered, so that registers can be listed in pages.
 #[derive(Clone, Debug, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(clippy::derived_hash_with_manual_eq, reason = "it means what the derived one would")]
 pub enum Key {
-    /// Who holds a ticket.
+    /// A ticket's holder.
     Ownership(TicketName),
-    /// What the administrators want for a ticket.
+    /// A ticket's desired state.
     Intent(TicketName),
     /// Whether a site is on standby.
     Standby(MemberId),
-    /// Who the members are, and which identities they have.
+    /// The members and their identities.
     Identities,
-    /// What is said about a ticket at a site.
+    /// A ticket's attributes at a site.
     Attributes(TicketName, MemberId),
     /// Whether a site holds a manual ticket. That site is its only voter.
     Claim(TicketName, MemberId),
@@ -26,7 +26,7 @@ pub enum Key {
     Configuration(u8),
 }
 
-/// The derived one is a call and a jump table, many times for each message.
+/// The derived implementation costs a call and a jump table, many times per message.
 impl PartialEq for Key {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
@@ -53,12 +53,13 @@ impl Key {
         }
     }
 
-    /// Whether it holds what administrators want.
+    /// Whether the register holds desired state, which administrators write.
     pub(crate) const fn is_wish(&self) -> bool {
         matches!(self, Self::Intent(_) | Self::Standby(_) | Self::Attributes(..))
     }
 
-    /// The registers that a proposer has to look at too: an acceptor reports them to `proposer` with its promise.
+    /// The other registers that a proposer needs to know. An acceptor reports them to `proposer` with its
+    /// promise.
     pub(crate) fn related(&self, proposer: MemberId) -> impl Iterator<Item = Self> {
         let related = match self {
             Self::Ownership(ticket) => {

@@ -1,18 +1,23 @@
-//! The sitegate protocol: who holds each ticket, agreed by a majority, leased, and fenced before anybody else holds.
+//! The sitegate protocol: a majority agrees on each ticket's holder, which holds a lease and is fenced before
+//! another site takes over.
 //!
-//! One state machine, [`Member`], without I/O, clocks, threads or randomness. Its owner passes in time and [`Event`]s
-//! and gets back a [`Step`]; steps are gathered in a [`Turn`], committed to a [`Store`], and only then give out
-//! [`Effects`]. The same code runs in the daemons, the simulator and the explorer.
+//! It is one state machine, [`Member`], without I/O, clocks, threads or randomness. The caller passes in the
+//! time and [`Event`]s, and gets back a [`Step`]. Steps are collected in a [`Turn`], which releases its
+//! [`Effects`] only after it is committed to a [`Store`]. The same code runs in the daemons, the simulator
+//! and the explorer.
 //!
-//! Each ticket has two registers, *ownership* and *intent*, in the manner of CASPaxos: on every member a promised
-//! ballot and an accepted value, no log, no leader. On top of ownership lies a lease. Its holder counts from when it
-//! **sent** what a majority answered; acceptors count from when they **received** it and wait longer, so that the
-//! holder has stopped, and fenced, before a majority can agree on anybody else. Why that is enough, under loss, delay,
-//! duplication, reordering, crashes and clocks that are off by ρ, is proved in `docs/dev/protocol.md`.
+//! Each ticket has two registers, *ownership* and *intent* (the desired state), as in CASPaxos: every member
+//! keeps a promised ballot and an accepted value, and there is no log and no leader. Ownership carries a
+//! lease. The holder counts it from when it **sent** a message that a majority answered. Acceptors count from
+//! when they **received** that message, and wait longer. So the holder has stopped and fenced before a
+//! majority can choose another site. `docs/dev/protocol.md` proves this under loss, delay, duplication,
+//! reordering, crashes and a clock drift of ρ.
 //!
-//! Where to look: [`Register`] is the acceptor in forty lines; [`Rules`] decides where a ticket runs;
-//! `member.rs` hands each event to the parts that it
-//! concerns. Those lie under `member/` by subject: `consensus`, `leases`, `membership`, `manual` and `commands`.
+//! The code calls a site's lease on a ticket under one token a *tenure*, and one run of a daemon a *life*.
+//!
+//! Start with [`Register`], which is the Paxos acceptor, and [`Rules`], which decides where a ticket runs.
+//! `member.rs` dispatches each event to the parts under `member/`: `consensus`, `leases`, `membership`,
+//! `manual` and `commands`.
 
 #![no_std]
 #![forbid(unsafe_code)]

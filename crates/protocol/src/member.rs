@@ -1,4 +1,4 @@
-//! The member: all of the protocol behind `handle`.
+//! The member: the protocol's state machine, driven through [`Member::handle`].
 
 mod commands;
 mod conditions;
@@ -83,24 +83,24 @@ use crate::touched::Touched;
 use crate::value::Value;
 use crate::view::{LeaseView, TicketView, View};
 
-/// Requests of one ticket that wait here; one a member and command is enough.
+/// How many `Settle` requests may wait per ticket. One per member and command is enough.
 const WAITERS_MAX: usize = 64;
 
-/// Questions that wait for one check; one a member is enough.
+/// How many `Willing` requests may wait for one check. One per member is enough.
 const ASKERS_MAX: usize = 32;
 
-/// One member of the formation: a site or an arbitrator. It hands each event to the parts that it concerns; each of them owns its
-/// state, and is handed the context that all share.
+/// One member of the formation: a site or an arbitrator. It dispatches each event to its parts, which own
+/// their state and share a context.
 ///
 /// # Contract
 ///
-/// - `handle` is called with both clocks read *after* the event was received, one event at a time, and never with
-///   clocks that went back.
-/// - Every [`Step`] goes into a [`crate::Turn`], in order; a turn is committed before its effects are done, and one
-///   commit runs at a time. While it runs, events for which [`Member::is_prompt`] holds may still be handled; a step
-///   of theirs that has nothing to commit need not wait.
-/// - After each call `next_timeout` says when to send [`Event::Tick`] at the latest.
-/// - A store that fails, or [`crate::event::Fatal`], ends the process.
+/// - The caller passes one event at a time to `handle`, with both clocks read *after* the event arrived.
+///   Clocks never go back.
+/// - Every [`Step`] goes into a [`crate::Turn`], in order. A turn is committed before its effects are carried
+///   out, and one commit runs at a time. During a commit, events for which [`Member::is_prompt`] holds may
+///   still be handled, and their steps need not wait unless they write.
+/// - After each call, `next_timeout` returns the latest time for the next [`Event::Tick`].
+/// - A failure of the store, or [`crate::event::Fatal`], ends the process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
     cx: Context,
@@ -116,26 +116,26 @@ pub struct Member {
     carry_over: CarryOver,
 }
 
-/// By how many incarnations a life is later that knows its disk to be an older one. The newer disk may be somewhere, and be started again and
-/// again: wherever somebody hears of both, the one that has recovered counts.
+/// How many incarnations a member skips when it knows that its disk is stale. The newer disk may still exist
+/// and be started many times; any peer that sees both must prefer the life that has recovered.
 const RECOVERY: u64 = 1_000_000;
 
-/// How a process begins.
+/// The inputs that a process starts with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Start {
-    /// Made up anew by every process.
+    /// Drawn at random by every process.
     pub nonce: Nonce,
-    /// For spreading retries.
+    /// The seed for the jitter of retries.
     pub seed: u64,
-    /// What the store has committed.
+    /// The store's commit count.
     pub lsn: Lsn,
-    /// Whether it is certain that the disk has all that was ever committed: same boot, no older than what the last
-    /// process saw committed.
+    /// Whether the disk certainly has every commit: the host has not rebooted, and the store is no older than
+    /// the last process saw it.
     pub proven: bool,
 }
 
 impl Member {
-    /// Starts a member from what its store holds.
+    /// Starts a member from its stored state.
     pub fn start(
         settings: impl Into<Arc<Settings>>,
         durable: Durable,
@@ -192,7 +192,7 @@ impl Member {
             peer.life = if id == me { Some(cx.life) } else { known };
             peer.mirror = (id == me).then(|| Mirror::new(cx.life.nonce));
         }
-        // How long a rest had lasted is not known: it begins anew.
+        // The time that a rest had already lasted is not stored, so it starts over.
         for ticket in cx.memory.durable().resting.keys() {
             self.tickets.or_default(ticket).resting = Some(now);
         }
@@ -246,7 +246,7 @@ impl Member {
             Event::Suspect => recovery::on_suspicion(&mut self.cx),
             Event::Membership(membership) => self.on_epoch(now, Ballot::ZERO, &Value::Membership(membership)),
         }
-        // What timers lead to may rest on a commit that still runs: a prompt event runs none.
+        // A prompt event runs no timers, because their effects may depend on the running commit.
         self.settle_down(now, !prompt);
         if self.cx.out.orders_deadlines() {
             self.fence.ordered(now);
@@ -265,7 +265,7 @@ impl Member {
         self.drive_all(now);
     }
 
-    /// From here on parts remember which tickets they have changed.
+    /// Makes the parts start a new record of the tickets that they change.
     fn begin_event(&mut self) {
         self.cx.memory.touched.begin_event();
         self.proposer.touched.begin_event();
@@ -280,23 +280,25 @@ impl Member {
         self.cx.timers.next()
     }
 
-    /// When to send [`Event::Pulse`] if a commit still runs: a holder that is alone must outlast a disk that hangs.
+    /// When to send [`Event::Pulse`] if a commit is still running. A lone holder must outlast a hung disk.
     #[must_use]
     pub fn next_pulse(&self) -> Timeouts {
         let pulse = self.cx.pulse.filter(|_| !self.cx.is_over());
         Timeouts { boot: pulse.map(|last| last.boot.plus(self.heartbeats.period())), raw: None }
     }
 
-    /// Whether `event` may be handled while a commit runs. A holder that is alone has to learn that its deadlines were taken.
+    /// Whether `event` may be handled during a commit. That includes the fence daemon's confirmations of a
+    /// lone holder's deadlines.
     #[must_use]
     pub fn is_prompt(&self, event: &Event) -> bool {
         event.is_prompt()
             || (self.cx.pulse.is_some() && matches!(event, Event::Fence(FenceEvent::Extended { .. })))
     }
 
-    /// Runs what is due, and what this member says to itself, until nothing is left or a slice of timers has run. The others stay due.
+    /// Delivers this member's messages to itself and runs due timers, until none are left or one slice of
+    /// timers has run. Further timers stay due.
     fn settle_down(&mut self, now: Now, timers: bool) {
-        /// Whatever is due still after so many passes waits for the next event, which may bring news.
+        /// Work that is still due after this many passes waits for the next event.
         const PASSES_MAX: usize = 16;
         let (me, mut left) = (self.cx.me(), if timers { SLICE } else { 0 });
         for _ in 0..PASSES_MAX {
@@ -516,7 +518,7 @@ impl Member {
         }
     }
 
-    /// A site has said what became of an errand.
+    /// Handles a site's reply to a relayed command for a manual ticket.
     fn on_entrusted(&mut self, now: Now, from: MemberId, id: RequestId, reply: Reply) {
         if let Some((id, command, caller)) = self.relay.on_entrusted(&mut self.cx, now, from, id, reply) {
             self.on_quorum_command(now, id, command, caller);
@@ -580,7 +582,7 @@ impl Member {
                 let ownership = promises.found_related(&self.cx, &Key::Ownership(ticket.clone()));
                 self.commands.attributes(&mut self.cx, round.aim, found, &ownership)
             }
-            // There are no rounds about what a site says for itself.
+            // A claim has a single voter, and so no rounds.
             Key::Claim(..) => None,
             Key::Identities => self.next_members(round.aim, &found),
             Key::Configuration(_) => {
@@ -600,7 +602,7 @@ impl Member {
         if self.site().0.completes_wish(now, ticket, round, known) {
             return None;
         }
-        // Chosen wishes that the quorum knows and this site does not.
+        // Learn the chosen desired state that the quorum has and this site lacks.
         let me = self.cx.me();
         let said = (&known.attributes, Key::Attributes(ticket.clone(), me));
         for (wish, key) in known.wishes(ticket, me).into_iter().chain([said]) {
@@ -638,7 +640,7 @@ impl Member {
         let outsiders = proposed.map(|value| identity::replaced_by(&self.cx, value)).unwrap_or_default();
         let Some(choice) = self.proposer.take_chosen(&mut self.cx, key, &outsiders) else { return };
         self.cx.memory.mark_chosen(key, choice.ballot);
-        // A tenure is announced once the fence daemon is armed for it.
+        // This site announces its own lease only once the fence daemon is armed for it.
         let held = choice.value.ownership().and_then(Ownership::held);
         let own_tenure = held.is_some_and(|t| t.site == self.cx.me());
         if !own_tenure {
@@ -651,9 +653,12 @@ impl Member {
         }
     }
 
-    /// Somebody has promised a higher ballot than the one with which this site has just got its ticket: a candidate that parks at
-    /// the others. It supports nothing at that ballot, so that the ticket would hang on fewer for as long as the candidate
-    /// tries. The next proposal wins it over, if it is above.
+    /// Regains the support of a member that has promised a higher ballot than the one with which this site
+    /// just acquired the ticket.
+    ///
+    /// That member is a candidate whose Prepare the others have parked. It supports no lease meanwhile, so
+    /// this lease would rest on fewer members for as long as the candidate tries. A proposal at a higher
+    /// ballot wins it back.
     fn win_over(&mut self, now: Now, ticket: &TicketName, seen: Ballot) {
         self.proposer.outbid(&self.cx, now, &Key::Ownership(ticket.clone()), seen);
         self.ownership_round_ended(now, ticket);
@@ -680,7 +685,7 @@ impl Member {
         }
     }
 
-    /// One that refuses what has been chosen without it.
+    /// Handles a Nack for a value that has already been chosen without its sender.
     fn late_nack(&mut self, now: Now, key: &Key, ballot: Ballot, promised: Ballot) {
         let Key::Ownership(ticket) = key else { return };
         let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
@@ -715,12 +720,12 @@ impl Member {
         self.round_ended(now, key);
     }
 
-    /// A round of this member has ended without a choice of its own.
+    /// Handles the end of a round in which this member's value was not chosen.
     fn round_ended(&mut self, now: Now, key: &Key) {
         if let Key::Ownership(ticket) = key {
             return self.ownership_round_ended(now, ticket);
         }
-        // Looks again at what needs the register, once lost rounds allow another.
+        // Retry whatever needs the register, once the back-off allows another round.
         let at = self.proposer.contended_until(&self.cx, key).max(now.boot);
         self.commands.look_at(&mut self.cx, at);
         if self.cx.is_site() {
@@ -731,7 +736,7 @@ impl Member {
         }
     }
 
-    /// The guard of `ticket` may have ended, or been lifted.
+    /// Answers the parked Prepares for `ticket` if its guard has ended or been lifted.
     fn answer_parked(&mut self, now: Now, ticket: &TicketName) {
         if let Some(candidate) = self.acceptor.answer_parked(&mut self.cx, now, ticket) {
             self.proposer.give_way(&self.cx, now, &Key::Ownership(ticket.clone()), candidate);
@@ -769,14 +774,14 @@ impl Member {
         }
     }
 
-    /// Takes over a value that a quorum of promises has shown to be chosen.
+    /// Learns a value that a quorum of promises has shown to be chosen.
     fn learn_found(&mut self, now: Now, key: &Key, ballot: Ballot, value: &Value) {
         if self.cx.memory.accepted(key).is_none_or(|a| a.ballot <= ballot) {
             self.on_chosen(now, key, ballot, value);
         }
     }
 
-    /// News about a register: acts on it.
+    /// Acts on a newly chosen value.
     fn value_chosen(&mut self, now: Now, key: &Key, value: &Value) {
         match (key, value) {
             (Key::Intent(ticket), Value::Intent(intent)) => {
@@ -799,7 +804,7 @@ impl Member {
         self.commands.soon(&mut self.cx, now);
     }
 
-    /// After a register has a new accepted value: parked candidates may go on, and this site may have to act.
+    /// Reacts to a newly accepted value: parked candidates may proceed, and this site may have to act.
     fn look_again(&mut self, now: Now, key: &Key, proposer: Option<MemberId>) {
         let me = self.cx.me();
         if let Some(ticket) = key.ticket() {
@@ -816,7 +821,8 @@ impl Member {
 
     // Leases: this site's tickets.
 
-    /// This site, and the tickets that it may look at one at a time. It knows nothing of related tickets, so it can only take in news.
+    /// Borrows this site's logic and its tickets. The result lacks the state of related tickets, so it may
+    /// only record events, not decide.
     fn site(&mut self) -> (Site<'_>, &mut Locals) {
         let site = Site {
             cx: &mut self.cx,
@@ -829,21 +835,21 @@ impl Member {
         (site, &mut self.tickets)
     }
 
-    /// This site as it decides about `ticket`, and what it keeps about that.
+    /// Borrows this site's logic for deciding about `ticket`, and its local state for that ticket.
     fn site_of(&mut self, now: Now, ticket: &TicketName) -> (Site<'_>, &mut Local) {
         let related = Related::of(&self.cx, &mut self.tickets, now, ticket);
         let (site, tickets) = self.site();
         (Site { related, ..site }, tickets.or_default(ticket))
     }
 
-    /// This site as it treats manual tickets, and the tickets that it may look at one at a time.
+    /// Borrows this site's logic for manual tickets, and its tickets.
     fn manual_site(&mut self) -> (ManualSite<'_>, &mut Locals) {
         let site =
             ManualSite { cx: &mut self.cx, proposer: &mut self.proposer, fence_up: self.fence.is_up() };
         (site, &mut self.tickets)
     }
 
-    /// The parts that renew this site's leases.
+    /// Borrows the parts that renew this site's leases.
     fn renewer(&mut self) -> Renewer<'_> {
         Renewer {
             cx: &mut self.cx,
@@ -876,7 +882,8 @@ impl Member {
         self.drive_each(now, &self.cx.known_tickets());
     }
 
-    /// More than a slice are left to the timers, which run a slice at a time.
+    /// Drives `tickets`. If there are more than one slice, they are left to the timers, which run a slice at
+    /// a time.
     fn drive_each(&mut self, now: Now, tickets: &[TicketName]) {
         for ticket in tickets {
             if tickets.len() <= SLICE || !self.can_wait(ticket) {
@@ -887,7 +894,8 @@ impl Member {
         }
     }
 
-    /// Not where a command or a vote could begin a tenure before what the fence daemon has reported is taken up.
+    /// Whether driving `ticket` may be deferred. It may not if a command or vote could begin a lease before
+    /// the fence daemon's report is processed.
     fn can_wait(&self, ticket: &TicketName) -> bool {
         let local = self.tickets.get(ticket);
         let is_reported = local.is_some_and(|local| local.report.is_some());
@@ -895,7 +903,7 @@ impl Member {
             || (is_reported && self.proposer.round_for(ticket).is_some()))
     }
 
-    /// Does whatever is to be done about `ticket` now, and sets the timer for the next look. Idempotent.
+    /// Takes every action that is due for `ticket`, and sets its next timer. Idempotent.
     fn drive(&mut self, now: Now, ticket: &TicketName) {
         if !self.cx.votes() || !self.cx.is_site() {
             return;
@@ -914,7 +922,7 @@ impl Member {
         self.silences.watch(&mut self.cx, &self.acceptor, ticket, soonest.silence);
     }
 
-    /// A site may have been silent for long: whatever waits for that is looked at.
+    /// Drives the tickets that waited for `site` to be silent this long.
     fn on_silence_timer(&mut self, now: Now, site: MemberId) {
         let silent = now.boot.since(silence::last_heartbeat(&self.acceptor, site));
         let due = self.silences.take_due(site, silent);
@@ -948,7 +956,7 @@ impl Member {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// Ownership is chosen by a round of this site.
+    /// Handles an ownership value that this site's own round has chosen.
     fn ownership_chosen(
         &mut self,
         now: Now,
@@ -971,7 +979,7 @@ impl Member {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// A round about ownership has ended without a choice.
+    /// Handles the end of an ownership round that chose nothing.
     fn ownership_round_ended(&mut self, now: Now, ticket: &TicketName) {
         if let Some(tenure) = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut()) {
             tenure.interrupt();
@@ -979,7 +987,7 @@ impl Member {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// Somebody waits for an ownership round that begins after now.
+    /// Queues a request for an ownership round that begins after now.
     fn on_settle(&mut self, now: Now, from: MemberId, nonce: Nonce, ticket: &TicketName, id: RequestId) {
         if !self.cx.is_site() || !self.cx.knows_ticket(ticket) {
             return;
@@ -997,7 +1005,7 @@ impl Member {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// Another member wants to know whether this site would take the ticket: its check must pass.
+    /// Queues another member's question whether this site would take the ticket. A yes needs a passed check.
     fn on_willing(&mut self, now: Now, from: MemberId, nonce: Nonce, ticket: &TicketName, id: RequestId) {
         if !self.cx.is_site() || !self.cx.knows_ticket(ticket) {
             let refusal = Some(Refusal::NotConfigured);
@@ -1011,7 +1019,8 @@ impl Member {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// A site has said whether it would take a ticket: to an ill holder, to one that would give it back, or to a command.
+    /// Handles a site's answer to `Willing`. The question came from an unhealthy holder, a failback, or a
+    /// command.
     fn on_willingness(
         &mut self,
         now: Now,
@@ -1096,7 +1105,7 @@ impl Member {
         }
     }
 
-    /// A manual ticket has no deadline that would end it.
+    /// Fences whatever is still armed at a retired member. A manual ticket has no deadline that would end it.
     fn on_fence_when_retired(&mut self, event: FenceEvent) {
         let FenceEvent::Up(reports) = event else { return };
         self.fence.set_up(true);
@@ -1107,7 +1116,7 @@ impl Member {
         }
     }
 
-    /// `ticket` has not stopped, which fails a drill of it or of a ticket that it follows.
+    /// Fails any drill of `ticket` or of its leaders, because `ticket` has not stopped.
     fn fail_drills(&mut self, now: Now, ticket: &TicketName) {
         let leaders: Vec<TicketName> = self.cx.settings.dependencies.leaders(ticket).cloned().collect();
         for name in leaders.iter().chain([ticket]) {
@@ -1117,7 +1126,7 @@ impl Member {
         }
     }
 
-    /// A connection to the fence daemon: what it knows against what this process believes.
+    /// Reconciles this process's state with the fence daemon's after a new connection.
     fn on_fence_up(&mut self, now: Now, reports: Vec<FenceReport>) {
         self.fence.set_up(true);
         for report in reports {
@@ -1153,7 +1162,7 @@ impl Member {
         self.drive(now, ticket);
     }
 
-    /// Tells the others of a tenure once its fence daemon is armed.
+    /// Announces a lease to the other members once the fence daemon is armed for it.
     fn announce_tenure(&mut self, ticket: &TicketName) {
         let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
         if tenure.is_some_and(|tenure| tenure.countdown.is_armed()) {
@@ -1163,7 +1172,7 @@ impl Member {
 
     // Manual tickets.
 
-    /// Somebody wants this site to take a manual ticket or to give it up.
+    /// Handles a request to take or release a manual ticket.
     fn on_entrust(
         &mut self,
         now: Now,
@@ -1181,7 +1190,7 @@ impl Member {
         site.on_entrust(now, ticket, tickets.or_default(ticket), caller, errand, turn);
     }
 
-    /// What the fence daemon says of one ticket; whether that is a manual one.
+    /// Handles a fence event if it concerns a manual ticket. Returns whether it did.
     fn on_manual_fence(&mut self, now: Now, event: &FenceEvent) -> bool {
         let (FenceEvent::Armed(Arming { resource: ticket, .. })
         | FenceEvent::Ready(Arming { resource: ticket, .. })
@@ -1200,7 +1209,8 @@ impl Member {
         is_manual
     }
 
-    /// Another site asks whether this one holds a manual ticket. Whether it is one here, too.
+    /// Answers another site's question whether this site holds a manual ticket. Returns false if the ticket
+    /// is not manual here.
     fn answer_manual(&mut self, from: MemberId, nonce: Nonce, ticket: &TicketName, id: RequestId) -> bool {
         let is_manual = claims::is_manual_here(&self.cx, ticket, self.tickets.get(ticket));
         if is_manual {
@@ -1210,7 +1220,8 @@ impl Member {
         is_manual
     }
 
-    /// Another site has said whether it holds a manual ticket. Whether that was asked for.
+    /// Handles another site's answer whether it holds a manual ticket. Returns false if this site had not
+    /// asked.
     fn told_manual(
         &mut self,
         now: Now,
@@ -1291,7 +1302,7 @@ impl Member {
         }
     }
 
-    /// The members of the formation, as somebody who lives in it says.
+    /// Handles a peer's announcement of the formation's members.
     fn on_epoch(&mut self, now: Now, ballot: Ballot, value: &Value) {
         let Some(identities) = value.identities().filter(|_| self.cx.standing != Standing::Retired) else {
             return;
@@ -1309,7 +1320,8 @@ impl Member {
             _ => {}
         }
         let (first, was_site) = (before.is_none(), cx.is_site());
-        // An epoch after bootstrap may have replaced this very member: its empty disk says nothing of what its name voted.
+        // An epoch after bootstrap may have replaced this member. Its empty disk then lacks the votes cast
+        // under its id.
         let was_out = cx.standing == Standing::Quarantined || (first && identities.epoch > Epoch(0));
         let has_voted =
             membership.is_none_or(|all| all.members.get(&me).is_some_and(|entry| entry.readmitted));
@@ -1324,7 +1336,7 @@ impl Member {
             return self.retire();
         }
         if !mine {
-            // Replaced: whatever this process holds, its votes count no more.
+            // This identity was replaced: its votes no longer count, whatever it holds.
             self.cx.note(Note::Quarantined);
             return self.cx.start_again();
         }
@@ -1334,8 +1346,8 @@ impl Member {
         if first && !was_out && planted!(DiskBeforeBirth) {
             return self.begin_voting(now);
         }
-        // Others live in it already: this disk may be one from before its bootstrap, and the member have voted since. A recovery
-        // that is under way needs the witnesses of the new epoch.
+        // The formation already exists, so this disk may predate a bootstrap after which the member has
+        // voted. A recovery that is already running needs answers from the new epoch's members.
         if was_out || first || (membership.is_some() && matches!(self.cx.standing, Standing::Recovering(_))) {
             recovery::begin(&mut self.cx, now);
         }
@@ -1349,7 +1361,8 @@ impl Member {
         self.commands.soon(&mut self.cx, now);
     }
 
-    /// Stores the members, and takes quorums from them. A member that `joins` has nothing on its disk that it could trust.
+    /// Stores the membership, from which quorums are now computed. A member that `joins` cannot trust
+    /// anything on its disk.
     fn adopt_membership(&mut self, membership: &Arc<Membership>, joins: bool) {
         let cx = &mut self.cx;
         let gone: Vec<MemberId> =
@@ -1370,11 +1383,13 @@ impl Member {
         }
         cx.peers.set_members(membership.members.keys().copied());
         cx.note(Note::Membership(Arc::clone(membership)));
-        // Whose claims and attributes are shown, and whether this is a site, may have changed.
+        // The views may have changed: whose claims and attributes they show, and whether this member is a
+        // site.
         cx.known_tickets().iter().for_each(|ticket| self.tickets.touched.add(ticket));
     }
 
-    /// This member was removed: it fences whatever it may run, and takes no further part.
+    /// Retires this member after its removal: it fences whatever it may be running, and takes no further
+    /// part.
     fn retire(&mut self) {
         self.cx.standing = Standing::Retired;
         self.cx.note(Note::Retired);
@@ -1401,7 +1416,7 @@ impl Member {
                 self.cx.forget_life(member);
             }
         }
-        // Votes of the older epoch are void: every open request is sent again.
+        // Votes of the older epoch are void, so every open round starts over.
         for key in self.proposer.end_all(&mut self.cx) {
             match &key {
                 Key::Ownership(ticket) => self.ownership_round_ended(now, ticket),
@@ -1421,7 +1436,7 @@ impl Member {
     fn drive_changes(&mut self, now: Now) {
         let Some(survivors) = self.changes.drive(&mut self.cx, &mut self.proposer, now) else { return };
         if !self.cx.votes() {
-            // The operator vouches for this disk: nobody is left who could correct it.
+            // The operator vouches for this disk, since no member is left that could correct it.
             self.cx.write_own(|own| own.duty = Duty::Look);
         }
         self.on_epoch(now, Ballot::ZERO, &Value::Membership(Arc::new(survivors)));
@@ -1433,7 +1448,7 @@ impl Member {
         self.cx.reply(from, nonce, Body::Surveyed { asked, report: Box::new(report) });
     }
 
-    /// This member has begun to vote, or a new epoch has begun.
+    /// Resumes changes of members after this member has begun to vote, or a new epoch has begun.
     fn resume_changes(&mut self, now: Now) {
         self.carry_over = CarryOver::begin(&mut self.cx, now);
         self.changes.begin_epoch(&mut self.cx, now);
@@ -1447,7 +1462,8 @@ impl Member {
         }
     }
 
-    /// What a round about the members proposes. A value for the next epoch that may be chosen comes first.
+    /// The value to propose for the members. An unfinished value for the next epoch takes precedence, since
+    /// it may be chosen.
     fn next_members(&mut self, aim: Aim, found: &Found) -> Option<Value> {
         let found = found.accepted.as_ref().map(|accepted| &accepted.value);
         match (found.filter(|value| self.cx.is_next_epoch(value)), aim) {
@@ -1458,9 +1474,9 @@ impl Member {
         }
     }
 
-    // What turns need to know.
+    // The interface for turns.
 
-    /// Everything up to step `serial` is durable, as the store's commit `lsn`, since about `now`.
+    /// Notes that all steps up to `serial` became durable at about `now`, as the store's commit `lsn`.
     pub(crate) fn committed(&mut self, serial: u64, lsn: Lsn, now: Now) {
         self.cx.memory.committed(serial, lsn);
         self.acceptor.committed(serial);
@@ -1490,7 +1506,7 @@ impl Member {
 
     // Status.
 
-    /// What this member can say of itself. Costs the same however many tickets there are.
+    /// The member's status. Its cost does not depend on the number of tickets.
     #[must_use]
     pub fn view(&self) -> View {
         let standby = self.cx.settings.sites().map(|site| (site, self.cx.standby_mode(site))).collect();
@@ -1520,20 +1536,20 @@ impl Member {
         }
     }
 
-    /// All tickets that are configured here or were ever heard of.
+    /// All tickets that are configured here or have a register.
     #[must_use]
     pub fn tickets(&self) -> Vec<TicketName> {
         self.cx.known_tickets()
     }
 
-    /// The tickets of which the last event may have changed the view; some more than once.
+    /// The tickets whose view the last event may have changed. A ticket may appear more than once.
     pub fn changed(&self) -> impl Iterator<Item = &TicketName> {
         let parts =
             [&self.cx.memory.touched, &self.proposer.touched, &self.acceptor.touched, &self.tickets.touched];
         parts.into_iter().chain([&self.acceptor.support().touched]).flat_map(Touched::one_by_one)
     }
 
-    /// What this member can say of one ticket.
+    /// The status of one ticket.
     #[must_use]
     pub fn ticket_view(&self, ticket: &TicketName) -> TicketView {
         if self.cx.settings.is_manual(ticket) {
@@ -1553,34 +1569,36 @@ impl Member {
         }
     }
 
-    /// A ticket that the host of `site` may run however long it is silent, and that therefore stands in the way of a readmission.
+    /// A ticket that the host of `site` may be running however long it is silent. Such a ticket blocks a
+    /// readmission.
     #[must_use]
     pub fn outlasting_silence(&self, site: MemberId) -> Option<TicketName> {
         lost_hosts::ticket_at(&self.cx, site)
     }
 
-    /// The tenure of `ticket` that this member guards or guarded last, and when it was renewed last: what its guard counts
-    /// from. For the journal.
+    /// For the journal: the token of the lease of `ticket` that this member guards or guarded last, and the
+    /// time of its last renewal.
     #[must_use]
     pub fn last_renewal(&self, ticket: &TicketName) -> Option<(Token, Now)> {
         self.acceptor.last_renewal(ticket)
     }
 
-    /// When the newest heartbeat or ping left that a majority has answered, and how often they leave. For the journal.
+    /// For the journal: when the newest heartbeat or ping that a majority has answered was sent, and the
+    /// heartbeat period.
     #[must_use]
     pub fn last_quorum(&self) -> Option<(Boot, Span)> {
         Some((heartbeats::majority_answered(&self.cx)?.boot, self.heartbeats.period()))
     }
 
-    // What the checkers of invariants read. The protocol itself uses none of it.
+    // Accessors for the invariant checkers. The protocol itself uses none of them.
 
-    /// The settings that it works with.
+    /// The settings in force.
     #[must_use]
     pub const fn settings(&self) -> &Arc<Settings> {
         &self.cx.settings
     }
 
-    /// The life of this very process.
+    /// The life of this process.
     #[must_use]
     pub const fn life(&self) -> Life {
         self.cx.life
@@ -1592,49 +1610,52 @@ impl Member {
         self.cx.peers.life_of(member)
     }
 
-    /// Whether it votes.
+    /// Whether this member votes.
     #[must_use]
     pub const fn is_voting(&self) -> bool {
         self.cx.votes()
     }
 
-    /// The formation that it lives in.
+    /// The identities of the formation that this member belongs to.
     #[must_use]
     pub const fn formation(&self) -> Option<&Identities> {
         self.cx.memory.own().formation.as_ref()
     }
 
-    /// The members of its epoch, if they have changed since bootstrap.
+    /// The members of the current epoch, if they have changed since bootstrap.
     #[must_use]
     pub fn membership(&self) -> Option<&Membership> {
         self.cx.memory.durable().membership.as_deref()
     }
 
-    /// A register as it stands in memory; what is on the disk may be older.
+    /// A register in memory. Its copy on disk may be older.
     #[must_use]
     pub fn register_of(&self, key: &Key) -> Option<&Register> {
         self.cx.memory.register(key)
     }
 
-    /// The tickets of which the last event may have changed what this site does: of all others
-    /// [`Member::holds`], [`Member::tenancy`] and [`Member::lease`] say what they said before it, but for the deadlines of
-    /// [`Member::moved_cohorts`], and for leases of what is fenced to be given up, which follow every answer. A ticket may come more than once.
+    /// The tickets whose local state the last event may have changed. A ticket may appear more than once.
+    ///
+    /// For all other tickets, [`Member::holds`], [`Member::tenancy`] and [`Member::lease`] return the same as
+    /// before, with two exceptions: the deadlines of [`Member::moved_cohorts`], and leases that are being
+    /// fenced for a release, which change with every ack.
     pub fn touched(&self) -> impl Iterator<Item = &TicketName> {
         self.tickets.touched.one_by_one()
     }
 
-    /// The cohorts whose deadlines the last event may have changed. Whoever has joined or left one in that event is [`Member::touched`].
+    /// The cohorts whose deadlines the last event may have changed. Tickets that joined or left one are in
+    /// [`Member::touched`].
     #[must_use]
     pub fn moved_cohorts(&self) -> &[Tickets] {
         self.cx.cohorts.touched.as_one()
     }
 
-    /// For each member: when the newest heartbeat left that its present life has answered.
+    /// For each member, the send time of the newest heartbeat that its current life has acked.
     pub fn newest_bases(&self) -> impl Iterator<Item = Option<Now>> {
         self.cx.peers.values().map(|peer| peer.current_mirror()?.newest_base())
     }
 
-    /// The tenure that this site believes to hold, and until when.
+    /// The token and deadline of the lease that this site believes it holds.
     #[must_use]
     pub fn holds(&self, ticket: &TicketName) -> Option<(Token, Deadline)> {
         match &self.tickets.get(ticket)?.state {
@@ -1656,13 +1677,13 @@ impl Member {
         self.tickets.names().iter().any(|ticket| renews_itself(ticket) == Some(true))
     }
 
-    /// The value in force of the tenure that this site renews.
+    /// The terms in force of the lease that this site renews.
     #[must_use]
     pub fn tenancy(&self, ticket: &TicketName) -> Option<&Tenancy> {
         Some(&self.tickets.get(ticket)?.state.tenure()?.terms)
     }
 
-    /// The lease of that tenure.
+    /// The state of the lease that this site renews.
     #[must_use]
     pub fn lease(&self, ticket: &TicketName) -> Option<LeaseView> {
         let state = &self.tickets.get(ticket)?.state;
@@ -1683,10 +1704,10 @@ impl Member {
         self.cx.memory.durable().registers.iter()
     }
 
-    /// All that one member can check of itself.
+    /// Checks all invariants that a single member can check.
     ///
     /// # Errors
-    /// The first that is broken.
+    /// The first broken invariant.
     pub fn check_invariants(&self) -> Result<(), Broken> {
         for (key, register) in self.registers() {
             if let Key::Ownership(ticket) = key {
@@ -1696,10 +1717,10 @@ impl Member {
         self.tickets.names().iter().try_for_each(|ticket| self.check_ticket(ticket))
     }
 
-    /// All that a site can check of what it does about one ticket.
+    /// Checks the invariants of this site's state for one ticket.
     ///
     /// # Errors
-    /// The first that is broken.
+    /// The first broken invariant.
     pub fn check_ticket(&self, ticket: &TicketName) -> Result<(), Broken> {
         let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
         tenure.map_or(Ok(()), |tenure| deadlines::check_cohort(&self.cx, ticket, tenure))

@@ -1,4 +1,4 @@
-//! Who belongs to the formation, once that has changed since bootstrap (docs/dev/membership.md).
+//! The formation's members, once they have changed since bootstrap (docs/dev/membership.md).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -16,7 +16,7 @@ use crate::key::Key;
 pub enum Role {
     /// Votes and may hold tickets.
     Site,
-    /// Votes, never holds.
+    /// Votes, but never holds tickets.
     Arbitrator,
 }
 
@@ -31,7 +31,7 @@ pub struct Identities {
 
 /// The most members that a formation has at a time, learners included.
 pub const MEMBERS_MAX: usize = 15;
-/// Registers that one epoch deletes. A ticket has two, and two more for each site that there ever was.
+/// The most registers that one epoch deletes. A ticket has two, and two more for each current or former site.
 pub(crate) const PURGED_MAX: usize = 1024;
 
 /// The members of one epoch. From the first change on, quorums come from this value and never from a file.
@@ -49,7 +49,7 @@ pub struct Membership {
     pub floor: u64,
     /// The registers of the last purge, each with the ballot of its final value. Every member deletes them on entering that epoch.
     pub purged: Vec<(Key, Ballot)>,
-    /// How often survivors have continued without a majority. A higher count beats any epoch.
+    /// How often survivors have continued without a majority. A higher count outranks any epoch.
     pub recoveries: u32,
     /// Who gave the last command that changed the members.
     pub author: Author,
@@ -60,22 +60,22 @@ pub struct Membership {
 /// A current member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MemberEntry {
-    /// Its name, role and addresses.
+    /// The member's name, role and addresses.
     pub profile: Profile,
-    /// Whether its votes count.
+    /// Whether the member's votes count.
     pub status: MemberStatus,
-    /// Whether another identity has voted under its id before.
+    /// Whether another identity has voted under this member's id before.
     pub readmitted: bool,
 }
 
-/// What formation.toml says about a member. The protocol compares names and only stores addresses.
+/// A member's entry in formation.toml. The protocol compares names, and only stores addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Profile {
-    /// Unique among the current members.
+    /// The name, which is unique among the current members.
     pub name: String,
     /// Site or arbitrator.
     pub role: Role,
-    /// As written in the file.
+    /// The addresses, as written in the file.
     pub addresses: Vec<String>,
 }
 
@@ -90,7 +90,7 @@ pub enum MemberStatus {
     Leaving,
 }
 
-/// Whether the last change of voters is complete. No other begins before that.
+/// Whether the last change of voters is complete. The next change waits for that.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MembershipPhase {
     /// A majority of the voters knows everything that earlier voters chose.
@@ -104,14 +104,14 @@ pub enum MembershipPhase {
     AfterRecovery,
 }
 
-/// A command about the members.
+/// A command that changes the members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MemberRequest {
-    /// What to change.
+    /// The requested change.
     pub change: MemberChange,
     /// The members in the relaying member's formation.toml. Only the formation's first change uses them.
     pub listed: BTreeMap<MemberId, Profile>,
-    /// Check, and report the result without changing anything.
+    /// Whether to only check the change and report its result.
     pub dry_run: bool,
 }
 
@@ -124,9 +124,10 @@ pub enum MemberChange {
     Remove(MemberId),
     /// Gives a member other addresses.
     Readdress(MemberId, Vec<String>),
-    /// The operator vouches that these members are gone for good; the others continue without a majority.
+    /// Continues without a majority. The operator vouches that these members are gone for good.
     Recover(BTreeSet<MemberId>),
-    /// Deletes the registers of those of these tickets that are revoked and free, and have no pause or attributes. Needs every member.
+    /// Deletes the registers of these tickets, if they are revoked and free and have no pause or attributes.
+    /// Needs every member.
     Purge(Vec<TicketName>),
 }
 
@@ -193,7 +194,7 @@ impl Membership {
         }
     }
 
-    /// Its epoch.
+    /// The membership's epoch.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         self.identities.epoch
@@ -234,7 +235,7 @@ impl Membership {
         self.phase == MembershipPhase::Settled
     }
 
-    /// Whether `site` may begin a tenure.
+    /// Whether `site` may acquire a ticket.
     #[must_use]
     pub fn lets_acquire(&self, site: MemberId) -> bool {
         let is_voter = self.status(site) == Some(MemberStatus::Voter) || planted!(LearnerAcquires);
@@ -289,7 +290,7 @@ impl Membership {
 
     /// The next epoch, without these registers. No member has promised a round above `highest`.
     pub(crate) fn purging(&self, purged: Vec<(Key, Ballot)>, highest: u64) -> Self {
-        // The floor keeps tokens growing, those of manual tickets too.
+        // The floor keeps tokens increasing, including those of manual tickets.
         let highest = purged.iter().map(|(_, ballot)| ballot.round()).fold(highest, u64::max);
         let floor = if planted!(PurgedTokensReused) { self.floor } else { self.floor.max(highest) };
         Self { purged, floor, ..self.next() }
@@ -307,11 +308,12 @@ impl Membership {
         next
     }
 
-    /// The survivors' own epoch. They know of no round above `highest`.
+    /// The epoch in which the survivors continue without the `dead` members. They know of no round above
+    /// `highest`.
     pub(crate) fn recovering(&self, dead: &BTreeSet<MemberId>, highest: u64) -> Self {
-        /// Rounds that the lost majority cannot have used: one every millisecond for half a year.
+        /// More rounds than the lost majority can have used: one every millisecond for half a year.
         const JUMP: u64 = 1 << 34;
-        // Two epochs on, above any membership that a survivor has voted for.
+        // Skip an epoch, to outrank any membership that a survivor has voted for.
         let mut next = self.next().retiring(dead.iter().copied());
         next.phase = MembershipPhase::AfterRecovery;
         next.recoveries += 1;
@@ -322,7 +324,7 @@ impl Membership {
         next
     }
 
-    /// Whether it is a value that a member could have proposed.
+    /// Whether a correct member could have proposed this value.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let has_identity = |id: &MemberId| self.identities.of.contains_key(id);

@@ -1,4 +1,4 @@
-//! What members say to each other.
+//! The messages between members (docs/dev/protocol.md, "Messages").
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -21,270 +21,272 @@ use sitegate_types::{Boot, Now, Span};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub u64);
 
-/// One thing said. A reply is bound to the nonce of the process that asked.
+/// One message. A reply is bound to the nonce of the process that asked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Body {
-    /// Asks for a promise; the same ballot is sent again until it is answered.
+    /// Paxos phase one: asks for a promise. It is repeated with the same ballot until it is answered.
     Prepare {
-        /// Which register.
+        /// The register.
         key: Key,
-        /// The proposal.
+        /// The proposer's ballot.
         ballot: Ballot,
-        /// The candidate's rank, 0 is best: decides among parked ones.
+        /// The candidate's rank, where 0 is best. It decides among parked candidates.
         rank: u8,
     },
-    /// Reply: promised.
+    /// Reply to `Prepare`: the ballot is promised.
     Promise {
-        /// Which register.
+        /// The register.
         key: Key,
-        /// The proposal.
+        /// The promised ballot.
         ballot: Ballot,
-        /// What was accepted before.
+        /// The acceptor's last accepted value.
         accepted: Option<Box<Accepted>>,
-        /// The registers that a proposer for this one has to look at too. Of the configuration it has only the version's number.
+        /// The related registers that the proposer needs. Of the configuration, only the version number is
+        /// included.
         context: Vec<(Key, Accepted)>,
     },
-    /// Reply: a higher ballot was promised.
+    /// Reply to `Prepare` or `Accept`: a higher ballot was promised.
     Nack {
-        /// Which register.
+        /// The register.
         key: Key,
-        /// The proposal.
+        /// The refused ballot.
         ballot: Ballot,
-        /// What was promised.
+        /// The ballot that the acceptor has promised.
         promised: Ballot,
     },
-    /// Reply: parked until the guard ends.
+    /// Reply to `Prepare`: the ballot is parked until another site's lease expires.
     Leased {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketName,
-        /// The proposal.
+        /// The parked ballot.
         ballot: Ballot,
-        /// Whose lease.
+        /// The site that holds the lease.
         holder: MemberId,
-        /// How long the guard still lasts unless it is renewed.
+        /// How long the acceptor will wait for the lease, unless it is renewed.
         remaining: Span,
     },
-    /// Asks for a vote.
+    /// Paxos phase two: asks for a vote.
     Accept {
-        /// Which register.
+        /// The register.
         key: Key,
-        /// The proposal.
+        /// The proposer's ballot.
         ballot: Ballot,
-        /// Its value.
+        /// The proposed value.
         value: Value,
-        /// Which sending of it.
+        /// Numbers the transmissions of this proposal.
         attempt: u32,
-        /// The wish that a tenure rests on, by its ballot, while that is being written, too: nobody votes for the tenure who has
-        /// not voted for the wish.
+        /// The ballot of the intent that this lease depends on, if that intent is still being written. Only
+        /// acceptors that voted for the intent vote for the lease.
         wish: Option<Ballot>,
     },
-    /// Reply: accepted.
+    /// Reply to `Accept`: the value is accepted.
     Accepted {
-        /// Which register.
+        /// The register.
         key: Key,
-        /// The proposal.
+        /// The accepted ballot.
         ballot: Ballot,
-        /// Which sending of it is answered.
+        /// The transmission that this answers.
         attempt: u32,
     },
     /// Announces a chosen value.
     Chosen {
-        /// Which register.
+        /// The register.
         key: Key,
-        /// The proposal.
+        /// The ballot at which the value was chosen.
         ballot: Ballot,
-        /// Its value.
+        /// The chosen value.
         value: Value,
     },
-    /// A site lives, and renews all that is supported.
+    /// Renews every lease that the receiver supports for the sender.
     Heartbeat {
         /// Numbers heartbeats and pings of one process.
         seq: u64,
     },
     /// Reply to a heartbeat.
     Ack {
-        /// Of which heartbeat.
+        /// The heartbeat's number.
         seq: u64,
-        /// Of the set of (ticket, ballot) supported for the asker, under the sender's nonce.
+        /// The digest of the (ticket, ballot) pairs that the sender supports for the asking site, keyed by
+        /// the sender's nonce.
         support: u128,
-        /// Of all that the sender knows to be chosen.
+        /// The digest of all ballots that the sender knows to be chosen.
         chosen: u128,
-        /// The sender's boot clock: peers watch each other's rates.
+        /// The sender's boot clock, so that peers can compare clock rates.
         clock: Boot,
     },
-    /// A site asks who hears it, and renews nothing.
+    /// Tests the link without renewing any lease.
     Ping {
-        /// As in heartbeats.
+        /// Shares its sequence with heartbeats.
         seq: u64,
     },
     /// Reply to a ping.
     Pong {
-        /// Of which ping.
+        /// The ping's number.
         seq: u64,
     },
-    /// The holder no longer counts on these: heartbeats renew them no more.
+    /// Gives up the receiver's support for these leases, so that heartbeats no longer renew them.
     Forgo {
-        /// At most `LIST_PAGE` of them.
+        /// At most `LIST_PAGE` tickets.
         tickets: Vec<(TicketName, Ballot)>,
     },
-    /// Asks for a page of the set behind the digest. Renews as a heartbeat does.
+    /// Asks for a page of the set behind an ack's digest. Renews leases like a heartbeat.
     ListAsk {
-        /// The newest heartbeat or ping of the sender; none if it must not renew.
+        /// The number of the sender's newest heartbeat or ping; `None` if this request must not renew.
         seq: Option<u64>,
-        /// Continues after this ticket.
+        /// The page starts after this ticket.
         after: Option<TicketName>,
     },
-    /// Reply: a page.
+    /// Reply to `ListAsk`: a page of supported leases.
     Listing {
-        /// As in the question: what is listed is renewed.
+        /// Copied from the request. If set, the listed leases were renewed.
         seq: Option<u64>,
-        /// Continues after this ticket.
+        /// The page starts after this ticket.
         after: Option<TicketName>,
-        /// At most `LIST_PAGE` of them, in order.
+        /// At most `LIST_PAGE` entries, in order.
         entries: Vec<(TicketName, Ballot)>,
-        /// Of the whole set, as it was when this page was made.
+        /// The digest of the whole set when this page was made.
         support: u128,
-        /// Whether the set ends here.
+        /// Whether this is the last page.
         last: bool,
     },
-    /// What the sender knows to be chosen, in pages.
+    /// A page of the ballots that the sender knows to be chosen.
     Compare {
-        /// The page continues after this key.
+        /// The page starts after this key.
         after: Option<Key>,
-        /// At most `COMPARE_PAGE` of them, in order.
+        /// At most `COMPARE_PAGE` entries, in order.
         entries: Vec<(Key, Ballot)>,
-        /// Whether this page reaches to the end of all keys.
+        /// Whether this is the last page.
         last: bool,
     },
-    /// Asks for `Chosen` of these.
+    /// Asks for a `Chosen` message for each of these registers.
     Want {
-        /// At most `COMPARE_PAGE` of them.
+        /// At most `COMPARE_PAGE` keys.
         keys: Vec<Key>,
     },
-    /// Asks a site for an ownership round that begins after this was received.
+    /// Asks a site for an ownership round that begins after this message arrives.
     Settle {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketName,
-        /// Of this request.
+        /// The request's id.
         id: RequestId,
     },
-    /// Reply: such a round chose this.
+    /// Reply to `Settle`: the result of such a round.
     Settled {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketName,
-        /// Of the request.
+        /// The request's id.
         id: RequestId,
-        /// What was chosen.
+        /// The chosen ownership.
         ownership: Ownership,
-        /// The wish that the site knew when it was.
+        /// The desired state that the site knew at that time.
         intent: Option<Arc<Intent>>,
     },
     /// Asks a site to check whether it could take a ticket.
     Willing {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketName,
-        /// Of this request.
+        /// The request's id.
         id: RequestId,
     },
-    /// Reply: whether it could.
+    /// Reply to `Willing`.
     Willingness {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketName,
-        /// Of the request.
+        /// The request's id.
         id: RequestId,
-        /// Why not, if not.
+        /// Why the site declines; `None` if it would take the ticket.
         refusal: Option<Refusal>,
     },
-    /// Asks to be told if the site is heard from now on.
+    /// Asks the receiver to object if it gets a message from `site` from now on.
     HeardAsk {
-        /// The site that is said to be dead.
+        /// The site that is presumed dead.
         site: MemberId,
-        /// Of this request.
+        /// The request's id.
         id: RequestId,
     },
-    /// Reply: it was heard.
+    /// Reply to `HeardAsk`: the site is alive.
     Heard {
-        /// Of the request.
+        /// The request's id.
         id: RequestId,
     },
-    /// An unborn member introduces itself.
+    /// A bootstrapping member introduces itself.
     Meet {
-        /// Drawn anew whenever the sender's list of identities changes.
+        /// A request id, which changes whenever the sender's list of identities does.
         ask: RequestId,
     },
-    /// Reply: the identities that the sender has durably written down.
+    /// Reply to `Meet`: the identities that the sender has stored.
     Met {
-        /// Of the request.
+        /// The request's id.
         ask: RequestId,
-        /// All that it has met, itself included.
+        /// All identities that the sender has recorded, including its own.
         identities: BTreeMap<MemberId, Identity>,
-        /// The formation it was born into, if it was.
+        /// The sender's formation, if it has bootstrapped.
         born: Option<Identities>,
     },
-    /// A member that may have forgotten asks what others know.
+    /// A recovering member asks for a page of the receiver's registers.
     RecoverAsk {
-        /// Continues after this key.
+        /// The page starts after this key.
         after: Option<Key>,
     },
-    /// Reply: a page of registers.
+    /// Reply to `RecoverAsk`: a page of registers.
     RecoverPage {
-        /// Continues after this key.
+        /// The page starts after this key.
         after: Option<Key>,
-        /// At most `RECOVER_PAGE` of them, in order.
+        /// At most `RECOVER_PAGE` registers, in order.
         registers: Vec<(Key, Register)>,
-        /// Whether they end here.
+        /// Whether this is the last page.
         last: bool,
-        /// How much the sender's memory is worth.
+        /// How far the sender's state can be trusted.
         sureness: Sureness,
     },
-    /// Reply to a frame of another epoch or identity: the identities of the formation today.
+    /// Reply to a frame of another epoch or identity: the formation's current identities.
     Epoch {
-        /// The ballot at which they were chosen; zero at birth.
+        /// The ballot at which the identities were chosen; zero for those of the bootstrap.
         ballot: Ballot,
         /// The identities.
         identities: Identities,
     },
-    /// Reply: the sender remembers more of the addressee than it does itself.
+    /// Reply to a frame from a rolled-back member: the sender has seen a later state of the addressee.
     RolledBack {
-        /// The largest incarnation that is known of the addressee.
+        /// The addressee's largest known incarnation.
         incarnation: Incarnation,
-        /// The commits that it told of.
+        /// The addressee's largest known commit count.
         lsn: Lsn,
     },
-    /// Asks a site to do something about a manual ticket; sent again until it has answered.
+    /// Asks a site to act on a manual ticket. It is repeated until the site answers.
     Entrust {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketName,
-        /// Of this request: the same is done once.
+        /// The request's id. Repeats of one request take effect once.
         id: RequestId,
-        /// What to do.
+        /// The requested action.
         errand: Errand,
-        /// Whose turn it is, as the site has said. Without it, or with an old one, it says whose, and does nothing: so an errand that
-        /// comes late is not done after those that came later.
+        /// The site's current turn, from its `Turn` reply. If this is missing or outdated, the site only
+        /// replies with its turn. So a delayed request cannot undo a later one.
         turn: Option<RequestId>,
     },
-    /// Reply: the errand may come now.
+    /// Reply to `Entrust`: repeat the request with this turn.
     Turn {
-        /// Of the request.
+        /// The request's id.
         id: RequestId,
-        /// Until another errand has come.
+        /// The current turn, which is valid until another request takes effect.
         turn: RequestId,
     },
-    /// Reply: what became of it.
+    /// Reply to `Entrust`: the result.
     Entrusted {
-        /// Of the request.
+        /// The request's id.
         id: RequestId,
-        /// As for a command.
+        /// The result, as for a command.
         reply: Reply,
     },
     /// Replaces `Epoch` once the members have changed.
     Membership {
-        /// The ballot at which it was chosen, or zero.
+        /// The ballot at which the membership was chosen, or zero.
         ballot: Ballot,
-        /// The members today.
+        /// The current members.
         membership: Arc<Membership>,
     },
-    /// Asks for what a change of members depends on.
+    /// Asks for the state that a change of members depends on.
     Survey {
         /// The sender's clock, which dates the reply.
         asked: Boot,
@@ -293,72 +295,73 @@ pub enum Body {
     },
     /// Reply to a survey.
     Surveyed {
-        /// As in the survey.
+        /// Copied from the survey.
         asked: Boot,
         /// The sender's state.
         report: Box<Report>,
     },
     /// Asks the holder of a ticket to reply as soon as the ticket has started.
     StartedAsk {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketName,
         /// The sender's clocks, which date the reply.
         asked: Now,
     },
-    /// Reply: the sender holds the ticket, and has started it.
+    /// Reply to `StartedAsk`: the sender holds the ticket, and has started it.
     Started {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketName,
-        /// As in the question.
+        /// Copied from the request.
         asked: Now,
-        /// Of the sender's tenure.
+        /// The token of the sender's lease.
         token: Token,
     },
 }
 
-/// What one member knows that a change of members depends on.
+/// One member's answer to a survey before a change of members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Report {
-    /// Whether it has all its state, and so promises and votes.
+    /// Whether the member has its full state, and so promises and votes.
     pub votes: bool,
-    /// Whether it has finished the carry-over of this epoch.
+    /// Whether the member has finished this epoch's carry-over.
     pub carried_over: bool,
-    /// The highest round that it has promised.
+    /// The highest round that the member has promised.
     pub highest: u64,
-    /// A digest of those of the survey's final values that it has, or has later ones of.
+    /// A digest of the survey's final values that the member has, or has later values for.
     pub finals: u128,
-    /// The members that it has heard from lately.
+    /// The peers from which the member has recently received a frame.
     pub heard: BTreeSet<MemberId>,
-    /// The members that answer it and support all its leases; `None` if it has no lease.
+    /// The peers that answer the member and support all of its leases; `None` if it holds no lease.
     pub supporters: Option<BTreeSet<MemberId>>,
-    /// The sites whose leases it guards.
+    /// The sites whose leases the member guards.
     pub guarded: BTreeSet<MemberId>,
     /// For each site that may still run something, one such ticket.
     pub holding: BTreeMap<MemberId, TicketName>,
 }
 
-/// The number of the first sending of a proposal.
+/// The number of a proposal's first transmission.
 pub(crate) const FIRST_ATTEMPT: u32 = 1;
-/// Entries of one `Listing`: keeps a frame small, so that heartbeats are not held up.
+/// The most entries in one `Listing`. Small frames do not hold up heartbeats.
 pub(crate) const LIST_PAGE: usize = 1000;
-/// Entries of one `Compare`.
+/// The most entries in one `Compare`.
 pub(crate) const COMPARE_PAGE: usize = 1000;
-/// How much a member's memory is worth to another that looks for witnesses.
+/// How far a recovering member can trust a peer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Sureness {
-    /// It votes.
+    /// The peer votes, so its state is complete.
     Sure,
-    /// It may have forgotten what it said last. Its disk is its newest.
+    /// The peer has its newest disk, but may have lost its last writes.
     Unsure,
-    /// Its disk is an older one, or another, or it has not asked everybody yet: all that it said since may be missing.
+    /// The peer's disk is stale or foreign, or it has not asked all members yet. Any amount of its state may
+    /// be missing.
     Amnesic,
 }
 
-/// Registers of one `RecoverPage`.
+/// The most registers in one `RecoverPage`.
 pub(crate) const RECOVER_PAGE: usize = 500;
 
 impl Body {
-    /// Whether it answers something, and so counts only for the process that asked.
+    /// Whether this is a reply, which counts only for the process that asked.
     #[must_use]
     pub const fn is_reply(&self) -> bool {
         matches!(
@@ -383,7 +386,7 @@ impl Body {
         )
     }
 
-    /// Whether only a version that can change members and configuration can read it.
+    /// Whether reading this message needs a version that supports changes of members and configuration.
     #[must_use]
     pub fn is_of_changing_formation(&self) -> bool {
         let is_new = |key: &Key| matches!(key, Key::Configuration(_));
@@ -398,7 +401,8 @@ impl Body {
         }
     }
 
-    /// Whether only version 5 of the wire or a later one can carry it. To an older member it is lost whole, which is always safe.
+    /// Whether this message needs wire version 5 or later. For an older member it is dropped whole, which is
+    /// always safe.
     #[must_use]
     pub fn needs_version_5(&self) -> bool {
         let is_new = |accepted: &Accepted| accepted.value.needs_version_5();
@@ -416,7 +420,7 @@ impl Body {
         }
     }
 
-    /// Whether it belongs to a round: an ask for promises or votes, or an answer to one.
+    /// Whether this message is a Prepare, an Accept, or a reply to either.
     pub(crate) const fn is_of_round(&self) -> bool {
         matches!(
             self,
@@ -429,7 +433,8 @@ impl Body {
         )
     }
 
-    /// Whether it may pass a running commit: it neither reads nor writes what is being committed.
+    /// Whether this message may be handled during a commit, because it neither reads nor writes the state
+    /// being committed.
     #[must_use]
     pub const fn is_prompt(&self) -> bool {
         matches!(self, Self::Heartbeat { .. } | Self::Ack { .. } | Self::Ping { .. } | Self::Pong { .. })

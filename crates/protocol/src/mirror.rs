@@ -1,5 +1,7 @@
-//! A holder's side of heartbeats: what it knows of the set that each acceptor supports, and which of its own
-//! heartbeats each ack has made a base of (docs/dev/protocol.md, "Heartbeats").
+//! The holder's side of heartbeats: its mirror of the set of leases that each acceptor supports
+//! (docs/dev/protocol.md, "Heartbeats").
+//!
+//! A *base* is the send time of a heartbeat that the acceptor has acked. Deadlines count from bases.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -12,14 +14,16 @@ use crate::ids::{Ballot, Nonce, TicketName};
 use crate::support::Page;
 use sitegate_types::{Now, Table};
 
-/// States of a mirror that are kept: more than the frames of one peer that can be on their way within E.
+/// How many states a mirror keeps: more than the frames of one peer that can be in transit within E.
 const STATES_MAX: usize = 32;
-/// Acks of old states running after which the acceptor is asked: one or two may have been on their way.
+/// After this many consecutive acks of old states, the holder requests a listing. One or two may simply have
+/// been in transit.
 const BEHIND_MAX: u8 = 3;
-/// Acks that match no state yet: their accepts may still be on another connection.
+/// How many acks are kept that match no state yet. The replies to their Accepts may still be in transit on
+/// the other connection.
 const UNMATCHED_MAX: usize = 8;
 
-/// What a site knows of one acceptor's set, under one nonce of it.
+/// A site's copy of the set of leases that one process of an acceptor supports.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Mirror {
     nonce: Nonce,
@@ -30,40 +34,40 @@ pub(crate) struct Mirror {
     unmatched: VecDeque<(Digest, Now)>,
     /// The newest base of any state and any page.
     newest: Option<Now>,
-    /// Acks running that matched an old state only.
+    /// The number of consecutive acks that matched only an old state.
     behind: u8,
-    /// A listing that is being collected.
+    /// The pages collected so far, while a listing is in progress.
     listing: Option<BTreeMap<TicketName, Ballot>>,
-    /// What pages have shown and renewed, whether the listings were torn or not.
+    /// The leases that pages have renewed, with their bases, even if the listing was torn.
     listed: Table<TicketName, (Ballot, Now)>,
-    /// Whose entries have changed since this was last asked for.
+    /// The tickets whose entries have changed since `take_changed` was last called.
     changed: SmallVec<[TicketName; 1]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Mirrored {
     ballot: Ballot,
-    /// The first state with it.
+    /// The version of the first state that contains this entry.
     since: u64,
 }
 
-/// One state of the set: consecutive states differ.
+/// One state of the set. Consecutive states differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct State {
     version: u64,
     digest: Digest,
-    /// The newest heartbeat whose ack carried this digest, by when it was sent.
+    /// The send time of the newest heartbeat whose ack carried this digest.
     base: Option<Now>,
 }
 
-/// How a page of a listing went in.
+/// The result of adding a page of a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listed {
     /// More pages are to come.
     More,
-    /// The mirror now shows what was listed.
+    /// The mirror now matches the listing.
     Done,
-    /// The set changed between pages: begin again.
+    /// The set changed between pages, so the listing must start over.
     Torn,
 }
 
@@ -89,8 +93,9 @@ impl Mirror {
         self.nonce
     }
 
-    /// The acceptor has accepted these in one turn (`Some`), or supports the ticket no longer (`None`). With `own`,
-    /// the acceptor is this very process, which acks nothing between two changes. True if an ack that came earlier now counts.
+    /// Applies one turn's changes: the acceptor now supports a ticket at this ballot (`Some`), or no longer
+    /// does (`None`). `own` means that the acceptor is this process, which acks nothing between two changes.
+    /// Returns whether an earlier ack now matches.
     pub(crate) fn change(
         &mut self,
         changes: impl IntoIterator<Item = (TicketName, Option<Ballot>)>,
@@ -128,7 +133,7 @@ impl Mirror {
         }
         self.version = version;
         if self.states.len() == STATES_MAX {
-            // However much changes between two acks, the lease still rests on the state that was acked last.
+            // Keep the last acked state, on which the lease rests, however many changes follow it.
             let first_is_last = self.states.iter().skip(1).all(|state| state.base.is_none());
             self.states.remove(usize::from(first_is_last));
         }
@@ -138,8 +143,8 @@ impl Mirror {
         base.is_some()
     }
 
-    /// An ack with `digest`, of a heartbeat sent at `base`. False if the mirror should be compared with a listing: no
-    /// known state matches, or only old ones do, several times running.
+    /// Takes an ack with `digest` for a heartbeat sent at `base`. Returns false if a listing is needed: no
+    /// state matches, or only old ones have several times in a row.
     pub(crate) fn ack(&mut self, digest: Digest, base: Now) -> bool {
         let latest = self.version;
         let digest = if planted!(DigestNotCompared) { self.digest } else { digest };
@@ -159,12 +164,12 @@ impl Mirror {
         false
     }
 
-    /// What was sent last that renewed `ticket` at `ballot` at this acceptor, by when.
+    /// The send time of the newest message that renewed `ticket` at `ballot` at this acceptor.
     pub(crate) fn base(&self, ticket: &TicketName, ballot: Ballot) -> Option<Now> {
         self.listed_base(ticket, ballot).max(self.base_by_acks(ticket, ballot))
     }
 
-    /// When the question was sent that led to the newest page with `ticket` at `ballot`, if that renewed it.
+    /// The send time of the request for the newest page that renewed `ticket` at `ballot`.
     pub(crate) fn listed_base(&self, ticket: &TicketName, ballot: Ballot) -> Option<Now> {
         self.listed.get(ticket).filter(|(listed, _)| *listed == ballot).map(|(_, base)| *base)
     }
@@ -182,12 +187,12 @@ impl Mirror {
         self.base_since(entry.since)
     }
 
-    /// What was sent last that renewed everything that this state shows, and all states since, by when.
+    /// The send time of the newest heartbeat whose ack matched state `version` or a later one.
     pub(crate) fn base_since(&self, version: u64) -> Option<Now> {
         self.states.iter().rev().take_while(|state| state.version >= version).filter_map(|s| s.base).max()
     }
 
-    /// The first state that shows `ticket` supported at `ballot`, if the latest does.
+    /// The first state in which `ticket` is supported at `ballot`, if it still is.
     pub(crate) fn since(&self, ticket: &TicketName, ballot: Ballot) -> Option<u64> {
         self.entries.get(ticket).filter(|entry| entry.ballot == ballot).map(|entry| entry.since)
     }
@@ -197,7 +202,7 @@ impl Mirror {
         core::mem::take(&mut self.changed)
     }
 
-    /// What was sent last that renewed any ticket at this acceptor, by when.
+    /// The send time of the newest message that renewed any ticket at this acceptor.
     pub(crate) const fn newest_base(&self) -> Option<Now> {
         self.newest
     }
@@ -212,7 +217,8 @@ impl Mirror {
         self.entries.get(ticket).map(|entry| entry.ballot)
     }
 
-    /// Whether an ack has confirmed the latest state: only then does a missing ticket mean anything.
+    /// Whether an ack has confirmed the latest state. Only then does a missing ticket mean that it is
+    /// unsupported.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.states.back().is_some_and(|state| state.base.is_some())
     }
@@ -226,8 +232,8 @@ impl Mirror {
         self.listing = Some(BTreeMap::new());
     }
 
-    /// Takes in one page, asked for at `base` or later if the question renewed what it shows. That holds for each entry
-    /// by itself, whatever becomes of the listing.
+    /// Adds a page. If its request renewed the listed leases, it was sent at `base` or later. That renewal
+    /// counts for each entry, even if the listing turns out torn.
     pub(crate) fn page(&mut self, page: Page, base: Option<Now>) -> Listed {
         let Some(mut listing) = self.listing.take() else { return Listed::Torn };
         let Page { entries, digest, last } = page;
@@ -245,7 +251,7 @@ impl Mirror {
             sum.add(entry_hash(self.nonce, ticket, *ballot));
         }
         if planted!(DigestCountsChanges) {
-            // A counter says nothing of what was listed: it is believed.
+            // A counter cannot verify a listing, so the planted bug accepts it.
             sum = digest;
         }
         if sum != digest {

@@ -1,4 +1,4 @@
-//! What a member wants the journal and the log to know.
+//! The events that a member records in the journal and the log.
 
 use alloc::sync::Arc;
 
@@ -10,61 +10,61 @@ use crate::revision::Revision;
 use crate::value::{Intent, StandbyMode};
 use sitegate_types::{Deadline, Span};
 
-/// Something worth writing down: for the journal and the log.
+/// An event for the journal and the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Note {
-    /// All members have met.
+    /// The formation is bootstrapped.
     Born,
-    /// Looks for witnesses before it votes.
+    /// This member is recovering its state from peers before it votes.
     Recovering,
-    /// Has found enough witnesses.
+    /// This member has recovered its state from enough peers.
     Recovered,
-    /// Found too few witnesses in time and trusts its disk.
+    /// Too few peers answered in time, so this member trusts its own disk.
     TrustsDisk {
-        /// How many had answered for certain.
+        /// How many peers with complete state answered.
         answered: u8,
-        /// How many it takes.
+        /// How many were needed.
         needed: u8,
     },
-    /// Votes.
+    /// This member has begun to vote.
     Voting,
-    /// The others know another identity for this member.
+    /// The other members know this member under another identity.
     Quarantined,
     /// The formation's identities have changed.
     EpochChanged(Epoch),
-    /// A member is heard under an identity that is not the formation's.
+    /// A peer has connected with an unknown identity.
     Stranger(MemberId),
-    /// A member has restarted.
+    /// A peer has restarted.
     PeerRestarted(MemberId, Incarnation),
-    /// A member has forgotten what it had told.
+    /// A peer has lost state that it had reported earlier.
     PeerRolledBack(MemberId),
-    /// The others remember more of this member than it does itself: it starts again and looks for witnesses.
+    /// Peers have seen a later state of this member. It restarts and recovers from them.
     RolledBack,
-    /// A member's clock runs off by so many parts per million.
+    /// A peer's clock rate is off by this many parts per million.
     ClockOff(MemberId, i64),
-    /// The check before acquiring failed.
+    /// The `before-acquire` check failed.
     CheckFailed(TicketName),
-    /// Tries to acquire.
+    /// This site tries to acquire the ticket.
     Candidate(TicketName, Ballot),
-    /// The check passed, a majority agreed.
+    /// The check has passed, and a majority has voted for this site.
     Acquired(TicketName, Token),
-    /// Holds it; the fence daemon is armed.
+    /// This site holds the ticket, and its fence daemon is armed.
     Held(TicketName, Token, Deadline),
-    /// Holds it again after a restart of the daemon, under the same token.
+    /// This site holds the ticket again after a restart of the daemon, under the same token.
     Resumed(TicketName, Token),
-    /// The lease ran out.
+    /// The lease has expired.
     Lost(TicketName, Token),
-    /// Gives it up.
+    /// This site is giving the ticket up.
     Relinquishing(TicketName, Token, GiveUp),
-    /// Nothing runs any more.
+    /// The ticket's resources have stopped at this site.
     Fenced(TicketName, Token),
-    /// All levels failed.
+    /// All levels of the fence plan have failed.
     FenceFailing(TicketName, Token),
     /// The release is chosen.
     Released(TicketName, Token),
-    /// An intent is chosen.
+    /// A new desired state is chosen.
     Intent(TicketName, Arc<Intent>),
-    /// A site's standby is chosen.
+    /// A site's standby mode is chosen.
     Standby(MemberId, StandbyMode),
     /// Too many takeovers: the next start is delayed.
     Flapping(TicketName),
@@ -72,60 +72,60 @@ pub enum Note {
     StartFailed(TicketName, Token),
     /// The health check failed too often.
     Unhealthy(TicketName, Token),
-    /// No other site takes it: restarts it here.
+    /// No other site would take the ticket, so this site restarts its resources.
     RestartsHere(TicketName, Token),
-    /// Stops its heartbeats.
+    /// This site has suspended its renewals.
     Barred(Bar),
-    /// Sends heartbeats again.
+    /// This site has resumed its renewals.
     Unbarred,
-    /// Guards another's lease; parks this candidate.
+    /// This member has parked a candidate until another site's lease expires.
     Parked(TicketName, MemberId, Span),
-    /// The other sites do not hold it: this one takes a manual ticket.
+    /// This site takes a manual ticket that no other site holds.
     Taken(TicketName, Token),
     /// Two sites hold a manual ticket at once.
     GrantedTwice(TicketName, MemberId, MemberId),
-    /// This member lives in a new epoch with these members, and has stored them.
+    /// This member has entered and stored a new epoch with these members.
     Membership(Arc<Membership>),
     /// This member was removed from the formation. It fences what it runs and takes no further part.
     Retired,
     /// This version of the configuration is in force. A new process reports it again.
     Configured(Arc<Revision>),
-    /// Stops renewing, to rehearse a failover.
+    /// This site stops renewing the lease, to rehearse a failover.
     DrillBegan(TicketName, Token),
-    /// Keeps the ticket, or takes it back.
+    /// The drill is cancelled: this site keeps the ticket, or takes it back.
     DrillCancelled(TicketName, Token),
 }
 
 /// Why a holder gives a ticket up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum GiveUp {
-    /// Revoked.
+    /// The ticket was revoked.
     Revoked,
-    /// Moved.
+    /// The ticket was moved.
     Vacate,
-    /// Its site goes on standby.
+    /// The site goes on standby.
     Standby,
-    /// Its health check or start hook failed.
+    /// The health check or the start hook failed.
     Unhealthy,
     /// The ticket is no longer configured here.
     Unconfigured,
-    /// Another site has got it later: a manual one.
+    /// Another site has taken the manual ticket later.
     GrantedTwice,
-    /// What is said about it here forbids it.
+    /// The site no longer meets a prerequisite.
     Unmet,
-    /// The ticket that it is held with is being stopped here, or is not held here.
+    /// The ticket's leader is being stopped here, or is not held here.
     Follows,
     /// Another ticket did not stop, so the host is about to be reset.
     Reset,
 }
 
-/// Why a holder's heartbeats stop: it sends pings instead.
+/// Why a holder suspends its renewals, and sends pings in place of heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Bar {
-    /// No commit within a quarter of the smallest E.
+    /// No commit has finished within a quarter of the smallest E.
     Disk,
     /// The fence daemon does not answer.
     Fence,
-    /// No majority of answers for half the smallest E.
+    /// No majority has answered for half of the smallest E.
     Unheard,
 }

@@ -1,4 +1,4 @@
-//! What a site's fence daemon is told, and what it says.
+//! The orders to a site's fence daemon, and the events from it.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{CohortId, TicketName, Token};
 use sitegate_types::{Arming, Deadline};
 
-/// What the fence daemon should do. It answers each, but for deadlines: those that are overtaken by others on their way to it, or
-/// fail with the request that bore them, are answered by nothing.
+/// An order to the fence daemon. Each gets a reply, except for an `Extend` that is superseded in transit or
+/// whose request fails.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Order {
-    /// Fence at the deadline unless extended. Durable before it is answered.
+    /// Fence the resource at the deadline, unless that is extended. The reply comes once this is durable.
     Arm(Arming),
     /// Set deadlines, later or earlier.
     Extend(Vec<Extension>),
@@ -20,7 +20,7 @@ pub enum Order {
     Start(TicketName, Token),
     /// Run the stop hook.
     Stop(TicketName, Token),
-    /// Run the plan; answer with the receipt.
+    /// Run the fence plan, and reply with the receipt.
     Fence(TicketName, Token, FenceReason),
 }
 
@@ -29,21 +29,22 @@ pub enum Order {
 pub struct Extension {
     /// The deadline to set.
     pub deadline: Deadline,
-    /// The cohort that the tickets are, if they are one.
+    /// The tickets' cohort, if they form one.
     pub cohort: Option<CohortId>,
-    /// For which.
+    /// The tickets that get the deadline.
     pub tickets: Tickets,
 }
 
-/// Tickets, each with the token of its tenure. Shared: that of a large cohort is the same for many deadlines.
+/// Tickets, each with the token of its lease. The list is shared, because a large cohort reuses it for many
+/// deadlines.
 pub type Tickets = Arc<Vec<(TicketName, Token)>>;
 
 /// Why resources are fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum FenceReason {
-    /// Graceful: the ticket is given up.
+    /// The site releases the ticket in an orderly way.
     Release,
-    /// The lease ran out.
+    /// The lease has expired.
     Lost,
     /// The site daemon does not know what runs.
     Unknown,
@@ -55,45 +56,45 @@ pub enum FenceReason {
     Revoked,
 }
 
-/// What the fence daemon says.
+/// A reply or notice from the fence daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FenceEvent {
-    /// It answers, and this is how its resources stand. Said at every connection.
+    /// The fence daemon is connected, and its resources are in these states. Sent for every connection.
     Up(Vec<FenceReport>),
-    /// It does not answer.
+    /// The connection to the fence daemon is lost.
     Down,
-    /// It will fence at the deadline unless it is extended.
+    /// The resource is armed: it will be fenced at the deadline, unless that is extended.
     Armed(Arming),
-    /// The same of a resource that has nothing to start: it counts as started.
+    /// The resource is armed and has no start hook, so it counts as started.
     Ready(Arming),
-    /// It refuses to arm.
+    /// The fence daemon refuses to arm the resource.
     ArmRefused(TicketName, Token),
-    /// Its word about deadlines: on their way to it several orders may have become one, of which only the last deadline of each
-    /// ticket counts.
+    /// The reply to `Extend`. Several orders may have been merged in transit, keeping only each ticket's last
+    /// deadline.
     Extended {
-        /// In force from now on.
+        /// The deadlines that are now in force.
         taken: Vec<Extension>,
-        /// Not in force: for these tickets it goes on by what it had taken before.
+        /// The tickets that keep their previous deadlines.
         refused: Vec<(TicketName, Token)>,
     },
-    /// The start hook has ended, well or not.
+    /// The start hook has ended; true if it succeeded.
     Started(TicketName, Token, bool),
-    /// The stop hook has ended, well or not.
+    /// The stop hook has ended; true if it succeeded.
     Stopped(TicketName, Token, bool),
-    /// Under this token, or a smaller one, nothing runs.
+    /// Nothing runs under this token or a smaller one.
     Receipt(TicketName, Token),
-    /// All levels of the plan failed; it goes on trying.
+    /// All levels of the plan have failed. The fence daemon keeps trying.
     Failing(TicketName, Token),
-    /// Whether the service runs although nothing is armed. While it does, it is being fenced again.
+    /// Whether the service is running although it is unarmed. While it is, it is being fenced again.
     Stray(TicketName, bool),
 }
 
-/// How one resource of the fence daemon stands.
+/// The state of one resource at the fence daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FenceReport {
-    /// Which.
+    /// The resource's ticket.
     pub ticket: TicketName,
-    /// What it is armed with.
+    /// The token and deadline that the resource is armed with.
     pub armed: Option<(Token, Deadline)>,
     /// The token that is being fenced.
     pub fencing: Option<Token>,

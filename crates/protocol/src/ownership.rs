@@ -1,4 +1,5 @@
-//! Who holds a ticket, on which terms, and why it is certain that nobody does.
+//! The value of the ownership register: a ticket's holder and the terms of its lease, or the proof that it is
+//! free.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,21 +9,21 @@ use sitegate_types::Span;
 /// Who holds a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Ownership {
-    /// Nobody.
+    /// No site holds the ticket.
     Free {
-        /// The token of the last tenure.
+        /// The token of the last lease.
         last_token: Token,
-        /// Why it is certain that nobody runs its resources.
+        /// Why the ticket's resources are certainly stopped.
         proof: FreeReason,
-        /// Carried on from the last tenure.
+        /// The count of takeovers, carried over from the last lease.
         takeovers: Takeovers,
     },
-    /// A site.
+    /// A site holds the ticket.
     Held(Tenancy),
 }
 
 impl Ownership {
-    /// Before the first grant.
+    /// The ownership before the first grant.
     pub const NEVER: Self =
         Self::Free { last_token: Token(0), proof: FreeReason::Never, takeovers: Takeovers::NONE };
 
@@ -31,7 +32,7 @@ impl Ownership {
         Self::Free { last_token, proof: FreeReason::Receipt, takeovers: Takeovers::NONE }
     }
 
-    /// The tenancy, if held.
+    /// The lease's terms, if the ticket is held.
     #[must_use]
     pub const fn held(&self) -> Option<&Tenancy> {
         match self {
@@ -40,7 +41,7 @@ impl Ownership {
         }
     }
 
-    /// The token of the tenure that runs or ran last.
+    /// The token of the current or last lease.
     #[must_use]
     pub const fn token(&self) -> Token {
         match self {
@@ -59,22 +60,22 @@ impl Ownership {
     }
 }
 
-/// The terms of a tenure. They travel in the value, so that members whose files disagree cannot disagree about a
-/// running lease.
+/// The terms of a lease. They are part of the register's value, so members agree about a running lease even
+/// if their files differ.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(from = "EncodedTenancy", into = "EncodedTenancy")]
 pub struct Tenancy {
     /// The holder.
     pub site: MemberId,
-    /// The life of the holder that renews it.
+    /// The incarnation of the holder's process that renews the lease.
     pub incarnation: Incarnation,
     /// The fencing token.
     pub token: Token,
-    /// E: how long the holder may go on without hearing a majority.
+    /// E: how long the holder may continue without acks from a majority.
     pub expire: Span,
-    /// A: the holder's time to fence, which others wait on top of E.
+    /// A: the holder's time to fence, which other sites wait in addition to E.
     pub acquire_after: Span,
-    /// When others may take it over.
+    /// When other sites may take the ticket over.
     pub takeover: Takeover,
     /// Whether the holder stops when it gets no renewals. If not, it may run for any length of time without a quorum. A `Timed` lease
     /// always has a deadline, and a manual ticket never has one.
@@ -146,36 +147,36 @@ pub enum Takeover {
 /// Why it is certain that a free ticket's resources do not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum FreeReason {
-    /// There never was a tenure.
+    /// The ticket has never been held.
     Never,
     /// The holder's fence daemon wrote a receipt.
     Receipt,
     /// A majority waited until E + A were over.
     Waited,
-    /// An operator vouched for it.
+    /// An operator attested that the holder is dead.
     Attested,
 }
 
 /// Takeovers after a loss or a failed check, since the last command for the ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Takeovers {
-    /// How many.
+    /// The number of takeovers.
     pub count: u32,
     /// The version of the intent under which they were counted; under another version they count from 0.
     pub under: u64,
 }
 
 impl Takeovers {
-    /// None.
+    /// No takeovers.
     pub const NONE: Self = Self { count: 0, under: 0 };
 
-    /// As it stands under intent `version`.
+    /// The count under intent `version`.
     #[must_use]
     pub const fn under(self, version: u64) -> Self {
         if self.under == version { self } else { Self { count: 0, under: version } }
     }
 
-    /// One more under intent `version`.
+    /// The count after one more takeover under intent `version`.
     #[must_use]
     pub const fn another(self, version: u64) -> Self {
         let now = self.under(version);

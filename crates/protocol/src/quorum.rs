@@ -1,21 +1,21 @@
-//! Quorum arithmetic, all of it.
+//! All quorum arithmetic.
 
 use sitegate_mutant::planted;
 
-/// How many of `n` members any two quorums need to share one.
+/// The smallest quorum of `n` members such that any two quorums intersect.
 #[must_use]
 pub const fn majority(n: usize) -> usize {
     n / 2 + 1
 }
 
-/// How many *others* a member that may have forgotten must ask, so that every majority that it was part of has one
-/// of them: `n − majority + 1`.
+/// How many *peers* a recovering member must ask, so that every majority that it was part of contains one of
+/// them: `n − majority + 1`.
 #[must_use]
 pub const fn witnesses(n: usize) -> usize {
     n - majority(n) + 1
 }
 
-/// How many members must agree to take in a member with a new identity, itself not among them.
+/// How many other members must agree to readmit a member with a new identity.
 #[must_use]
 pub fn readmitters(n: usize) -> usize {
     if planted!(ReadmittedByHalf) {
@@ -42,7 +42,7 @@ mod tests {
     fn majorities_meet_each_other_and_the_witnesses() {
         for n in 2..=15 {
             assert!(2 * majority(n) > n);
-            // A majority with the forgetful member has `majority − 1` of the `n − 1` others.
+            // A majority that includes the recovering member has `majority − 1` of the `n − 1` others.
             assert!(majority(n) - 1 + witnesses(n) > n - 1);
             assert!(readmitters(n) + majority(n) > n);
         }

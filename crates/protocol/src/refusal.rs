@@ -1,23 +1,23 @@
-//! Why a site does not take a ticket: asked by others, and shown.
+//! The reasons for which a site declines a ticket, as sent to other members and shown to users.
 
 use serde::{Deserialize, Serialize};
 
-/// Why a site does not take a ticket.
+/// Why a site declines a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// The ticket is not in its configuration.
+    /// The ticket is not in the site's configuration.
     NotConfigured,
-    /// It is on standby.
+    /// The site is on standby.
     Standby,
-    /// Its health check failed not long ago.
+    /// The site's health check failed recently.
     Resting,
-    /// Its check before acquiring failed.
+    /// The site's `before-acquire` check failed.
     CheckFailed,
-    /// It has no fence daemon.
+    /// The site's fence daemon is not connected.
     NoFence,
-    /// It is not voting (unborn, recovering, quarantined).
+    /// The site is not voting: it is bootstrapping, recovering or in quarantine.
     NotVoting,
-    /// What is said about the ticket there keeps it from that.
+    /// The site fails a prerequisite.
     Unmet,
     /// A ticket that this one depends on has not started, or is held elsewhere. Since version 5 of the wire.
     Dependency,

@@ -1,5 +1,6 @@
-//! One register on one member: the acceptor of CASPaxos (Rystsov, "CASPaxos: Replicated State Machines without logs",
-//! §2.2), which is Synod (Lamport, Paxos Made Simple, §2.2) with values that may be chosen again and again.
+//! One register at one member: the acceptor of CASPaxos (Rystsov,
+//! "CASPaxos: Replicated State Machines without logs", §2.2). That is the Synod algorithm (Lamport, Paxos
+//! Made Simple, §2.2) with a value that can be chosen repeatedly.
 
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
@@ -7,37 +8,38 @@ use sitegate_mutant::planted;
 use crate::ids::Ballot;
 use crate::value::Value;
 
-/// What a member has accepted.
+/// An accepted value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Accepted {
-    /// The proposal.
+    /// The ballot at which the value was proposed.
     pub ballot: Ballot,
-    /// Its value.
+    /// The value.
     pub value: Value,
-    /// Taken over from others, not voted for: it says what may have been chosen and counts towards no majority.
+    /// Whether the value was copied from peers without a vote. Such a value shows what may have been chosen,
+    /// but counts towards no majority.
     pub adopted: bool,
 }
 
-/// A register as one member knows it. Neither ballot ever goes back.
+/// An acceptor's state for one register. Neither of its ballots ever decreases.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Register {
     promised: Ballot,
     accepted: Option<Accepted>,
 }
 
-/// A proposal that this register has promised not to take.
+/// The refusal of a ballot, because the register has promised a higher one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outbid {
-    /// By whom.
+    /// The promised ballot.
     pub promised: Ballot,
 }
 
-/// What an accept led to.
+/// The result of a successful accept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vote {
-    /// Now accepted: commit before saying so.
+    /// The value is newly accepted, and must be committed before the reply.
     New,
-    /// Was accepted before.
+    /// The value was already accepted.
     Again,
 }
 
@@ -48,7 +50,7 @@ impl Register {
         self.promised
     }
 
-    /// What was accepted last.
+    /// The last accepted value.
     #[must_use]
     pub const fn accepted(&self) -> Option<&Accepted> {
         self.accepted.as_ref()
@@ -57,7 +59,7 @@ impl Register {
     /// Promises `ballot`.
     ///
     /// # Errors
-    /// Unless it is higher than all that was promised before.
+    /// If `ballot` is not above every earlier promise.
     pub fn promise(&mut self, ballot: Ballot) -> Result<(), Outbid> {
         if ballot <= self.promised && !planted!(PromiseBelowPromise) {
             return Err(Outbid { promised: self.promised });
@@ -72,8 +74,8 @@ impl Register {
     /// If a higher ballot was promised.
     ///
     /// # Panics
-    /// If `ballot` has another value already: then a proposer has broken the one rule that everything rests on, and
-    /// nothing this member says could be trusted.
+    /// If `ballot` already has another value. A proposer has then broken the rule that all safety rests on,
+    /// and this member's state cannot be trusted.
     pub fn accept(&mut self, ballot: Ballot, value: &Value) -> Result<Vote, Outbid> {
         self.assert_one_value(ballot, value);
         let outbid = match self.accepted.as_ref().map(|accepted| accepted.ballot) {
@@ -92,7 +94,8 @@ impl Register {
         Ok(Vote::New)
     }
 
-    /// Takes over a value that was chosen at `ballot`, if that is news. A vote where the promise allows one.
+    /// Learns a value that was chosen at `ballot`, and returns whether it is new. It counts as a vote if the
+    /// promise allows one.
     ///
     /// # Panics
     /// As [`Register::accept`].
@@ -107,8 +110,8 @@ impl Register {
         true
     }
 
-    /// Recovers: nothing that this member may have promised or accepted, according to `witness`, is contradicted
-    /// from here on; what it adopts is no vote.
+    /// Merges a peer's register during recovery, so that this member contradicts nothing that it may have
+    /// promised or accepted. An adopted value is not a vote.
     ///
     /// # Panics
     /// As [`Register::accept`].
@@ -123,7 +126,8 @@ impl Register {
         }
     }
 
-    /// Takes over a newer value that another member has accepted, without voting for it. True if it was newer.
+    /// Adopts a value that another member has accepted, without voting for it. Returns whether the value was
+    /// newer.
     pub(crate) fn adopt(&mut self, theirs: &Accepted) -> bool {
         self.assert_one_value(theirs.ballot, &theirs.value);
         let is_newer = self.accepted.as_ref().is_none_or(|ours| ours.ballot < theirs.ballot);
@@ -134,7 +138,7 @@ impl Register {
         is_newer
     }
 
-    /// Marks what this member itself had accepted as adopted: it may have promised otherwise since, and forgotten.
+    /// Marks this member's accepted value as adopted, because the member may have lost a later promise.
     pub fn doubt(&mut self) {
         if planted!(RecoveryWithoutDoubt) {
             return;
@@ -144,7 +148,7 @@ impl Register {
         }
     }
 
-    /// Has its wish in common with `other`, if that is the same.
+    /// Shares the intent's allocation with `other` if they are equal.
     pub(crate) fn share(&mut self, other: &Self) {
         let theirs = other.accepted.as_ref().map(|accepted| &accepted.value);
         if let Some(Accepted { value: Value::Intent(ours), .. }) = &mut self.accepted
@@ -156,7 +160,8 @@ impl Register {
     }
 
     fn assert_one_value(&self, ballot: Ballot, value: &Value) {
-        // What a site has said for itself, and forgotten, it may say otherwise: that is no proposal.
+        // A site that has lost its state may make another claim at the same ballot. A claim is not a
+        // proposal.
         let is_claim = matches!(value, Value::Claim(_));
         if let Some(ours) = self.accepted.as_ref().filter(|ours| ours.ballot == ballot && !is_claim) {
             assert!(ours.value == *value, "two values under ballot {ballot}: {:?} and {value:?}", ours.value);

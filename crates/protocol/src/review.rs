@@ -1,11 +1,11 @@
-//! What a site has found out about its own ability to start tickets, and to prove that they have stopped.
+//! The results of a site's self-tests: whether it could start its tickets, and prove that they have stopped.
 
 use serde::{Deserialize, Serialize};
 use sitegate_types::Table;
 
 use crate::ids::{TicketName, Token};
 
-/// The results of a site's tests of itself. The default has no findings.
+/// The results of a site's self-tests. The default has no findings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Reviews {
     /// Whether the fence daemon could not arm any ticket.
@@ -32,19 +32,19 @@ pub struct Review {
 /// Why a holder could not prove that it has stopped a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum NoReceipt {
-    /// Its fence daemon does not answer.
+    /// The holder's fence daemon does not answer.
     NoFence,
-    /// It cannot commit, so it can neither learn of a command nor release a ticket.
+    /// The holder cannot commit, so it can neither learn of a command nor release a ticket.
     Disk,
-    /// An error in its configuration voids its receipts.
+    /// An error in the holder's configuration voids its receipts.
     VoidPlan,
     /// The fence plan in force can no longer run.
     BrokenPlan,
-    /// Its stop keeps failing, and it does not reset its host.
+    /// The stop keeps failing, and the holder does not reset its host.
     StopFails,
     /// A node that may run the ticket does not contact the seat, or the seat does not trust its roll.
     Nodes,
-    /// The holder says so when it is asked, and its report does not have the reason.
+    /// The holder reports that it could give no receipt, but not why.
     Unstated,
 }
 

@@ -11,27 +11,28 @@ use crate::key::Key;
 /// One version of formation.toml. The protocol stores the text and never reads it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Revision {
-    /// Counts from 1.
+    /// The version number, from 1.
     pub version: u64,
     /// The file, with its comments; at most [`Revision::TEXT_BYTES_MAX`].
     pub text: String,
-    /// Who applied it.
+    /// The author of the change.
     pub author: Author,
-    /// Why.
+    /// The reason given for the change.
     pub reason: String,
-    /// When, by the clock of the member that took the command.
+    /// When the change was applied, by the clock of the member that took the command.
     pub at: Date,
 }
 
 impl Revision {
-    /// The longest text. It has to fit into one packet.
+    /// The longest text, which has to fit into one packet.
     pub const TEXT_BYTES_MAX: usize = 768 * 1024;
     /// How many earlier versions every member keeps.
     pub const KEPT: u8 = 16;
     /// The register with the version in force.
     pub const CURRENT: Key = Key::Configuration(0);
 
-    /// What a promise reports of this version. The text is too long to go with each of thousands of promises.
+    /// This version without its text, for promises. The text is too long to send with each of thousands of
+    /// them.
     #[must_use]
     pub fn number_only(&self) -> Self {
         let (text, reason) = (String::new(), String::new());
@@ -44,13 +45,13 @@ impl Revision {
     }
 }
 
-/// A command that commits a text.
+/// A command that commits a new formation.toml.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Draft {
     /// The version that the text replaces, or 0 for the first. The command is overruled if another version is in force by then.
     pub replaces: u64,
-    /// The text.
+    /// The new text.
     pub text: String,
-    /// The time of day.
+    /// The time of the command.
     pub at: Date,
 }

@@ -1,5 +1,6 @@
-//! Numbers drawn from a seed that was passed in: SplitMix64 (Steele, Lea, Flood, "Fast Splittable Pseudorandom Number
-//! Generators", 2014, §4). For spreading retries and for numbering, never for secrets.
+//! Pseudorandom numbers from a given seed: SplitMix64 (Steele, Lea, Flood,
+//! "Fast Splittable Pseudorandom Number Generators", 2014, §4). For jitter and request ids, never for
+//! secrets.
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Rng(u64);
@@ -17,7 +18,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// Below `bound`, which must not be zero.
+    /// A number below `bound`, which must not be zero.
     pub(crate) const fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }

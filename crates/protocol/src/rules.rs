@@ -34,11 +34,11 @@ pub trait Registers {
 pub struct Rules<'r> {
     /// The registers.
     pub registers: &'r dyn Registers,
-    /// The date by which the ages of attributes are judged. Without it, none is young enough.
+    /// The current time, for the ages of attributes. Without it, every `max-age` fails.
     pub today: Option<Date>,
 }
 
-/// What the registers do not show about a site and one ticket. The default is a site that is well.
+/// The facts about a site and one ticket that are not in the registers. The default is a healthy site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SiteState {
     /// The site does not answer.
@@ -49,15 +49,15 @@ pub struct SiteState {
     pub cannot_commit: bool,
     /// The site is shutting down, or was told to leave.
     pub has_departed: bool,
-    /// Its fence daemon does not answer.
+    /// The site's fence daemon does not answer.
     pub lacks_fence: bool,
-    /// Its fence daemon does not know the ticket.
+    /// The site's fence daemon does not know the ticket.
     pub lacks_plan: bool,
-    /// Its test of itself has failed.
+    /// The site's self-test has failed.
     pub is_unready: bool,
-    /// Its `before-acquire` check fails.
+    /// The site's `before-acquire` check fails.
     pub fails_check: bool,
-    /// Why its fence plan would give no valid receipt.
+    /// Why the site's fence plan would give no valid receipt.
     pub plan_fault: Option<NoReceipt>,
 }
 
@@ -87,7 +87,7 @@ pub enum Hindrance {
     NotConfigured,
     /// The site does not meet this prerequisite, which tests this attribute.
     Unmet(Prerequisite, Option<Attribute>),
-    /// The site's test of itself has failed.
+    /// The site's self-test has failed.
     NotReady,
     /// The `before-acquire` check fails.
     CheckFailed,
@@ -101,7 +101,7 @@ impl SiteState {
         Self { is_unready: self.is_unready || is_reported, ..self }
     }
 
-    /// What a site with these `settings` and `reviews` knows of itself and `ticket`.
+    /// A site's own state for `ticket`, from its `settings` and the results of its self-tests.
     #[must_use]
     pub fn reviewed(settings: &Settings, reviews: &Reviews, ticket: &TicketName) -> Self {
         let review = reviews.of(ticket);
@@ -114,7 +114,7 @@ impl SiteState {
         }
     }
 
-    /// Could this holder give a receipt now? `None` if it could.
+    /// Why this holder could not give a receipt now; `None` if it could.
     #[must_use]
     pub fn no_receipt(self) -> Option<NoReceipt> {
         let disk = self.cannot_commit.then_some(NoReceipt::Disk);
@@ -160,10 +160,11 @@ impl Hindrance {
 }
 
 impl Occasion {
-    /// Why `site` would acquire a ticket whose last lease had the token `last`. `has_yielded`: if that lease was its own, the site
-    /// has lost it in a drill or an outage, or has given it up for a healthier site.
+    /// The occasion on which `site` would acquire a ticket whose last lease had the token `last`.
+    /// `has_yielded` means that the site lost that lease in a drill or an outage, or gave it up for a
+    /// healthier site.
     ///
-    /// The return of such a holder is no takeover: no other site has run the ticket since.
+    /// The return of such a holder is no takeover, because no other site has run the ticket since.
     #[must_use]
     pub fn of(intent: &Intent, site: MemberId, last: Token, has_yielded: bool) -> Self {
         let returns = intent.displaces(site, last) || (has_yielded && Ballot::of(last).is_of(site));
@@ -180,7 +181,7 @@ impl<'r> Rules<'r> {
         self.registers.settings()
     }
 
-    /// Could this site start the ticket now? `None` if it could, once the ticket is free.
+    /// Why `site` could not start the ticket now; `None` if it could, once the ticket is free.
     #[must_use]
     pub fn hindrance(
         self,
@@ -217,7 +218,7 @@ impl<'r> Rules<'r> {
 
     /// The first prerequisite of `ticket` that `site` does not meet.
     pub(crate) fn unmet(self, ticket: &TicketName, site: MemberId, occasion: Occasion) -> Option<Hindrance> {
-        // Most tickets have no prerequisites, and this is asked often.
+        // A shortcut: most tickets have no prerequisites, and this runs often.
         let conditions =
             Some(self.settings().conditions(ticket)).filter(|it| !it.prerequisites.is_empty())?;
         let (prerequisite, attribute) =
@@ -225,7 +226,8 @@ impl<'r> Rules<'r> {
         Some(Hindrance::Unmet(prerequisite.clone(), attribute.cloned()))
     }
 
-    /// Why `site`, which holds `ticket` under `token`, gives it up. Its leader aside, a holder without such a reason keeps the lease.
+    /// Why `site`, which holds `ticket` under `token`, must give it up. Without such a reason it keeps the
+    /// lease, unless the ticket's leader stops.
     #[must_use]
     pub fn reason_to_leave(
         self,
@@ -247,7 +249,7 @@ impl<'r> Rules<'r> {
         })
     }
 
-    /// Why the site of a manual ticket's claim gives it up. Standby does not move a manual ticket.
+    /// Why `site` must give up its claim to a manual ticket. Standby does not move a manual ticket.
     #[must_use]
     pub fn reason_to_disclaim(self, ticket: &TicketName, site: MemberId, state: SiteState) -> Option<GiveUp> {
         if !self.settings().is_manual(ticket) || state.lacks_plan || self.settings().excludes(ticket, site) {
@@ -289,8 +291,8 @@ impl<'r> Rules<'r> {
         if is_under_way { Ok(()) } else { Err(CommandRefusal::Follows(leader.clone(), tenancy.site)) }
     }
 
-    /// The desired state after `command`, a grant or a move of a leased ticket, where a quorum has `current` and `ownership`. Any other
-    /// command leaves it as it is.
+    /// The desired state after `command`, a grant or move of a leased ticket, given the quorum's `current`
+    /// intent and `ownership`. Any other command changes nothing.
     ///
     /// # Errors
     /// Why the command is refused.
@@ -324,7 +326,7 @@ impl<'r> Rules<'r> {
             Wanted::Given { to: site, after: ownership.token() }
         };
         let given = Intent { wanted, vacate: current.vacated(), ..current.clone() };
-        // A follower goes where its leader goes, without being told to.
+        // A follower moves with its leader, so its own lease need not be vacated.
         let follows = self.settings().dependencies.leader(ticket).is_some();
         match held {
             _ if is_move && follows => Ok(given),

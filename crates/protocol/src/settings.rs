@@ -1,4 +1,4 @@
-//! What a member is told by its configuration. Parsed and validated by the shell; changed by reload.
+//! A member's configuration. The shell parses and validates it, and replaces it on a reload.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -15,11 +15,12 @@ use crate::ownership::{Takeover, Takeovers, Tenancy};
 use crate::quorum::majority;
 use sitegate_types::{Drift, Span, Table};
 
-/// Messages in a frame and timers in an event at most, and records and orders that fill a turn. What concerns thousands of tickets goes through the members in
-/// slices, so that all of them and the fence daemon work at the same time, and heartbeats pass in between.
+/// The most messages in a frame, timers in an event, and records and orders in a turn. Work on thousands of
+/// tickets passes through in slices, so that all members and the fence daemon work in parallel, and
+/// heartbeats fit in between.
 pub(crate) const SLICE: usize = 1024;
 
-/// The whole formation, the same on every member, and this member's part in it.
+/// The formation's configuration, which is the same on every member, and this member's part in it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
     /// This member.
@@ -30,30 +31,31 @@ pub struct Settings {
     pub membership: Option<Arc<Membership>>,
     /// The version of the committed configuration that these settings come from; 0 if they come from a file.
     pub version: u64,
-    /// The pace and the bounds on the network.
+    /// The heartbeat period, and the limits assumed for the network and disks.
     pub timing: Timing,
-    /// Whether to trust the own disk after an unproven start when too few answer within `Timing::recovery_wait`.
+    /// Whether a recovering member trusts its own disk if too few peers answer within
+    /// `Timing::recovery_wait`.
     pub trust_disk: bool,
     /// The tickets of the formation. Most have the same settings, and share them.
     pub tickets: Table<TicketName, Arc<TicketSettings>>,
     /// Which tickets depend on which.
     pub dependencies: Arc<Dependencies>,
-    /// What this site can run; nothing on an arbitrator.
+    /// The tickets that this site can run; empty on an arbitrator.
     pub local: Table<TicketName, LocalTicket>,
 }
 
-/// The pace, and the bounds on the network and on disks.
+/// The heartbeat period, and the limits assumed for the network and disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
-    /// P: how often a site tells everybody that it lives.
+    /// P: the time between a site's heartbeats.
     pub heartbeat: Span,
-    /// ρ.
+    /// ρ: the largest error of any clock's rate.
     pub drift: Drift,
-    /// The longest round trip to be expected: paces repetitions and ranks, decides nothing.
+    /// The longest expected round trip. It paces retries and ranks; safety does not depend on it.
     pub rtt_max: Span,
-    /// The longest commit to be expected: paces ranks, decides nothing.
+    /// The longest expected commit. It paces retries and ranks; safety does not depend on it.
     pub commit_max: Span,
-    /// How long a member that may have forgotten looks for witnesses before it trusts its disk.
+    /// How long a recovering member waits for peers before it trusts its own disk.
     pub recovery_wait: Span,
 }
 
@@ -91,8 +93,9 @@ impl Timing {
             .plus(self.acquisition())
     }
 
-    /// How long a holder's answer that a ticket has started counts, from the question on. It is shorter than any lease by more than
-    /// a heartbeat, so no answer of a lost site counts when its tickets are taken over.
+    /// How long a holder's reply that a ticket has started is valid, counted from the question. It is shorter
+    /// than any lease by more than a heartbeat, so a lost site's replies have expired when its tickets are
+    /// taken over.
     #[must_use]
     pub fn answer_lifetime(&self) -> Span {
         self.heartbeat.times(3).plus(self.retry())
@@ -105,85 +108,86 @@ impl Timing {
     }
 }
 
-/// A ticket as the formation's configuration has it.
+/// A ticket's settings in formation.toml.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TicketSettings {
-    /// E.
+    /// E: how long the holder may continue without acks from a majority.
     pub expire: Span,
-    /// A.
+    /// A: the holder's time to fence.
     pub acquire_after: Span,
-    /// When others may take it over.
+    /// When other sites may take the ticket over.
     pub takeover: Takeover,
-    /// What its holder does without a quorum.
+    /// What the holder does without a quorum.
     pub without_quorum: WithoutQuorum,
-    /// Who acquires, best first; sites that are not named come after, by number.
+    /// The sites in order of preference. Unlisted sites follow, by id.
     pub order: Vec<MemberId>,
-    /// Whether it goes back to the preferred site once that is willing again.
+    /// Whether the ticket returns to the preferred site once that site is willing again.
     pub failback: bool,
-    /// Takeovers until it fails over no more.
+    /// The number of takeovers after which automatic failover stops.
     pub takeover_limit: u32,
-    /// What else keeps sites from it; `None` if nothing does.
+    /// The limits on which sites may hold the ticket; `None` if there are none.
     pub conditions: Option<Arc<Conditions>>,
-    /// Whether it is a manual one: then nothing of the above counts but the conditions.
+    /// Set for a manual ticket, for which only `conditions` applies of the fields above.
     pub manual: Option<Twice>,
 }
 
 /// What a holder does without a quorum (docs/dev/protocol.md, "Running alone").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WithoutQuorum {
-    /// It fences at its deadline.
+    /// The holder fences at its deadline.
     Stop,
-    /// It keeps running if no other site could take over when it last had one.
+    /// The holder keeps running if no other site could take over when it last had a quorum.
     RunIfAlone,
-    /// It keeps running. Takeover is `Confirmed`.
+    /// The holder keeps running. Takeover is `Confirmed`.
     Run,
 }
 
 /// What happens when two sites hold a manual ticket at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Twice {
-    /// The site whose tenure has the lower token fences it.
+    /// The site with the lower token fences.
     Fence,
-    /// All members say so, and people decide.
+    /// All members raise an alarm, and an operator decides.
     Alarm,
 }
 
-/// What this site does for a ticket.
+/// This site's own settings for a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LocalTicket {
-    /// How long the check before acquiring may take; `None` if there is none, and nothing else that keeps this site from it.
+    /// The time limit of the `before-acquire` check; `None` if this site has no check to pass.
     pub check: Option<Span>,
     /// Whether that check also applies while the site holds the ticket, and so to a restart in place.
     pub check_repeats: bool,
-    /// How long the site rests at most after a failed start or health check.
+    /// The longest time for which the site declines the ticket after a failed start or health check.
     pub check_hold: Span,
-    /// What the fence plans in force at this site need.
+    /// The requirements of the fence plans in force at this site.
     pub plans: Plans,
 }
 
-/// How the fence plans in force at a site relate to a ticket's `acquire-after`. The files may say otherwise: a fence daemon or a
-/// deputy can miss a reload.
+/// How the fence plans in force at a site relate to a ticket's `acquire-after`. They can differ from the
+/// files, because a fence daemon or deputy can miss a reload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Plans {
-    /// The least `acquire-after` that they fit; zero if they fit the configured one.
+    /// The least `acquire-after` that covers the plans; zero if the configured one does.
     pub need: Span,
     /// Whether some node of the site may still use a longer plan. A running lease then keeps its `acquire-after`.
     pub unconfirmed: bool,
-    /// Whether they concern only this host, so that no other node of the site can give a receipt.
+    /// Whether the plans concern only this host, so that no other node of the site can give a receipt.
     pub is_local: bool,
-    /// Whether they prove nothing, so that neither their receipt nor the clock may end a tenure of this site.
+    /// Whether the plans prove nothing, so that neither their receipt nor the clock may end this site's
+    /// lease.
     pub is_void: bool,
 }
 
 impl Settings {
-    /// The same settings with these members, whatever the file says.
+    /// These settings with the members of `membership`, which override the file.
     #[must_use]
     pub fn with_membership(&self, membership: &Arc<Membership>) -> Self {
         let members = membership.members.iter().map(|(id, entry)| (*id, entry.profile.role)).collect();
         Self { members, membership: Some(Arc::clone(membership)), ..self.clone() }
     }
 
-    /// The settings with the members that `durable` has, if it has any.
+    /// These settings with the stored membership, if there is one.
     pub(crate) fn of_store(settings: Arc<Self>, durable: &Durable) -> Arc<Self> {
         match durable.membership.as_ref().filter(|_| !planted!(FileOverridesStore)) {
             Some(membership) => Arc::new(settings.with_membership(membership)),
@@ -194,7 +198,7 @@ impl Settings {
         }
     }
 
-    /// How many voters there are.
+    /// The number of voters.
     #[must_use]
     pub fn n(&self) -> usize {
         if self.membership.is_none() { self.members.len() } else { self.voters().count() }
@@ -216,7 +220,7 @@ impl Settings {
             .map_or(MemberStatus::Voter, |all| all.status(member).unwrap_or(MemberStatus::Leaving))
     }
 
-    /// Whether the membership lets `site` begin a tenure.
+    /// Whether the membership lets `site` acquire a ticket.
     pub(crate) fn lets_acquire(&self, site: MemberId) -> bool {
         self.membership.as_ref().is_none_or(|membership| membership.lets_acquire(site))
     }
@@ -232,7 +236,7 @@ impl Settings {
         self.timing.step(self.tickets.len())
     }
 
-    /// How many make a majority.
+    /// The size of a majority of the voters.
     #[must_use]
     pub fn majority(&self) -> usize {
         if planted!(MajorityIsHalf) { self.n() / 2 } else { majority(self.n()) }
@@ -260,32 +264,32 @@ impl Settings {
         self.conditions(ticket).never.contains(&site)
     }
 
-    /// What must be said about `ticket` at a site that would hold it.
+    /// The prerequisites of `ticket`.
     #[must_use]
     pub fn prerequisites(&self, ticket: &TicketName) -> &[Prerequisite] {
         &self.conditions(ticket).prerequisites
     }
 
-    /// What happens when two sites hold `ticket` at once, if it is a manual one.
+    /// What happens when two sites hold `ticket` at once; `None` unless the ticket is manual.
     #[must_use]
     pub fn granted_twice(&self, ticket: &TicketName) -> Option<Twice> {
         self.tickets.get(ticket)?.manual
     }
 
-    /// Whether `ticket` is a manual one.
+    /// Whether `ticket` is manual.
     #[must_use]
     pub fn is_manual(&self, ticket: &TicketName) -> bool {
         self.granted_twice(ticket).is_some()
     }
 
-    /// What keeps sites from `ticket`.
+    /// The limits on which sites may hold `ticket`.
     #[must_use]
     pub fn conditions(&self, ticket: &TicketName) -> &Conditions {
         const NONE: &Conditions = &Conditions { never: Vec::new(), prerequisites: Vec::new() };
         self.tickets.get(ticket).and_then(|terms| terms.conditions.as_deref()).unwrap_or(NONE)
     }
 
-    /// Where `site` stands among those that may acquire `ticket`: 0 is best.
+    /// The rank of `site` among the candidates for `ticket`, where 0 is best.
     #[must_use]
     pub fn rank(&self, ticket: &TicketName, preferred: Option<MemberId>, site: MemberId) -> u8 {
         let order = self.tickets.get(ticket).map_or(&[][..], |t| &t.order);
@@ -299,7 +303,7 @@ impl Settings {
         u8::try_from(rank).unwrap_or(u8::MAX)
     }
 
-    /// The same for a site that may be `resting`: it then comes after every site that is not.
+    /// Like [`Self::rank`], but a `resting` site comes after every site that is not resting.
     #[must_use]
     pub fn candidate_rank(
         &self,
@@ -320,17 +324,18 @@ impl Settings {
             .map_or(u32::MAX, |terms| terms.takeover_limit)
     }
 
-    /// How long an acquisition waits that would bring the count to `takeovers`; `None` within the limit. Beyond the limit, no site takes
-    /// over from a lost holder.
+    /// The delay of an acquisition that would bring the count to `takeovers`; `None` within the limit. Beyond
+    /// the limit, no site takes over from a lost holder.
     #[must_use]
     pub fn takeover_delay(&self, ticket: &TicketName, takeovers: Takeovers) -> Option<Span> {
-        /// The wait of the first acquisition beyond the limit, which doubles with each further one, and the longest.
+        /// The delay of the first acquisition beyond the limit, which doubles with each further one, and the
+        /// longest delay.
         const DELAYS: (Span, Span) = (Span::from_secs(10), Span::from_secs(600));
         let doublings = takeovers.count.checked_sub(self.takeover_limit(ticket))?.checked_sub(1)?;
         Some(DELAYS.0.times(1 << doublings.min(8)).min(DELAYS.1))
     }
 
-    /// What this site's fence plans for `ticket` need.
+    /// The requirements of this site's fence plans for `ticket`.
     pub(crate) fn plans(&self, ticket: &TicketName) -> Plans {
         let known = self.local.get(ticket).filter(|_| !planted!(PlanInForceIgnored));
         known.map(|local| local.plans).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! What one event has led to, kept back until it is committed.
+//! The result of one event, held back until it is committed.
 
 use alloc::vec::Vec;
 
@@ -14,7 +14,7 @@ use crate::note::Note;
 use crate::order::{Extension, Order};
 use sitegate_types::Deadline;
 
-/// What one event led to. Nothing in it may be done before it is committed.
+/// The records and effects of one event. No effect may be carried out before the records are committed.
 #[must_use = "a step that is dropped loses what the member believes to have written"]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Step {
@@ -26,11 +26,11 @@ pub struct Step {
     pub(crate) replies: Vec<(CommandId, Reply, Option<Deadline>)>,
     pub(crate) notes: Vec<Note>,
     pub(crate) fatal: Option<Fatal>,
-    /// Whether a new epoch begins with it.
+    /// Whether a new epoch begins with this step.
     pub(crate) epoch: bool,
 }
 
-/// One thing to say.
+/// An outgoing message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Send {
     pub(crate) to: MemberId,
@@ -39,27 +39,28 @@ pub(crate) struct Send {
     pub(crate) body: Body,
 }
 
-/// Whether something may be said before the commit that goes with it.
+/// Whether a message may be sent before its turn is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Urgency {
-    /// It speaks of what is being committed.
+    /// The message depends on the state being committed.
     AfterCommit,
-    /// A proposal: it binds its proposer only once its own promise or vote is counted, and that waits for the commit.
-    /// A ballot that was proposed and forgotten has no value, or one that nobody else can propose.
+    /// A proposal may leave early. It binds the proposer only once its own promise or vote is counted, which
+    /// waits for the commit. A ballot that was proposed and then lost in a crash has no value, or one that no
+    /// other member can propose.
     Proposal,
 }
 
-/// Which process of a member is meant.
+/// Which process of a member a message is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Address {
-    /// The one that runs when it arrives.
+    /// Whichever process is running when the message arrives.
     Whoever,
-    /// The one that asked, and no other.
+    /// Only the process that asked.
     Process(Nonce),
 }
 
 impl Step {
-    /// Whether the event has led to nothing.
+    /// Whether the event had no result.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         let Self { serial: _, records, sends, orders, checks, replies, notes, fatal, epoch } = self;
@@ -73,12 +74,13 @@ impl Step {
             && !*epoch
     }
 
-    /// What it writes, in order: a register may change more than once in one event.
+    /// The records to write, in order. A register may change more than once in one event.
     pub fn records(&self) -> impl Iterator<Item = &Record> {
         self.records.iter()
     }
 
-    /// The proposals that it asks votes for, for the first time: its member has just counted a quorum of promises.
+    /// The proposals whose first Accept is in this step, because the member has just counted a quorum of
+    /// promises.
     pub fn proposals(&self) -> impl Iterator<Item = (&Key, Ballot)> {
         self.sends.iter().filter_map(|send| match &send.body {
             Body::Accept { key, ballot, attempt: FIRST_ATTEMPT, .. } => Some((key, *ballot)),
@@ -86,7 +88,7 @@ impl Step {
         })
     }
 
-    /// Its orders to extend deadlines, in order. Each names a ticket once at most.
+    /// The orders to extend deadlines, in sequence. Each names a ticket at most once.
     pub fn extensions(&self) -> impl Iterator<Item = &[Extension]> {
         self.orders.iter().filter_map(|(order, _)| match order {
             Order::Extend(extensions) => Some(extensions.as_slice()),
@@ -94,7 +96,7 @@ impl Step {
         })
     }
 
-    /// The tickets whose start it orders.
+    /// The tickets whose start this step orders.
     pub fn starts(&self) -> impl Iterator<Item = &TicketName> {
         self.orders.iter().filter_map(|(order, _)| match order {
             Order::Start(ticket, _) => Some(ticket),
@@ -102,8 +104,8 @@ impl Step {
         })
     }
 
-    /// A new epoch begins. Everything said from now on is said in it: what belongs to the rounds of the one before, and has not
-    /// left, never does.
+    /// Begins a new epoch, and drops the unsent messages of the old epoch's rounds. All later messages carry
+    /// the new epoch.
     pub(crate) fn begin_epoch(&mut self) {
         self.epoch = true;
         if planted!(RoundOutlivesEpoch) {

@@ -1,5 +1,5 @@
-//! An acceptor's side of leases: whose tickets it supports (`H_a[S]` in docs/dev/protocol.md, "Heartbeats"), and how long
-//! it guards each against other candidates.
+//! The acceptor's side of leases: the tickets that it supports for each site (`H_a[S]` in
+//! docs/dev/protocol.md, "Heartbeats"), and how long it guards each lease against other candidates.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,16 +16,16 @@ use crate::touched::Touched;
 use crate::view::GuardView;
 use sitegate_types::{Guard, Now, Span, Table};
 
-/// A part of what an acceptor supports.
+/// A page of the leases that an acceptor supports.
 #[derive(Clone, Debug)]
 pub(crate) struct Page {
     pub(crate) entries: Vec<(TicketName, Ballot)>,
-    /// Of the whole set.
+    /// The digest of the whole set.
     pub(crate) digest: Digest,
     pub(crate) last: bool,
 }
 
-/// What one acceptor grants to all sites.
+/// The leases that one acceptor supports and guards, for all sites.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Support {
     nonce: Nonce,
@@ -33,23 +33,23 @@ pub(crate) struct Support {
     committed: u64,
     sites: BTreeMap<MemberId, SiteSupport>,
     guards: Table<TicketName, Lease>,
-    /// What its holder counts on no more, though the registers still say so.
+    /// The leases whose holders have sent `Forgo`, although the registers still show them.
     forgone: Table<TicketName, Ballot>,
-    /// Tickets of whose guard something has changed but the heartbeats that renew it.
+    /// The tickets whose guards have changed, other than through heartbeats.
     pub(crate) touched: Touched,
-    /// Tickets that have left a set since this was last asked for.
+    /// The tickets that have left a set since `take_unsupported` was last called.
     unsupported: Vec<TicketName>,
 }
 
-/// What an acceptor supports for one site in one life.
+/// The leases that an acceptor supports for one life of a site.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct SiteSupport {
     incarnation: Incarnation,
     last_heartbeat: Option<Now>,
     entries: Table<TicketName, Entry>,
-    /// Of the entries that are committed.
+    /// The digest of the committed entries.
     digest: Digest,
-    /// Entries not committed yet, by the serial of their step.
+    /// The uncommitted entries, by the serial of their step.
     pending: BTreeMap<(u64, TicketName), ()>,
 }
 
@@ -65,9 +65,9 @@ struct Lease {
     holder: MemberId,
     token: Token,
     span: Span,
-    /// The newest arrival but for heartbeats that came while the ticket was in the set.
+    /// The newest arrival, not counting heartbeats while the lease is supported.
     arrival: Now,
-    /// Whether it is in the set now.
+    /// Whether the lease is in its holder's set, so that heartbeats renew it.
     supported: bool,
 }
 
@@ -84,8 +84,8 @@ impl Support {
         }
     }
 
-    /// Follows the ownership register of `ticket` after any change to it. `arrival` is set if the change was an accept
-    /// by the holder itself, or a start or a transfer of state.
+    /// Updates support and guard after any change to the ownership register of `ticket`. `arrival` is set if
+    /// the change was an Accept from the holder itself, a start, or a transfer of state.
     pub(crate) fn follow(
         &mut self,
         ticket: &TicketName,
@@ -114,7 +114,8 @@ impl Support {
 
     fn guard(&mut self, ticket: &TicketName, tenancy: &Tenancy, arrival: Option<Now>, span: Span) {
         let before = self.guards.get(ticket).map(|lease| lease.arrival);
-        // The terms change, the arrivals stay: for whomever they were, nobody acquires before they are over.
+        // New terms keep the earlier arrivals, even those of another holder, so that nobody acquires before
+        // their guards end.
         if let Some(arrival) = arrival.into_iter().chain(before).max() {
             let lease = Lease {
                 holder: tenancy.site,
@@ -157,7 +158,7 @@ impl Support {
         }
     }
 
-    /// Takes the ticket out of every set but the one of `keep` at that very ballot.
+    /// Removes the ticket from every set, unless the entry matches `keep` exactly.
     fn drop_unless(&mut self, ticket: &TicketName, keep: Option<(MemberId, Incarnation, Ballot)>) {
         for (&id, site) in &mut self.sites {
             let stays =
@@ -192,7 +193,7 @@ impl Support {
         }
     }
 
-    /// Everything up to step `serial` is durable.
+    /// Notes that all steps up to `serial` are durable.
     pub(crate) fn committed(&mut self, serial: u64) {
         self.committed = self.committed.max(serial);
         for site in self.sites.values_mut() {
@@ -213,8 +214,8 @@ impl Support {
         }
     }
 
-    /// A heartbeat of `site` in life `incarnation` has arrived: renews every guard of its set. Returns the digest of
-    /// what is supported both in the committed and in the working state.
+    /// Takes a heartbeat from this incarnation of `site`, which renews every guard in its set. Returns the
+    /// digest of the leases that are supported both on disk and in memory.
     pub(crate) fn heartbeat(&mut self, site: MemberId, incarnation: Incarnation, now: Now) -> Digest {
         if planted!(GuardNotRenewed) {
             return self.sites.get(&site).map_or(Digest::default(), |support| support.digest);
@@ -246,7 +247,7 @@ impl Support {
         }
     }
 
-    /// `site` counts on these no more.
+    /// Stops supporting these leases of `site`.
     pub(crate) fn forgo(&mut self, site: MemberId, tickets: &[(TicketName, Ballot)]) {
         for (ticket, ballot) in tickets {
             let entry = self.sites.get(&site).and_then(|s| s.entries.get(ticket));
@@ -257,7 +258,7 @@ impl Support {
         }
     }
 
-    /// A page of the set that the digest is of.
+    /// A page of the committed set of `site`.
     pub(crate) fn page(&self, site: MemberId, after: Option<&TicketName>) -> Page {
         let Some(support) = self.sites.get(&site) else {
             return Page { entries: Vec::new(), digest: Digest::default(), last: true };
@@ -271,18 +272,19 @@ impl Support {
         Page { entries, digest: support.digest, last }
     }
 
-    /// The guard of `ticket`, and whose lease it is.
+    /// The holder and token of the lease of `ticket`, and its guard.
     pub(crate) fn guard_of(&self, ticket: &TicketName) -> Option<(MemberId, Token, Guard)> {
         let lease = self.guards.get(ticket)?;
         Some((lease.holder, lease.token, Guard::after(self.arrival_of(lease), lease.span)))
     }
 
-    /// The tickets that heartbeats renew no more since this was last called.
+    /// The tickets that have lost support since the last call.
     pub(crate) fn take_unsupported(&mut self) -> Vec<TicketName> {
         core::mem::take(&mut self.unsupported)
     }
 
-    /// Whose heartbeats renew the guard of `ticket`, when the last arrived, and how long the guard lasts after it at least.
+    /// The site whose heartbeats renew the guard of `ticket`, the arrival of its last heartbeat, and the
+    /// guard's length.
     pub(crate) fn renewed_by(&self, ticket: &TicketName) -> Option<(MemberId, Now, Span)> {
         let lease = self.guards.get(ticket).filter(|lease| lease.supported)?;
         Some((lease.holder, self.heartbeat_of(lease.holder)?, lease.span))
@@ -293,18 +295,20 @@ impl Support {
         self.sites.get(&site)?.last_heartbeat
     }
 
-    /// When the last heartbeat of each site arrived that renewed what is supported for it.
+    /// When each site's last renewing heartbeat arrived.
     pub(crate) fn heartbeats(&self) -> impl Iterator<Item = (MemberId, Now)> {
         self.sites.iter().filter_map(|(&id, site)| Some((id, site.last_heartbeat?)))
     }
 
-    /// The guard of `ticket` as it counts from `arrival` at least, and from the holder's last heartbeat if it is `supported`.
+    /// The guard of `ticket`. It counts from `arrival`, or from the holder's last heartbeat if the lease is
+    /// `supported` and that is later.
     pub(crate) fn guard_view(&self, ticket: &TicketName) -> Option<GuardView> {
         let Lease { holder, token, span, arrival, supported } = *self.guards.get(ticket)?;
         Some(GuardView { holder, token, span, arrival, supported })
     }
 
-    /// The tenure of `ticket` that is guarded or was until lately, and the newest arrival that its guard counts from.
+    /// The token of the current or last guarded lease of `ticket`, and the newest arrival that its guard
+    /// counts from.
     pub(crate) fn last_arrival(&self, ticket: &TicketName) -> Option<(Token, Now)> {
         let lease = self.guards.get(ticket)?;
         Some((lease.token, self.arrival_of(lease)))
@@ -318,7 +322,7 @@ impl Support {
         heartbeat.map_or(lease.arrival, |at| at.max(lease.arrival))
     }
 
-    /// The sites in whose sets `ticket` stands, and at which ballot (invariant I6).
+    /// The sites for which `ticket` is supported, each with the ballot (invariant I6).
     pub(crate) fn all_of(&self, ticket: &TicketName) -> impl Iterator<Item = (MemberId, Ballot)> {
         self.sites.iter().filter_map(|(&id, site)| site.entries.get(ticket).map(|entry| (id, entry.ballot)))
     }

@@ -1,44 +1,45 @@
-//! What a member's timers are for. Early wake-ups are harmless, so a guard, which needs both clocks, is set on one and looked at
-//! again.
+//! A member's timers. An early wake-up is harmless, so the timer for a guard, which needs both clocks, is set
+//! on one clock and then checked again.
 
 use crate::ids::{CohortId, MemberId, TicketName};
 use crate::key::Key;
 use sitegate_types::{Boot, Deadline, Guard, Now, Raw, Span, Timeouts};
 
-/// What may be due. Of more than a slice, those that stand first here run first: the heartbeat never waits.
+/// A timer. If more than a slice are due, they run in the order of these variants, so the heartbeat never
+/// waits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Timer {
     /// The next heartbeat or ping.
     Heartbeat,
-    /// Bootstrap and recovery ask again.
+    /// Repeats the requests of bootstrap and recovery.
     Standing,
-    /// Commands ask again.
+    /// Retries pending commands.
     Commands,
-    /// Commands about manual tickets ask again.
+    /// Retries pending commands for manual tickets.
     Relay,
-    /// A change of members takes its next step.
+    /// Takes the next step of a change of members.
     Changes,
-    /// A carry-over asks again.
+    /// Repeats the requests of a carry-over.
     CarryOver,
-    /// A membership or configuration whose proposer has gone is completed.
+    /// Completes a membership or configuration whose proposer has gone.
     Unfinished,
-    /// A round sends again what was not answered.
+    /// Resends a round's unanswered messages.
     Round(Key),
-    /// The lease of a held ticket, or whatever a site does next about a ticket.
+    /// A ticket's deadline, or this site's next action for the ticket.
     Ticket(TicketName),
-    /// A guard with candidates behind it ends.
+    /// The end of a guard that has parked candidates.
     Parked(TicketName),
-    /// The lease of a cohort.
+    /// A cohort's deadline.
     Cohort(CohortId),
-    /// A site is silent for so long that candidates look at what it holds.
+    /// A site has been silent so long that candidates check its tickets.
     Silence(MemberId),
 }
 
-/// When to look at something next: the earliest of several times.
+/// The next wake-up: the earliest of several times.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Soonest {
     pub(crate) timeouts: Timeouts,
-    /// So long after the last heartbeat of a site, whenever that is.
+    /// Also wake up once this site has sent no heartbeat for this long.
     pub(crate) silence: Option<(MemberId, Span)>,
 }
 
@@ -56,7 +57,7 @@ impl Soonest {
         self.raw(deadline.raw);
     }
 
-    /// The end of a guard: on the clock that still lags.
+    /// Wakes up at the end of `guard`, on the clock that has not reached it yet.
     pub(crate) fn guard(&mut self, guard: Guard, now: Now) {
         if now.boot < guard.boot {
             self.boot(guard.boot);

@@ -7,22 +7,23 @@ use crate::ids::TicketName;
 use crate::key::Key;
 use crate::order::Tickets;
 
-/// Names that there is room for without another allocation. One event can touch all tickets there are.
+/// The capacity kept between events. One event can touch every ticket.
 const KEPT_MAX: usize = 64;
 
-/// Names of tickets, some more than once. No part of a member's state: it says how that came about.
+/// A list of changed tickets, possibly with repeats. It is not part of the member's state, so clones,
+/// comparisons and hashes ignore it.
 #[derive(Debug, Default)]
 pub(crate) struct Touched {
     one_by_one: Vec<TicketName>,
-    /// Of which a cohort's deadline was changed.
+    /// The cohorts whose deadlines have changed.
     as_one: Vec<Tickets>,
 }
 
 impl Touched {
-    /// From here on everything that may change is remembered.
+    /// Clears the list for a new event.
     #[inline]
     pub(crate) fn begin_event(&mut self) {
-        // Most events have changed nothing, and this is asked five times for each.
+        // A shortcut: most events change nothing, and this runs five times for each.
         if !(self.one_by_one.is_empty() && self.as_one.is_empty()) {
             self.one_by_one.clear();
             self.one_by_one.shrink_to(KEPT_MAX);
@@ -36,24 +37,24 @@ impl Touched {
         }
     }
 
-    /// The same of a register, if it is about a ticket.
+    /// Adds the register's ticket, if it has one.
     pub(crate) fn add_key(&mut self, key: &Key) {
         if let Some(ticket) = key.ticket() {
             self.add(ticket);
         }
     }
 
-    /// The deadline of all of these has changed, and nothing else.
+    /// Adds a cohort of which only the deadline has changed.
     pub(crate) fn add_cohort(&mut self, tickets: &Tickets) {
         self.as_one.push(Tickets::clone(tickets));
     }
 
-    /// All but those of which only the deadline of their cohort has changed.
+    /// The changed tickets, without those of which only the cohort's deadline has changed.
     pub(crate) fn one_by_one(&self) -> impl Iterator<Item = &TicketName> {
         self.one_by_one.iter()
     }
 
-    /// Those, by cohort.
+    /// The cohorts whose deadlines have changed.
     pub(crate) fn as_one(&self) -> &[Tickets] {
         &self.as_one
     }

@@ -1,5 +1,5 @@
-//! Persist before send, as types: a [`Step`] keeps what it wants to say to itself; only a committed [`Turn`] gives it
-//! out.
+//! Enforces "persist before send" with types: a [`Step`] hides its effects, and only a committed [`Turn`]
+//! releases them.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -17,7 +17,7 @@ use crate::settings::SLICE;
 use crate::step::{Address, Send, Step, Urgency};
 use sitegate_types::{Deadline, Now};
 
-/// All of one loop turn: its steps, committed together.
+/// The steps of one turn of the event loop, which are committed together.
 #[must_use = "a turn must be committed"]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Turn {
@@ -54,14 +54,14 @@ impl Turn {
         self.rest.fatal = self.rest.fatal.or(step.fatal);
     }
 
-    /// Adds all of a later turn.
+    /// Adds all steps of a later turn.
     pub fn append(&mut self, later: Self) {
         self.records.extend(later.records);
         self.add(later.rest);
     }
 
-    /// Proposals, which need not wait for the commit: whoever sends them now saves its time. If this is not called,
-    /// they come with the effects.
+    /// Takes the proposals, which may be sent during the commit to save time. If this is not called, they are
+    /// sent with the effects.
     pub fn proposals(&mut self, member: &Member) -> Vec<(MemberId, Frame)> {
         if !member.is_header_durable() || member.is_over() {
             return Vec::new();
@@ -84,15 +84,15 @@ impl Turn {
         self.records.len() + self.rest.orders.len() >= SLICE
     }
 
-    /// What will be committed.
+    /// The records to commit.
     pub fn records(&self) -> impl Iterator<Item = &Record> {
         self.records.values()
     }
 
-    /// Makes the turn durable: the only way on.
+    /// Makes the turn durable. There is no other way to get its effects.
     ///
     /// # Errors
-    /// The store's. A failed commit is final: the process must end without another word.
+    /// The store's error. A failed commit is final: the turn's messages must never be sent.
     pub fn commit<S: Store>(self, store: &mut S) -> Result<Committing, S::Error> {
         let lsn = if self.records.is_empty() { None } else { Some(store.commit(self.records.values())?) };
         Ok(Committing { rest: self.rest, lsn })
@@ -100,7 +100,7 @@ impl Turn {
 }
 
 impl Committing {
-    /// What may be done now. Withholds what the time taken by the commit has overtaken.
+    /// The turn's effects, without the orders and replies whose deadlines have passed during the commit.
     pub fn effects(self, member: &mut Member, now_after: Now) -> Effects {
         if let Some(lsn) = self.lsn {
             member.committed(self.rest.serial, lsn, now_after);
@@ -110,11 +110,12 @@ impl Committing {
         };
         let rest = self.rest;
         if member.is_over() && !planted!(SpeaksWhenOver) {
-            // Whatever this turn and those before it led to rests on a memory that cannot be trusted.
+            // The effects of this turn and earlier ones depend on state that cannot be trusted.
             return Effects { notes: rest.notes, fatal: rest.fatal, ..Effects::default() };
         }
-        // A life that is not on the disk yet may be lived again, by another process: nobody must hear of it. Only the first
-        // commit and one of a new epoch are waited for so, and what was to be said is asked for again.
+        // No peer may learn of a life that is not on disk yet, because another process could reuse it. This
+        // affects only the first commit and that of a new epoch, and the dropped messages are requested
+        // again.
         let sends = if member.is_header_durable() { rest.sends } else { Vec::new() };
         Effects {
             frames: frames(member, sends),
@@ -141,7 +142,8 @@ fn join<T>(all: &mut Vec<T>, more: Vec<T>) {
     }
 }
 
-/// One frame per peer and slice; replies to a process that has gone are in a frame of their own, which the next one ignores.
+/// Builds one frame per peer and slice. Replies to a process that has ended get their own frame, which its
+/// successor ignores.
 fn frames(member: &Member, sends: Vec<Send>) -> Vec<(MemberId, Frame)> {
     let addressee = |send: &Send| match send.address {
         Address::Whoever => (send.to, member.nonce_of(send.to)),

@@ -1,4 +1,4 @@
-//! What the replicated registers hold.
+//! The values of the replicated registers.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -32,40 +32,40 @@ impl Key {
     }
 }
 
-/// A value of any register; [`Key::fits`] says which goes where.
+/// The value of any register. [`Key::fits`] checks that the two match.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Value {
-    /// Of [`Key::Ownership`].
+    /// The value of [`Key::Ownership`].
     Ownership(Ownership),
-    /// Of [`Key::Intent`]. Shared, as it is large: it stands in a register, in messages and in what is published.
+    /// The value of [`Key::Intent`]. It is large, so the register, messages and views share it.
     Intent(Arc<Intent>),
-    /// Of [`Key::Standby`].
+    /// The value of [`Key::Standby`].
     Standby(Standby),
-    /// Of [`Key::Identities`].
+    /// The value of [`Key::Identities`].
     Identities(Identities),
-    /// Of [`Key::Attributes`]. Shared as intents are.
+    /// The value of [`Key::Attributes`], shared like an intent.
     Attributes(Arc<Attributes>),
-    /// Of [`Key::Claim`].
+    /// The value of [`Key::Claim`].
     Claim(Claim),
-    /// Of [`Key::Identities`], from the first change of members on.
+    /// The value of [`Key::Identities`] from the first change of members on.
     Membership(Arc<Membership>),
-    /// Of [`Key::Configuration`].
+    /// The value of [`Key::Configuration`].
     Configuration(Arc<Revision>),
-    /// Of [`Key::Attributes`], from the register's first conditional write on.
+    /// The value of [`Key::Attributes`] from the register's first conditional write on.
     ConditionalAttributes(Arc<Attributes>, Arc<Writers>),
 }
 
-/// What a site says for itself of a manual ticket.
+/// A site's own statement whether it holds a manual ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Claim {
-    /// Of its tenure, or the last one it had.
+    /// The token under which the site holds the ticket, or last held it.
     pub token: Token,
-    /// Whether it holds it.
+    /// Whether the site holds the ticket.
     pub held: bool,
 }
 
 impl Claim {
-    /// As others are told of a tenure of `site`. It has no terms.
+    /// This claim in the form of a lease of `site`, without any times.
     #[must_use]
     pub const fn tenancy(self, site: MemberId) -> Tenancy {
         Tenancy {
@@ -82,7 +82,7 @@ impl Claim {
 }
 
 impl Value {
-    /// The ownership in it.
+    /// The ownership, if this value is one.
     #[must_use]
     pub const fn ownership(&self) -> Option<&Ownership> {
         match self {
@@ -91,7 +91,7 @@ impl Value {
         }
     }
 
-    /// The intent in it.
+    /// The intent, if this value is one.
     #[must_use]
     pub fn intent(&self) -> Option<&Intent> {
         match self {
@@ -100,7 +100,7 @@ impl Value {
         }
     }
 
-    /// The standby wish in it.
+    /// The standby state, if this value is one.
     #[must_use]
     pub const fn standby(&self) -> Option<&Standby> {
         match self {
@@ -109,7 +109,7 @@ impl Value {
         }
     }
 
-    /// The attributes in it.
+    /// The attributes, if this value has any.
     #[must_use]
     pub const fn attributes(&self) -> Option<&Arc<Attributes>> {
         match self {
@@ -118,7 +118,7 @@ impl Value {
         }
     }
 
-    /// The writers of the attributes in it.
+    /// The history of writers, if this value has conditionally written attributes.
     #[must_use]
     pub fn writers(&self) -> Option<&Writers> {
         match self {
@@ -127,12 +127,12 @@ impl Value {
         }
     }
 
-    /// Whether it needs version 5 of the wire, and format 5 of the store.
+    /// Whether this value needs wire version 5 and store format 5.
     pub(crate) const fn needs_version_5(&self) -> bool {
         matches!(self, Self::ConditionalAttributes(..))
     }
 
-    /// The identities in it.
+    /// The identities, if this value has any.
     #[must_use]
     pub fn identities(&self) -> Option<&Identities> {
         match self {
@@ -142,7 +142,7 @@ impl Value {
         }
     }
 
-    /// The membership in it.
+    /// The membership, if this value is one.
     #[must_use]
     pub const fn membership(&self) -> Option<&Arc<Membership>> {
         match self {
@@ -151,7 +151,7 @@ impl Value {
         }
     }
 
-    /// The configuration in it.
+    /// The configuration, if this value is one.
     #[must_use]
     pub const fn revision(&self) -> Option<&Arc<Revision>> {
         match self {
@@ -161,24 +161,25 @@ impl Value {
     }
 }
 
-/// What the administrators want for a ticket.
+/// A ticket's desired state, as set by administrators.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Intent {
-    /// Grows with every change.
+    /// Increases with every change.
     pub version: u64,
-    /// Whether anybody should hold it, and who rather.
+    /// Whether the ticket is granted, and its preferred site.
     pub wanted: Wanted,
-    /// The holder of a token up to this one gives it up. While the ticket is revoked, see [`Self::skips_stop`].
+    /// A holder with a token up to this one must give the ticket up. While the ticket is revoked, see
+    /// [`Self::skips_stop`].
     pub vacate: Option<Token>,
     /// An operator vouches that nothing runs under a token up to this one.
     pub attested: Option<Token>,
-    /// No new tenure.
+    /// Whether new leases are forbidden.
     pub paused: bool,
-    /// Who changed it last.
+    /// The author of the last change.
     pub author: Author,
-    /// Why.
+    /// The reason given for the last change.
     pub reason: String,
-    /// The request that made this version: a command whose reply was lost is not carried out twice.
+    /// The id of the request that wrote this version, so that a retried command takes effect once.
     pub request: u64,
 }
 
@@ -198,7 +199,7 @@ impl Tenancy {
 }
 
 impl Intent {
-    /// Before the first command: nobody asked for anything.
+    /// The desired state before the first command.
     #[must_use]
     pub const fn initial() -> Self {
         Self {
@@ -213,14 +214,15 @@ impl Intent {
         }
     }
 
-    /// Whether an administrator has given the ticket to `site`, and nobody has held it since; `last` is the last tenure.
+    /// Whether an administrator has granted or moved the ticket to `site`, and no site has held it since.
+    /// `last` is the last lease's token.
     #[must_use]
     pub fn gives(&self, site: MemberId, last: Token) -> bool {
         matches!(self.wanted, Wanted::Given { to, after } if to == site && after >= last)
     }
 
-    /// A revoke ends every tenure anyway, so `vacate` is free to carry this token, which no tenure has. To earlier releases, it is a
-    /// plain revoke.
+    /// A revoke ends every lease anyway, so `vacate` is free to carry this token, which no lease has. Earlier
+    /// releases see a plain revoke.
     const NO_STOP: Option<Token> = Some(Token(0));
 
     /// Whether the ticket is revoked, and its holder is to fence without its `stop` hook.
@@ -261,25 +263,25 @@ impl Intent {
 /// Whether anybody should hold a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Wanted {
-    /// Somebody should, preferably `preferred`.
+    /// The ticket is granted, with automatic failover.
     Managed {
-        /// Asked first.
+        /// The site that ranks first.
         preferred: Option<MemberId>,
     },
-    /// Nobody should.
+    /// No site should hold the ticket.
     Revoked,
-    /// Somebody should, preferably `to`, to whom an administrator gave it after tenure `after`. Until there is a later one, that site does
-    /// not take it by itself, and others leave it time to.
+    /// An administrator has granted or moved the ticket to `to`. Until a later lease begins, that site's
+    /// acquisition counts as manual, and other sites give it a head start.
     Given {
-        /// Asked first.
+        /// The site that ranks first.
         to: MemberId,
-        /// The last tenure then.
+        /// The last lease's token at the time of the command.
         after: Token,
     },
 }
 
 impl Wanted {
-    /// Who is asked first if somebody should hold it; `None` if nobody should.
+    /// The preferred site, if any, of a granted ticket; `None` if the ticket is revoked.
     #[must_use]
     pub const fn preferred(&self) -> Option<Option<MemberId>> {
         match self {
@@ -293,29 +295,29 @@ impl Wanted {
 /// Whether a site is on standby.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Standby {
-    /// Grows with every change.
+    /// Increases with every change.
     pub version: u64,
-    /// What it does about tickets.
+    /// The site's standby mode.
     pub mode: StandbyMode,
-    /// Who changed it last.
+    /// The author of the last change.
     pub author: Author,
     /// The request that made this version.
     pub request: u64,
 }
 
-/// What a site does about tickets.
+/// A site's standby mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum StandbyMode {
-    /// Takes and keeps them.
+    /// The site acquires and keeps tickets.
     Online,
-    /// Takes no new ones, keeps what it has.
+    /// The site acquires no tickets, but keeps those it holds.
     Keep,
-    /// Takes no new ones, gives up what it has.
+    /// The site acquires no tickets, and releases those it holds.
     Vacate,
 }
 
 impl Standby {
-    /// Before the first command.
+    /// The standby state before the first command.
     #[must_use]
     pub const fn initial() -> Self {
         Self { version: 0, mode: StandbyMode::Online, author: Author::none(), request: 0 }

@@ -1,4 +1,4 @@
-//! What a member can say of itself: for `status`, `explain`, metrics, and for the checkers of the simulator.
+//! Snapshots of a member's state, for `status`, `explain`, metrics, and the simulator's checkers.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -16,37 +16,37 @@ use crate::revision::Revision;
 use crate::value::{Claim, Intent, StandbyMode};
 use sitegate_types::{Boot, Deadline, Guard, Now, Span};
 
-/// How one member stands, in what concerns all tickets alike. Nothing here goes on by itself: readers count from `now` as they
-/// read.
+/// A member's state, apart from its tickets. It holds points in time, not countdowns, so it stays valid as
+/// time passes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
     /// The member.
     pub me: MemberId,
-    /// Its life.
+    /// The member's life.
     pub life: Life,
-    /// What it has committed.
+    /// The member's commit count.
     pub lsn: Lsn,
     /// The epoch of identities.
     pub epoch: Epoch,
-    /// Whether it votes.
+    /// Whether the member votes.
     pub standing: StandingView,
-    /// Why its heartbeats stop, if they do.
+    /// Why the member has suspended its renewals, if it has.
     pub bar: Option<Bar>,
-    /// Whether its fence daemon answers.
+    /// Whether the member's fence daemon answers.
     pub fence_up: bool,
-    /// What this site has found out about itself.
+    /// The results of this site's self-tests.
     pub reviews: Arc<Reviews>,
-    /// The others.
+    /// The other members.
     pub peers: LiteMap<MemberId, PeerView>,
-    /// What sites do about tickets.
+    /// Each site's standby mode.
     pub standby: LiteMap<MemberId, StandbyMode>,
-    /// Whether this site is about to go down in order, and so holds no leased ticket.
+    /// Whether this site is about to shut down cleanly, and so holds no leased ticket.
     pub departing: bool,
-    /// When the last heartbeat of each site arrived: the guards of all that is supported for it count from then.
+    /// When each site's last heartbeat arrived. The guards of its supported leases count from then.
     pub heartbeats: LiteMap<MemberId, Now>,
     /// The deadlines of this site's cohorts that the fence daemon has acknowledged.
     pub cohorts: LiteMap<CohortId, Deadline>,
-    /// How many registers it keeps.
+    /// The number of registers.
     pub registers: usize,
     /// The members; `None` while they are those of the bootstrap.
     pub membership: Option<Arc<Membership>>,
@@ -58,7 +58,7 @@ pub struct View {
 }
 
 impl View {
-    /// What is left of `guard`; nothing if it is over.
+    /// The time left of `guard`; `None` if it has ended.
     #[must_use]
     pub fn remaining(&self, guard: &GuardView, now: Now) -> Option<Span> {
         let heartbeat = self.heartbeats.get(&guard.holder).filter(|_| guard.supported);
@@ -67,7 +67,7 @@ impl View {
         (!until.is_over(now)).then(|| until.remaining(now))
     }
 
-    /// The deadline of this site's tenure that the fence daemon has acknowledged.
+    /// The deadline of this site's lease, as acknowledged by the fence daemon.
     #[must_use]
     pub fn deadline(&self, local: &LocalView) -> Option<Deadline> {
         local.cohort.map_or(local.deadline, |cohort| self.cohorts.get(&cohort).copied())
@@ -77,60 +77,60 @@ impl View {
 /// Whether a member votes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StandingView {
-    /// It has met only these of the others.
+    /// The member is bootstrapping.
     Unborn {
-        /// Met so far.
+        /// The peers whose identities it has recorded so far.
         met: Vec<MemberId>,
         /// Tickets of an earlier formation that may still run at this site. Bootstrapping waits until they are fenced.
         left_over: Vec<TicketName>,
     },
-    /// It looks for witnesses.
+    /// The member is recovering its state from peers.
     Recovering,
-    /// It was readmitted and waits for the longest lease.
+    /// The member was readmitted, and is waiting out the longest lease.
     Settling,
-    /// It votes.
+    /// The member votes.
     Voting,
-    /// The others know another identity for it.
+    /// The other members know this member under another identity.
     Quarantined,
-    /// It was removed from the formation.
+    /// The member was removed from the formation.
     Retired,
 }
 
 /// One peer, as seen here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerView {
-    /// When it was last heard.
+    /// When the peer's last frame arrived.
     pub heard: Option<Boot>,
-    /// Whether it speaks with an identity that is not the formation's.
+    /// Whether the peer presents an unknown identity.
     pub stranger: bool,
-    /// Whether its current identity was readmitted.
+    /// Whether the peer's current identity was readmitted.
     pub readmitted: bool,
-    /// Whether its clock runs off.
+    /// Whether the peer's clock rate is off by too much.
     pub clock_off: bool,
 }
 
 /// One ticket, as seen here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TicketView {
-    /// Whether this member's formation.toml has it.
+    /// Whether this member's formation.toml lists the ticket.
     pub listed: bool,
     /// The newest ownership that this member accepted or learnt.
     pub ownership: Ownership,
-    /// Whether that is known to be chosen.
+    /// Whether `ownership` is known to be chosen.
     pub chosen: bool,
     /// The newest intent that this member accepted or learnt.
     pub intent: Option<Arc<Intent>>,
-    /// What is said about it at which site.
+    /// The ticket's attributes at each site.
     pub attributes: Vec<(MemberId, Arc<Attributes>)>,
-    /// The guard that this member keeps.
+    /// This member's guard on the ticket's lease.
     pub guard: Option<GuardView>,
-    /// Candidates that wait for its end.
+    /// The candidates that wait for the guard to end.
     pub parked: Vec<MemberId>,
-    /// What this site is doing; nothing on an arbitrator.
+    /// This site's state for the ticket; `None` on an arbitrator.
     pub local: Option<Box<LocalView>>,
-    /// The round that this member runs about it.
+    /// This member's running round for the ticket.
     pub round: Option<Box<RoundView>>,
-    /// The sites that say that they hold it, if it is a manual one.
+    /// The sites that claim the ticket, if it is manual.
     pub claims: Vec<(MemberId, Claim)>,
 }
 
@@ -142,127 +142,127 @@ impl TicketView {
     }
 }
 
-/// A guard. [`View::remaining`] says what is left of it.
+/// An acceptor's wait for a lease to expire. [`View::remaining`] returns the time left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GuardView {
-    /// Whose lease.
+    /// The lease's holder.
     pub holder: MemberId,
-    /// Of which tenure.
+    /// The lease's token.
     pub token: Token,
-    /// How long it lasts after the last arrival.
+    /// How long the guard lasts after the last arrival.
     pub span: Span,
-    /// The newest arrival but for heartbeats that came while it was supported.
+    /// The newest arrival, not counting heartbeats while the lease is supported.
     pub arrival: Now,
-    /// Whether heartbeats of the holder renew it.
+    /// Whether the holder's heartbeats renew the guard.
     pub supported: bool,
 }
 
-/// What a site is doing about a ticket.
+/// A site's own state for a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalView {
-    /// How far it is with the ticket.
+    /// The stage that the site has reached.
     pub state: LocalState,
-    /// The token of its tenure, while there is one or its end is not told yet.
+    /// The token of the site's lease, until its release is chosen.
     pub token: Option<Token>,
-    /// What it gates has not started yet, or is ill.
+    /// Whether the service has not started yet, or is unhealthy.
     pub starting: bool,
-    /// What it gates is stopped, and waits for another ticket or for the check before acquiring.
+    /// Whether the service is stopped, and waits for another ticket or for the `before-acquire` check.
     pub stalled: bool,
-    /// Whether its deadlines need no quorum.
+    /// Whether the site renews the lease without a quorum.
     pub renews_itself: bool,
-    /// Whether its loss is being rehearsed.
+    /// Whether a drill is running.
     pub drill: bool,
-    /// The deadline that the fence daemon has acknowledged, if it is the ticket's own.
+    /// The deadline that the fence daemon has acknowledged, unless the ticket is in a cohort.
     pub deadline: Option<Deadline>,
-    /// The cohort whose deadline it shares.
+    /// The cohort whose deadline the ticket shares.
     pub cohort: Option<CohortId>,
     /// Whether this site has given the manual ticket up without a command, and no command has followed.
     pub evicted: bool,
-    /// Whether it rests after a failed health check.
+    /// Whether the site declines the ticket for now, after a failed health check.
     pub resting: bool,
-    /// The check before acquiring.
+    /// The state of the `before-acquire` check.
     pub check: CheckState,
 }
 
-/// Where a site stands with a ticket.
+/// The stage that a site has reached with a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalState {
-    /// It does not hold it.
+    /// The site does not hold the ticket.
     Idle,
-    /// It asks the other sites whether they hold a manual ticket.
+    /// The site is asking the other sites whether they hold the manual ticket.
     Asking,
-    /// It held it before a restart, and has no quorum for that yet.
+    /// The site held the ticket before a restart, and no quorum has confirmed that yet.
     Resuming,
-    /// It has acquired it, and the fence daemon is not armed yet.
+    /// The site has acquired the ticket, but the fence daemon is not armed yet.
     Arming,
-    /// It holds it.
+    /// The site holds the ticket.
     Held,
-    /// It gives it up, and the resources stop.
+    /// The site is stopping the resources, to give the ticket up.
     Stopping,
-    /// The fence plan runs.
+    /// The fence plan is running.
     Fencing,
-    /// It has its receipt, and has not released the ticket.
+    /// The site has its receipt, but has not released the ticket yet.
     Stopped,
 }
 
-/// What is known of the check before acquiring.
+/// The state of the `before-acquire` check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckState {
-    /// There is none.
+    /// No check is configured.
     None,
-    /// Its last result is too old.
+    /// The last result is too old.
     Unknown,
-    /// It is under way.
+    /// The check is running.
     Running,
-    /// It has passed lately.
+    /// The check has passed recently.
     Passed,
-    /// It has failed lately.
+    /// The check has failed recently.
     Failed,
 }
 
-/// What a round is for.
+/// The purpose of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoundAim {
-    /// A new tenure.
+    /// To begin a lease.
     Acquire,
-    /// Other terms or wider support for a tenure.
+    /// To change a lease's terms, or widen its support.
     Renew,
-    /// The tenure of an earlier process.
+    /// To resume the lease of an earlier process.
     Resume,
-    /// The end of a tenure.
+    /// To end a lease.
     Release,
-    /// Whatever an earlier round has left open.
+    /// To complete whatever an earlier round has left undecided.
     Settle,
-    /// A desired state.
+    /// To write a desired state.
     Wish,
 }
 
-/// A round under way.
+/// A running round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoundView {
-    /// Its ballot.
+    /// The round's ballot.
     pub ballot: Ballot,
-    /// What for.
+    /// The round's purpose.
     pub aim: RoundAim,
-    /// Who has promised, or voted.
+    /// The members that have promised, or voted.
     pub agreed: Vec<MemberId>,
-    /// Whether it asks for votes already.
+    /// Whether the round has reached phase two.
     pub accepting: bool,
-    /// Who guards whose lease against it, and until when.
+    /// For each member that has parked the round: the holder whose lease it guards, and until when.
     pub leased: LiteMap<MemberId, (MemberId, Boot)>,
 }
 
-/// The lease of a tenure that a site renews, as it counts it.
+/// A lease as its holder sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseView {
-    /// Of the tenure.
+    /// The lease's token.
     pub token: Token,
-    /// Of the value in force.
+    /// The ballot of the terms in force.
     pub ballot: Ballot,
-    /// E of the value in force.
+    /// E of the terms in force.
     pub expire: Span,
-    /// The deadline that it ordered its fence daemon to keep.
+    /// The last deadline that the site has sent to its fence daemon.
     pub ordered: Deadline,
-    /// While it is fenced to be given up: until when it counts on the lease.
+    /// While the ticket is being fenced for a release: until when the site relies on the lease.
     pub fencing_until: Option<Deadline>,
 }

@@ -1,4 +1,5 @@
-//! Commands: they write wishes and watch them come true (docs/dev/protocol.md, "Desired state").
+//! Commands: they write the desired state, and wait until it has taken effect
+//! (docs/dev/protocol.md, "Desired state").
 
 mod attributes;
 mod intent;
@@ -31,25 +32,26 @@ use crate::revision::{Draft, Revision};
 use crate::timer::Timer;
 use crate::value::{Intent, Standby, StandbyMode, Value, Wanted};
 
-/// Commands that one member looks after at a time.
+/// How many commands may be pending at one member.
 const COMMANDS_MAX: usize = 1024;
 
-/// Questions of others that are kept; the oldest give way.
+/// How many `HeardAsk` requests of other members are kept. The oldest are dropped first.
 const VOUCHED_MAX: usize = 64;
 
-/// How long a site may take to say whether it would take a ticket, on top of its check, in round trips.
+/// How many round trips a site gets to answer `Willing`, in addition to the time for its check.
 const WILLING_WITHIN: u64 = 8;
 
-/// What administrators have asked this member for, and what it is asked about the commands of others.
+/// This member's pending commands, and other members' requests to watch for a site that is being attested
+/// dead.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Commands {
     pending: BTreeMap<CommandId, Pending>,
-    /// Those of them that give a ticket to a site, by ticket.
+    /// The pending grants and moves, by ticket.
     giving: BTreeSet<(TicketName, CommandId)>,
     vouched: Vec<Vouched>,
 }
 
-/// Somebody vouches that a site is dead: whoever still hears it says so.
+/// A `HeardAsk` request: member `to` wants a reply as soon as `site` sends anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Vouched {
     site: MemberId,
@@ -59,7 +61,7 @@ struct Vouched {
 }
 
 impl Commands {
-    /// Takes a command on, or refuses it at once.
+    /// Accepts a command, or refuses it at once.
     pub(super) fn accept(
         &mut self,
         cx: &mut Context,
@@ -193,12 +195,12 @@ impl Commands {
         identity::readmission_of(cx, now, member)
     }
 
-    /// Who is being readmitted by a command given here: it has no say in it.
+    /// The member that a pending command is readmitting. Its votes do not count for that.
     pub(super) fn readmission_target(&self) -> Option<MemberId> {
         self.pending.values().find_map(|pending| pending.readmission).map(|readmission| readmission.member)
     }
 
-    /// Whoever gave the command no longer waits.
+    /// Drops a command whose client has stopped waiting.
     pub(super) fn abandon(&mut self, id: CommandId) {
         if let Some(Command::Grant(ticket, _) | Command::Move(ticket, _)) =
             self.pending.remove(&id).map(|pending| pending.command)
@@ -207,7 +209,8 @@ impl Commands {
         }
     }
 
-    /// The registers of `ticket` are purged. Its commands would wait for versions that never come.
+    /// Ends the commands for a ticket whose registers were purged. They would wait for versions that never
+    /// come.
     pub(super) fn overrule(&mut self, cx: &mut Context, ticket: &TicketName) {
         let about = self
             .pending
@@ -216,7 +219,7 @@ impl Commands {
         for id in about.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.answer(cx, id, Reply::Refused(CommandRefusal::Overruled));
         }
-        // Versions begin again after a purge, so a condition from before could match by chance.
+        // Versions start over after a purge, so an earlier condition could match by chance.
         let conditional = self.pending.iter().filter(|(_, pending)| {
             matches!(&pending.command, Command::Attribute(of, _, change) if of == ticket && change.only_if.is_conditional())
         });
@@ -228,7 +231,7 @@ impl Commands {
         }
     }
 
-    /// This member is retired, and finishes no command.
+    /// Refuses all pending commands, because this member is retired.
     pub(super) fn refuse_all(&mut self, cx: &mut Context) {
         for (id, pending) in core::mem::take(self).pending {
             cx.out.answer(id, Reply::Refused(pending.interrupted(CommandRefusal::NotVoting)));
@@ -242,21 +245,21 @@ impl Commands {
         cx.out.answer(id, reply);
     }
 
-    /// Has commands looked at again once this event is done with.
+    /// Schedules the pending commands to be driven after this event.
     pub(super) fn soon(&self, cx: &mut Context, now: Now) {
         self.look_at(cx, now.boot);
     }
 
-    /// Has commands looked at again then, if there are any.
+    /// Schedules the pending commands, if any, to be driven at `at`.
     pub(super) fn look_at(&self, cx: &mut Context, at: Boot) {
         if !self.pending.is_empty() {
             cx.timers.set_boot(Timer::Commands, at);
         }
     }
 
-    // What is to be done for commands at any moment.
+    // Driving commands through their stages.
 
-    /// Does whatever is to be done for all commands now.
+    /// Takes every action that is due for any command.
     pub(super) fn drive_all(
         &mut self,
         cx: &mut Context,
@@ -331,7 +334,8 @@ impl Commands {
         };
         let (ticket, site, id) = (ticket.clone(), *site, *id);
         let is_late = |check| now.since_at_most(*since) > retry.times(WILLING_WITHIN).plus(check);
-        // The other site's check is not known here. Finding the longest of ours takes a walk through all tickets.
+        // The other site's check limit is unknown here, so use our longest. Finding it takes a pass over all
+        // tickets.
         let longest = || cx.settings.local.values().filter_map(|local| local.check).max().unwrap_or_default();
         if is_late(cx.check_within(&ticket)) && is_late(longest()) {
             return self.answer(cx, command, Reply::Refused(CommandRefusal::Unreachable(site)));
@@ -342,7 +346,7 @@ impl Commands {
         }
     }
 
-    /// A site has said whether it would take a ticket. Returns the command that can go on.
+    /// Handles a site's answer to `Willing`. Returns the command that can now proceed.
     pub(super) fn on_willingness(
         &mut self,
         cx: &mut Context,
@@ -366,7 +370,7 @@ impl Commands {
         Some(id)
     }
 
-    /// The answer to a command that waits for a site to hold a ticket, once there is one.
+    /// The reply to a grant or move, once its outcome is known.
     fn awaited(&self, cx: &Context, tickets: &Locals, id: CommandId, pending: &Pending) -> Option<Reply> {
         let (Command::Grant(ticket, site) | Command::Move(ticket, site)) = &pending.command else {
             return None;
@@ -380,13 +384,13 @@ impl Commands {
             .filter(|_| !planted!(StoppingLeaseReported));
         let goes_on = |token| seen.held().is_some_and(|t| t.token == token) && vacated < Some(token);
         let is_news = |token| token > seen.token() || goes_on(token);
-        // A majority may have known more when the wish was written than this member does yet.
+        // The quorum that wrote the intent may have known a later lease than this member does yet.
         let held = cx.ownership(ticket).held().filter(|t| cx.is_chosen(&key) && is_news(t.token));
         if let Some(tenancy) = held {
             let lives = if tenancy.site == cx.me() {
                 is_armed(tickets, ticket, tenancy.token)
             } else {
-                // A holder that died may stand in the register for all of its lease.
+                // A dead holder stays in the register for the rest of its lease.
                 cx.is_heard_since(tenancy.site, pending.given)
             };
             if tenancy.site == *site && lives {
@@ -400,7 +404,7 @@ impl Commands {
         overruled.then_some(Reply::Refused(CommandRefusal::Overruled))
     }
 
-    /// Whether `intent` is a later wish than the one that command `id` wrote, and takes back what it asked for.
+    /// Whether `intent` is later than the one that command `id` wrote, and undoes that command.
     fn is_overruled(&self, id: CommandId, intent: Option<&Intent>) -> bool {
         let Some(pending) = self.pending.get(&id) else { return false };
         let (Some(wrote), Some(intent)) = (&pending.wrote, intent) else { return false };
@@ -413,7 +417,7 @@ impl Commands {
             }
     }
 
-    // What the rounds of commands propose: each changes its own fields and no other.
+    // The values that commands propose. Each command changes only its own fields.
 
     /// The intent that a round with this aim proposes; `None` if there is nothing to propose.
     pub(super) fn intent(
@@ -468,7 +472,7 @@ impl Commands {
         let pending = self.pending.get_mut(&id)?;
         let caller = &pending.caller;
         let written = caller.request != 0 && current.request == caller.request;
-        // Of many tickets of a dead site one may have become free meanwhile: there is nothing left to vouch for.
+        // Of a dead site's many tickets, this one may have become free meanwhile, and needs no attestation.
         let over = pending.vouched.len() > 1 && pending.attests(cx, ticket, &held).is_none();
         let next = if written || over || matches!(pending.command, Command::Inspect(_)) {
             Ok(current)
@@ -494,7 +498,7 @@ impl Commands {
         }
     }
 
-    /// What a round with this aim proposes that a site should do about tickets.
+    /// The standby state that a round with this aim proposes.
     pub(super) fn standby(&self, cx: &Context, aim: Aim, found: &Found) -> Option<Standby> {
         let current = found.accepted.as_ref().and_then(|a| a.value.standby()).cloned();
         let Aim::Command(id) = aim else { return current.filter(|_| aim == Aim::Complete) };
@@ -509,7 +513,7 @@ impl Commands {
         Some(Standby { version: current.version + 1, mode, author, request })
     }
 
-    /// What a round with this aim proposes as the attributes of a ticket at a site.
+    /// The attributes that a round with this aim proposes.
     pub(super) fn attributes(
         &mut self,
         cx: &mut Context,
@@ -530,7 +534,8 @@ impl Commands {
         }
     }
 
-    /// What command `id` proposes: today's members in the next epoch, one of them with another identity.
+    /// The value that readmission `id` proposes: the current members in the next epoch, one of them with its
+    /// new identity.
     pub(super) fn readmission(&mut self, cx: &mut Context, id: CommandId) -> Option<Value> {
         let mut next = cx.memory.own().formation.clone()?;
         let readmission = self.pending.get(&id).and_then(|pending| pending.readmission)?;
@@ -547,7 +552,7 @@ impl Commands {
         Some(Value::Membership(Arc::new(next)))
     }
 
-    /// A wish of a command is chosen: what remains is to see it come true.
+    /// Advances a command after its value is chosen. Most commands then wait for the value to take effect.
     pub(super) fn written(&mut self, cx: &mut Context, now: Now, id: CommandId, key: &Key, value: &Value) {
         if let Some(Pending { readmission: Some(readmission), .. }) = self.pending.get(&id)
             && !identity::is_readmitted(cx, readmission)
@@ -576,7 +581,7 @@ impl Commands {
                 Vec::from([ticket.clone()])
             }
             Command::Standby(_, StandbyMode::Keep | StandbyMode::Vacate) => {
-                // Manual ones stay where they are.
+                // Standby does not move manual tickets.
                 let leased = |ticket: &TicketName| !cx.settings.is_manual(ticket);
                 cx.known_tickets().into_iter().filter(leased).collect()
             }
@@ -678,9 +683,9 @@ impl Commands {
         self.soon(cx, now);
     }
 
-    // An operator attests that a site is dead: whoever still hears the site objects.
+    // Attestations: any member that still gets messages from the site objects.
 
-    /// Asks, again and again, until nobody can have missed the question.
+    /// Repeats `HeardAsk` for so long that no reachable member can have missed it.
     fn drive_vouching(&mut self, cx: &mut Context, now: Now, id: CommandId, request: RequestId, since: Now) {
         let timing = cx.settings.timing;
         let wait = timing.heartbeat.times(3).plus(timing.retry());
@@ -700,7 +705,7 @@ impl Commands {
         pending.stage = Stage::Writing(keys);
     }
 
-    /// Somebody vouches that `site` is dead: it is told if this member hears from it.
+    /// Handles `HeardAsk`: replies as soon as this member gets a message from `site`.
     pub(super) fn on_heard_ask(
         &mut self,
         cx: &mut Context,
@@ -719,7 +724,7 @@ impl Commands {
         self.vouched.push(Vouched { site, to: from, nonce, id });
     }
 
-    /// `site` was just heard: whoever vouches for its death learns of it.
+    /// Answers the pending `HeardAsk` requests about `site`, which has just sent a frame.
     pub(super) fn heard(&mut self, cx: &mut Context, site: MemberId) {
         if self.vouched.iter().all(|v| v.site != site) {
             return;
@@ -732,7 +737,7 @@ impl Commands {
         }
     }
 
-    /// Somebody hears the site that an operator vouches to be dead.
+    /// Refuses an attestation because another member has received a message from the site.
     pub(super) fn on_heard(&mut self, cx: &mut Context, request: RequestId) {
         let found = self.pending.iter().find_map(|(id, pending)| match (&pending.command, &pending.stage) {
             (Command::AttestDead(site, _, _), Stage::Vouching { id: asked, .. }) if *asked == request => {
@@ -745,7 +750,7 @@ impl Commands {
         }
     }
 
-    // A configuration: the version in force is archived, and then replaced if it is still in force.
+    // Configurations: the version in force is archived, and then replaced unless it has changed meanwhile.
 
     /// The register that a command with `draft` writes first.
     fn first_register(cx: &Context, draft: &Draft) -> Result<Key, CommandRefusal> {
@@ -760,8 +765,8 @@ impl Commands {
         }
     }
 
-    /// The answer to a command with `draft`, whose round about the version in force has `chosen` this. The member's own register
-    /// cannot tell: a rival may be proposing the same version again.
+    /// The reply to a command with `draft`, given the `chosen` value of its round. The member's own register
+    /// is not reliable here, because a rival may be proposing the same version number.
     fn reply_to_draft(draft: &Draft, chosen: &Value) -> Reply {
         let ours = chosen.revision().filter(|it| it.version == draft.replaces + 1 && it.text == draft.text);
         ours.map_or(Reply::Refused(CommandRefusal::Overruled), |current| {
@@ -804,7 +809,7 @@ impl Commands {
     }
 }
 
-/// The tenures that `command` vouches for, as this member knows them.
+/// The leases that an attestation covers, as this member knows them.
 fn vouched_tenures(cx: &Context, command: &Command) -> BTreeMap<TicketName, Token> {
     let Command::AttestDead(site, ticket, _) = command else { return BTreeMap::new() };
     let tickets = cx.known_tickets().into_iter().filter(|t| ticket.as_ref().is_none_or(|w| w == t));
@@ -815,7 +820,7 @@ fn vouched_tenures(cx: &Context, command: &Command) -> BTreeMap<TicketName, Toke
     tickets.filter_map(|t| held(&t).map(|token| (t, token))).collect()
 }
 
-/// Whom to ask for an ownership round: the holder as long as it is heard, else every site in turn.
+/// The site to ask for an ownership round: the holder while it is reachable, otherwise each site in turn.
 fn settler(cx: &Context, now: Now, ticket: &TicketName, turn: usize) -> MemberId {
     let me = cx.me();
     let holder = cx.ownership(ticket).held().map(|t| t.site);

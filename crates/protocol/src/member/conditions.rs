@@ -8,7 +8,7 @@ use crate::attributes::Occasion;
 use crate::ids::{MemberId, TicketName};
 use crate::rules::{Hindrance, SiteState};
 
-/// When the first attribute at `site` that is young enough now will have become too old.
+/// When the next attribute at `site` will exceed its `max-age`.
 pub(super) fn ages_at(
     cx: &Context,
     now: Now,
@@ -25,7 +25,8 @@ pub(super) fn ages_at(
     left.min().map(|ms| now.boot.plus(Span::from_millis(ms + 1)))
 }
 
-/// Whether the registers would let another `site` take `ticket` over. That site knows the rest, and has to be asked.
+/// Whether the registers would let another `site` take `ticket` over. Only that site knows its other
+/// hindrances, so it must still be asked.
 pub(super) fn could_take(cx: &Context, now: Now, ticket: &TicketName, site: MemberId) -> bool {
     let is_paused = cx.intent(ticket).is_some_and(|intent| intent.paused) && !planted!(PausedHandedOver);
     // This member may not know yet that a standby has ended.

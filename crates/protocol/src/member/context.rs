@@ -1,4 +1,4 @@
-//! What all parts of a member work with.
+//! The state that all parts of a member share.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -30,33 +30,34 @@ use crate::step::{Address, Send, Urgency};
 use crate::timer::Timer;
 use crate::value::{Claim, Intent, StandbyMode, Value};
 
-/// Registers that one member keeps: bounds memory and disk against a peer run wild.
+/// The most registers that a member keeps. It protects memory and disk against a faulty peer.
 pub const REGISTERS_MAX: usize = 200_000;
 
-/// With this many registers no new one is opened for attributes, which leaves room for tickets.
+/// From this many registers on, none is created for attributes, which leaves room for tickets.
 pub const ATTRIBUTE_REGISTERS_MAX: usize = REGISTERS_MAX / 2;
 
-/// Who this member is, what it knows, and what it wants to say. Every part is handed this, and beyond it only what it asks for.
+/// This member's settings, registers, peers, timers and outbox. Every part gets this context, and only the
+/// other state that it needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Context {
     pub(super) settings: Arc<Settings>,
-    /// Of this very process.
+    /// The life of this process.
     pub(super) life: Life,
     pub(super) standing: Standing,
-    /// Whether witnesses have told this very process what it may have forgotten of earlier lives.
+    /// Whether this process has recovered its state from peers.
     pub(super) is_recovered: bool,
     pub(super) memory: Memory,
     pub(super) peers: Peers,
     pub(super) cohorts: Cohorts,
     pub(super) absences: Absences,
-    /// From when the tenures that renew by themselves count; `None` while there are none.
+    /// The time from which leases that renew without a quorum count; `None` while there are none.
     pub(super) pulse: Option<Now>,
     pub(super) timers: Timers<Timer>,
     pub(super) rng: Rng,
     pub(super) out: Outbox,
-    /// What time of day it was when the boot clock began.
+    /// The wall-clock time at which the boot clock was zero.
     pub(super) boot_began: Option<Date>,
-    /// Whether this site is about to go down in order.
+    /// Whether this site is about to shut down cleanly.
     pub(super) departing: bool,
     pub(super) reviews: Arc<Reviews>,
 }
@@ -84,7 +85,7 @@ impl Registers for Context {
 }
 
 impl Context {
-    /// Whether another member has said nothing for longer than `patience`.
+    /// Whether another member has been silent for longer than `patience`.
     pub(super) fn is_unheard(&self, now: Now, member: MemberId, patience: Span) -> bool {
         let heard = self.peers.get(member).and_then(|peer| peer.heard);
         member != self.me() && heard.is_none_or(|at| now.boot.since(at.boot) > patience)
@@ -114,12 +115,12 @@ impl Context {
         matches!(self.standing, Standing::Voting)
     }
 
-    /// Whether this process has no say any more.
+    /// Whether this process must exit, and so takes no further part.
     pub(super) const fn is_over(&self) -> bool {
         matches!(self.standing, Standing::Over)
     }
 
-    /// This process has no say any more; the next one starts with what is written now.
+    /// Ends this process. The next one starts from the records written so far.
     pub(super) fn start_again(&mut self) {
         self.standing = Standing::Over;
         self.timers = Timers::default();
@@ -146,7 +147,7 @@ impl Context {
         self.peers.iter().filter(|(id, _)| self.settings.counts(*id))
     }
 
-    /// Whether this member's store says that it was removed.
+    /// Whether the stored membership shows that this member was removed.
     pub(super) fn is_retired(&self) -> bool {
         self.memory
             .durable()
@@ -196,7 +197,7 @@ impl Context {
         self.value(&Key::Intent(ticket.clone())).and_then(Value::intent)
     }
 
-    /// The same, for others to keep.
+    /// The intent for `ticket`, as a shared pointer.
     pub(super) fn shared_intent(&self, ticket: &TicketName) -> Option<Arc<Intent>> {
         match self.value(&Key::Intent(ticket.clone()))? {
             Value::Intent(intent) => Some(Arc::clone(intent)),
@@ -204,7 +205,7 @@ impl Context {
         }
     }
 
-    /// What `site` does about tickets as this member knows it.
+    /// The standby mode of `site` as this member knows it.
     pub(super) fn standby_mode(&self, site: MemberId) -> StandbyMode {
         self.value(&Key::Standby(site))
             .and_then(Value::standby)
@@ -215,7 +216,7 @@ impl Context {
         self.memory.chosen_at(key).is_some()
     }
 
-    /// All tickets that are configured here or were ever heard of.
+    /// All tickets that are configured here or have a register.
     pub(super) fn known_tickets(&self) -> Vec<TicketName> {
         let mut tickets: Vec<TicketName> = self.settings.tickets.keys().cloned().collect();
         for (key, _) in self.memory.durable().registers.unordered() {
@@ -251,17 +252,17 @@ impl Context {
         running.max().unwrap_or(Span::ZERO).max(self.settings.longest_guard())
     }
 
-    /// The check before acquiring `ticket`, if there is one, and how long it may take.
+    /// The time limit of the `before-acquire` check of `ticket`, if it has one.
     pub(super) fn check(&self, ticket: &TicketName) -> Option<Span> {
         self.settings.local.get(ticket).and_then(|local| local.check)
     }
 
-    /// The longest that a check before acquiring may take for `ticket`.
+    /// The time limit of the `before-acquire` check of `ticket`, or zero.
     pub(super) fn check_within(&self, ticket: &TicketName) -> Span {
         self.check(ticket).unwrap_or_default()
     }
 
-    /// The rules, by this member's registers and its time of day.
+    /// The rules, applied to this member's registers and wall clock.
     pub(super) fn rules(&self, now: Now) -> Rules<'_> {
         let today = self.boot_began.map(|Date(began)| Date(began.saturating_add(now.boot.0 / 1_000_000)));
         Rules { registers: self, today }
@@ -289,8 +290,8 @@ impl Context {
         self.rules(now).hindrance(ticket, self.me(), self.own_state(ticket, fence_up), occasion)
     }
 
-    /// Why this site would not even try to start `ticket`. A site that is not ready tries after all others: its test of itself may be
-    /// wrong, and a failed start is no worse than none.
+    /// Why this site would not even try to start `ticket`. A site that is not ready still tries, after all
+    /// others: its self-test may be wrong, and a failed start is no worse than none.
     pub(super) fn firm_hindrance(
         &self,
         now: Now,
@@ -301,33 +302,33 @@ impl Context {
         self.hindrance(now, ticket, fence_up, occasion).filter(|why| *why != Hindrance::NotReady)
     }
 
-    /// Whether `ballot` is so far above all that this register has seen that its proposer must have run wild.
+    /// Whether `ballot` is so far above this register's promise that its proposer must be faulty.
     pub(super) fn leaps(&self, key: &Key, ballot: Ballot) -> bool {
         let highest =
             self.memory.promised(key).round().max(self.settings.floor()).saturating_add(Ballot::ROUND_LEAP);
         ballot.round() > highest && !planted!(LeapNotChecked)
     }
 
-    /// Whether a register may be looked after here: an old one, or one within bounds. What is said about tickets leaves room for them.
+    /// Whether this register exists, or may be created within the limits.
     pub(super) fn may_open(&self, key: &Key) -> bool {
         self.limit_against(key).is_none()
     }
 
-    /// The limit that keeps this register from being opened, if one does.
+    /// The limit that prevents the creation of this register, if any.
     pub(super) fn limit_against(&self, key: &Key) -> Option<usize> {
         let registers = &self.memory.durable().registers;
         let most = if matches!(key, Key::Attributes(..)) { ATTRIBUTE_REGISTERS_MAX } else { REGISTERS_MAX };
         (registers.len() >= most && !registers.contains_key(key)).then_some(most)
     }
 
-    /// Has this site look at `ticket` again once this event is done with.
+    /// Schedules `ticket` to be driven after this event.
     pub(super) fn drive_soon(&mut self, now: Now, ticket: &TicketName) {
         if self.is_site() {
             self.timers.set_boot(Timer::Ticket(ticket.clone()), now.boot);
         }
     }
 
-    /// The same of all tickets that have conditions.
+    /// Schedules all tickets that have conditions to be driven after this event.
     pub(super) fn drive_conditioned_soon(&mut self, now: Now) {
         for (ticket, _) in
             Arc::clone(&self.settings).tickets.iter().filter(|(_, terms)| terms.conditions.is_some())
@@ -342,14 +343,14 @@ impl Context {
         }
     }
 
-    /// How long after a question it is asked again.
+    /// The time after which an unanswered request is repeated.
     pub(super) fn asks_again(&self) -> Span {
-        /// In round trips.
+        /// The delay, in round trips.
         const ASK_AGAIN: u64 = 4;
         self.settings.timing.retry().times(ASK_AGAIN)
     }
 
-    /// Whether a site that an operator vouches to be dead has been heard since, here.
+    /// Whether this member has received a frame from `site` since that time.
     pub(super) fn is_heard_since(&self, site: MemberId, since: Now) -> bool {
         if planted!(AttestedUnheard) {
             return false;
@@ -357,13 +358,13 @@ impl Context {
         site == self.me() || self.peers.get(site).is_some_and(|peer| peer.heard >= Some(since))
     }
 
-    /// How long a member may answer without supporting a tenure before the tenure is proposed again.
+    /// How long a member may answer without supporting a lease before the lease is proposed again.
     pub(super) fn support_within(&self) -> Span {
         let timing = self.settings.timing;
         timing.heartbeat.times(3).plus(timing.retry())
     }
 
-    /// What is said about `ticket` at `site`.
+    /// The attributes of `ticket` at `site`.
     pub(super) fn attributes(&self, ticket: &TicketName, site: MemberId) -> Option<&Arc<Attributes>> {
         if !self.memory.has_attributes() {
             return None;
@@ -371,7 +372,7 @@ impl Context {
         self.memory.accepted(&Key::Attributes(ticket.clone(), site))?.value.attributes()
     }
 
-    /// What `site` has said last, as far as this member knows.
+    /// The latest claim of `site` that this member knows.
     pub(super) fn claim(&self, ticket: &TicketName, site: MemberId) -> Option<&Claim> {
         if !self.memory.has_claims() {
             return None;
@@ -382,7 +383,7 @@ impl Context {
         }
     }
 
-    /// The sites that say that they hold `ticket`.
+    /// The sites that claim to hold `ticket`.
     pub(super) fn claimants<'c>(
         &'c self,
         ticket: &'c TicketName,
@@ -392,7 +393,8 @@ impl Context {
         self.settings.sites().filter(move |_| some).filter_map(held)
     }
 
-    /// The newest ballot that this member knows of `ticket`: the next one is above all tokens that there were.
+    /// The newest ballot of any claim or ownership of `ticket`. A ballot above it yields a token above all
+    /// earlier ones.
     pub(super) fn newest_claim(&self, ticket: &TicketName) -> Ballot {
         let retired =
             self.settings.membership.iter().flat_map(|membership| membership.retired.keys().copied());
@@ -403,7 +405,7 @@ impl Context {
 
     // Sending and writing.
 
-    /// The header of a frame for `to`, in answer to process `answers` if to one in particular.
+    /// The header of a frame for `to`. `answers` is the nonce of the process that a reply is for.
     pub(super) fn header(&self, to: MemberId, answers: Option<Nonce>) -> Header {
         let me = self.me();
         let others = self.peers.iter().filter(|(id, _)| *id != me);
@@ -425,7 +427,8 @@ impl Context {
         }
         let early = match &body {
             Body::Prepare { .. } => true,
-            // The next life could use a ballot again whose promise is not durable, and give it another value.
+            // If this member's own promise is not durable, its next life could reuse the ballot for another
+            // value.
             Body::Accept { key, .. } => self.memory.is_saved(key) || planted!(AcceptBeforeOwnPromise),
             _ => false,
         };
@@ -445,7 +448,7 @@ impl Context {
         }
     }
 
-    /// Answers the process `nonce` of `to`, and no other.
+    /// Sends a reply that only the process `nonce` of `to` will accept.
     pub(super) fn reply(&mut self, to: MemberId, nonce: Nonce, body: Body) {
         if to == self.me() {
             return self.out.send_to_self(body);
@@ -458,7 +461,7 @@ impl Context {
         self.out.send(Send { to, urgency, address: Address::Process(nonce), body });
     }
 
-    /// Tells the others what is chosen.
+    /// Announces the register's value to the other members, if it is chosen.
     pub(super) fn announce(&mut self, key: &Key) {
         if let Some(accepted) = self.memory.accepted(key).cloned()
             && self.memory.chosen_at(key) == Some(accepted.ballot)
@@ -491,14 +494,14 @@ impl Context {
         self.out.write(record);
     }
 
-    /// Changes what the member knows about itself, and writes it.
+    /// Changes and writes the member's own record.
     pub(super) fn write_own(&mut self, change: impl FnOnce(&mut Own)) {
         let mut own = self.memory.own().clone();
         change(&mut own);
         self.write(Record::Own(own));
     }
 
-    /// Written so that the journal can tell whose life a vote was from.
+    /// Forgets the life of `member`, in memory and on disk.
     pub(super) fn forget_life(&mut self, member: MemberId) {
         if let Some(peer) = self.peers.get_mut(member) {
             *peer = Peer::default();

@@ -1,4 +1,4 @@
-//! What a site's host may still run although the host is lost (docs/dev/protocol.md, "Holders without a deadline").
+//! The tickets that a lost host may still be running (docs/dev/protocol.md, "Holders without a deadline").
 
 use sitegate_mutant::planted;
 
@@ -16,14 +16,15 @@ pub(super) fn ticket_at(cx: &Context, site: MemberId) -> Option<TicketName> {
     })
 }
 
-/// Whether `tenancy` is such a lease, and belongs to an earlier installation of this site. No receipt of this one ends it.
+/// Whether `tenancy` has no deadline, and belongs to an earlier installation of this site. No receipt of the
+/// current installation ends it.
 pub(super) fn is_predecessors_lease(cx: &Context, ticket: &TicketName, tenancy: &Tenancy) -> bool {
     tenancy.site == cx.me()
         && Epoch::of(tenancy.incarnation) < Epoch::of(cx.life.incarnation)
         && outlasts(cx, ticket, tenancy)
 }
 
-/// The same for this site's claim of a manual ticket.
+/// Whether an earlier installation of this site has an open claim to the manual ticket.
 pub(super) fn is_predecessors_claim(cx: &Context, ticket: &TicketName) -> bool {
     !claims::is_of_this_store(cx, ticket)
         && has_open_claim(cx, ticket, cx.me())

@@ -1,4 +1,5 @@
-//! What a member knows for good: all that survives a crash, which of it is on the disk, and which is known to be chosen.
+//! A member's durable state in memory, with which parts are committed and which values are known to be
+//! chosen.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -12,16 +13,16 @@ use crate::key::Key;
 use crate::register::{Accepted, Register};
 use crate::touched::Touched;
 
-/// The durable state as this process has it, ahead of the disk by what is being committed.
+/// The durable state in memory. It is ahead of the disk by the records that are being committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Memory {
     durable: Durable,
     lsn: Lsn,
-    /// Whether this life and the epoch are on the disk: before that it says nothing at all.
+    /// Whether this life and epoch are on disk. Until then the member sends nothing.
     header_durable: bool,
     /// Registers whose last change is not durable yet, and the step that made it.
     unsaved: Table<Key, u64>,
-    /// Registers of which the accepted value is not known to be chosen: mostly few.
+    /// The registers whose accepted value is not known to be chosen. There are usually few.
     open: Table<Key>,
     /// The register that sorts last, apart from the configuration.
     last: Option<Key>,
@@ -50,7 +51,7 @@ impl Memory {
         memory
     }
 
-    /// A claim has one voter: whoever knows it knows that it is chosen.
+    /// Marks a claim as chosen. It has a single voter, so any known claim is.
     fn mark_claim(&mut self, key: &Key) {
         if let Some(ballot) = self.accepted(key).map(|accepted| accepted.ballot) {
             self.mark_chosen(key, ballot);
@@ -69,7 +70,7 @@ impl Memory {
         self.lsn
     }
 
-    /// Takes over what is to be written.
+    /// Applies a record that is about to be written.
     pub(super) fn apply(&mut self, record: &Record) {
         if let Record::Register(key, register) = record {
             let ballot = |accepted: Option<&Accepted>| accepted.map(|accepted| accepted.ballot);
@@ -91,7 +92,7 @@ impl Memory {
         }
     }
 
-    /// Another value is about to be accepted: it may never be chosen.
+    /// Marks a register as undecided, because a new value is about to be accepted.
     fn reopen(&mut self, key: &Key) {
         if let Some(ballot) = self.chosen_at(key) {
             self.chosen_digest.remove(chosen_hash(key, ballot));
@@ -99,7 +100,7 @@ impl Memory {
         self.open.insert(key.clone(), ());
     }
 
-    /// Everything up to step `serial` is durable, as the store's commit `lsn`.
+    /// Notes that all steps up to `serial` are durable, as the store's commit `lsn`.
     pub(super) fn committed(&mut self, serial: u64, lsn: Lsn) {
         self.lsn = lsn;
         self.header_durable = true;
@@ -110,18 +111,19 @@ impl Memory {
         self.header_durable
     }
 
-    /// What headers say of this member is another than on the disk, unless that is `durable` already.
+    /// Notes that the life or epoch in frame headers has changed, and whether the change is already
+    /// `durable`.
     pub(super) const fn header_changed(&mut self, durable: bool) {
         self.header_durable = durable;
     }
 
-    /// Step `serial` has changed this register.
+    /// Notes that step `serial` has changed this register.
     pub(super) fn register_changed(&mut self, key: &Key, serial: u64) {
         self.unsaved.insert(key.clone(), serial);
         self.touched.add_key(key);
     }
 
-    /// Whether the disk has all that this register promises.
+    /// Whether the register's latest change is durable.
     pub(super) fn is_saved(&self, key: &Key) -> bool {
         !self.unsaved.contains_key(key)
     }
@@ -134,13 +136,13 @@ impl Memory {
         self.register(key).and_then(Register::accepted)
     }
 
-    /// Whether any site has ever held a manual ticket: mostly none has.
+    /// Whether any site has ever held a manual ticket. Usually none has.
     pub(super) fn has_claims(&self) -> bool {
         matches!(self.last, Some(Key::Claim(..)))
     }
 
-    /// Whether there may be attributes of any ticket: their registers sort last, but for claims. Mostly there are none, and they are looked
-    /// for often.
+    /// Whether any ticket may have attributes. This is a fast path for the usual case of none: only claims
+    /// sort after their registers.
     pub(super) fn has_attributes(&self) -> bool {
         matches!(self.last, Some(Key::Attributes(..) | Key::Claim(..)))
     }
@@ -150,7 +152,7 @@ impl Memory {
         self.register(key).map_or(Ballot::ZERO, Register::promised)
     }
 
-    /// What was accepted last at `ballot` is chosen. True if that is news.
+    /// Marks the accepted value as chosen if its ballot is `ballot`. Returns whether that is new.
     pub(super) fn mark_chosen(&mut self, key: &Key, ballot: Ballot) -> bool {
         let current = self.accepted(key).is_some_and(|accepted| accepted.ballot == ballot);
         if !current || self.open.remove(key).is_none() {
@@ -166,7 +168,7 @@ impl Memory {
         self.accepted(key).filter(|_| !self.open.contains_key(key)).map(|accepted| accepted.ballot)
     }
 
-    /// The same of all registers within `keys`.
+    /// The registers within `keys` whose values are known to be chosen, with their ballots.
     pub(super) fn chosen<'m>(
         &'m self,
         keys: (Bound<Key>, Bound<Key>),
@@ -179,7 +181,7 @@ impl Memory {
             .filter(|(key, _)| !self.open.contains_key(*key))
     }
 
-    /// A digest of all that is known to be chosen, at which ballot.
+    /// A digest of all ballots that are known to be chosen.
     pub(super) const fn chosen_digest(&self) -> u128 {
         self.chosen_digest.0
     }

@@ -1,4 +1,4 @@
-//! What this event leads to, gathered until the event is done with.
+//! Collects the records and effects of the current event.
 
 use alloc::collections::VecDeque;
 
@@ -13,10 +13,10 @@ use crate::note::Note;
 use crate::order::Order;
 use crate::step::{Send, Step};
 
-/// The step that is being made, and what this member says to itself.
+/// The step under construction, and this member's messages to itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Outbox {
-    /// Of the step that is being made.
+    /// The serial of the step under construction.
     serial: u64,
     step: Step,
     loopback: VecDeque<Body>,
@@ -27,7 +27,7 @@ impl Outbox {
         self.serial
     }
 
-    /// The event is done with.
+    /// Returns the finished step at the end of an event.
     pub(super) fn take_step(&mut self) -> Step {
         self.step.serial = self.serial;
         self.serial += 1;
@@ -47,7 +47,7 @@ impl Outbox {
     }
 
     pub(super) fn next_to_self(&mut self) -> Option<Body> {
-        /// Messages that there stays room for: one event can lead to one about each ticket.
+        /// The capacity kept between events. One event can produce a message for every ticket.
         const KEPT_MAX: usize = 256;
         if self.loopback.is_empty() {
             self.loopback.shrink_to(KEPT_MAX);
@@ -55,17 +55,18 @@ impl Outbox {
         self.loopback.pop_front()
     }
 
-    /// An order to the fence daemon or to what starts and stops resources.
+    /// Adds an order to the fence daemon. It is dropped if `not_after` passes during the commit.
     pub(super) fn order(&mut self, order: Order, not_after: Option<Deadline>) {
         self.step.orders.push((order, not_after));
     }
 
-    /// Whether the fence daemon is to answer this event soon: programs may take their time, deadlines do not.
+    /// Whether this step arms or extends a lease. The fence daemon must answer those orders soon, whereas
+    /// hooks may take their time.
     pub(super) fn orders_deadlines(&self) -> bool {
         self.step.orders.iter().any(|(order, _)| matches!(order, Order::Arm(..) | Order::Extend(_)))
     }
 
-    /// Has the check before acquiring run.
+    /// Requests the `before-acquire` check.
     pub(super) fn check(&mut self, ticket: TicketName, check: CheckId) {
         self.step.checks.push((ticket, check));
     }
@@ -78,13 +79,13 @@ impl Outbox {
         self.step.notes.push(note);
     }
 
-    /// What the rounds of the epoch before were about to say never leaves.
+    /// Drops the unsent messages of the previous epoch's rounds.
     pub(super) fn begin_epoch(&mut self) {
         self.step.begin_epoch();
         self.loopback.retain(|body| !body.is_of_round());
     }
 
-    /// This process must end and start again.
+    /// Makes this process exit and restart.
     pub(super) const fn start_again(&mut self) {
         self.step.fatal = Some(Fatal::StartAgain);
     }

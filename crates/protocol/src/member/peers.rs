@@ -1,4 +1,4 @@
-//! What a member knows of the others in this process.
+//! This process's knowledge of the other members.
 
 use alloc::vec::Vec;
 
@@ -8,46 +8,48 @@ use sitegate_types::{Boot, Now};
 use crate::ids::{Identity, Life, Lsn, MemberId, Nonce};
 use crate::mirror::Mirror;
 
-/// All members, this one included: it votes like any other. They are few, so that a list is searched faster than a tree.
+/// All members, including this one, which votes like any other. There are few, so a list is faster to search
+/// than a tree.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Peers(Vec<(MemberId, Peer)>);
 
-/// What a member knows of another in this process.
+/// This process's knowledge of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Peer {
-    /// The newest life known, also by hearsay.
+    /// The member's newest known life, possibly reported by a third member.
     pub(super) life: Option<Life>,
-    /// The commits that it has told of itself, and the life in which it has.
+    /// The highest commit count in the member's own frames, and the life that sent it.
     pub(super) told: Option<(Life, Lsn)>,
-    /// When it was last heard.
+    /// When the member's last frame arrived.
     pub(super) heard: Option<Now>,
-    /// The send time of the newest heartbeat or ping that it answered.
+    /// The send time of the newest heartbeat or ping that the member has answered.
     pub(super) answered: Option<Now>,
-    /// What it supports for this site.
+    /// The leases that the member supports for this site.
     pub(super) mirror: Option<Mirror>,
-    /// When its listing was last asked for.
+    /// When a listing was last requested from the member.
     pub(super) list_asked: Option<Boot>,
-    /// Somebody who speaks in its name with another identity than the formation's.
+    /// An unknown identity that uses the member's name.
     pub(super) unknown: Option<UnknownIdentity>,
-    /// The digest of its chosen values that differed from ours at the last ack, with ours, and at how many acks in a row one did.
+    /// Our and the member's digests of chosen ballots at the last ack, if they differed, and for how many
+    /// acks in a row they have.
     pub(super) differed: Option<((u128, u128), u8)>,
-    /// When it first told its clock, and what that was.
+    /// The first reading of the member's clock, with the local time of it.
     pub(super) clock: Option<(Now, Boot)>,
-    /// Told of in the journal that its clock is off.
+    /// Whether the journal has recorded that the member's clock is off.
     pub(super) clock_off: bool,
 }
 
-/// Somebody who speaks in the name of a member with another identity than the formation's.
+/// A process that uses a member's name with an identity that the formation does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct UnknownIdentity {
     pub(super) identity: Identity,
-    /// When it was first and last heard.
+    /// When its first frame arrived. `heard` is its latest.
     pub(super) since: Now,
     pub(super) heard: Now,
 }
 
 impl Peer {
-    /// What the newest process known of this member supports for this site.
+    /// The mirror of the member's newest known process.
     pub(super) fn current_mirror(&self) -> Option<&Mirror> {
         let life = self.life?;
         let current = |mirror: &&Mirror| mirror.nonce() == life.nonce || planted!(MirrorKeptOverRestart);
@@ -56,12 +58,12 @@ impl Peer {
 }
 
 impl Peers {
-    /// Nothing is known of them yet.
+    /// Peers of which nothing is known yet.
     pub(super) fn new(members: impl Iterator<Item = MemberId>) -> Self {
         Self(members.map(|member| (member, Peer::default())).collect())
     }
 
-    /// Keeps what is known of those that are still `members`.
+    /// Replaces the list of members, keeping the state of those that remain.
     pub(super) fn set_members(&mut self, members: impl Iterator<Item = MemberId>) {
         let mut before = Self(core::mem::take(&mut self.0));
         self.0 = members
@@ -97,7 +99,7 @@ impl Peers {
         self.life_of(member).map(|life| life.nonce)
     }
 
-    /// Whether this very process of `member` is the newest that anybody counted so far has told of.
+    /// Whether the process with this `nonce` is the newest life of `member` that any peer has reported.
     pub(super) fn is_current(&self, member: MemberId, nonce: Nonce) -> bool {
         planted!(VoteOfAnotherLife) || self.nonce_of(member) == Some(nonce)
     }

@@ -11,27 +11,29 @@ use crate::message::RequestId;
 /// Whether a member votes, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Standing {
-    /// It has not met everybody yet.
+    /// The member has not yet exchanged identities with all others.
     Bootstrapping(Bootstrap),
-    /// It may have forgotten.
+    /// The member is recovering its state from peers.
     Recovering(Recovery),
-    /// It was readmitted and waits until whatever it may have supported is over.
+    /// The member was readmitted, and waits until every lease that its old identity may have supported has
+    /// expired.
     Settling { since: Now },
-    /// It votes.
+    /// The member votes.
     Voting,
-    /// The others know another identity for it.
+    /// The other members know this member under another identity.
     Quarantined,
-    /// It was removed from the formation, and says nothing ever again.
+    /// The member was removed from the formation, and takes no further part.
     Retired,
-    /// This process has found out that it must start again: it says nothing more.
+    /// This process must restart, and sends nothing more.
     Over,
 }
 
-/// How far a member has come with meeting the others.
+/// A member's progress with bootstrap.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Bootstrap {
-    /// Drawn anew whenever the list of identities changes: a report counts only for the list that asked for it.
+    /// Changes whenever the list of identities does, so that a reply counts only for the list that it was
+    /// asked about.
     pub(super) ask: RequestId,
-    /// Who has reported the very same list.
+    /// The members that have reported exactly the same list.
     pub(super) confirmed: BTreeSet<MemberId>,
 }

@@ -1,4 +1,4 @@
-//! The views of a member and of its tickets, from what its parts know.
+//! Builds the views of a member and of its tickets.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -43,7 +43,7 @@ pub(super) fn peers(cx: &Context) -> LiteMap<MemberId, PeerView> {
     let view = |peer: &Peer| PeerView {
         heard: peer.heard.map(|at| at.boot),
         stranger: peer.unknown.is_some(),
-        // Its incarnations begin at 2³² times the epoch that readmitted it.
+        // A readmitted member's incarnations begin at 2³² times the epoch that readmitted it.
         readmitted: peer.life.is_some_and(|life| life.incarnation.0 >> 32 > 0),
         clock_off: peer.clock_off,
     };
@@ -154,7 +154,7 @@ pub(super) fn round(proposer: &Proposer, ticket: &TicketName) -> Option<RoundVie
     })
 }
 
-/// The same at all sites.
+/// The attributes of `ticket` at every site that has any.
 pub(super) fn all_attributes(cx: &Context, ticket: &TicketName) -> Vec<(MemberId, Arc<Attributes>)> {
     if !cx.memory.has_attributes() {
         return Vec::new();

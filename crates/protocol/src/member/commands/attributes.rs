@@ -1,4 +1,4 @@
-//! The attributes that each command proposes, and its answer (docs/dev/protocol.md, "Conditional writes").
+//! The attributes that each command proposes, and its reply (docs/dev/protocol.md, "Conditional writes").
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -68,7 +68,7 @@ pub(super) fn propose(
 
 /// A conditional write that is not refused.
 enum Write {
-    /// It makes these attributes.
+    /// The write produces these attributes.
     New(Attributes),
     /// An earlier attempt has made this version.
     Repeated(u64),
@@ -111,10 +111,11 @@ fn conditional(
 /// The tokens of a ticket, as far as a quorum knows them.
 #[derive(Clone, Copy)]
 struct Issued {
-    /// The newest lease. Even one that was only proposed shows that all earlier ones are over. Tokens of a manual ticket show no
-    /// such thing.
+    /// The newest lease's token. Even a lease that was only proposed shows that all earlier ones are over.
+    /// That does not hold for a manual ticket.
     lease: Option<Token>,
-    /// No token is greater. A register that took a greater one, a typing error for instance, would refuse every later holder.
+    /// The greatest token issued. A register that accepted a greater one, such as a typo, would refuse every
+    /// later holder.
     highest: Token,
 }
 

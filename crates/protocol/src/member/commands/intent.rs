@@ -11,7 +11,7 @@ use crate::member::context::Context;
 use crate::ownership::Ownership;
 use crate::value::Intent;
 
-/// The intent that a command asks for: it changes its own fields and no other.
+/// The intent that a command asks for. Each command changes only its own fields.
 pub(super) fn next_intent(
     cx: &Context,
     pending: &Pending,

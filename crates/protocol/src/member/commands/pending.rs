@@ -1,4 +1,4 @@
-//! A command that is under way, and how far it has come.
+//! A pending command, and its stage.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -16,7 +16,7 @@ use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::value::Intent;
 
-/// A command that is under way.
+/// A command that has not finished.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Pending {
     /// A revoke is always [`Command::Revoke`] here, and has its terms in `revocation`.
@@ -24,37 +24,36 @@ pub(super) struct Pending {
     pub(super) revocation: Revocation,
     pub(super) caller: Caller,
     pub(super) stage: Stage,
-    /// What a majority knew of the ownership when the wish was written.
+    /// The ownership that the quorum reported when the intent was written.
     pub(super) seen: Ownership,
     /// The intent that was written.
     pub(super) wrote: Option<Intent>,
     pub(super) given: Now,
-    /// The tenures that an operator vouches for: those that were known when the command was given, none that came
-    /// later.
+    /// The leases that an attestation covers: only those that were known when the command was given.
     pub(super) vouched: BTreeMap<TicketName, Token>,
     pub(super) readmission: Option<Readmission>,
-    /// The version of the configuration that it replaces.
+    /// The version of the configuration that the command replaces.
     pub(super) replaced: Option<Arc<Revision>>,
-    /// Whether it completes the revoke of a manual ticket.
+    /// Whether the command completes the revoke of a manual ticket.
     pub(super) follows_relay: bool,
-    /// The lowest version of attributes that it has proposed to make.
+    /// The lowest version of attributes that the command has proposed.
     pub(super) attempted: Option<u64>,
-    /// The answer that is true once the value of its current round is chosen.
+    /// The reply to send once the current round's value is chosen.
     pub(super) outcome: Option<Reply>,
 }
 
-/// How far it has come.
+/// The stage that a command has reached.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Stage {
-    /// The site is asked whether it would take the ticket.
+    /// Asking the target site whether it would take the ticket.
     Asking { id: RequestId, since: Now, asked: Option<Boot> },
-    /// The others are asked whether they still hear the site.
+    /// Asking the other members whether the attested site is still alive.
     Vouching { id: RequestId, since: Now },
-    /// The wish is being written.
+    /// Writing the desired state to these registers.
     Writing(BTreeSet<Key>),
-    /// Ownership rounds must confirm it.
+    /// Waiting for ownership rounds to confirm the desired state.
     Settling(BTreeMap<TicketName, Question>),
-    /// The site must come to hold it.
+    /// Waiting for the target site to hold the ticket.
     Awaiting,
 }
 
@@ -63,13 +62,13 @@ pub(super) enum Stage {
 pub(super) struct Question {
     pub(super) id: RequestId,
     pub(super) asked: Option<Boot>,
-    /// Counts requests: each goes to the next site.
+    /// The number of requests so far. Each goes to the next site.
     pub(super) turn: usize,
 }
 
 impl Pending {
-    /// The token up to which this command attests `ticket`, whose register holds `ownership`. `None` if the tenure or claim that the
-    /// operator has vouched for is over.
+    /// The token up to which this command attests `ticket`, whose register holds `ownership`. `None` if the
+    /// attested lease or claim has already ended.
     pub(super) fn attests(&self, cx: &Context, ticket: &TicketName, ownership: &Ownership) -> Option<Token> {
         let Command::AttestDead(site, ..) = self.command else { return None };
         let vouched = *self.vouched.get(ticket)?;
@@ -80,12 +79,14 @@ impl Pending {
         (claim.held && claim.token == vouched).then(|| lost_hosts::claim_version(cx, ticket, site))
     }
 
-    /// The answer if it must end early because of `why`. A conditional write that was proposed may have been chosen.
+    /// The refusal for a command that must end early because of `why`. A conditional write that was proposed
+    /// may have been chosen, so its outcome is unknown.
     pub(super) fn interrupted(&self, why: CommandRefusal) -> CommandRefusal {
         if self.attempted.is_some() { CommandRefusal::OutcomeUnknown } else { why }
     }
 
-    /// Whether it has asked lately, and there is nothing to do but wait. A standby may be taken back meanwhile.
+    /// Whether all requests were sent recently, so that the command can only wait. A standby is always
+    /// driven, because it may be undone meanwhile.
     pub(super) fn awaits_answers(&self, now: Now, again: Span) -> bool {
         let Stage::Settling(open) = &self.stage else { return false };
         !matches!(self.command, Command::Standby(..))

@@ -1,4 +1,4 @@
-//! Whether the registers that a command needs can be opened.
+//! Checks that the registers which a command needs can be created.
 
 use alloc::vec::Vec;
 

@@ -23,14 +23,16 @@ use crate::timer::{Soonest, Timer};
 use crate::touched::Touched;
 use crate::value::{Intent, StandbyMode, Value, Wanted};
 
-/// What a member has promised, and whose leases it keeps others from breaking.
+/// The acceptor's state in memory: the leases that it supports and guards, and the candidates that wait.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Acceptor {
     support: Support,
     parked: Table<TicketName, LiteMap<MemberId, Parked>>,
-    /// Who was passed over when the last guard of a ticket ended: the same proposal, sent again, is late.
+    /// The candidates that were passed over when a ticket's last guard ended. A repeat of the same Prepare is
+    /// refused.
     passed_over: Table<TicketName, Vec<(MemberId, Ballot)>>,
-    /// Promises that this very process gave and nobody has used yet: repeated if asked again.
+    /// The promises that this process has given and that are still unused. A repeated Prepare gets the same
+    /// promise.
     answered: Table<Key, (Ballot, Nonce)>,
     pub(crate) touched: Touched,
 }
@@ -44,7 +46,7 @@ struct Parked {
 }
 
 impl Acceptor {
-    /// A process that begins guards whatever its disk says is held, in full.
+    /// Creates the acceptor of a new process, which guards every lease on its disk in full.
     pub(crate) fn start(cx: &Context, now: Now) -> Self {
         let mut support = Support::new(cx.life.nonce);
         for (key, register) in &cx.memory.durable().registers {
@@ -73,7 +75,7 @@ impl Acceptor {
         }
     }
 
-    /// A register that may have held a lease is deleted.
+    /// Drops support and guard for a deleted register.
     pub(crate) fn forget(&mut self, cx: &Context, key: &Key) {
         if let Key::Ownership(ticket) = key {
             self.support.follow(ticket, &Register::default(), None, cx.out.serial(), &cx.settings);
@@ -131,7 +133,8 @@ impl Acceptor {
         reply_promise(cx, from, nonce, key, ballot);
     }
 
-    /// Votes for a proposal, or refuses it. True if it has voted: others may have to act on the new value.
+    /// Votes for a proposal, or refuses it. Returns whether it voted, in which case the caller may have to
+    /// act on the new value.
     #[expect(clippy::too_many_arguments, reason = "they are the message")]
     pub(crate) fn on_accept(
         &mut self,
@@ -177,7 +180,7 @@ impl Acceptor {
         true
     }
 
-    /// Writes a register that was just changed, and lets everything that rests on it follow.
+    /// Writes a changed register, and updates the support and guard that depend on it.
     pub(crate) fn register_changed(
         &mut self,
         cx: &mut Context,
@@ -203,22 +206,24 @@ impl Acceptor {
 
     // Guards: candidates wait for the end of a lease, and the best of them is promised then.
 
-    /// The lease of `ticket` that is guarded here, and whose it is.
+    /// The holder and token of the lease of `ticket` that is guarded here, and its guard.
     pub(crate) fn guard_of(&self, ticket: &TicketName) -> Option<(MemberId, Token, Guard)> {
         self.support.guard_of(ticket)
     }
 
-    /// The site whose heartbeats renew the guard of `ticket`, when the last arrived, and how long the guard lasts after it.
+    /// The site whose heartbeats renew the guard of `ticket`, the arrival of its last heartbeat, and the
+    /// guard's length.
     pub(crate) fn renewed_by(&self, ticket: &TicketName) -> Option<(MemberId, Now, Span)> {
         self.support.renewed_by(ticket)
     }
 
-    /// The tickets that heartbeats renew no more since this was last called.
+    /// The tickets that have lost support since the last call.
     pub(crate) fn take_unsupported(&mut self) -> Vec<TicketName> {
         self.support.take_unsupported()
     }
 
-    /// The lease that keeps `candidate` waiting: of anybody but itself, unless an operator attested it dead.
+    /// The lease that `candidate` must wait for: any other site's, unless an operator has attested that site
+    /// dead.
     fn guard_against(
         &self,
         cx: &Context,
@@ -260,8 +265,8 @@ impl Acceptor {
         self.passed_over.get(ticket).is_some_and(|passed| passed.contains(&(candidate, ballot)))
     }
 
-    /// The guard may have ended, or been lifted: the best-ranked candidate is promised, the others are nacked. Returns who was
-    /// promised.
+    /// If the guard has ended or been lifted, promises the best-ranked parked candidate and sends the others
+    /// a Nack. Returns the promised candidate.
     pub(crate) fn answer_parked(
         &mut self,
         cx: &mut Context,
@@ -304,19 +309,19 @@ impl Acceptor {
         taken
     }
 
-    /// Whether a better candidate than one of `rank` waits for the end of the guard.
+    /// Whether a candidate with a better rank than `rank` is parked.
     pub(crate) fn has_better(&self, cx: &Context, ticket: &TicketName, rank: u8) -> bool {
         let better =
             |(id, parked): (&MemberId, &Parked)| parked.rank < rank && cx.peers.is_current(*id, parked.nonce);
         self.parked.get(ticket).is_some_and(|parked| parked.iter().any(better))
     }
 
-    /// Who waits for the end of the guard.
+    /// The parked candidates.
     pub(crate) fn parked(&self, ticket: &TicketName) -> impl Iterator<Item = MemberId> {
         self.parked.get(ticket).into_iter().flat_map(|parked| parked.keys().copied())
     }
 
-    /// The tenure that is guarded or was last, and when it was renewed last.
+    /// The token of the current or last guarded lease, and the time of its last renewal.
     pub(crate) fn last_renewal(&self, ticket: &TicketName) -> Option<(Token, Now)> {
         self.support.last_arrival(ticket)
     }
@@ -325,7 +330,7 @@ impl Acceptor {
         &self.support
     }
 
-    /// `member` lives this life now: what an earlier one has asked for is void.
+    /// Drops the parked Prepares of all lives of `member` before `life`.
     pub(crate) fn outlived(&mut self, member: MemberId, life: Life) {
         for (ticket, parked) in self.parked.iter_mut() {
             if parked.get(&member).is_some_and(|candidate| candidate.nonce != life.nonce) {
@@ -335,7 +340,8 @@ impl Acceptor {
         }
     }
 
-    // Heartbeats renew what this acceptor supports for a site (docs/dev/protocol.md, "Heartbeats").
+    // Heartbeats renew the leases that this acceptor supports for a site
+    // (docs/dev/protocol.md, "Heartbeats").
 
     pub(crate) fn on_heartbeat(
         &mut self,
@@ -351,7 +357,7 @@ impl Acceptor {
         cx.reply(from, nonce, Body::Ack { seq, support, chosen, clock: now.boot });
     }
 
-    /// The question for a page is a heartbeat itself, if it has the number of one.
+    /// Replies with a page of supported leases. A request that carries a heartbeat's number also renews them.
     pub(crate) fn on_list_ask(
         &mut self,
         cx: &mut Context,
@@ -369,12 +375,12 @@ impl Acceptor {
         cx.reply(from, nonce, Body::Listing { seq, after, entries, support: digest.0, last });
     }
 
-    /// `site` counts on these no more.
+    /// Stops supporting these leases of `site`.
     pub(crate) fn on_forgo(&mut self, site: MemberId, tickets: &[(TicketName, Ballot)]) {
         self.support.forgo(site, tickets);
     }
 
-    /// Everything up to step `serial` is durable.
+    /// Notes that all steps up to `serial` are durable.
     pub(crate) fn committed(&mut self, serial: u64) {
         self.support.committed(serial);
     }
@@ -403,9 +409,11 @@ fn configuration_number(cx: &Context) -> Option<Accepted> {
     Some(Accepted { value, ..*accepted })
 }
 
-/// Whether `value` begins a tenure against a wish that is known here, or by one that was to be written along with it and is not.
-/// Its candidate may have got the promises that it counts partly before a wish was chosen and partly after a round that has
-/// confirmed it (docs/dev/protocol.md, "Confirming a command").
+/// Whether `value` would begin a lease that a known intent forbids, or whose accompanying intent this member
+/// has not voted for.
+///
+/// The candidate may have got some of its promises before an intent was chosen, and the others after the
+/// round that confirmed it (docs/dev/protocol.md, "Confirming a command").
 fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, wish: Option<Ballot>) -> bool {
     let (Key::Ownership(ticket), Some(tenancy)) = (key, value.ownership().and_then(Ownership::held)) else {
         return false;
@@ -421,7 +429,7 @@ fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, wish: Op
             || wish.is_some_and(|wish| !has_voted(cx, &Key::Intent(ticket.clone()), wish)))
 }
 
-/// Whether the wish that a tenure rests on is one that this member has not seen and may still vote for.
+/// Whether the lease depends on an intent that this member has not seen yet, but could still vote for.
 fn may_come(cx: &Context, key: &Key, wish: Option<Ballot>) -> bool {
     let (Key::Ownership(ticket), Some(wish)) = (key, wish) else { return false };
     let key = Key::Intent(ticket.clone());
@@ -433,7 +441,7 @@ fn has_voted(cx: &Context, key: &Key, ballot: Ballot) -> bool {
     cx.memory.accepted(key).is_some_and(voted) || planted!(TenureWithoutItsWish)
 }
 
-/// What a planted bug does not write down.
+/// Whether a planted bug skips the write of this register.
 fn is_unwritten(cx: &Context, key: &Key, register: &Register) -> bool {
     if planted!(PromiseNotWritten) {
         return cx.memory.accepted(key) == register.accepted();

@@ -1,4 +1,5 @@
-//! Members compare what they know to be chosen, and so repair lost announcements (docs/dev/protocol.md, "Messages").
+//! Repairs lost announcements: members compare which ballots they know to be chosen
+//! (docs/dev/protocol.md, "Messages").
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -8,10 +9,11 @@ use crate::key::Key;
 use crate::member::context::Context;
 use crate::message::{Body, COMPARE_PAGE};
 
-/// `from` acked with the digest of what it knows to be chosen. Asks around if it differs twice running, and neither has changed: once is what
-/// an announcement on its way looks like. Where something changes all the time, it has to differ for longer.
+/// Takes the digest of chosen ballots from an ack of `from`. Starts a comparison if the same two digests
+/// differ twice in a row; a single difference may be an announcement in transit. While the digests keep
+/// changing, they must differ for longer.
 pub(crate) fn on_digest(cx: &mut Context, from: MemberId, theirs: u128) {
-    /// Acks in a row.
+    /// How many acks in a row may differ while the digests keep changing.
     const DIFFERS_MAX: u8 = 8;
     let ours = cx.memory.chosen_digest();
     let Some(peer) = cx.peers.get_mut(from) else { return };
@@ -44,8 +46,11 @@ fn send_comparison(cx: &mut Context, to: MemberId) {
     }
 }
 
-/// Tells what this member knows better, asks for what it knows worse. Gives the wishes that it has accepted after what the other
-/// knows to be chosen: nobody may remember that they are chosen, too.
+/// Handles a page of a comparison: sends the chosen values that are newer here, and requests those that are
+/// newer there.
+///
+/// Returns the registers of desired state in which this member has accepted a later value than the peer's
+/// chosen one. That value may be chosen although no member remembers it, so it has to be completed.
 pub(crate) fn on_page(
     cx: &mut Context,
     from: MemberId,

@@ -1,5 +1,5 @@
-//! The proposer: one round at a time per register, from Prepare to chosen (docs/dev/protocol.md, "Messages"). What it proposes and what
-//! follows from a choice is the member's business.
+//! The proposer: one round at a time per register, from Prepare to chosen (docs/dev/protocol.md, "Messages").
+//! The member decides which value to propose, and what follows from a choice.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -23,19 +23,19 @@ use crate::timer::Timer;
 use crate::touched::Touched;
 use crate::value::Value;
 
-/// The longest pause after lost rounds, as a power of two of `Timing::retry`.
+/// The longest back-off after lost rounds, as a power of two of `Timing::retry`.
 const BACKOFF_DOUBLINGS_MAX: u32 = 4;
 
-/// Repetitions of an outbid Prepare before a higher ballot is tried: a quorum may agree all the same.
+/// How often a Prepare is repeated after a Nack before a higher ballot is tried. A quorum may still agree.
 const PREPARES_MAX: u32 = 3;
 
-/// Repetitions of an outbid Accept: it may be chosen already, so giving up costs more.
+/// How often an Accept is repeated after a Nack. Its value may already be chosen, so giving up costs more.
 const ACCEPTS_MAX: u32 = 12;
 
-/// Rounds that a member gets through in a millisecond, at least.
+/// A lower bound on the rounds that a member completes per millisecond.
 const ROUNDS_PER_MS: usize = 4;
 
-/// The rounds of this member, and how long it stays out of its rivals' way.
+/// This member's running rounds, and its back-off for each register.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Proposer {
     rounds: Table<Key, Round>,
@@ -43,13 +43,14 @@ pub(crate) struct Proposer {
     pub(crate) touched: Touched,
 }
 
-/// How long lost rounds keep this member from another about the same register.
+/// The back-off for one register after lost rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Contention {
     failures: u32,
-    /// No new round before this.
+    /// No new round begins before this time.
     until: Boot,
-    /// Nor before this while the ticket is held: the end of the lease that the lost round was waiting for.
+    /// While the ticket is held, no new round begins before this time: the end of the lease that the lost
+    /// round waited for.
     leased_until: Boot,
     /// The highest ballot seen.
     seen: Ballot,
@@ -62,23 +63,23 @@ pub(crate) struct Choice {
     pub(crate) aim: Aim,
     pub(crate) value: Value,
     pub(crate) votes: Votes,
-    /// The highest ballot with which it was refused on the way, if it was.
+    /// The highest ballot in any Nack that the round received.
     pub(crate) refused_with: Option<Ballot>,
 }
 
-/// What a refusal means for a round.
+/// The effect of a Nack on a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
-    /// There is no such round any more.
+    /// The round has already ended.
     Late,
     /// A quorum may still agree.
     Bearable,
-    /// It is lost.
+    /// The round is lost.
     Lost,
 }
 
 impl Proposer {
-    /// Begins a round, unless one runs or a lost one was too recent. True if it began.
+    /// Begins a round, unless one is running or the back-off has not ended. Returns whether it began.
     pub(crate) fn begin(&mut self, cx: &mut Context, now: Now, key: &Key, rank: u8, aim: Aim) -> bool {
         if self.rounds.contains_key(key) || !cx.votes() || now.boot < self.contended_until(cx, key) {
             return false;
@@ -86,7 +87,7 @@ impl Proposer {
         let promised = cx.memory.promised(key);
         let seen = self.contention.get(key).map_or(Ballot::ZERO, |contention| contention.seen);
         let claimed = match key {
-            // Its tokens go on from those that it had as a manual ticket.
+            // Tokens must continue above those that the ticket had while it was manual.
             Key::Ownership(ticket) if cx.memory.has_claims() => cx.newest_claim(ticket),
             _ => Ballot::ZERO,
         };
@@ -114,7 +115,7 @@ impl Proposer {
         self.rounds.get(key)
     }
 
-    /// The round about who holds `ticket`.
+    /// The running ownership round of `ticket`.
     pub(crate) fn round_for(&self, ticket: &TicketName) -> Option<&Round> {
         self.round(&Key::Ownership(ticket.clone()))
     }
@@ -124,16 +125,16 @@ impl Proposer {
         self.round(&Key::Intent(ticket.clone())).is_some_and(|round| matches!(round.aim, Aim::Grant(_)))
     }
 
-    /// The grant of `ticket` to itself that this member asks votes for.
+    /// The grant of `ticket` to this site that this member is collecting votes for.
     fn proposed_grant(&self, ticket: &TicketName) -> Option<Accepted> {
         let round = self.round(&Key::Intent(ticket.clone())).filter(|_| self.grants(ticket))?;
         Some(Accepted { ballot: round.ballot, value: round.proposed()?.clone(), adopted: false })
     }
 
-    /// Until when lost rounds keep this member from another.
+    /// When the back-off for `key` ends.
     pub(crate) fn contended_until(&self, cx: &Context, key: &Key) -> Boot {
         let Some(contention) = self.contention.get(key) else { return Boot(0) };
-        // The release itself outbids whoever waits for the lease's end.
+        // The holder's release outbids the candidates that wait for the lease, so they must not keep waiting.
         let is_released = matches!(key, Key::Ownership(ticket) if cx.ownership(ticket).held().is_none());
         if is_released && !planted!(ReleasedLeaseAwaited) {
             return contention.until;
@@ -147,7 +148,7 @@ impl Proposer {
         self.rounds.remove(key)
     }
 
-    /// Ends all rounds; which there were.
+    /// Ends all rounds, and returns their registers.
     pub(crate) fn end_all(&mut self, cx: &mut Context) -> Vec<Key> {
         let keys: Vec<Key> = self.rounds.keys().cloned().collect();
         for key in &keys {
@@ -156,8 +157,9 @@ impl Proposer {
         keys
     }
 
-    /// A site that has promised another candidate leaves it the time to gather the other promises, whose guards end a step later
-    /// at most, and to ask for votes: a ballot of its own would split them.
+    /// Backs off after this site has promised another candidate. That candidate needs time to collect the
+    /// other promises, whose guards end at most a step later, and its votes. A ballot from this site would
+    /// split them.
     pub(crate) fn give_way(&mut self, cx: &Context, now: Now, key: &Key, candidate: MemberId) {
         if candidate != cx.me() && cx.is_site() {
             let until = now.boot.plus(cx.settings.step().times(2));
@@ -166,7 +168,7 @@ impl Proposer {
         }
     }
 
-    /// Counts a promise. True if it was for the round that runs.
+    /// Counts a promise. Returns whether it belongs to the running round.
     pub(crate) fn promised(&mut self, from: MemberId, key: &Key, ballot: Ballot, promised: Promised) -> bool {
         let Some(round) = self.rounds.get_mut(key).filter(|round| round.ballot == ballot) else {
             return false;
@@ -178,8 +180,8 @@ impl Proposer {
         true
     }
 
-    /// Takes the round out once a quorum has promised, with the promises that count; `outsiders` have no say about identities.
-    /// [`Self::propose`] or [`Self::abandon`] must follow.
+    /// Takes the round out once a quorum has promised, with the promises that count. `outsiders` do not count
+    /// for the identities register. [`Self::propose`] or [`Self::abandon`] must follow.
     pub(crate) fn take_promised(
         &mut self,
         cx: &Context,
@@ -198,7 +200,8 @@ impl Proposer {
         Some((round, promises))
     }
 
-    /// Asks for votes; `wish` is what a tenure rests on that is written at the same time.
+    /// Sends the Accept. `wish` is the ballot of the intent that the lease depends on, if that is being
+    /// written at the same time.
     pub(crate) fn propose(
         &mut self,
         cx: &mut Context,
@@ -216,13 +219,14 @@ impl Proposer {
         cx.send_to_all(&Body::Accept { key: key.clone(), ballot, value, attempt, wish });
     }
 
-    /// Nothing to propose now; whoever tries again at once would find the same.
+    /// Ends a round that has nothing to propose, with a short back-off: an immediate retry would find the
+    /// same.
     pub(crate) fn abandon(&mut self, cx: &mut Context, now: Now, key: &Key) {
         cx.timers.cancel(&Timer::Round(key.clone()));
         self.contention.or_default(key.clone()).until = now.boot.plus(cx.settings.timing.retry());
     }
 
-    /// Counts a vote. True if it was for the round that runs.
+    /// Counts a vote. Returns whether it belongs to the running round.
     pub(crate) fn voted(
         &mut self,
         from: MemberId,
@@ -238,7 +242,7 @@ impl Proposer {
         true
     }
 
-    /// Ends the round once a quorum has voted, `outsiders` aside: its value is chosen.
+    /// Ends the round once a quorum has voted, not counting `outsiders`. Its value is then chosen.
     pub(crate) fn take_chosen(
         &mut self,
         cx: &mut Context,
@@ -256,13 +260,13 @@ impl Proposer {
         Some(Choice { ballot: round.ballot, aim: round.aim, value, votes, refused_with })
     }
 
-    /// Somebody has accepted something at this ballot: the next round has to be above it.
+    /// Notes a ballot that some member has accepted. The next round must be above it.
     pub(crate) fn saw(&mut self, key: &Key, ballot: Ballot) {
         let contention = self.contention.or_default(key.clone());
         contention.seen = contention.seen.max(ballot);
     }
 
-    /// Somebody has promised `seen` to another: the next proposal has to be above it.
+    /// Notes that some member has promised `seen` to a rival. The next round must be above it.
     pub(crate) fn outbid(&mut self, cx: &Context, now: Now, key: &Key, seen: Ballot) {
         let until = now.boot.plus(cx.settings.timing.retry());
         self.contention.insert(key.clone(), Contention { until, seen, ..Contention::default() });
@@ -288,7 +292,8 @@ impl Proposer {
         if bearable { Refused::Bearable } else { Refused::Lost }
     }
 
-    /// `from` keeps `holder`'s lease against this round. True if that leaves it nothing to do.
+    /// Notes that `from` has parked this round behind the lease of `holder`. Returns whether that makes the
+    /// round pointless.
     #[expect(clippy::too_many_arguments, reason = "they are the message")]
     pub(crate) fn leased(
         &mut self,
@@ -305,12 +310,12 @@ impl Proposer {
         };
         round.leased.insert(from, (holder, now.boot.plus(remaining)));
         self.touched.add_key(key);
-        // Others have moved on, and will say so: there is nothing left to release.
+        // Another site has taken over, and will announce that. There is nothing left to release.
         matches!(round.aim, Aim::Release(_)) && holder != cx.me()
     }
 
-    /// A lost round: another may begin after a pause that spreads rivals. Whoever would acquire leaves the rival that has
-    /// won, and better ones, the time to finish: a higher ballot now would only split the votes.
+    /// Ends a lost round, with a random back-off that separates rivals. A candidate also leaves the winner
+    /// and better-ranked sites time to finish, since a higher ballot now would only split the votes.
     pub(crate) fn lose(&mut self, cx: &mut Context, now: Now, key: &Key) {
         let timing = cx.settings.timing;
         let contention = self.contention.or_default(key.clone());
@@ -325,8 +330,9 @@ impl Proposer {
             let step = cx.settings.step();
             contention.until = contention.until.plus(step.times(u64::from(round.rank.max(1))));
             if let Some((_, until)) = round.leased.values().min_by_key(|(_, until)| *until) {
-                // Somebody renews a lease: trying before it can end would only outbid what its holder has to say.
-                // If the holder's release has outbid this round, there is no rival, and the pause ends with the lease.
+                // A lease is being renewed, so an attempt before it can end would only outbid its holder's
+                // proposals. If the holder's release has outbid this round, there is no rival, and the
+                // back-off ends with the lease.
                 contention.leased_until = until.minus(step.times(2)).max(contention.until);
                 if !planted!(ReleaseCountsAsRival) {
                     contention.until = now.boot;
@@ -336,8 +342,8 @@ impl Proposer {
         self.end(cx, key);
     }
 
-    /// What the promises of a round about ownership say; and the grant that this member is writing, if the round is to acquire the
-    /// ticket by that and nobody knows a later wish.
+    /// Summarises the promises of an ownership round. If this member is writing a grant to itself, and the
+    /// quorum knows no later intent, an acquisition uses that grant.
     pub(crate) fn knowledge(
         &self,
         cx: &Context,
@@ -359,15 +365,16 @@ impl Proposer {
         Knowledge { ownership, intent, wish, standby, attributes, configuration }
     }
 
-    /// How long to wait for an answer before asking again. With many rounds under way it takes longer, and asking again would take
-    /// everybody longer still.
+    /// How long to wait for a reply before a repeat. It grows with the number of running rounds, because
+    /// replies then take longer, and repeats would add to the load.
     fn patience(&self, cx: &Context) -> Span {
         let busy = self.rounds.len() / ROUNDS_PER_MS;
         cx.settings.timing.retry().plus(Span::from_millis(busy as u64))
     }
 
-    /// Sends again what was not answered by the process that runs today; while heartbeats are `barred`, nothing that would renew a
-    /// lease. False if the round was outbid and is still not through, or its wish was: the caller starts a new round.
+    /// Resends the round's message to the members whose current process has not answered. While renewals are
+    /// suspended (`barred`), sends nothing that would renew a lease. Returns false if the round, or the
+    /// intent that it depends on, was outbid and should be replaced.
     pub(crate) fn repeat(&mut self, cx: &mut Context, now: Now, key: &Key, barred: bool) -> bool {
         if self.has_lost_its_wish(cx, key) {
             return false;
@@ -384,7 +391,7 @@ impl Proposer {
                 cx.send(*to, body.clone());
             }
         }
-        // Where it is parked it is answered without being asked again; only a restart there needs a reminder.
+        // A parked Prepare gets its answer without a repeat, unless the acceptor restarts.
         let is_parked = !round.leased.is_empty();
         let patience = self.patience(cx);
         let pause = if is_parked { patience.max(cx.settings.timing.heartbeat) } else { patience };
@@ -392,7 +399,8 @@ impl Proposer {
         true
     }
 
-    /// Whether the wish that a tenure was proposed with is outbid: whoever knows that votes for neither.
+    /// Whether the intent that accompanies the proposed lease was outbid. Acceptors that know this vote for
+    /// neither.
     fn has_lost_its_wish(&self, cx: &Context, key: &Key) -> bool {
         let Key::Ownership(ticket) = key else { return false };
         let Some(wish) = self.round(key).and_then(Round::wish) else { return false };
@@ -403,8 +411,8 @@ impl Proposer {
     }
 }
 
-/// Whether `members`, all with their current nonce, make a quorum for `key`: a majority of the voters, and this member. About
-/// identities, `outsiders` have no say.
+/// Whether `members` make a quorum for `key`: a majority of the voters, and this member itself. `outsiders`
+/// do not count for the identities register.
 fn is_quorum(cx: &Context, key: &Key, members: &[MemberId], outsiders: &[MemberId]) -> bool {
     let me = cx.me();
     if !members.contains(&me) {
@@ -418,7 +426,7 @@ fn is_quorum(cx: &Context, key: &Key, members: &[MemberId], outsiders: &[MemberI
     voters.count() >= cx.settings.majority()
 }
 
-/// What a round says again; nothing where it would renew a lease that is barred.
+/// The message that a round repeats; `None` if it would renew a lease while renewals are suspended.
 fn repetition(cx: &Context, now: Now, key: &Key, round: &mut Round, barred: bool) -> Option<Body> {
     let (ballot, rank) = (round.ballot, round.rank);
     match &mut round.phase {
@@ -434,7 +442,7 @@ fn repetition(cx: &Context, now: Now, key: &Key, round: &mut Round, barred: bool
             {
                 tenancy.takeovers.count += 1;
             }
-            // Once the wish is chosen, whoever has not voted for it is told of it.
+            // Once the intent is chosen, acceptors that missed its round learn of it by announcement.
             let is_chosen = |wish: &Ballot| {
                 key.ticket().is_some_and(|t| cx.memory.chosen_at(&Key::Intent(t.clone())) == Some(*wish))
             };

@@ -1,4 +1,4 @@
-//! A round: what one proposal is for, and how far it has come.
+//! A round of Paxos: its purpose and its progress.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -26,32 +26,32 @@ pub(crate) struct Round {
     pub(crate) phase: Phase,
     pub(crate) nacks: BTreeSet<MemberId>,
     pub(crate) repeats: u32,
-    /// Who guards whose lease against it, until when.
+    /// For each member that has parked this round: the holder whose lease it guards, and until when.
     pub(crate) leased: LiteMap<MemberId, (MemberId, Boot)>,
 }
 
-/// What a round is for.
+/// The purpose of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Aim {
-    /// To hold the ticket.
+    /// To acquire the ticket.
     Acquire,
-    /// To hold it on, under other terms or with more support.
+    /// To continue the lease under other terms, or with more support.
     Renew,
-    /// To hold it on after a restart of this daemon.
+    /// To continue the lease after a restart of this daemon.
     Resume,
-    /// To let everybody know that it is free.
+    /// To release the ticket.
     Release(Token),
     /// To make sure that no older proposal can be chosen any more.
     Settle,
-    /// A command's wish.
+    /// To write a command's desired state.
     Command(CommandId),
-    /// A command's wish that this site hold the ticket: it asks for the ticket at the same time.
+    /// To write a grant to this site, which tries to acquire the ticket at the same time.
     Grant(CommandId),
-    /// Somebody's wish that may not be chosen yet.
+    /// To complete another proposer's value, which may not be chosen yet.
     Complete,
     /// To bring a ticket back to its preferred site.
     Failback(MemberId, Token),
-    /// The next step of a change of members.
+    /// To take the next step of a change of members.
     Members,
     /// To pause a ticket after the majority was lost.
     PauseAfterRecovery,
@@ -63,16 +63,16 @@ pub(crate) enum Phase {
     Accepting {
         value: Value,
         votes: Votes,
-        /// What a tenure rests on that is written at the same time.
+        /// The ballot of the intent that the lease depends on, if that is being written at the same time.
         wish: Option<Ballot>,
     },
 }
 
-/// Who has promised, and what each reported with that.
+/// The promises so far, by acceptor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Promises(pub(crate) LiteMap<MemberId, Promised>);
 
-/// What an acceptor reported with its promise.
+/// The contents of one promise.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Promised {
     pub(crate) nonce: Nonce,
@@ -80,46 +80,46 @@ pub(crate) struct Promised {
     pub(crate) context: Vec<(Key, Accepted)>,
 }
 
-/// The newest that a quorum of promises knows of one register.
+/// The newest value of one register in a quorum of promises.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Found {
     pub(crate) accepted: Option<Accepted>,
-    /// Whether a majority reports it: then it is chosen.
+    /// Whether the value is known to be chosen, for instance because a majority reports it.
     pub(crate) chosen: bool,
 }
 
-/// What a quorum knows of one ticket.
+/// A quorum's state of one ticket.
 pub(crate) struct Knowledge {
     pub(crate) ownership: Found,
     pub(crate) intent: Found,
-    /// The ballot of that intent, if this member itself is writing it: it need not wait until that is chosen.
+    /// The ballot of `intent`, if this member is writing it itself, and so need not wait until it is chosen.
     pub(crate) wish: Option<Ballot>,
-    /// Of the site that asks.
+    /// The proposing site's standby state.
     pub(crate) standby: Found,
-    /// What is said about the ticket there.
+    /// The ticket's attributes at the proposing site.
     pub(crate) attributes: Found,
     /// The newest configuration, without its text.
     pub(crate) configuration: Found,
 }
 
 impl Knowledge {
-    /// The wishes that `site` has to know to be chosen before it acts, with their registers.
+    /// The desired state that must be chosen before `site` acts on it, with its registers.
     pub(crate) fn wishes(&self, ticket: &TicketName, site: MemberId) -> [(&Found, Key); 2] {
         [(&self.intent, Key::Intent(ticket.clone())), (&self.standby, Key::Standby(site))]
     }
 }
 
-/// What a proposer makes of a quorum of promises.
+/// The proposer's decision after a quorum of promises.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Decision {
-    /// A value, and the wish that it rests on if that is being written.
+    /// Propose this value, with the ballot of the intent that it depends on if that is still being written.
     Propose(Value, Option<Ballot>),
-    /// Nothing to propose, for now or for good; whoever drives the register looks again.
+    /// There is nothing to propose. The part that drives the register may try again.
     Abandon,
 }
 
 impl Round {
-    /// Who has promised or voted, and is still the process that did.
+    /// The members that have promised or voted, and have not restarted since.
     pub(crate) fn agreed(&self, cx: &Context) -> SmallVec<[MemberId; 16]> {
         let agreed = |id: MemberId, nonce: Nonce| cx.peers.is_current(id, nonce).then_some(id);
         match &self.phase {
@@ -136,7 +136,7 @@ impl Round {
         matches!(self.phase, Phase::Accepting { .. })
     }
 
-    /// The wish that the tenure rests on which it asks votes for, if that was not chosen before.
+    /// The ballot of the intent that the proposed lease depends on, if that was not chosen yet.
     pub(crate) const fn wish(&self) -> Option<Ballot> {
         match self.phase {
             Phase::Preparing(_) => None,
@@ -144,7 +144,7 @@ impl Round {
         }
     }
 
-    /// The value that it asks votes for, if it has come that far.
+    /// The proposed value, once the round has reached phase two.
     pub(crate) const fn proposed(&self) -> Option<&Value> {
         match &self.phase {
             Phase::Preparing(_) => None,
@@ -154,12 +154,12 @@ impl Round {
 }
 
 impl Promises {
-    /// What they say of the register that the round is about.
+    /// The newest value of the round's own register.
     pub(crate) fn found(&self, cx: &Context, key: &Key) -> Found {
         self.newest(cx, key, |promised| promised.accepted.as_ref())
     }
 
-    /// What they say of another register that the proposer must look at.
+    /// The newest value of a related register.
     pub(crate) fn found_related(&self, cx: &Context, key: &Key) -> Found {
         self.newest(cx, key, |promised| promised.related(key))
     }
@@ -177,7 +177,7 @@ impl Promises {
         let is_vote = |a: &&Accepted| Some(a.ballot) == ballot && (!a.adopted || planted!(AdoptedIsVote));
         let voters = self.0.iter().filter(|(id, _)| cx.settings.counts(**id));
         let votes = voters.filter_map(|(_, promised)| report(promised)).filter(is_vote).count();
-        // A majority of today's voters may have been a minority when they voted.
+        // A majority of the current voters may have been a minority when they voted.
         let same_voters = cx.settings.membership.as_ref().is_none_or(|membership| {
             (membership.is_settled() && ballot.is_some_and(|ballot| ballot.round() > membership.floor))
                 || planted!(OldVotesRecounted)
@@ -188,7 +188,7 @@ impl Promises {
         Found { accepted: newest.cloned(), chosen }
     }
 
-    /// Whether all of them know what is chosen for `key` as this member does.
+    /// Whether every promise reports the ballot `chosen` for `key`.
     fn all_know(&self, key: &Key, chosen: Ballot) -> bool {
         self.0.values().all(|promised| promised.related(key).is_some_and(|a| a.ballot == chosen))
     }
@@ -200,8 +200,8 @@ impl Promised {
     }
 }
 
-/// Tells everybody the wishes of which a promise showed that it does not know them: an acceptor refuses a tenure that
-/// an older one forbids.
+/// Announces the chosen desired state again if some promise lacked it. An acceptor with an older intent might
+/// refuse the lease.
 pub(crate) fn remind_of_wishes(cx: &mut Context, ticket: &TicketName, promises: &Promises) {
     let me = cx.me();
     for key in [Key::Intent(ticket.clone()), Key::Standby(me)] {

@@ -1,4 +1,5 @@
-//! The votes for a proposal, each with the sending that it answers: together they are the bases of a lease.
+//! The votes for a proposal, each with the send time of the Accept that it answers. Those times are the first
+//! bases of a lease.
 
 use litemap::LiteMap;
 use sitegate_mutant::planted;
@@ -7,10 +8,10 @@ use smallvec::SmallVec;
 
 use crate::ids::{MemberId, Nonce};
 
-/// Sendings of one proposal that are remembered: an answer to an older one says nothing useful any more.
+/// How many transmissions of one proposal are remembered. A reply to an older one would be of no use.
 const ATTEMPTS_MAX: usize = 16;
 
-/// Who voted for a proposal, and which sending of it they answered.
+/// The votes for a proposal, and the transmissions that they answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Votes {
     last_attempt: u32,
@@ -18,11 +19,11 @@ pub(crate) struct Votes {
     pub(crate) by: LiteMap<MemberId, BallotVote>,
 }
 
-/// A vote: it counts for this process of the acceptor only.
+/// A vote, which counts only while the acceptor's process with this nonce runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BallotVote {
     pub(crate) nonce: Nonce,
-    /// When the sending that it answers was sent: a base of the lease.
+    /// When the Accept that it answers was sent. The lease may count from then.
     pub(crate) base: Now,
 }
 
@@ -36,7 +37,7 @@ impl Votes {
         self.last_attempt
     }
 
-    /// Counts an answer to `attempt`; later bases win.
+    /// Counts a vote for transmission `attempt`, keeping each voter's latest base.
     pub(crate) fn count(&mut self, from: MemberId, nonce: Nonce, attempt: u32) {
         let Some(&(_, base)) = self.attempts.iter().find(|(number, _)| *number == attempt) else { return };
         let base = self.attempts.last().filter(|_| planted!(VoteFromLastAttempt)).map_or(base, |last| last.1);

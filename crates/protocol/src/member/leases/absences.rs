@@ -1,4 +1,4 @@
-//! The sites that a holder does not hear, and whether others do.
+//! The sites that a holder cannot reach, and whether other members can.
 
 use alloc::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use sitegate_types::Boot;
 use crate::ids::MemberId;
 use crate::message::RequestId;
 
-/// The other sites that this one does not hear.
+/// The other sites from which this site gets no messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Absences(pub(super) BTreeMap<MemberId, Absence>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Absence {
-    /// Of the question whether anybody else hears the site.
+    /// The id of the `HeardAsk` request about the site.
     pub(super) id: RequestId,
-    /// Since when a quorum has had that question, and nobody has said so.
+    /// Since when a quorum has had that request without objecting.
     pub(super) since: Boot,
-    /// Whether that has lasted long enough.
+    /// Whether that has lasted long enough for the site to count as down.
     pub(super) is_silent: bool,
 }

@@ -19,7 +19,8 @@ use crate::rules::SiteState;
 use crate::settings::WithoutQuorum;
 use crate::timer::Soonest;
 
-/// With each heartbeat: asks the others about the sites that this one has not heard lately. Without a quorum, it learns nothing.
+/// Runs with each heartbeat, and asks the other members about the sites that have been silent here. Without a
+/// quorum, a lack of objections proves nothing.
 pub(crate) fn watch_sites(cx: &mut Context, now: Now, has_quorum: bool) {
     let patience = cx.settings.timing.heartbeat.times(3).plus(cx.settings.timing.retry());
     let is_unheard = |site: &MemberId| cx.is_unheard(now, *site, patience);
@@ -47,7 +48,7 @@ pub(crate) fn watch_sites(cx: &mut Context, now: Now, has_quorum: bool) {
     }
 }
 
-/// Another member hears a site that this one does not.
+/// Notes that another member still gets messages from a site that is silent here.
 pub(crate) fn on_heard(cx: &mut Context, now: Now, id: RequestId) {
     let Some(absence) = cx.absences.0.values_mut().find(|absence| absence.id == id) else { return };
     absence.since = now.boot;
@@ -56,7 +57,7 @@ pub(crate) fn on_heard(cx: &mut Context, now: Now, id: RequestId) {
     }
 }
 
-/// Finds out whether the holder is alone, and has it renew by itself exactly while it may.
+/// Determines whether the holder is alone, and lets it renew without a quorum exactly while that is allowed.
 pub(crate) fn step(
     cx: &mut Context,
     now: Now,
@@ -74,19 +75,19 @@ pub(crate) fn step(
     }
     since.filter(|at| now.boot < *at).into_iter().for_each(|at| soonest.boot(at));
     tenure.is_alone = since.is_some_and(|at| now.boot >= at);
-    // Until a deadline can be proposed, nobody takes over, however many sites are back.
+    // Until the holder can propose a deadline, no site takes over, however many are back.
     let is_agreed = tenure.has_waived_deadline
         || (tenure.is_alone && planted!(SelfRenewsUnchosen))
         || (tenure.terms.takeover == Takeover::Confirmed && planted!(SelfRenewsUnrecorded));
     renew_itself(cx, ticket, tenure, policy != WithoutQuorum::Stop && is_agreed);
 }
 
-/// Whether this site proposes its tenure of `ticket` with a deadline.
+/// Whether this site proposes its lease of `ticket` with a deadline.
 pub(crate) fn needs_deadline(cx: &Context, ticket: &TicketName, is_alone: bool) -> bool {
     !is_alone && cx.settings.without_quorum(ticket) != WithoutQuorum::Run
 }
 
-/// From when on the holder counts as alone, if nothing changes. A follower goes by the ticket that decides its site.
+/// When the holder will count as alone if nothing changes. A follower is judged by its topmost leader.
 fn alone_from(
     cx: &Context,
     now: Now,
@@ -110,7 +111,8 @@ fn alone_from(
     is_alone.then(|| tenure.alone_from.unwrap_or(now.boot.plus(tenure.expire)))
 }
 
-/// The holder is about to propose `tenancy`. Whoever finds a deadline in it relies on that, also if it is never chosen.
+/// Call before the holder proposes `tenancy`. Any site that finds a deadline in it relies on that, even if
+/// the value is never chosen.
 pub(crate) fn before_proposal(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure, tenancy: &Tenancy) {
     if tenancy.has_deadline && !planted!(SelfRenewsAfterTimedAccept) {
         tenure.has_waived_deadline = false;

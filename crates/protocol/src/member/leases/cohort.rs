@@ -1,4 +1,4 @@
-//! Cohorts: tenures of this site that are renewed as one, however many they are (docs/dev/protocol.md, "Cohorts").
+//! Cohorts: leases of this site that are renewed together (docs/dev/protocol.md, "Cohorts").
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -14,7 +14,7 @@ use crate::ids::{CohortId, MemberId, Nonce, TicketName, Token};
 use crate::order::{Extension, Tickets};
 use crate::touched::Touched;
 
-/// Tenures in one cohort at most. Whoever comes or goes has its list copied, so it must not be long.
+/// The most leases in one cohort. Each join or leave copies the list, so it must stay short.
 const MEMBERS_MAX: usize = 256;
 
 /// All cohorts of this site.
@@ -22,34 +22,35 @@ const MEMBERS_MAX: usize = 256;
 pub(crate) struct Cohorts {
     last: CohortId,
     of: BTreeMap<CohortId, Cohort>,
-    /// Whose deadlines may have changed.
+    /// The cohorts whose deadlines may have changed.
     pub(crate) touched: Touched,
 }
 
-/// Tenures with the same E that the same processes of acceptors support.
+/// Leases with the same E that the same acceptor processes support.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Cohort {
     pub(crate) expire: Span,
     pub(crate) renews_itself: bool,
     pub(crate) supporters: Supporters,
-    /// By name.
+    /// The cohort's tickets, sorted by name.
     tickets: Tickets,
-    /// Listings that have shown all of them, by acceptor: when the oldest question for a page of it was sent.
+    /// For each acceptor whose listing has shown all of these tickets: the send time of the oldest page
+    /// request.
     pub(crate) listed: BTreeMap<MemberId, Now>,
     pub(crate) countdown: Countdown,
-    /// Whether somebody who answers does not support them.
+    /// Whether some responsive member does not support these leases.
     pub(crate) lacks_support: bool,
 }
 
-/// Who supports a tenure, or all of a cohort.
+/// The acceptors that support a lease, or a whole cohort.
 pub(crate) type Supporters = LiteMap<MemberId, Shown>;
 
-/// Since when an acceptor's mirror shows that it supports something.
+/// Since when an acceptor's mirror shows its support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Shown {
-    /// Of the acceptor's process.
+    /// The nonce of the acceptor's process.
     pub(crate) nonce: Nonce,
-    /// The first state of the mirror that does.
+    /// The first state of the mirror that shows the support.
     pub(crate) since: u64,
 }
 
@@ -72,8 +73,8 @@ impl Cohorts {
         self.of.values_mut()
     }
 
-    /// Takes in a tenure that these support: if there is a cohort of the same kind with the same deadline, or none of the kind has
-    /// room.
+    /// Adds a lease with these `supporters` to a matching cohort that has the same deadline. Starts a new
+    /// cohort if no matching one has room.
     pub(crate) fn join(
         &mut self,
         ticket: &TicketName,
@@ -111,7 +112,7 @@ impl Cohorts {
         self.last
     }
 
-    /// Takes a tenure out; whether it was the last.
+    /// Removes a lease from its cohort. Returns whether that has emptied the cohort.
     pub(crate) fn leave(&mut self, id: CohortId, ticket: &TicketName) -> bool {
         let Some(cohort) = self.of.get_mut(&id) else { return false };
         if let Ok(place) = cohort.place_of(ticket) {
@@ -124,12 +125,12 @@ impl Cohorts {
         over
     }
 
-    /// Takes out all cohorts.
+    /// Removes and returns all cohorts.
     pub(crate) fn take_all(&mut self) -> BTreeMap<CohortId, Cohort> {
         core::mem::take(&mut self.of)
     }
 
-    /// The countdown of a tenure: its cohort's, if it is in one.
+    /// The countdown of a lease: its cohort's, if it is in one.
     pub(crate) fn countdown<'a>(&'a self, tenure: &'a Tenure) -> &'a Countdown {
         let cohort = tenure.cohort.and_then(|id| self.get(id));
         cohort.map_or(&tenure.countdown, |cohort| &cohort.countdown)
@@ -141,7 +142,7 @@ impl Cohort {
         &self.tickets
     }
 
-    /// Takes in a tenure that these support. What listings have shown is not known to hold for it.
+    /// Adds a lease with these `supporters`. Earlier listings may not cover it, so they are dropped.
     fn join(&mut self, ticket: &TicketName, token: Token, supporters: &Supporters) {
         self.supporters = raised(&self.supporters, supporters);
         self.listed.clear();
@@ -150,13 +151,13 @@ impl Cohort {
         }
     }
 
-    /// The order that sets its deadline.
+    /// The order that sets the cohort's deadline.
     pub(crate) fn extension(&self, id: CohortId) -> Extension {
         let deadline = self.countdown.ordered();
         Extension { deadline, cohort: Some(id), tickets: Arc::clone(&self.tickets) }
     }
 
-    /// Under which token `ticket` is in it.
+    /// The token under which `ticket` is in the cohort.
     pub(crate) fn token_of(&self, ticket: &TicketName) -> Option<Token> {
         self.place_of(ticket).ok().map(|place| self.tickets[place].1)
     }
@@ -166,7 +167,7 @@ impl Cohort {
     }
 }
 
-/// From which states on the mirrors show both.
+/// Merges two sets of supporters, keeping for each the later of the two first states.
 fn raised(supporters: &Supporters, others: &Supporters) -> Supporters {
     let since = |id: &MemberId| others.get(id).filter(|_| !planted!(CohortFloorKept)).map_or(0, |o| o.since);
     let both =

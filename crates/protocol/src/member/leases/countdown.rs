@@ -1,26 +1,26 @@
-//! The deadline of what is armed: what was ordered of the fence daemon, and what it has taken.
+//! The deadline of an armed lease: as sent to the fence daemon, and as acknowledged by it.
 
 use sitegate_types::{Boot, Deadline, Raw};
 
-/// Has passed, whatever the time.
+/// A deadline that has always passed.
 const NEVER: Deadline = Deadline { boot: Boot(0), raw: Raw(0) };
 
-/// The deadline of a tenure, or of a cohort of them.
+/// The deadline of a lease, or of a cohort.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Countdown {
     /// The deadline last ordered.
     ordered: Deadline,
-    /// The deadline that the fence daemon has acknowledged; `None` until it is armed.
+    /// The deadline that the fence daemon has acknowledged; `None` until the lease is armed.
     acknowledged: Option<Deadline>,
 }
 
 impl Countdown {
-    /// Nothing is ordered yet.
+    /// A countdown for which nothing is ordered yet.
     pub(crate) const fn new() -> Self {
         Self { ordered: NEVER, acknowledged: None }
     }
 
-    /// Until when the site holds: what the fence daemon has acknowledged.
+    /// The effective deadline: the acknowledged one, or the ordered one before the lease is armed.
     pub(crate) fn deadline(&self) -> Deadline {
         self.acknowledged.unwrap_or(self.ordered)
     }
@@ -34,27 +34,27 @@ impl Countdown {
         self.acknowledged
     }
 
-    /// The deadline last ordered; the fence daemon may not have taken it yet.
+    /// The deadline last ordered. The fence daemon may not have acknowledged it yet.
     pub(crate) const fn ordered(&self) -> Deadline {
         self.ordered
     }
 
-    /// Whether the fence daemon has taken the deadline last ordered.
+    /// Whether the fence daemon has acknowledged the deadline last ordered.
     pub(crate) fn is_settled(&self) -> bool {
         self.acknowledged == Some(self.ordered)
     }
 
-    /// This deadline is on its way to the fence daemon.
+    /// Notes that this deadline was sent to the fence daemon.
     pub(crate) const fn order(&mut self, deadline: Deadline) {
         self.ordered = deadline;
     }
 
-    /// The fence daemon has taken over this deadline; a later one may be on its way to it.
+    /// Notes that the fence daemon has acknowledged this deadline. A later one may be in transit.
     pub(crate) const fn acknowledge(&mut self, deadline: Deadline) {
         self.acknowledged = Some(deadline);
     }
 
-    /// The fence daemon says that it is armed until then.
+    /// Notes that the fence daemon is armed until `deadline`.
     pub(crate) const fn armed_until(&mut self, deadline: Deadline) {
         *self = Self { ordered: deadline, acknowledged: Some(deadline) };
     }

@@ -1,4 +1,4 @@
-//! The deadlines that acks allow, for a tenure by itself and for cohorts (docs/dev/protocol.md, "Deadlines").
+//! The deadlines that acks allow, for single leases and for cohorts (docs/dev/protocol.md, "Deadlines").
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -19,12 +19,12 @@ use crate::order::Tickets;
 use crate::quorum::kth_newest;
 use crate::timer::Timer;
 
-/// The end of the lease as the bases have it: the majority-th newest, plus E(1−ρ).
+/// The end of a lease: the majority-th newest base, plus E(1−ρ).
 pub(crate) fn lease_end(cx: &Context, ticket: &TicketName, tenure: &Tenure) -> Option<Deadline> {
     end_by(cx, tenure, |mirror| mirror.base(ticket, tenure.ballot))
 }
 
-/// The same with `ack` in place of the bases that acks have made.
+/// Like [`lease_end`], but `ack` supplies the base that each mirror contributes.
 fn end_by(cx: &Context, tenure: &Tenure, ack: impl Fn(&Mirror) -> Option<Now>) -> Option<Deadline> {
     let bases = cx.voting_peers().filter_map(|(id, peer)| {
         let life = peer.life?;
@@ -62,7 +62,7 @@ fn end_after(
     Some(Deadline::after(base, cx.settings.timing.drift.at_most(expire)))
 }
 
-/// Whether a member answers and does not support what `supports` asks its mirror for.
+/// Whether some responsive member's mirror fails the test `supports`.
 pub(crate) fn lacks_support(cx: &Context, now: Now, supports: impl Fn(MemberId, &Mirror) -> bool) -> bool {
     cx.peers.iter().any(|(id, peer)| {
         let answers = peer.answered.is_some_and(|at| now.boot.since(at.boot) < cx.support_within());
@@ -70,8 +70,8 @@ pub(crate) fn lacks_support(cx: &Context, now: Now, supports: impl Fn(MemberId, 
     })
 }
 
-/// The deadline to order for an armed tenure, if its bases allow a later one. A deadline is never taken back, since a deputy or a
-/// client may have missed that: after E has shrunk, the old deadline runs down.
+/// The deadline to order for an armed lease, if its bases allow a later one. A deadline is never taken back,
+/// since a deputy or a client may miss that. After E has shrunk, the old deadline runs down.
 pub(crate) fn next_deadline(
     cx: &Context,
     now: Now,
@@ -82,7 +82,7 @@ pub(crate) fn next_deadline(
     let ordered = tenure.countdown.ordered();
     // The two clocks drift apart: the old deadline may run out on one while it is still ahead on the other.
     let later = |target: Deadline| !target.no_later_than(ordered);
-    // Most answers renew nothing: with many tickets this finds out without a look at what is supported.
+    // A shortcut: most acks renew nothing, and this finds out without a lookup of the ticket's support.
     let at_best = end_by(cx, tenure, Mirror::newest_base);
     if !shrunk && !at_best.is_some_and(later) {
         return None;
@@ -94,8 +94,8 @@ pub(crate) fn next_deadline(
     (target != ordered && in_time).then_some(target)
 }
 
-/// Until when a site that gives a ticket up keeps it. Once its fence plan runs the deadman has nothing left to do at
-/// a deadline: the lease itself counts, however long the plan takes.
+/// Until when a site that is releasing a ticket still holds it. Once the fence plan runs, the deadman has
+/// nothing left to do at a deadline, so the lease itself counts, however long the plan takes.
 pub(crate) fn leaving_until(cx: &Context, ticket: &TicketName, tenure: &Tenure, stage: Stage) -> Deadline {
     let armed = cx.cohorts.countdown(tenure).deadline();
     match stage {
@@ -104,8 +104,9 @@ pub(crate) fn leaving_until(cx: &Context, ticket: &TicketName, tenure: &Tenure, 
     }
 }
 
-/// Whether the tenure may go on with this E. A shorter one has to cover every deadline that was ever given out. To be asked when
-/// the terms are proposed, not only when the round begins: the configuration may be another one by then.
+/// Whether the lease may continue with this E. A shorter one must cover every deadline that was ever handed
+/// out. Check this when the terms are proposed, and not only when the round begins, since the configuration
+/// may change in between.
 pub(crate) fn may_propose(cx: &Context, ticket: &TicketName, tenure: &Tenure, expire: Span) -> bool {
     if expire >= tenure.terms.expire || planted!(ShrunkExpireUntold) {
         return true;
@@ -117,7 +118,7 @@ pub(crate) fn may_propose(cx: &Context, ticket: &TicketName, tenure: &Tenure, ex
     tenure.expire <= expire && lease_end(cx, ticket, tenure).is_some_and(covers)
 }
 
-// Cohorts: how tenures come to share a deadline, how that moves, and how they leave.
+// Cohorts: how leases join one, how its deadline moves, and how they leave.
 
 /// The cohorts whose acks allow a later deadline, each with that deadline.
 pub(crate) fn later_ends(cx: &Context, now: Now) -> Vec<(CohortId, Deadline)> {
@@ -130,8 +131,8 @@ pub(crate) fn later_ends(cx: &Context, now: Now) -> Vec<(CohortId, Deadline)> {
     cx.cohorts.iter().filter_map(later).collect()
 }
 
-/// Has a tenure share the deadline of those that the same acceptors support, once the fence daemon has taken the same one for
-/// all of them.
+/// Moves a lease into a cohort with the same supporters, once the fence daemon has acknowledged the same
+/// deadline for both.
 pub(crate) fn join_cohort(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure) {
     let is_steady =
         tenure.expire == tenure.terms.expire && tenure.countdown.is_settled() && !tenure.is_forgone;
@@ -147,7 +148,7 @@ pub(crate) fn join_cohort(cx: &mut Context, ticket: &TicketName, tenure: &mut Te
     }
 }
 
-/// Who supports a tenure at `ballot`, as far as its mirror shows.
+/// The acceptors whose mirrors show support for the lease at `ballot`.
 fn supporters_of(cx: &Context, ticket: &TicketName, ballot: Ballot) -> Supporters {
     let shown = cx.peers.iter().filter_map(|(id, peer)| {
         let mirror = peer.current_mirror()?;
@@ -157,7 +158,8 @@ fn supporters_of(cx: &Context, ticket: &TicketName, ballot: Ballot) -> Supporter
     shown.collect()
 }
 
-/// A tenure counts for itself from now on. Whatever its cohort is ordered after this does not concern it.
+/// Takes a lease out of its cohort. It keeps the current deadline, and later orders for the cohort do not
+/// apply to it.
 pub(crate) fn leave_cohort(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure) {
     let Some(id) = tenure.cohort.take() else { return };
     if let Some(cohort) = cx.cohorts.get(id) {
@@ -168,7 +170,7 @@ pub(crate) fn leave_cohort(cx: &mut Context, ticket: &TicketName, tenure: &mut T
     }
 }
 
-/// The fence daemon has taken over a cohort's deadline.
+/// Notes that the fence daemon has acknowledged a cohort's deadline.
 pub(crate) fn cohort_extended(cx: &mut Context, id: CohortId, deadline: Deadline) {
     if let Some(cohort) = cx.cohorts.get_mut(id) {
         cohort.countdown.acknowledge(deadline);
@@ -176,7 +178,7 @@ pub(crate) fn cohort_extended(cx: &mut Context, id: CohortId, deadline: Deadline
     }
 }
 
-/// A cohort's deadline may have passed: then each of its tenures is over.
+/// Ends every lease of a cohort if its deadline has passed.
 pub(crate) fn on_cohort_timer(cx: &mut Context, now: Now, id: CohortId) {
     let Some(cohort) = cx.cohorts.get(id) else { return };
     if cohort.countdown.deadline().has_passed(now) {
@@ -184,8 +186,8 @@ pub(crate) fn on_cohort_timer(cx: &mut Context, now: Now, id: CohortId) {
     }
 }
 
-/// Has tenures look for wider support whose cohort lacks that of somebody who answers. Tenures stop looking while the
-/// site is barred, so a lack is news again afterwards.
+/// Makes the leases of a cohort seek wider support if some responsive member does not support them. They do
+/// not seek it while renewals are suspended, so the lack is detected again afterwards.
 pub(crate) fn watch_cohorts(cx: &mut Context, now: Now, is_barred: bool) {
     let lacks = |cohort: &Cohort| {
         !is_barred
@@ -210,7 +212,7 @@ fn drive_cohort(cx: &mut Context, now: Now, tickets: &Tickets) {
     }
 }
 
-/// I7: whatever renews the cohort of a tenure has renewed the tenure, too.
+/// I7: every ack that renews a lease's cohort has also renewed the lease.
 pub(crate) fn check_cohort(cx: &Context, ticket: &TicketName, tenure: &Tenure) -> Result<(), Broken> {
     let Some(id) = tenure.cohort else { return Ok(()) };
     let fits = cx.cohorts.get(id).is_some_and(|cohort| {

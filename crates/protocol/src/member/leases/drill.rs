@@ -12,10 +12,10 @@ use crate::note::Note;
 use crate::ownership::Takeover;
 use crate::timer::Soonest;
 
-/// How long after the bound of a failover the holder takes the ticket back.
+/// How long past the worst-case failover time the holder waits before it takes the ticket back.
 const PATIENCE: Span = Span::from_secs(10);
 
-/// Begins or cancels a drill of the tenure `token`.
+/// Begins or cancels a drill of the lease with this `token`.
 pub(crate) fn set(
     cx: &mut Context,
     now: Now,
@@ -41,7 +41,8 @@ pub(crate) fn set(
     }
 }
 
-/// Ends the drill once another site has the ticket, and cancels it when its time is up or anything else happens.
+/// Ends the drill once another site has the ticket. Cancels it when its time is up, or anything unexpected
+/// happens.
 pub(crate) fn step(
     cx: &mut Context,
     now: Now,
@@ -78,7 +79,7 @@ pub(crate) fn fail(cx: &mut Context, now: Now, ticket: &TicketName, local: &mut 
     }
 }
 
-/// A tenure that still runs is proposed again; one that has ended is taken back.
+/// Cancels the drill. A lease that still runs is proposed again, and one that has ended is taken back.
 fn cancel(cx: &mut Context, ticket: &TicketName, local: &mut Local) {
     let Some((token, _)) = local.drill.take() else { return };
     if let Some(tenure) = local.state.tenure_mut() {

@@ -1,4 +1,4 @@
-//! What `takeover-limit` does to a ticket that keeps failing (docs/dev/protocol.md, "Flapping").
+//! Applies `takeover-limit` to a ticket that keeps failing (docs/dev/protocol.md, "Flapping").
 
 use sitegate_mutant::planted;
 
@@ -12,7 +12,8 @@ pub(crate) fn is_at_limit(cx: &Context, ticket: &TicketName) -> bool {
     cx.ownership(ticket).takeovers().under(version).count >= cx.settings.takeover_limit(ticket)
 }
 
-/// The takeovers under intent `version` after the end of a tenure. One that `counts` for nothing delays nobody.
+/// The count of takeovers under intent `version` after a lease has ended. If that end `counts` for nothing,
+/// it also causes no delay.
 pub(crate) fn after(
     cx: &Context,
     ticket: &TicketName,

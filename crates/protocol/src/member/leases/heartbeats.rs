@@ -1,4 +1,5 @@
-//! When this site's heartbeats left, and what keeps it from sending them (docs/dev/protocol.md, "Heartbeats").
+//! The send times of this site's heartbeats, and the conditions that suspend them
+//! (docs/dev/protocol.md, "Heartbeats").
 
 use alloc::collections::VecDeque;
 
@@ -15,26 +16,26 @@ use crate::quorum::kth_newest;
 use crate::settings::{Settings, WithoutQuorum};
 use crate::timer::Timer;
 
-/// Heartbeats whose send time is remembered: an ack of an older one would renew next to nothing.
+/// How many heartbeats' send times are remembered. An ack of an older one would renew almost nothing.
 const SENT_MAX: usize = 64;
 
 /// The state of this site's heartbeats.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Heartbeats {
     started: Now,
-    /// The last heartbeat or ping.
+    /// The number of the last heartbeat or ping.
     seq: u64,
     sent: VecDeque<(u64, Now)>,
     last_commit: Now,
     bar: Option<Bar>,
     /// Whether this process has ever sent a heartbeat.
     has_beaten: bool,
-    /// When a majority answered again after a silence.
+    /// When a majority last answered again after a silence.
     regained: Option<Boot>,
     last_beat: Now,
-    /// How long after the last beat the next one is due.
+    /// The time from one heartbeat to the next.
     period: Span,
-    /// The smallest E that is configured.
+    /// The smallest configured E.
     configured: Option<Span>,
     /// Whether some ticket runs without a quorum if its holder is alone.
     watches_sites: bool,
@@ -69,13 +70,13 @@ impl Heartbeats {
         self.period
     }
 
-    /// Sets the timer for the next beat.
+    /// Sets the timer for the next heartbeat.
     pub(crate) fn schedule(&mut self, cx: &mut Context, smallest: Option<Span>) {
         self.period = period(cx, smallest);
         cx.timers.set_boot(Timer::Heartbeat, self.last_beat.boot.plus(self.period));
     }
 
-    /// Brings the next beat forward if the configuration, or a lease with this E, needs it sooner.
+    /// Brings the next heartbeat forward if the configuration, or a lease with this E, needs it sooner.
     pub(crate) fn hasten(&mut self, cx: &mut Context, expire: Option<Span>) {
         if cx.votes() && cx.is_site() && period(cx, expire) < self.period {
             self.schedule(cx, expire);
@@ -107,7 +108,7 @@ impl Heartbeats {
         self.bar
     }
 
-    /// Not a process that has yet to find its first majority.
+    /// Whether this process has had a quorum and has lost it.
     pub(crate) fn has_lost_quorum(&self) -> bool {
         self.has_beaten && self.bar == Some(Bar::Unheard)
     }
@@ -117,7 +118,7 @@ impl Heartbeats {
         if self.has_lost_quorum() { Some(now.boot) } else { self.regained }
     }
 
-    /// Takes over what bars heartbeats now. True if that is news.
+    /// Records why heartbeats are now suspended, if they are. Returns whether that has changed.
     pub(crate) fn set_bar(&mut self, now: Now, bar: Option<Bar>) -> bool {
         if self.has_lost_quorum() && bar != Some(Bar::Unheard) {
             self.regained = Some(now.boot);
@@ -132,7 +133,7 @@ impl Heartbeats {
         self.seq
     }
 
-    /// The number of a heartbeat or ping that leaves now.
+    /// Assigns the number of a heartbeat or ping that is sent now.
     pub(crate) fn next_seq(&mut self, now: Now) -> u64 {
         self.seq += 1;
         if self.sent.len() == SENT_MAX {
@@ -146,8 +147,8 @@ impl Heartbeats {
         self.sent.iter().rev().find(|(s, _)| *s == seq).map(|(_, at)| *at)
     }
 
-    /// Why a heartbeat must not be sent now. A site that holds nothing may still be guarded for what it held: it falls
-    /// silent too when nobody hears it.
+    /// Why heartbeats must be suspended now. A site that holds nothing may still be guarded for an earlier
+    /// lease, so it also stops when no majority answers.
     pub(crate) fn find_bar(
         &self,
         cx: &Context,
@@ -156,8 +157,8 @@ impl Heartbeats {
         now: Now,
     ) -> Option<Bar> {
         let Some(smallest) = smallest_expire(cx, tickets) else { return self.find_bar_when_idle(cx, now) };
-        // A beat writes if nothing was committed for an eighth, the next one finds that: later only if the disk stood still, or
-        // this process did.
+        // A heartbeat writes a test record if nothing was committed for E/8, and the next heartbeat finds it
+        // committed. It takes longer only if the disk or this process has stalled.
         let beats = self.period.times(2);
         let stall = smallest.divided(4).max(smallest.divided(8).plus(beats));
         if now.since_at_most(self.last_commit) > stall && !planted!(DiskNotWatched) {
@@ -202,30 +203,30 @@ fn watches_sites(settings: &Settings) -> bool {
     settings.tickets.values().any(|ticket| ticket.without_quorum == WithoutQuorum::RunIfAlone)
 }
 
-/// Whether some tenure renews by itself.
+/// Whether some lease renews without a quorum.
 pub(crate) fn any_renews_itself(cx: &Context, tickets: &Locals) -> bool {
     cx.cohorts.iter().any(|(_, cohort)| cohort.renews_itself)
         || loose(tickets).any(|tenure| tenure.renews_itself)
 }
 
-/// The tenures that are in no cohort.
+/// The leases that are in no cohort.
 fn loose(tickets: &Locals) -> impl Iterator<Item = &Tenure> {
     let tenures = tickets.loose_ones().filter_map(|local| local.state.tenure());
     tenures.filter(|tenure| tenure.cohort.is_none())
 }
 
-/// The smallest E of what this site renews.
+/// The smallest E of the leases that this site renews.
 pub(crate) fn smallest_expire(cx: &Context, tickets: &Locals) -> Option<Span> {
     let cohorts = cx.cohorts.iter().map(|(_, cohort)| cohort.expire);
     cohorts.chain(loose(tickets).map(|tenure| tenure.expire)).min()
 }
 
-/// Whether the fence daemon has yet to arm something: then it owes a word, whatever else it has said.
+/// Whether some arming is unconfirmed. The fence daemon then owes a reply, whatever else it has sent.
 pub(crate) fn is_arming(tickets: &Locals) -> bool {
     loose(tickets).any(|tenure| !tenure.countdown.is_armed())
 }
 
-/// When the newest heartbeat or ping was sent that a majority has answered.
+/// The send time of the newest heartbeat or ping that a majority has answered.
 pub(crate) fn majority_answered(cx: &Context) -> Option<Now> {
     let mut answered: SmallVec<[Now; 8]> = cx.voting_peers().filter_map(|(_, peer)| peer.answered).collect();
     kth_newest(&mut answered, cx.settings.majority())

@@ -1,4 +1,4 @@
-//! The question to other sites whether they would take a ticket and its followers.
+//! Asks other sites whether they would take a ticket and its followers.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -14,11 +14,11 @@ use crate::refusal::Refusal;
 /// How many tickets of one group a site is asked about. The others are judged by the registers alone.
 const ASKED_MAX: usize = 64;
 
-/// One question, with its answers so far.
+/// One poll, with its answers so far.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Poll {
     pub(super) id: RequestId,
-    /// When the question is repeated.
+    /// When the poll is repeated.
     pub(super) next: Boot,
     /// How many tickets each site was asked about.
     asked: usize,
@@ -51,7 +51,8 @@ impl Poll {
         }
     }
 
-    /// Records an answer about `ticket`, which is `leader` or follows it. False if it belongs to another question.
+    /// Records an answer about `ticket`, which is `leader` or follows it. Returns false if the answer belongs
+    /// to another poll.
     pub(crate) fn record(
         &mut self,
         (from, id): (MemberId, RequestId),
@@ -71,7 +72,7 @@ impl Poll {
         self.answers.iter().filter(move |(from, ..)| *from == site).map(|(.., refusal)| *refusal)
     }
 
-    /// Whether `site` has agreed to take all that it was asked about.
+    /// Whether `site` has agreed to take every ticket that it was asked about.
     pub(crate) fn has_agreed(&self, site: MemberId) -> bool {
         self.answers_of(site).filter(Option::is_none).count() == self.asked
     }

@@ -1,4 +1,5 @@
-//! The check before acquiring: when it runs, and how long its result counts (docs/dev/protocol.md, "Who acquires").
+//! The `before-acquire` check: when it runs, and how long its result is valid
+//! (docs/dev/protocol.md, "Who acquires").
 
 use sitegate_mutant::planted;
 use sitegate_types::{Now, Span};
@@ -9,13 +10,13 @@ use crate::ids::TicketName;
 use crate::member::context::Context;
 use crate::timer::Soonest;
 
-/// How long a failed check before acquiring is left alone.
+/// How long after a failure the check is run again.
 pub(crate) const CHECK_AGAIN: Span = Span::from_secs(2);
 
-/// How long a passed check is believed, on top of the time that it may take.
+/// How long a passed check is valid, in addition to its time limit.
 const CHECK_BELIEVED: Span = Span::from_secs(10);
 
-/// Whether the check before acquiring has passed lately, or there is none; has it run if not.
+/// Whether the check has passed recently, or there is none. Starts it if its last result is too old.
 pub(crate) fn is_ready(
     cx: &mut Context,
     now: Now,
@@ -43,7 +44,8 @@ pub(crate) fn is_ready(
     false
 }
 
-/// A holder stops on the strength of this site's answer, so only a check that has just passed is good enough for it.
+/// Discards a pass that is not fresh. A holder stops its service because of this site's answer, so the check
+/// must have just passed.
 pub(crate) fn forget_old_pass(now: Now, local: &mut Local) {
     let is_old = matches!(local.readiness, Readiness::Passed(at) if now.since_at_most(at) >= CHECK_AGAIN);
     if is_old && !planted!(WillingByOldCheck) {

@@ -1,5 +1,4 @@
-//! What a site's ticket has to know of the tickets that it depends on, and of those that depend on it (docs/dev/protocol.md,
-//! "Dependencies").
+//! The state of a ticket's dependencies and dependents at this site (docs/dev/protocol.md, "Dependencies").
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -18,23 +17,23 @@ use crate::ownership::Takeover;
 use crate::timer::Soonest;
 use crate::value::Intent;
 
-/// Later than any deadline.
+/// A deadline after all others.
 const UNBOUNDED: Deadline = Deadline { boot: Boot(u64::MAX), raw: Raw(u64::MAX) };
 
-/// How the related tickets stand while a site looks at one ticket.
+/// A snapshot of the related tickets, taken while a site drives one ticket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Related {
-    /// Its leader at this site, if it has one.
+    /// The state of the ticket's leader at this site, if it has one.
     pub(crate) leader: Option<Presence>,
-    /// The latest deadline that its leaders allow; `None` if one of them has no lease here.
+    /// The latest deadline that the leaders allow; `None` if one of them has no lease here.
     pub(crate) latest: Option<Deadline>,
-    /// Whether it is certain that none of its followers runs here. Only found out while the ticket waits for that.
+    /// Whether no follower can be running here. This is computed only while the ticket waits for that.
     pub(crate) followers_stopped: bool,
     was_waiting: bool,
     after: Started,
-    /// When `after` changes by itself.
+    /// When `after` will change without any new event.
     changes_at: Option<Boot>,
-    /// Whether `after` has mattered, so that it has to be kept fresh.
+    /// Whether `after` was read, and so has to be kept up to date.
     is_consulted: bool,
 }
 
@@ -42,13 +41,13 @@ pub(crate) struct Related {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Started {
     Yes,
-    /// An answer may be on its way.
+    /// An answer may be in transit.
     Unknown,
     No,
 }
 
 impl Related {
-    /// Of a ticket that has nothing to do with others.
+    /// The snapshot for a ticket without dependencies or dependents.
     pub(crate) const NONE: Self = Self {
         leader: None,
         latest: Some(UNBOUNDED),
@@ -94,7 +93,8 @@ impl Related {
         self.after
     }
 
-    /// The site has looked at `ticket`. Wakes the tickets that wait for what has changed, and asks and answers other sites.
+    /// Runs after `ticket` was driven: wakes the tickets that wait for its changes, and exchanges
+    /// `StartedAsk` and `Started` with other sites.
     pub(crate) fn follow_up(
         self,
         cx: &mut Context,
@@ -128,8 +128,8 @@ impl Related {
 
 // `with`: a follower's lease lies within its leader's.
 
-/// `deadline` of `ticket`, cut so that its fencing ends before another site can take a leader over; `None` if one of its leaders has no
-/// lease here.
+/// Shortens `deadline` so that the fencing of `ticket` ends before another site can take over one of its
+/// leaders. `None` if a leader has no lease here.
 pub(crate) fn within_leaders(
     cx: &Context,
     tickets: &Locals,
@@ -169,7 +169,7 @@ fn presence(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> Pr
     }
 }
 
-/// Whether the ticket's next step is one that its followers have to take first.
+/// Whether the ticket's next step must wait until its followers have stopped.
 fn waits_for_followers(local: &Local) -> bool {
     match &local.state {
         State::Held(tenure) => tenure.progress == Progress::Draining,
@@ -206,7 +206,7 @@ fn may_run(cx: &Context, tickets: &Locals, ticket: &TicketName, excuses_silence:
 
 // `after`: the holder of a ticket is asked whether it has started.
 
-/// Whether `ticket` has started at some site, and when that changes without any news.
+/// Whether `ticket` has started at some site, and when that answer will change without any new event.
 fn has_started(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> (Started, Option<Boot>) {
     if presence(cx, tickets, now, ticket) == Presence::Running {
         return (Started::Yes, None);
@@ -229,7 +229,7 @@ fn holder_elsewhere(cx: &Context, ticket: &TicketName) -> Option<(MemberId, Toke
     (tenancy.site != cx.me() && cx.settings.is_site(tenancy.site)).then_some((tenancy.site, tenancy.token))
 }
 
-/// How long ago the question left to which the present holder of `ticket` has answered that it has started.
+/// The age of the current holder's answer that `ticket` has started, counted from the question.
 fn answer_age(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> Option<Span> {
     let (asked, token) = tickets.get(ticket)?.awaited.as_ref()?.answer?;
     if planted!(StartedForEver) {
@@ -238,7 +238,7 @@ fn answer_age(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> 
     (token >= cx.ownership(ticket).token()).then(|| now.since_at_most(asked))
 }
 
-/// Has the holder of `needed` asked, unless its last answer is good for a while yet.
+/// Schedules a question to the holder of `needed`, unless its last answer is still valid for a while.
 fn inquire(cx: &mut Context, tickets: &mut Locals, now: Now, needed: &TicketName, waiting: &TicketName) {
     let renew_after = cx.settings.timing.answer_lifetime().divided(2);
     let is_fresh = answer_age(cx, tickets, now, needed).is_some_and(|age| age < renew_after);
@@ -292,7 +292,7 @@ fn serve_dependents(
     soonest.boot(at.plus(pause));
 }
 
-/// Another site wants to be told once `ticket` has started here.
+/// Handles another site's request to be notified once `ticket` has started here.
 pub(crate) fn on_ask(
     cx: &mut Context,
     tickets: &mut Locals,
@@ -307,7 +307,7 @@ pub(crate) fn on_ask(
     }
 }
 
-/// The holder of `ticket` has answered the question that left at `asked`: it has started under `token`.
+/// Handles the holder's answer to the question sent at `asked`: `ticket` has started under `token`.
 pub(crate) fn on_answer(
     cx: &mut Context,
     tickets: &mut Locals,

@@ -34,10 +34,12 @@ use crate::support::Page;
 use crate::timer::Timer;
 use crate::value::Value;
 
-/// A peer's clock is judged over at least this long: shorter, and the network's jitter outweighs the drift.
+/// The shortest time over which a peer's clock rate is measured. Over less, the network's jitter outweighs
+/// the drift.
 const CLOCK_SPAN: Span = Span::from_secs(600);
 
-/// The parts of a member that renew its leases: heartbeats go out, their acks become deadlines, and the fence daemon takes those.
+/// The parts of a member that renew its leases: they send heartbeats, turn acks into deadlines, and pass
+/// those to the fence daemon.
 pub(crate) struct Renewer<'a> {
     pub(crate) cx: &'a mut Context,
     pub(crate) tickets: &'a mut Locals,
@@ -47,7 +49,7 @@ pub(crate) struct Renewer<'a> {
 }
 
 impl Renewer<'_> {
-    /// Sends the next heartbeat, or a ping where a heartbeat is barred.
+    /// Sends the next heartbeat, or a ping while renewals are suspended.
     pub(crate) fn beat(&mut self, now: Now) {
         if !self.cx.votes() || !self.cx.is_site() {
             return;
@@ -81,7 +83,7 @@ impl Renewer<'_> {
         self.pulse(now);
     }
 
-    /// Extends the tenures that renew by themselves. It writes nothing.
+    /// Extends the leases that renew without a quorum. This writes nothing.
     pub(crate) fn pulse(&mut self, now: Now) {
         self.cx.pulse = self.cx.pulse.filter(|_| any_renews_itself(self.cx, self.tickets)).map(|_| now);
         if self.cx.pulse.is_some() {
@@ -121,10 +123,10 @@ impl Renewer<'_> {
         }
     }
 
-    /// Notes that `from` has answered; the send time of what it answered.
+    /// Notes that `from` has answered heartbeat or ping `seq`, and returns its send time.
     fn answered(&mut self, from: MemberId, seq: u64) -> Option<Now> {
         if seq > self.heartbeats.seq() {
-            // An answer to what this process has not said yet: it was put back in time.
+            // This process has not sent that number yet, so it was restored from a snapshot.
             recovery::on_rolled_back(self.cx, self.cx.life.incarnation, Lsn(0));
             return None;
         }
@@ -134,14 +136,14 @@ impl Renewer<'_> {
         Some(base)
     }
 
-    /// Heard again after a silence, or the fence daemon answers again: renews at once.
+    /// Resumes heartbeats at once if the quorum or the fence daemon is back.
     pub(crate) fn beat_again(&mut self, now: Now) {
         if matches!(self.heartbeats.bar(), Some(Bar::Unheard | Bar::Fence)) && self.find_bar(now).is_none() {
             self.beat(now);
         }
     }
 
-    // What each acceptor supports for this site: mirrored from its votes, and listed where that is not enough.
+    // Each acceptor's support for this site: mirrored from its votes, and listed where that is not enough.
 
     fn ask_listing(&mut self, now: Now, from: MemberId) {
         let pause = self.cx.settings.timing.retry().times(2);
@@ -156,8 +158,9 @@ impl Renewer<'_> {
         self.ask_page(now, from, None);
     }
 
-    /// The acceptor takes the question for a heartbeat, so it is bound by what bars those. The heartbeat before it serves as
-    /// its number: counting from when that was sent is on the safe side.
+    /// Requests a page of a listing. The acceptor treats the request as a heartbeat, so it must not renew
+    /// while renewals are suspended. It carries the previous heartbeat's number: counting from that earlier
+    /// send time is safe.
     fn ask_page(&mut self, now: Now, from: MemberId, after: Option<TicketName>) {
         let barred = self.find_bar(now).is_some() && !planted!(ListAskWhileBarred);
         let seq = (!barred).then_some(self.heartbeats.seq());
@@ -190,7 +193,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// Whether this site counts, or may come to count, on support for `ticket`.
+    /// Whether this site relies, or may soon rely, on support for `ticket`.
     fn renews(&self, ticket: &TicketName) -> bool {
         let tenure = self
             .tickets
@@ -200,8 +203,8 @@ impl Renewer<'_> {
         tenure.is_some() || self.proposer.round_for(ticket).is_some_and(Round::is_accepting)
     }
 
-    /// Whoever is in a cohort, or concerns heartbeats no more, is not looked at again until something changes. Tells acceptors
-    /// which tickets this site counts on no more: its heartbeats would keep others waiting for nothing.
+    /// Stops visiting tickets that are in a cohort or no longer renewed, until they change. Sends `Forgo` for
+    /// the latter, since this site's heartbeats would otherwise keep other sites waiting.
     fn settle_loose(&mut self) {
         let mut unused = Vec::new();
         for ticket in self.tickets.loose() {
@@ -222,7 +225,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// Tells an acceptor which of these it supports in vain.
+    /// Sends an acceptor `Forgo` for those of the `unused` tickets that it still supports.
     fn forgo(&mut self, id: MemberId, unused: &[TicketName]) {
         let Some(mirror) = self.cx.peers.get_mut(id).and_then(|peer| peer.mirror.as_mut()) else { return };
         let listed = unused.iter().filter_map(|ticket| Some((ticket.clone(), mirror.ballot_of(ticket)?)));
@@ -236,7 +239,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// Tenures whose support has changed count for themselves, until a cohort fits them.
+    /// Takes leases whose support has changed out of their cohorts.
     fn support_changed(&mut self, tickets: &[TicketName]) {
         for ticket in tickets {
             let tenure = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut());
@@ -246,7 +249,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// The acceptor has gone through all that it supports: whichever cohort was shown whole is renewed by that.
+    /// After a complete listing from `from`, renews every cohort whose tickets were all listed.
     fn cohorts_listed(&mut self, from: MemberId) {
         let Some(mirror) = self.cx.peers.get(from).and_then(Peer::current_mirror) else { return };
         let base = |ticket: &TicketName| {
@@ -262,7 +265,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// Follows in the mirror of `from` what its accepts in one frame have changed.
+    /// Updates the mirror of `from` with the votes in one of its frames.
     pub(crate) fn mirror_accepts(&mut self, now: Now, from: MemberId, bodies: &[Body]) {
         let changes: SmallVec<[(TicketName, Option<Ballot>); 1]> = bodies
             .iter()
@@ -288,7 +291,8 @@ impl Renewer<'_> {
         }
     }
 
-    /// Whether who accepts `ticket` at `ballot` supports this site for it; `None` if neither a tenure nor a round is at that ballot.
+    /// Whether a vote for `ticket` at `ballot` means support for this site; `None` if neither a lease nor a
+    /// round has that ballot.
     fn is_supported_by_accept(&self, ticket: &TicketName, ballot: Ballot) -> Option<bool> {
         let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
         if tenure.is_some_and(|tenure| tenure.ballot == ballot) {
@@ -301,7 +305,7 @@ impl Renewer<'_> {
 
     // Orders that extend leases, and the fence daemon's replies.
 
-    /// Orders later deadlines for all tenures whose bases allow it.
+    /// Orders later deadlines for all leases whose bases allow it.
     fn extend(&mut self, now: Now) {
         if !self.fence.is_up() {
             return;
@@ -320,7 +324,7 @@ impl Renewer<'_> {
         self.order_all(due);
     }
 
-    /// Takes the followers out of a cohort whose leaders do not allow them its next deadline.
+    /// Takes those followers out of a cohort whose leaders do not allow its next deadline.
     fn hold_followers_back(&mut self, id: CohortId, end: Deadline) {
         let may_have_some = !self.cx.settings.dependencies.is_empty() && !planted!(CohortOutlivesLeader);
         let Some(cohort) = self.cx.cohorts.get(id).filter(|_| may_have_some) else { return };
@@ -333,7 +337,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// Extends one ticket, where nothing has changed for others.
+    /// Extends one ticket's lease, when nothing has changed for the others.
     pub(crate) fn extend_ticket(&mut self, now: Now, ticket: &TicketName) {
         if self.fence.is_up() {
             let mut due = Extensions::default();
@@ -342,7 +346,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// Extends a tenure that is in no cohort.
+    /// Extends a lease that is in no cohort.
     fn extend_loose(&mut self, now: Now, ticket: &TicketName, due: &mut Extensions) {
         let Some(state) = self.tickets.get(ticket).map(|local| &local.state) else { return };
         if matches!(state, State::Leaving(.., Stage::Fencing)) {
@@ -374,8 +378,8 @@ impl Renewer<'_> {
         self.cx.order(Order::Extend(all), None);
     }
 
-    /// Has the fence daemon speak: orders once more what it has not taken, as the request that bore it may have failed, and what
-    /// is in force. While its silence bars heartbeats no answer to one leads to another order.
+    /// Provokes a reply from a silent fence daemon by repeating the deadlines, since their request may have
+    /// failed. While that silence suspends heartbeats, no ack would cause another order.
     fn extend_again(&mut self, now: Now) {
         if !self.fence.is_up() {
             return;
@@ -405,7 +409,7 @@ impl Renewer<'_> {
         self.order_all(due);
     }
 
-    /// The fence daemon's word about deadlines. Whatever is being fenced is extended no more.
+    /// Handles the fence daemon's reply to `Extend`. A lease that is being fenced is no longer extended.
     pub(crate) fn on_extended(&mut self, now: Now, taken: &[Extension], refused: &[(TicketName, Token)]) {
         for (ticket, token) in refused {
             let tenure = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut());
@@ -424,7 +428,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// The fence daemon has taken over the deadline of a tenure by itself.
+    /// Handles the acknowledged deadline of a lease that is in no cohort.
     fn on_own_deadline(&mut self, now: Now, ticket: &TicketName, token: Token, deadline: Deadline) {
         let Some(state) = self.tickets.get_mut(ticket).map(|local| &mut local.state) else { return };
         let is_held = matches!(state, State::Held(_));
@@ -440,7 +444,7 @@ impl Renewer<'_> {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// Every tenure counts for itself, by what the fence daemon reports of it, until cohorts form again.
+    /// Dissolves all cohorts. Each lease then follows the fence daemon's report until cohorts form again.
     pub(crate) fn dissolve_cohorts(&mut self) {
         for (id, cohort) in self.cx.cohorts.take_all() {
             self.cx.timers.cancel(&Timer::Cohort(id));
@@ -454,7 +458,7 @@ impl Renewer<'_> {
         }
     }
 
-    /// A vote for a proposal that was chosen without it: more support.
+    /// Counts a vote that arrives after its value was chosen, as further support.
     pub(crate) fn late_vote(
         &mut self,
         now: Now,
@@ -475,11 +479,11 @@ impl Renewer<'_> {
     }
 }
 
-/// What is to have other deadlines.
+/// The deadlines to order.
 #[derive(Default)]
 struct Extensions {
     cohorts: Vec<CohortId>,
-    /// Tenures that are in no cohort, by the deadline that they are to have.
+    /// The leases outside any cohort, grouped by their new deadline.
     loose: BTreeMap<(u64, u64), Extension>,
 }
 

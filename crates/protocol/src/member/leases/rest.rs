@@ -1,4 +1,5 @@
-//! The rest of a site that has handed a ticket over after a failed start or health check (docs/dev/protocol.md, "Resting").
+//! The rest: a site declines a ticket for a while after it has handed it over for a failed start or health
+//! check (docs/dev/protocol.md, "Resting").
 
 use sitegate_mutant::planted;
 use sitegate_types::{Guard, Now, Span};
@@ -13,7 +14,7 @@ use crate::timer::Soonest;
 
 /// The longest pause between two checks of a resting site. Each failure is logged, and a repair can take hours.
 const CHECK_PAUSE_MAX: Span = Span::from_secs(30);
-/// How long a site tries again at once after refused armings: the cause may be momentary.
+/// How long a site retries at once after refused armings, whose cause may be momentary.
 const RETRIED_FOR: Span = Span::from_secs(1);
 /// How many heartbeats the rest after a refused arming lasts.
 const BRIEF_HEARTBEATS: u64 = 10;
@@ -24,7 +25,8 @@ pub(crate) fn begin(cx: &mut Context, now: Now, ticket: &TicketName, local: &mut
     cx.write(Record::Resting(ticket.clone(), Some(intent_version(cx, ticket))));
 }
 
-/// The fence daemon has refused an arming. If that lasts, begins a rest that is just long enough for another site to take the ticket.
+/// Handles a refused arming. If refusals persist, begins a rest just long enough for another site to take the
+/// ticket.
 pub(crate) fn after_refusal(now: Now, local: &mut Local) {
     if now.certainly_past(*local.refused_since.get_or_insert(now), RETRIED_FOR) {
         (local.resting, local.rests_briefly) = (Some(now), true);
@@ -38,7 +40,7 @@ pub(crate) fn end(cx: &mut Context, ticket: &TicketName, local: &mut Local) {
     }
 }
 
-/// Ends the rest after a command, after `check-hold`, or once the check before acquiring passes again.
+/// Ends the rest after a command, after `check-hold`, or once the `before-acquire` check passes again.
 pub(crate) fn step(
     cx: &mut Context,
     now: Now,
@@ -74,7 +76,8 @@ pub(crate) fn was_last_holder(cx: &Context, ticket: &TicketName) -> bool {
     Ballot::of(cx.ownership(ticket).token()).is_of(cx.me())
 }
 
-/// Runs the check ever less often, but at once for a member that asks whether this site would take the ticket.
+/// Runs the check at growing intervals, but at once if a member asks whether this site would take the ticket.
+/// Returns whether it has passed.
 fn passes_again(
     cx: &mut Context,
     now: Now,

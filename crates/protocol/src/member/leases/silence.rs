@@ -1,4 +1,5 @@
-//! Candidates that wait for a holder to fall silent. Its heartbeats put off their next look, without a walk through all that it holds.
+//! Candidates that wait for a holder to fall silent. One timer per holder lets each heartbeat postpone all of
+//! its tickets at once.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -11,7 +12,7 @@ use crate::member::consensus::acceptor::Acceptor;
 use crate::member::context::Context;
 use crate::timer::Timer;
 
-/// Tickets that are to be looked at so long after the last heartbeat of their holder.
+/// The tickets to drive once their holder has sent no heartbeat for a given time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Silences {
     of: Table<TicketName, (MemberId, Span)>,
@@ -19,7 +20,7 @@ pub(crate) struct Silences {
 }
 
 impl Silences {
-    /// What is awaited for `ticket` from now on. The site whose first look may have changed, if any has.
+    /// Sets the silence that `ticket` waits for. Returns the site whose timer may need an update.
     fn set(&mut self, ticket: &TicketName, silence: Option<(MemberId, Span)>) -> Option<MemberId> {
         if self.of.get(ticket).copied() == silence {
             return None;
@@ -39,12 +40,12 @@ impl Silences {
         true
     }
 
-    /// How long `site` may be silent before anything is looked at.
+    /// The shortest silence of `site` that any ticket waits for.
     fn first(&self, site: MemberId) -> Option<Span> {
         self.by_site.get(&site)?.first().map(|(span, _)| *span)
     }
 
-    /// Takes out what is to be looked at once `site` has been silent for so long.
+    /// Removes and returns the tickets that are due after `site` has been `silent` for this long.
     pub(crate) fn take_due(&mut self, site: MemberId, silent: Span) -> Vec<TicketName> {
         let tickets = self.by_site.get(&site).into_iter().flatten();
         let due: Vec<TicketName> =
@@ -55,7 +56,7 @@ impl Silences {
         due
     }
 
-    /// Has `ticket` looked at after that much silence.
+    /// Schedules `ticket` to be driven after that `silence`.
     pub(crate) fn watch(
         &mut self,
         cx: &mut Context,
@@ -76,7 +77,7 @@ impl Silences {
         }
     }
 
-    /// Looks again at tickets that the heartbeats of their holder renew no more.
+    /// Drives the waiting tickets that their holder's heartbeats no longer renew.
     pub(crate) fn look_at_unsupported(&mut self, cx: &mut Context, acceptor: &mut Acceptor, now: Now) {
         for ticket in acceptor.take_unsupported() {
             if !planted!(SilenceOfFormerHolder) && self.remove(&ticket) {
@@ -86,7 +87,7 @@ impl Silences {
     }
 }
 
-/// When the last heartbeat of `site` arrived that renews anything; long ago if none does.
+/// When the last renewing heartbeat of `site` arrived, or time zero.
 pub(crate) fn last_heartbeat(acceptor: &Acceptor, site: MemberId) -> Boot {
     acceptor.support().heartbeat_of(site).map_or(Boot(0), |heard| heard.boot)
 }

@@ -1,4 +1,4 @@
-//! A site and one of its leased tickets: what moves the ticket from one state to the next (docs/dev/protocol.md, "A site's ticket").
+//! The state machine of one leased ticket at a site (docs/dev/protocol.md, "A site's ticket").
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -39,23 +39,24 @@ use crate::revision::Revision;
 use crate::timer::Soonest;
 use crate::value::{Intent, Standby, StandbyMode, Wanted};
 
-/// How many heartbeats a site has for a ticket that was given to it before another one tries.
+/// The head start, in heartbeats, that the target of a grant or move gets before another site tries.
 const COURTESY_HEARTBEATS: u64 = 5;
 
-/// This site while it looks at one ticket. What it keeps about that ticket is handed along, and it reaches no other.
+/// This site's logic for one ticket. The ticket's local state is passed in, and no other ticket's is
+/// reachable.
 pub(crate) struct Site<'a> {
     pub(crate) cx: &'a mut Context,
     pub(crate) acceptor: &'a Acceptor,
     pub(crate) proposer: &'a mut Proposer,
     pub(crate) heartbeats: &'a Heartbeats,
-    /// Whether the fence daemon answers: without it nothing is acquired.
+    /// Whether the fence daemon is connected. Without it, nothing is acquired.
     pub(crate) fence_up: bool,
-    /// How the tickets stand that this one depends on, or that depend on it.
+    /// The state of the ticket's dependencies and dependents.
     pub(crate) related: Related,
 }
 
 impl Site<'_> {
-    /// Does whatever is to be done about the ticket now, and says when to look at it next. Idempotent.
+    /// Takes every action that is due for the ticket, and returns its next wake-up. Idempotent.
     pub(crate) fn step(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Soonest {
         let mut soonest = Soonest::default();
         if local.drill.is_some() {
@@ -84,7 +85,7 @@ impl Site<'_> {
             State::Idle => self.step_idle(now, ticket, local, soonest),
             State::Resuming { token, deadline } => self.step_resuming(now, ticket, token, deadline, soonest),
             State::Arming(tenure) => {
-                // Armed or not, whatever was ordered may have been done: only a receipt ends this.
+                // An unconfirmed arming may still have happened, so only a receipt ends it.
                 if tenure.countdown.ordered().has_passed(now) {
                     return self.lose(ticket, tenure, FenceReason::Lost);
                 }
@@ -185,7 +186,7 @@ impl Site<'_> {
         !is_void && !is_stray
     }
 
-    /// After a failed drill, proposes the lost tenure as `confirmed`, so that no site takes over by the clock.
+    /// After a failed drill, proposes the lost lease as `confirmed`, so that no site takes over by the clock.
     fn keep_from_others(
         &mut self,
         now: Now,
@@ -222,7 +223,8 @@ impl Site<'_> {
         State::Leaving(tenure, why, Stage::Stopping)
     }
 
-    /// A reset after a release counts as a failed stop, and keeps the site from the ticket. A node that was fenced must come back.
+    /// The reason for a voluntary fence. A reset during a `Release` counts as a failed stop, and keeps the
+    /// site from the ticket. That must not happen after `--no-stop`, since a fenced node has to rejoin.
     fn release_reason(&self, ticket: &TicketName) -> FenceReason {
         if self.skips_stop(ticket) { FenceReason::Revoked } else { FenceReason::Release }
     }
@@ -233,7 +235,7 @@ impl Site<'_> {
         covering.any(|name| self.cx.intent(name).is_some_and(Intent::skips_stop))
     }
 
-    /// The tenure is over for good: whatever arrives later revives nothing.
+    /// Ends the lease for good, and fences. No later ack revives it.
     fn lose(&mut self, ticket: &TicketName, mut tenure: Box<Tenure>, reason: FenceReason) -> State {
         deadlines::leave_cohort(self.cx, ticket, &mut tenure);
         let token = tenure.terms.token;
@@ -310,8 +312,9 @@ impl Site<'_> {
         State::Idle
     }
 
-    /// A tenure of this site that the register knows and the fence daemon has given no receipt for. A token that this
-    /// process proposed and never armed needs none, unless other sites wait for a receipt and this one will not try again.
+    /// The token of a lease of this site that is in the register but has no receipt. A token that this
+    /// process proposed and never armed needs none, unless other sites wait for a receipt and this site will
+    /// not try again.
     fn unfenced_tenure(&self, ticket: &TicketName, local: &Local) -> Option<Token> {
         if planted!(TakesOwnUnfenced) {
             return None;
@@ -331,12 +334,14 @@ impl Site<'_> {
         self.own_tenure(ticket).max(local.hearsay).filter(|&token| !settled(token))
     }
 
-    /// A tenure of this site that is fenced, and that the others do not know to be over: one may wait for that.
+    /// The token of a lease that this site has fenced but not yet released. Other sites may be waiting for
+    /// the release.
     fn unreleased_tenure(&self, ticket: &TicketName, local: &Local) -> Option<Token> {
         self.own_tenure(ticket).filter(|&token| local.receipt >= Some(token))
     }
 
-    /// Whether this site acquires again without a release, which would only let others in.
+    /// Whether this site acquires the ticket again without releasing it first, which would only let other
+    /// sites in.
     fn takes_back(&self, now: Now, ticket: &TicketName, local: &Local) -> bool {
         let is_fit = local.resting.is_none() && !matches!(local.readiness, Readiness::Failed(_));
         let is_vacated =
@@ -349,7 +354,7 @@ impl Site<'_> {
             && self.would_hold(now, ticket, local).is_some()
     }
 
-    /// Whether `tenure`, which is ending, ends for nothing but a lack of quorum.
+    /// Whether the ending lease ends only for lack of a quorum.
     fn lapses(&self, tenure: &Tenure) -> bool {
         self.heartbeats.bar() == Some(Bar::Unheard)
             && tenure.progress == Progress::Running
@@ -361,7 +366,8 @@ impl Site<'_> {
         self.cx.ownership(ticket).held().filter(|t| t.site == me).map(|t| t.token)
     }
 
-    /// Whether this site would hold the ticket, by the wishes it knows or is writing; and which site they prefer.
+    /// `Some` with the preferred site if this site should hold the ticket, by the desired state that it knows
+    /// or is writing.
     fn would_hold(&self, now: Now, ticket: &TicketName, local: &Local) -> Option<Option<MemberId>> {
         let intent = self.cx.intent(ticket);
         let preferred = match intent {
@@ -374,7 +380,7 @@ impl Site<'_> {
         let declines = local.resting.is_some() && planted!(RestingNeverTakes);
         let is_led = self.related.has_leader_started() || planted!(FollowerAcquiresAnywhere);
         let is_wanted = !paused && !declines && is_led && self.cx.settings.tickets.contains_key(ticket);
-        // It may run where it was held as a manual ticket.
+        // The ticket may still run at a site that claimed it while it was manual.
         let is_free = self.cx.claimants(ticket).next().is_none();
         let token = self.cx.ownership(ticket).token();
         let occasion = self.occasion(ticket, local, intent, local.last_tenure(token).unwrap_or(token));
@@ -382,7 +388,7 @@ impl Site<'_> {
         (is_wanted && is_free && !self.cx.awaits_settings() && is_able()).then_some(preferred)
     }
 
-    /// Why this site would acquire the ticket, whose last lease had the token `last`.
+    /// The occasion on which this site would acquire the ticket, whose last lease had the token `last`.
     fn occasion(&self, ticket: &TicketName, local: &Local, intent: Option<&Intent>, last: Token) -> Occasion {
         match intent.filter(|_| !self.proposer.grants(ticket)) {
             Some(intent) => Occasion::of(intent, self.cx.me(), last, local.lapsed || local.resting.is_some()),
@@ -419,7 +425,7 @@ impl Site<'_> {
             || local.lapsed
             || (!is_behind && takers::has_target_dropped_out(self.cx, now, ticket, local, soonest));
         let rank = if is_first { 0 } else { rank };
-        // All ranks begin to look at `after` together, so that all of them wait for it, or none.
+        // All ranks begin to ask about `after` together, so that either all of them wait for it, or none.
         let first = if self.cx.settings.dependencies.needs(ticket).after.is_empty() { rank } else { 0 };
         if self.is_hindered(now, ticket, local, first, soonest)
             || self.is_delayed(now, local, rank, soonest)
@@ -437,8 +443,8 @@ impl Site<'_> {
         }
     }
 
-    /// Whether a ticket of `after` keeps this site from trying now. Clients take the arming of a ticket without a start hook for its
-    /// start, so it is not enough to hold the start back.
+    /// Whether a ticket in `after` keeps this site from trying now. Delaying only the start would not do: for
+    /// a ticket without a start hook, clients take the arming for the start.
     fn is_delayed(&mut self, now: Now, local: &mut Local, rank: u8, soonest: &mut Soonest) -> bool {
         match (self.related.consult(soonest), local.delay) {
             (Started::No, _) => local.delay = Delay::Waiting,
@@ -460,7 +466,7 @@ impl Site<'_> {
         now.boot < until
     }
 
-    /// Whether something keeps this site from trying now: another's lease, or its rank.
+    /// Whether another site's lease, or this site's rank, keeps it from trying now.
     fn is_hindered(
         &self,
         now: Now,
@@ -477,7 +483,8 @@ impl Site<'_> {
         true
     }
 
-    /// While heartbeats renew the guard its end moves with them: whose silence to wait for, and how much of it.
+    /// While heartbeats keep renewing the guard, its end keeps moving. Returns the holder whose silence to
+    /// wait for instead, and for how long.
     fn awaited_silence(&self, now: Now, ticket: &TicketName, rank: u8) -> Option<(MemberId, Span)> {
         let (holder, heard, guard) = self.acceptor.renewed_by(ticket)?;
         let is_held = self.cx.ownership(ticket).held().is_some_and(|tenancy| tenancy.site == holder);
@@ -487,12 +494,12 @@ impl Site<'_> {
             .then_some((holder, silence))
     }
 
-    /// How long before a guard ends this site begins, so that it is parked when it does.
+    /// How long before a guard ends this site sends its Prepare, so that it is already parked by then.
     fn lead(&self, ticket: &TicketName) -> Span {
         self.cx.check_within(ticket).plus(self.cx.settings.step().times(2))
     }
 
-    /// When to look again if something keeps this site from trying now.
+    /// When to try again, if something keeps this site from trying now.
     fn hindered_until(&self, now: Now, ticket: &TicketName, local: &mut Local, rank: u8) -> Option<Boot> {
         let me = self.cx.me();
         if let Some(tenancy) = self.cx.ownership(ticket).held().filter(|t| t.site != me) {
@@ -501,7 +508,8 @@ impl Site<'_> {
             if attested {
                 return None;
             }
-            // The holder may have been cut off by the same outage. It has the newest data, and needs a moment to say so.
+            // The same outage may have cut the holder off. It has the newest data, and needs a moment to
+            // resume its heartbeats.
             let until = self.heartbeats.last_without_quorum(now).map(|at| at.plus(self.courtesy_span()));
             if until.is_some_and(|until| now.boot < until) && !planted!(OutageMovesTicket) {
                 return until;
@@ -547,8 +555,8 @@ impl Site<'_> {
         !commanded && is_better && !planted!(AwaitsLastHolder)
     }
 
-    /// How much longer another site has for a ticket that a command or this site has just given it: the network may be slower than
-    /// expected.
+    /// The extra head start of another site to which a command or this site has just given the ticket. The
+    /// network may be slower than expected.
     fn courtesy(&self, ticket: &TicketName, local: &Local) -> Span {
         let (me, last) =
             (self.cx.me(), local.last_tenure(self.cx.ownership(ticket).token()).unwrap_or_default());
@@ -568,8 +576,8 @@ impl Site<'_> {
         self.cx.settings.timing.heartbeat.times(COURTESY_HEARTBEATS)
     }
 
-    /// A tenure that waits for a receipt or an attestation; the news of a receipt may have been lost with whoever knew it, so this
-    /// site looks now and then.
+    /// When to recheck a lease that needs a receipt or an attestation. This is done periodically, because the
+    /// announcement of the release may have been lost with its sender.
     fn unconfirmed_until(
         &self,
         now: Now,
@@ -598,19 +606,20 @@ impl Site<'_> {
         (remaining > lead).then(|| now.boot.plus(remaining.minus(lead)))
     }
 
-    /// Whether a better candidate waits for the end of the guard here, and this site has not begun: it would only get
-    /// votes that the other needs.
+    /// Whether a better candidate is parked here while this site has no round yet. A round would only take
+    /// votes that the other candidate needs.
     fn is_behind(&self, ticket: &TicketName, rank: u8) -> bool {
         self.proposer.round_for(ticket).is_none() && self.acceptor.has_better(self.cx, ticket, rank)
     }
 
-    /// Answers whoever wants to know whether this site would take the ticket, once its check has said.
+    /// Answers the pending `Willing` requests, once the `before-acquire` check has a result.
     fn answer_askers(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
         if local.askers.is_empty() || self.cx.awaits_settings() {
             return;
         }
         let is_listed = self.cx.settings.tickets.contains_key(ticket);
-        // The asker knows whether a command overrides prerequisites, until the ticket is free for this site.
+        // Until the ticket is free for this site, only the asker knows whether a command overrides
+        // prerequisites.
         let (intent, ownership) = (self.cx.intent(ticket), self.cx.ownership(ticket));
         let is_awaited = ownership.held().is_none()
             && intent.is_some_and(|it| it.wanted.preferred() == Some(Some(self.cx.me())));
@@ -644,10 +653,10 @@ impl Site<'_> {
         }
     }
 
-    // What the site proposes, by what a quorum of promises knows.
+    // The values that the site proposes, given a quorum of promises.
 
-    /// Wishes that may not be chosen yet are completed before this site acts on them, so that it acts on none that gets lost.
-    /// True if there is one that the round must wait for: a tenure goes on meanwhile.
+    /// Completes any desired state that may not be chosen yet, so that this site never acts on a value that
+    /// is then lost. Returns whether the round must wait for that. A renewal does not wait.
     pub(crate) fn completes_wish(
         &mut self,
         now: Now,
@@ -671,7 +680,7 @@ impl Site<'_> {
         open.is_some() && waits
     }
 
-    /// What to propose; `None` if there is nothing, for now or for good.
+    /// The ownership to propose; `None` if there is nothing to propose.
     pub(crate) fn claim(
         &mut self,
         now: Now,
@@ -687,7 +696,7 @@ impl Site<'_> {
         let mode = known.standby.accepted.as_ref().and_then(|a| a.value.standby()).map(|s: &Standby| s.mode);
         let mode = mode.filter(|_| !planted!(StandbyIgnored));
         match round.aim {
-            // Committed again, so that this site knows it too and waits.
+            // Choose it again, so that this site learns of it and waits.
             _ if found.held().is_some_and(|t| lost_hosts::is_predecessors_lease(self.cx, ticket, t)) => {
                 Some(found)
             }
@@ -707,7 +716,8 @@ impl Site<'_> {
                     .unmet(occasion, said.map(|said| &**said), today)
                     .is_some()
                 {
-                    // By what this site may not know yet: then it has to, or it would go on trying.
+                    // This site may not know these attributes yet. It must learn them, or it would keep
+                    // trying.
                     self.begin_round(now, &Key::Attributes(ticket.clone(), self.cx.me()), 0, Aim::Complete);
                     return None;
                 }
@@ -766,7 +776,7 @@ impl Site<'_> {
             return None; // the fence daemon would refuse this token
         }
         if intent.attests(ballot.token()) {
-            // The ticket was a manual one, and this site has missed the claim that is attested.
+            // The ticket was manual, and this site has missed the attested claim.
             self.proposer.saw(&Key::Ownership(ticket.clone()), Ballot::of(intent.attested?));
             return None;
         }
@@ -815,7 +825,7 @@ impl Site<'_> {
         Some(if has_followed { Takeovers::NONE.under(version) } else { takeovers })
     }
 
-    /// How long this site has to wait because of `takeover-limit`, by what it knows.
+    /// The delay that `takeover-limit` imposes on this site, by its own registers.
     fn flap_delay(&self, ticket: &TicketName, local: &Local) -> Option<Span> {
         let version = self.cx.intent(ticket).map_or(0, |intent| intent.version);
         self.cx
@@ -823,7 +833,7 @@ impl Site<'_> {
             .takeover_delay(ticket, self.takeovers_after(ticket, local, self.cx.ownership(ticket), version)?)
     }
 
-    /// The tenure of this site that is renewed or resumed, under today's terms.
+    /// This site's lease with the current terms, for a renewal or resumption.
     fn continuation(&self, ticket: &TicketName, local: &Local, found: &Ownership) -> Option<Ownership> {
         let (token, forgiven) = match &local.state {
             State::Resuming { token, .. } => (*token, false),
@@ -858,7 +868,8 @@ impl Site<'_> {
         }))
     }
 
-    /// The `acquire_after`, `takeover` and `has_deadline` of a new lease, or with which a `running` one should go on.
+    /// The `acquire_after`, `takeover` and `has_deadline` for a new lease, or for the continuation of a
+    /// `running` one.
     fn next_terms(
         &self,
         ticket: &TicketName,
@@ -894,9 +905,9 @@ impl Site<'_> {
         })
     }
 
-    // A tenure begins, and its resources start and stop.
+    // The beginning of a lease, and the start and stop of its resources.
 
-    /// A round of this site has chosen `ownership`.
+    /// Handles the `ownership` that this site's own round has chosen.
     #[expect(clippy::too_many_arguments, reason = "they are the choice")]
     pub(crate) fn on_chosen(
         &mut self,
@@ -955,10 +966,11 @@ impl Site<'_> {
         let mut tenure = Box::new(Tenure::begin(terms, ballot, votes, local.failback_at, now));
         tenure.has_waived_deadline |= ballot.token() != token && planted!(SelfRenewsAfterRestart);
         let Some(deadline) = deadlines::lease_end(self.cx, ticket, &tenure) else {
-            // A majority has just voted; without one there is no lease to speak of.
+            // A majority has just voted, so this should not happen. Without one there is no lease.
             return State::Fencing { token, reason: FenceReason::Unknown };
         };
-        // The leader may have gone while the votes were under way. It waits only for followers that it knows to be here.
+        // The leader may have begun to stop during the vote. It waits only for followers that it knows are
+        // here.
         let is_new = ballot.token() == token;
         let is_left = is_new && self.related.leader == Some(Presence::Stopping);
         let Some(latest) = self.related.latest.filter(|_| !is_left) else {
@@ -972,7 +984,7 @@ impl Site<'_> {
         State::Arming(tenure)
     }
 
-    /// The fence daemon is armed: only now do the resources hear of the tenure.
+    /// Handles the confirmed arming. Only now may the resources start.
     pub(crate) fn on_armed(&mut self, local: &mut Local, arming: &Arming, progress: Progress) {
         let Arming { resource: ref ticket, token, deadline } = *arming;
         local.state = match core::mem::take(&mut local.state) {
@@ -990,7 +1002,8 @@ impl Site<'_> {
         };
     }
 
-    /// A ticket that depends on others is started by the next look at it that finds them started.
+    /// Starts the ticket at once if it has no dependencies. Otherwise a later step starts it once they have
+    /// started.
     fn start_or_wait(&mut self, ticket: &TicketName, tenure: &mut Tenure) {
         if self.cx.settings.dependencies.needs(ticket).is_empty() || planted!(StartedUnasked) {
             self.start(ticket, tenure);
@@ -1025,8 +1038,8 @@ impl Site<'_> {
         }
     }
 
-    /// The stop hook has ended: go on to fence, or to start again. What may not have stopped is never started a second
-    /// time: its fence plan makes certain first.
+    /// Handles the end of the stop hook, which is followed by a fence or a restart. A service whose stop has
+    /// failed is never started again before its fence plan has run.
     pub(crate) fn on_stopped(
         &mut self,
         now: Now,
@@ -1074,7 +1087,7 @@ impl Site<'_> {
         State::Leaving(tenure, why, Stage::Fencing)
     }
 
-    /// Another site has said whether it would take the ticket, to a holder whose resources are ill.
+    /// Handles another site's answer to an unhealthy holder's `Willing`.
     pub(crate) fn on_successor(
         &mut self,
         now: Now,
@@ -1090,14 +1103,15 @@ impl Site<'_> {
             Progress::Unfit(id) if *id == request => {}
             _ => return,
         }
-        // The ticket may have been paused since the question left.
+        // The ticket may have been paused since the question was sent.
         if willing && conditions::could_take(self.cx, now, ticket, from) {
             tenure.progress = Progress::GivingUp;
         }
         self.cx.drive_soon(now, ticket);
     }
 
-    // Held: why the site gives the ticket up or proposes its tenure again, and what becomes of unhealthy resources.
+    // Held: when the site gives the ticket up or proposes its lease again, and how it handles unhealthy
+    // resources.
 
     fn step_held(
         &mut self,
@@ -1147,7 +1161,7 @@ impl Site<'_> {
             rest::begin(self.cx, now, ticket, local);
             return self.leave(ticket, tenure, GiveUp::Unhealthy);
         }
-        // A move to the holder needs no check before acquiring: nothing is acquired.
+        // A move to the holder acquires nothing, so it needs no `before-acquire` check.
         for (to, nonce, id) in core::mem::take(&mut local.askers) {
             self.cx.reply(to, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal: None });
         }
@@ -1164,7 +1178,7 @@ impl Site<'_> {
         State::Held(tenure)
     }
 
-    /// Why the holder should give the ticket up, and the register that has to be chosen first.
+    /// Why the holder should give the ticket up, and the register whose value must be chosen first.
     fn reason_to_leave(
         &self,
         now: Now,
@@ -1185,8 +1199,8 @@ impl Site<'_> {
         Some((why, key))
     }
 
-    /// Whether a wish is chosen, so that it cannot get lost any more. Whoever proposed it may have died half way: then
-    /// the holder completes it.
+    /// Whether the desired state in this register is chosen, and so cannot be lost. If its proposer has died
+    /// half way, the holder completes it.
     fn is_wish_certain(
         &mut self,
         now: Now,
@@ -1210,7 +1224,8 @@ impl Site<'_> {
         false
     }
 
-    /// Whether the holder should propose its tenure anew: other terms, wider support, forgiven takeovers, failback.
+    /// Whether the holder should propose its lease again: for other terms, wider support, or to reset the
+    /// count of takeovers. Also starts a failback when one is due.
     fn reason_to_renew(
         &mut self,
         now: Now,
@@ -1258,8 +1273,8 @@ impl Site<'_> {
         None
     }
 
-    /// A member that answers, but does not support the ticket, is won by a new proposal: healed cuts must not shrink
-    /// support for good.
+    /// Whether to propose the lease again because a responsive member does not support it. Otherwise healed
+    /// partitions would shrink its support for good.
     fn should_widen(
         &self,
         now: Now,
@@ -1270,7 +1285,8 @@ impl Site<'_> {
         let pause = self.cx.support_within();
         let ballot = tenure.ballot;
         let lacks = deadlines::lacks_support(self.cx, now, |_, mirror| mirror.lists(ticket, ballot));
-        // Heartbeats only notice that a cohort begins to lack support, not that it lacks somebody else's now.
+        // Heartbeats detect only that a cohort begins to lack support, not that the missing member has
+        // changed.
         let is_watched =
             tenure.cohort.and_then(|id| self.cx.cohorts.get(id)).is_some_and(|cohort| !cohort.lacks_support);
         if lacks || !is_watched {
@@ -1279,7 +1295,7 @@ impl Site<'_> {
         tenure.should_widen(now, lacks, pause)
     }
 
-    /// Asks the preferred site now and then whether it would take the ticket back.
+    /// Periodically asks the preferred site whether it would take the ticket back.
     fn ask_failback(
         &mut self,
         now: Now,
@@ -1302,7 +1318,8 @@ impl Site<'_> {
         soonest.boot(tenure.failback_at());
     }
 
-    /// Ill resources: ask the others, then give up or restart here.
+    /// Handles unhealthy resources: waits for the other sites' answers, and restarts the resources here if
+    /// none is willing.
     fn step_health(&mut self, now: Now, ticket: &TicketName, tenure: &mut Tenure, soonest: &mut Soonest) {
         let token = tenure.terms.token;
         if let Progress::Asking { open, until, .. } = &tenure.progress {
@@ -1331,7 +1348,8 @@ impl Site<'_> {
         }
     }
 
-    /// Restarts the resources once the check passes. With each attempt after a failed one, the other sites are asked again.
+    /// Restarts the resources once the check passes. Each retry of a failed check also asks the other sites
+    /// again.
     fn step_unfit(
         &mut self,
         now: Now,
@@ -1360,7 +1378,7 @@ impl Site<'_> {
         self.cx.settings.sites().filter(could).collect()
     }
 
-    /// The resources are ill, from the start on or later: other sites are asked whether they would take the ticket.
+    /// Handles a failed start or health check by asking the other sites whether they would take the ticket.
     pub(crate) fn on_unhealthy(
         &mut self,
         now: Now,
@@ -1389,7 +1407,7 @@ impl Site<'_> {
 
     // The fence daemon's reports and receipts.
 
-    /// The fence daemon has said how everything stands.
+    /// Reconciles the ticket's state with the fence daemon's report after a new connection.
     pub(crate) fn reconcile(&mut self, ticket: &TicketName, local: &mut Local) {
         let report = local.report.take();
         local.receipt = local.receipt.max(report.as_ref().and_then(|r| r.receipt));
@@ -1431,7 +1449,7 @@ impl Site<'_> {
             State::Leaving(tenure, why, stage)
                 if stage != Stage::Draining && report.and_then(|r| r.fencing) >= Some(tenure.terms.token) =>
             {
-                // The plan that was ordered goes on; ordering it again joins it.
+                // The plan is already running. A repeated order waits for the same receipt.
                 self.cx.order(
                     Order::Fence(ticket.clone(), tenure.terms.token, self.release_reason(ticket)),
                     None,
@@ -1457,7 +1475,7 @@ impl Site<'_> {
         }
     }
 
-    /// A tenure across a restart of the fence daemon: it goes on if that is still armed for it.
+    /// Continues a lease after a reconnection if the fence daemon is still armed for it.
     fn still_armed(
         &mut self,
         ticket: &TicketName,
@@ -1481,7 +1499,7 @@ impl Site<'_> {
         }
     }
 
-    /// Orders again the program whose end a break of the line may have swallowed.
+    /// Repeats the order for a hook whose result may have been lost with the connection.
     fn run_again(&mut self, ticket: &TicketName, tenure: &mut Tenure) {
         match tenure.progress {
             Progress::Starting => self.start_or_wait(ticket, tenure),
@@ -1522,7 +1540,7 @@ impl Site<'_> {
         }
     }
 
-    /// Nothing runs under `token` any more.
+    /// Handles a receipt: nothing runs under `token` any more.
     pub(crate) fn on_receipt(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
         local.receipt = local.receipt.max(Some(token));
         self.cx.note(Note::Fenced(ticket.clone(), token));
@@ -1537,7 +1555,8 @@ impl Site<'_> {
                     lost: matches!(why, GiveUp::Unhealthy | GiveUp::Unmet),
                 }
             }
-            // The deadman was faster than this daemon, or somebody fenced by hand.
+            // The deadman has fenced before this daemon noticed the deadline, or an operator has fenced by
+            // hand.
             State::Arming(mut tenure) | State::Held(mut tenure) if tenure.terms.token <= token => {
                 local.lapsed = self.lapses(&tenure) || local.drill.is_some();
                 deadlines::leave_cohort(self.cx, ticket, &mut tenure);
@@ -1554,8 +1573,8 @@ impl Site<'_> {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// What an idle site does about a resource that its fence daemon reported as armed: goes on with the tenure of an
-    /// earlier life, or fences.
+    /// Handles an idle site's report that a resource is armed or being fenced: resumes an earlier life's
+    /// lease, or fences.
     fn take_up_report(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Option<State> {
         let report = local.report.take()?;
         if let Some((token, deadline)) = report.armed {
@@ -1570,10 +1589,11 @@ impl Site<'_> {
         report.fencing.map(|token| self.fence_now(ticket, token, local.receipt, FenceReason::Lost))
     }
 
-    // Ownership rounds that confirm commands: once a round that began after an intent was chosen has chosen something, no older
-    // proposal can be chosen (docs/dev/protocol.md, "Confirming a command").
+    // Ownership rounds that confirm commands. Once a round that began after an intent was chosen has chosen a
+    // value, no older proposal can be chosen (docs/dev/protocol.md, "Confirming a command").
 
-    /// Settles what has to be settled while this site has no tenure of its own. True if that comes before acquiring.
+    /// Runs any confirming round that is due while this site has no lease. Returns whether that takes
+    /// precedence over acquiring.
     fn step_settle(
         &mut self,
         now: Now,
@@ -1603,13 +1623,14 @@ impl Site<'_> {
             && !guard.is_over(now)
             && !self.is_attested(ticket)
         {
-            // The holder is asked too and does it now; this site does it if the holder has gone.
+            // The holder is asked too, and runs the round now. This site does so only if the holder has gone.
             soonest.guard(guard, now);
             return false;
         }
         let timing = self.cx.settings.timing;
         let rank = self.cx.settings.rank(ticket, None, self.cx.me());
-        // What nobody asks for waits a while: whoever was at it may still finish, and say so.
+        // A round that nobody has requested waits a while, since the original proposer may still finish and
+        // announce its value.
         let grace = timing.heartbeat.times(3);
         let asked = local.waiters.iter().map(|w| w.since.boot).min();
         let since = asked.unwrap_or_else(|| local.unsettled.get_or_insert(now).boot.plus(grace));
@@ -1619,7 +1640,8 @@ impl Site<'_> {
             return false;
         }
         if self.is_behind(ticket, rank) {
-            // Two rounds at once would split the votes, and after its own there is a holder to ask.
+            // Two rounds at once would split the votes. After the better candidate's round there is a holder
+            // to ask.
             soonest.boot(now.boot.plus(self.cx.settings.step()));
             return false;
         }
@@ -1656,7 +1678,8 @@ impl Site<'_> {
         is_free
     }
 
-    /// Whoever has gone, or has not asked again for longer than it takes to ask every site in turn, waits for nothing.
+    /// Drops the waiters that have restarted, or have not repeated their request in the time that it takes to
+    /// ask every site.
     fn dismiss_waiters(&self, now: Now, local: &mut Local) {
         let patience = self.cx.asks_again().times(2 * self.cx.settings.sites().count() as u64);
         local.waiters.retain(|waiter| {
@@ -1665,8 +1688,8 @@ impl Site<'_> {
         });
     }
 
-    /// A revoked ticket of a site that has gone, or of this one, which will not take it up again; or of a site that may not
-    /// know of its tenure, and will once that is chosen for certain.
+    /// Whether a revoked ticket is still held and needs a round: its holder has gone, or is this site, or may
+    /// not know of its lease until that is chosen.
     fn is_abandoned(&self, ticket: &TicketName) -> bool {
         let revoked = self.cx.intent(ticket).is_some_and(|intent| intent.wanted == Wanted::Revoked);
         let unsure = !self.cx.is_chosen(&Key::Ownership(ticket.clone()));
@@ -1674,7 +1697,7 @@ impl Site<'_> {
         revoked && held.is_some_and(|t| unsure || self.may_write_off(ticket, t))
     }
 
-    /// A release of an earlier process of this site that may never have been chosen.
+    /// Whether this site has proposed a release that may never have been chosen, as an earlier process can.
     fn is_unfinished(&self, ticket: &TicketName) -> bool {
         let key = Key::Ownership(ticket.clone());
         let own = self.cx.memory.accepted(&key).is_some_and(|a| a.ballot.is_of(self.cx.me()));
@@ -1686,15 +1709,15 @@ impl Site<'_> {
         self.cx.intent(ticket).is_some_and(|intent| intent.attests(token))
     }
 
-    /// Whether a revoked ticket of a site that has gone may be written off without its receipt.
+    /// Whether a revoked ticket whose holder has gone may be freed without a receipt.
     fn may_write_off(&self, ticket: &TicketName, tenancy: &Tenancy) -> bool {
         tenancy.site == self.cx.me()
             || tenancy.takeover == Takeover::Timed
             || self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token))
     }
 
-    /// What a settling round chooses: what it finds. It frees a revoked ticket whose holder has gone, and a lease that this site has
-    /// proposed and no longer wants.
+    /// The value of a confirming round: normally the one found. It frees a revoked ticket whose holder has
+    /// gone, and a lease that this site has proposed and no longer wants.
     fn settlement(&self, ticket: &TicketName, local: &Local, found: Ownership, intent: &Intent) -> Ownership {
         let Some(tenancy) = found.held() else { return found };
         let free = |proof| Ownership::Free {
@@ -1729,7 +1752,7 @@ impl Site<'_> {
         }
     }
 
-    /// A round that began at `began` has chosen `ownership`: those who asked before it began have their answer.
+    /// Answers the waiters that asked before the round with ballot `began`, which has chosen `ownership`.
     fn answer_waiters(
         &mut self,
         ticket: &TicketName,

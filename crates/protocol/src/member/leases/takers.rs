@@ -1,4 +1,5 @@
-//! Whether another site would take a ticket that this site gives up of its own accord (docs/dev/protocol.md, "Voluntary stops").
+//! Whether another site would take a ticket that this site gives up voluntarily
+//! (docs/dev/protocol.md, "Voluntary stops").
 
 use alloc::collections::BTreeSet;
 
@@ -14,8 +15,8 @@ use crate::message::RequestId;
 use crate::refusal::Refusal;
 use crate::timer::Soonest;
 
-/// The gate, as far as this site can judge it alone: it could give a receipt for `ticket` and its followers, and the registers would
-/// let `site` start them.
+/// The part of the gate that this site can check alone: it could give a receipt for `ticket` and its
+/// followers, and the registers would let `site` start them.
 pub(crate) fn may_hand_over(
     cx: &Context,
     now: Now,
@@ -44,7 +45,7 @@ pub(crate) fn ask(
     poll.id
 }
 
-/// Asks the `successors` in a drill until the lease ends. False once all of them have refused.
+/// Polls the `successors` during a drill, until the lease ends. Returns false once all of them have refused.
 pub(crate) fn has_taker(
     cx: &mut Context,
     now: Now,
@@ -80,7 +81,7 @@ pub(crate) fn has_target_dropped_out(
     let poll = local.poll.get_or_insert_with(|| Poll::new(cx, first));
     poll.repeat(cx, now, ticket, &[target].into());
     soonest.boot(poll.next);
-    // These two end by themselves, or would hinder this site too.
+    // These two refusals end by themselves, or would apply to this site too.
     let is_final = |why: Refusal| !matches!(why, Refusal::Dependency | Refusal::Resting);
     (cx.is_lately_unheard(now, target) || poll.answers_of(target).flatten().any(is_final))
         && !planted!(DroppedTargetAwaited)

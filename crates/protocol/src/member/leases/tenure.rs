@@ -1,4 +1,5 @@
-//! A tenure of this site: its terms, its deadlines, and how its resources are.
+//! A tenure: this site's lease on a ticket under one token, with its terms, its deadlines, and the state of
+//! its resources.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -11,78 +12,80 @@ use crate::member::consensus::votes::Votes;
 use crate::message::RequestId;
 use crate::ownership::Tenancy;
 
-/// A ticket held so long has settled: its takeovers are forgiven.
+/// After a ticket has been held this long, its count of takeovers is reset.
 pub(crate) const FORGIVEN_AFTER: Span = Span::from_secs(3600);
 /// The pause between attempts at a start that keeps failing.
 pub(crate) const START_AGAIN: Span = Span::from_secs(10);
 
-/// One tenure of this site.
+/// This site's lease on a ticket under one token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Tenure {
-    /// The value in force.
+    /// The terms in force.
     pub(crate) terms: Tenancy,
-    /// The ballot of the value in force: acks for any other count nothing.
+    /// The ballot of the terms in force. Acks for any other ballot do not count.
     pub(crate) ballot: Ballot,
-    /// For the value in force, until acks renew the tenure.
+    /// The votes for the terms in force, kept until acks renew the lease.
     pub(crate) votes: Option<Box<Votes>>,
-    /// E as counted: a smaller one counts before it is agreed, a larger one after.
+    /// The E used for new deadlines. A smaller E applies before it is chosen, and a larger one only after.
     pub(crate) expire: Span,
     /// Set when E has shrunk: no deadline under the longer E is later than this. Deputies and clients may still keep such a deadline.
     pub(crate) outstanding: Option<Box<Deadline>>,
-    /// Its deadline, unless it shares that of its cohort (`Cohorts::countdown`).
+    /// The lease's deadline, unless it shares its cohort's (`Cohorts::countdown`).
     pub(crate) countdown: Countdown,
-    /// From when on no other site could take over for long enough, if nothing changes; and whether that time has come.
+    /// When the holder will count as alone if nothing changes. `is_alone` is set once that time has come.
     pub(crate) alone_from: Option<Boot>,
     pub(crate) is_alone: bool,
     /// Whether this process has chosen terms without a deadline, and has proposed none with a deadline since.
     pub(crate) has_waived_deadline: bool,
-    /// Whether its deadlines need no acks.
+    /// Whether the lease is renewed without a quorum.
     pub(crate) renews_itself: bool,
-    /// Whether a drill has given up the support for `ballot`, so that no answer extends it.
+    /// Whether a drill has given up the support for `ballot`, so that no ack extends the lease.
     pub(crate) is_forgone: bool,
-    /// The cohort that it is renewed with.
+    /// The cohort that the lease is renewed with.
     pub(crate) cohort: Option<CohortId>,
     pub(crate) since: Now,
     pub(crate) progress: Progress,
     /// The earliest time for another restart, while none has succeeded.
     pub(crate) restart_at: Boot,
-    /// Since when a wish to give it up is known that may not be chosen.
+    /// Since when the holder has known of a reason to leave whose register may not be chosen yet.
     pub(crate) uncertain: Option<Boot>,
-    /// When a member that was heard was first seen not to support it.
+    /// When a responsive member was first seen not to support the lease.
     unsupported: Option<Boot>,
     /// When to try again to widen support.
     again: Boot,
     /// When to ask the preferred site whether it would take the ticket back.
     failback_at: Boot,
-    /// A proposal to renew came to nothing: some acceptors may support that one only.
+    /// Whether a renewal round has failed. Some acceptors may then support only that round's ballot.
     interrupted: bool,
-    /// The question to the preferred site whether it would take the ticket back.
+    /// The id of the question to the preferred site whether it would take the ticket back.
     pub(crate) failback: Option<RequestId>,
 }
 
-/// How the ticket's resources are.
+/// The state of the ticket's resources.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Progress {
     /// The start waits for the tickets that this one depends on.
     Waiting,
-    /// The start hook runs.
+    /// The start hook is running.
     Starting,
-    /// It has ended well.
+    /// The start hook has succeeded.
     Running,
-    /// They are ill; other sites are asked whether they would take over.
+    /// The resources are unhealthy, and the other sites are being asked whether they would take over.
     Asking { id: RequestId, open: BTreeSet<MemberId>, until: Boot },
-    /// Somebody would.
+    /// Another site would take over.
     GivingUp,
-    /// Nobody would: the ticket's followers are given up, so that it can be restarted.
+    /// No site would take over. The ticket's followers are being stopped, so that it can be restarted.
     Draining,
-    /// They are stopped, to be started again here.
+    /// The resources are being stopped for a restart here.
     Restarting,
-    /// They have stopped, and start again once the check before acquiring passes. Other sites are asked meanwhile, under this id.
+    /// The resources have stopped, and start again once the `before-acquire` check passes. Meanwhile the
+    /// other sites are asked, under this id.
     Unfit(RequestId),
 }
 
 impl Tenure {
-    /// A failback waits for `failback_at` and until the ticket was held for a lease: what goes to and fro stands still.
+    /// Begins a lease. To avoid bouncing, a failback waits for `failback_at`, and until the ticket has been
+    /// held for E + A.
     pub(crate) fn begin(
         terms: Tenancy,
         ballot: Ballot,
@@ -117,14 +120,14 @@ impl Tenure {
         }
     }
 
-    /// It is renewed with a cohort that lacks nobody's support: by acks from now on.
+    /// Notes that the lease has joined a cohort. From now on only acks renew it.
     pub(crate) fn joined(&mut self, cohort: CohortId) {
         self.cohort = Some(cohort);
         self.votes = None;
         self.unsupported = None;
     }
 
-    /// When its takeovers are forgiven.
+    /// When the count of takeovers is reset.
     pub(crate) const fn forgiven_at(&self) -> Boot {
         self.since.boot.plus(FORGIVEN_AFTER)
     }
@@ -139,7 +142,7 @@ impl Tenure {
         self.expire = expire;
     }
 
-    /// Another value of the same tenure is in force. The configuration's E counts at once if it is smaller.
+    /// Takes over newly chosen terms of this lease. A smaller `configured` E applies at once.
     pub(crate) fn renewed(
         &mut self,
         terms: Tenancy,
@@ -157,7 +160,7 @@ impl Tenure {
         (self.interrupted, self.is_forgone) = (false, false);
     }
 
-    /// A proposal to renew came to nothing.
+    /// Notes that a renewal round has failed.
     pub(crate) const fn interrupt(&mut self) {
         self.interrupted = true;
     }
@@ -166,7 +169,8 @@ impl Tenure {
         self.interrupted
     }
 
-    /// Whether to propose it anew since somebody who answers `lacks` it, for `pause` and not just tried.
+    /// Whether to propose the lease again, because a responsive member has lacked it for `pause` and no
+    /// recent attempt was made.
     pub(crate) fn should_widen(&mut self, now: Now, lacks: bool, pause: Span) -> bool {
         if !lacks {
             self.unsupported = None;
@@ -181,7 +185,7 @@ impl Tenure {
         true
     }
 
-    /// Whether to ask the preferred site now; if so, the next time is a lease later.
+    /// Whether to ask the preferred site now. If so, the next question is due E + A later.
     pub(crate) fn is_failback_due(&mut self, now: Now) -> bool {
         let due = now.boot >= self.failback_at;
         if due {

@@ -1,4 +1,4 @@
-//! What a site keeps about each of its tickets, and their states (docs/dev/protocol.md, "A site's ticket").
+//! A site's local state for each of its tickets (docs/dev/protocol.md, "A site's ticket").
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -16,16 +16,17 @@ use crate::note::GiveUp;
 use crate::order::{FenceReason, FenceReport};
 use crate::touched::Touched;
 
-/// A map that remembers what was changed: neither heartbeats nor checkers of invariants need to look at the rest.
+/// The local state of all tickets. It tracks changes, so that heartbeats and invariant checkers can skip the
+/// other tickets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Locals {
-    /// Boxed: the table has room for more than there are, and a `Local` is large.
+    /// Boxed, because the table has spare capacity and a `Local` is large.
     of: Table<TicketName, Box<Local>>,
     loose: Table<TicketName>,
     pub(crate) touched: Touched,
 }
 
-/// What a site keeps about one ticket in this process.
+/// A site's state in memory for one ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Local {
     pub(crate) state: State,
@@ -33,129 +34,133 @@ pub(crate) struct Local {
     pub(crate) receipt: Option<Token>,
     /// A token that this process proposed and never armed: nothing runs under it.
     pub(crate) never_armed: Option<Token>,
-    /// The last tenure before that proposal, if the ticket had prerequisites then.
+    /// The token of the last lease before `never_armed`, if the ticket had prerequisites then.
     pub(crate) preceding: Option<Token>,
-    /// A tenure of this site that others know and its own register does not: proposed by an earlier life.
+    /// The token of a lease of this site that its peers know and its own register lacks. An earlier life
+    /// proposed it.
     pub(crate) hearsay: Option<Token>,
-    /// Whether its service was running when it lost the lease for lack of quorum or in a drill, and the register still names this site.
+    /// Whether the service was running when the site lost the lease for lack of quorum or in a drill, and the
+    /// register still names this site.
     pub(crate) lapsed: bool,
-    /// The tenure whose loss is rehearsed, and when this site takes the ticket back at the latest.
+    /// The token of the lease under drill, and the latest time at which this site takes the ticket back.
     pub(crate) drill: Option<(Token, Boot)>,
-    /// The tenure whose drill has shown that its plan does not stop the service.
+    /// The token of the lease whose drill has shown that the plan does not stop the service.
     pub(crate) failed_drill: Option<Token>,
     /// Whether the service was found running after the receipt, and is being fenced again.
     pub(crate) is_stray: bool,
-    /// What the fence daemon said of the resource, until it is acted on.
+    /// The fence daemon's report on the resource, until it is processed.
     pub(crate) report: Option<Box<FenceReport>>,
-    /// Whether the check before acquiring passed lately.
+    /// The latest result of the `before-acquire` check.
     pub(crate) readiness: Readiness,
-    /// Since when this site could acquire, for holding back by rank.
+    /// Since when this site could acquire the ticket. The delay for its rank counts from then.
     pub(crate) eligible: Option<Now>,
-    /// When this site last looked whether a tenure that it may not take over is over.
+    /// When this site last checked whether a lease that it may not take over has ended.
     pub(crate) looked: Option<Boot>,
-    /// A failback has come to nothing: none is tried before this.
+    /// After a failed failback: the earliest time for another.
     pub(crate) failback_at: Option<Boot>,
-    /// Since when there is something to settle that nobody asks for.
+    /// Since when a confirming round has been needed that nobody has requested.
     pub(crate) unsettled: Option<Now>,
-    /// Since when it rests after a failed health check.
+    /// Since when the site has been resting after a failed health check.
     pub(crate) resting: Option<Now>,
     /// Whether that rest is the short one after a refused arming.
     pub(crate) rests_briefly: bool,
     /// Since when the fence daemon has refused every arming.
     pub(crate) refused_since: Option<Now>,
-    /// Who waits for an ownership round.
+    /// The pending `Settle` requests.
     pub(crate) waiters: Vec<Waiter>,
-    /// Who waits to hear whether this site would take it.
+    /// The pending `Willing` requests.
     pub(crate) askers: Vec<(MemberId, Nonce, RequestId)>,
     /// This site's open question to the sites that might take the ticket from it.
     pub(crate) poll: Option<Box<Poll>>,
     /// Whether this site has had to wait for a ticket of `after` as a candidate.
     pub(crate) delay: Delay,
-    /// What is kept for the tickets that depend on it.
+    /// The state kept for the tickets that depend on this one.
     pub(crate) awaited: Option<Box<Awaited>>,
-    /// What it does about a manual ticket; `state` stays idle then.
+    /// The state of a manual ticket, for which `state` stays idle.
     pub(crate) manual: Manual,
 }
 
-/// Where a site stands with one ticket.
+/// A site's state for one leased ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum State {
-    /// It has nothing to do with it; it may be a candidate.
+    /// The site has no lease, but may be a candidate.
     #[default]
     Idle,
-    /// An earlier life of this daemon held it, and it is armed still.
+    /// An earlier life of this daemon held the ticket, and the fence daemon is still armed.
     Resuming { token: Token, deadline: Deadline },
-    /// A majority has agreed; the fence daemon is not armed yet.
+    /// A majority has voted for the lease, but the fence daemon is not armed yet.
     Arming(Box<Tenure>),
-    /// It holds it.
+    /// The site holds the ticket.
     Held(Box<Tenure>),
-    /// It gives it up, and renews it until nothing runs.
+    /// The site is giving the ticket up, and renews the lease until the resources have stopped.
     Leaving(Box<Tenure>, GiveUp, Stage),
-    /// It renews no more; the fence plan runs.
+    /// The site no longer renews the lease, and the fence plan is running.
     Fencing { token: Token, reason: FenceReason },
-    /// Nothing runs, the receipt is there; the others have to be told.
+    /// The site has its receipt, but has not released the ticket yet.
     Stopped { token: Token, lost: bool },
 }
 
-/// How far giving up has come.
+/// The stage of a voluntary release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Stage {
-    /// Its followers are given up first.
+    /// The ticket's followers are being stopped first.
     Draining,
-    /// The stop hook runs.
+    /// The stop hook is running.
     Stopping,
-    /// The fence plan runs.
+    /// The fence plan is running.
     Fencing,
 }
 
-/// A candidate's wait for a ticket of `after`. It ends for all candidates at once, so they hold back by rank from then on.
+/// A candidate's wait for a ticket in `after`. It ends for all candidates at once, so they delay by rank from
+/// then on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Delay {
     #[default]
     None,
-    /// An answer that takes longer than a round trip was a wait.
+    /// The holder was asked at this time. An answer that takes longer than a round trip counts as a wait.
     Asking(Boot),
     Waiting,
     Ended(Boot),
 }
 
-/// What the check before acquiring has said lately.
+/// The state of the `before-acquire` check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Readiness {
-    /// It was not asked.
+    /// The check has not run.
     #[default]
     Unknown,
-    /// It runs.
+    /// The check is running.
     Checking(CheckId),
-    /// It passed.
+    /// The check passed at this time.
     Passed(Now),
-    /// It failed.
+    /// The check failed at this time.
     Failed(Now),
 }
 
-/// Somebody who waits for an ownership round that begins after now.
+/// A `Settle` request, which waits for an ownership round that begins after it arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Waiter {
     pub(crate) to: MemberId,
     pub(crate) nonce: Nonce,
     pub(crate) id: RequestId,
-    /// When it was asked for first and last.
+    /// When the request first arrived. `heard` is its latest repeat.
     pub(crate) since: Now,
     pub(crate) heard: Now,
-    /// The round that was running when it came: that one began too early.
+    /// The ballot of the round that was running when the request arrived. That round began too early to
+    /// count.
     pub(crate) after: Ballot,
 }
 
 impl Local {
-    /// The last tenure, where the register has `token`: what this very process has proposed in vain was none. Nothing if
-    /// it is not known what came before that.
+    /// The token of the last real lease, given the register's `token`. A lease that this process proposed in
+    /// vain does not count. `None` if its predecessor is unknown.
     pub(crate) fn last_tenure(&self, token: Token) -> Option<Token> {
         if self.never_armed == Some(token) { self.preceding } else { Some(token) }
     }
 }
 
 impl State {
-    /// The tenure that is renewed in this state.
+    /// The lease that is renewed in this state.
     pub(crate) fn tenure(&self) -> Option<&Tenure> {
         match self {
             Self::Arming(tenure) | Self::Held(tenure) | Self::Leaving(tenure, ..) => Some(tenure),
@@ -192,23 +197,23 @@ impl Locals {
         self.of.keys().cloned().collect()
     }
 
-    /// The tickets that heartbeats and acks look at one by one: those whose tenure is in no cohort, and all of which something
-    /// has changed since the last heartbeat.
+    /// The *loose* tickets, which heartbeats and acks visit one by one: those whose lease is in no cohort,
+    /// and all that have changed since the last heartbeat.
     pub(crate) fn loose(&self) -> Vec<TicketName> {
         self.loose.keys().cloned().collect()
     }
 
-    /// What is kept about those, in no particular order.
+    /// The state of the loose tickets, in no particular order.
     pub(crate) fn loose_ones(&self) -> impl Iterator<Item = &Local> {
         self.loose.unordered().filter_map(|(ticket, ())| self.get(ticket))
     }
 
-    /// Has the next heartbeats and acks look at `ticket`.
+    /// Makes the next heartbeats and acks visit `ticket`.
     fn loosen(&mut self, ticket: &TicketName) {
         self.loose.insert(ticket.clone(), ());
     }
 
-    /// Nothing about `ticket` concerns heartbeats until something changes.
+    /// Lets heartbeats skip `ticket` until it changes.
     pub(crate) fn settle(&mut self, ticket: &TicketName) {
         self.loose.remove(ticket);
     }

@@ -11,11 +11,13 @@ use crate::member::leases::ticket::{Local, State};
 use crate::note::Note;
 use crate::value::{Claim, Value};
 
-/// How far the rounds of claims advance from one identity to the next, in bits. A readmitted member's incarnations begin at 2³²
-/// times the epoch, which others would take for a leap; so the epoch counts for less here.
+/// How far the rounds of claims advance from one identity to the next, in bits. A readmitted member's
+/// incarnations begin at 2³² times the epoch, which acceptors would reject as a leap, so the epoch weighs
+/// less here.
 const EPOCH: u32 = 28;
 
-/// Whether people decide about the ticket, by the configuration. What has begun otherwise, and by a configuration before, ends as it began.
+/// Whether this site treats the ticket as manual. A lease or claim that began under an earlier configuration
+/// ends by its original rules.
 pub(crate) fn is_manual_here(cx: &Context, ticket: &TicketName, local: Option<&Local>) -> bool {
     let (state, stage) = local.map_or((&State::Idle, &ManualStage::Idle), |l| (&l.state, &l.manual.stage));
     match (state, stage) {
@@ -39,10 +41,10 @@ pub(crate) fn is_of_this_store(cx: &Context, ticket: &TicketName) -> bool {
     own_ballot(cx, ticket).round() >= (cx.life.incarnation.0 >> 32) << EPOCH
 }
 
-/// For what this site says next of `ticket`; `last` is the newest tenure that it has heard of otherwise. A life that may have forgotten says
-/// nothing under a ballot of an earlier one.
+/// The ballot for this site's next claim of `ticket`. `last` is the newest token that it knows from
+/// elsewhere. Each life uses higher ballots than earlier ones, whose claims it may have lost.
 pub(crate) fn next_ballot(cx: &Context, ticket: &TicketName, last: Token) -> Ballot {
-    /// Of one life, in bits.
+    /// How many claims one life can make, in bits.
     const CLAIMS: u32 = 8;
     let (epoch, life) = (cx.life.incarnation.0 >> 32, cx.life.incarnation.0 & 0xffff_ffff);
     let life = if planted!(ClaimBallotsSaturate) { life.min((1 << (EPOCH - CLAIMS)) - 1) } else { life };
@@ -52,7 +54,7 @@ pub(crate) fn next_ballot(cx: &Context, ticket: &TicketName, last: Token) -> Bal
     Ballot::new(round, 0).next(cx.me())
 }
 
-/// Says it for this site, to everybody.
+/// Stores this site's claim, and announces it to all members.
 pub(crate) fn publish(cx: &mut Context, ticket: &TicketName, ballot: Ballot, claim: Claim) {
     let key = Key::Claim(ticket.clone(), cx.me());
     let mut register = cx.memory.register(&key).cloned().unwrap_or_default();
@@ -68,7 +70,7 @@ pub(crate) fn publish(cx: &mut Context, ticket: &TicketName, ballot: Ballot, cla
     note_if_twice(cx, ticket);
 }
 
-/// Two sites hold a manual ticket at once: somebody has granted it without asking the other.
+/// Records in the journal if two sites claim the ticket at once, as after a forced grant.
 pub(crate) fn note_if_twice(cx: &mut Context, ticket: &TicketName) {
     let mut sites = cx.claimants(ticket).map(|(site, _)| site);
     let both = (sites.next(), sites.next());

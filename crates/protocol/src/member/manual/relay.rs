@@ -1,5 +1,5 @@
-//! Relays commands about manual tickets to the sites: nobody else can take such a ticket or give it up
-//! (docs/dev/protocol.md, "Manual tickets").
+//! Relays commands for manual tickets to the sites, since only a site itself can take or release such a
+//! ticket (docs/dev/protocol.md, "Manual tickets").
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -17,68 +17,71 @@ use crate::ownership::Ownership;
 use crate::timer::Timer;
 use crate::value::Wanted;
 
-/// How often a site is asked that does not answer.
+/// How often a request is sent to a site that does not answer.
 const ASKED_MAX: u32 = 3;
 
-/// Commands about manual tickets that one member looks after at a time.
+/// How many commands for manual tickets may be pending at one member.
 const JOBS_MAX: usize = 1024;
 
-/// The commands about manual tickets that were given here.
+/// This member's pending commands for manual tickets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Relay {
     of: BTreeMap<CommandId, Job>,
 }
 
-/// What a command asks the sites for at present. A move goes through `Offer`, `Reserve`, `Release` and `One`.
+/// The current step of a command. A move goes through `Offer`, `Reserve`, `Release` and `One`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Task {
-    /// One errand, whose result is the command's.
+    /// A single request, whose result is the command's.
     One(MemberId, Errand),
-    /// Every site gives the ticket up. That also voids each site's turn, and with it any older errand that is still on its way.
+    /// Every site releases the ticket. That also voids each site's turn, and with it any older request still
+    /// in transit.
     Revoke {
         caller: Caller,
-        /// The newest token that a site has given up.
+        /// The newest token that a site has released.
         stopped: Option<Token>,
         /// The sites that have not confirmed that the ticket is stopped, and why.
         unconfirmed: Vec<(MemberId, CommandRefusal)>,
     },
-    /// The new site says whether it would take the ticket. The remaining sites must answer too, as it will have to ask them.
+    /// Ask the new site whether it would take the ticket. The remaining sites must answer too, since the new
+    /// site will have to ask them.
     Offer { from: MemberId, to: MemberId },
-    /// The new site names the turn for taking the ticket before the old one stops: any later command voids that turn.
+    /// Reserve a turn at the new site before the old one stops. Any later command voids that turn.
     Reserve { from: MemberId, to: MemberId },
-    /// The old site gives the ticket up.
+    /// The old site releases the ticket.
     Release { from: MemberId, to: MemberId, turn: RequestId },
 }
 
-/// One command.
+/// One pending command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Job {
     ticket: TicketName,
     task: Task,
-    /// The errands of the task that have no result yet.
+    /// The task's requests that have no result yet.
     open: Vec<Sent>,
-    /// Whether its caller no longer waits.
+    /// Whether the command's client has stopped waiting.
     abandoned: bool,
 }
 
-/// One errand for one site.
+/// One request to one site.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Sent {
     id: RequestId,
     to: MemberId,
     errand: Errand,
-    /// How often it was sent, and when last.
+    /// How often the request was sent. `at` is the last time.
     asked: u32,
     at: Boot,
     /// The turn that the site has named.
     turn: Option<RequestId>,
 }
 
-/// A command that a quorum has to carry on with.
+/// A command that must continue through the quorum.
 type FollowUp = (CommandId, Command, Caller);
 
 impl Relay {
-    /// Whether `command` was about a manual ticket. The site that it is about is asked, be it this one.
+    /// Takes `command` if it concerns a manual ticket, and returns whether it did. The site in question gets
+    /// a request, even if it is this one.
     pub(crate) fn accept(
         &mut self,
         cx: &mut Context,
@@ -135,7 +138,7 @@ impl Relay {
         true
     }
 
-    /// Takes a command on, unless too many are under way.
+    /// Starts a command, unless too many are pending.
     pub(crate) fn begin(
         &mut self,
         cx: &mut Context,
@@ -151,7 +154,7 @@ impl Relay {
         Ok(())
     }
 
-    /// Sends the errands of the job's task, with `turn` if that was reserved.
+    /// Sends the requests of the job's task, with `turn` if one was reserved.
     fn go_on(
         &mut self,
         cx: &mut Context,
@@ -169,8 +172,8 @@ impl Relay {
         self.set_timer(cx);
     }
 
-    /// Whoever gave the command no longer waits. A site finishes what it has begun, and a move that may have stopped the old site
-    /// goes on, unless a later command overrules it.
+    /// Drops a command whose client has stopped waiting. A site finishes what it has begun, and a move that
+    /// may have stopped the old site continues, unless a later command overrules it.
     pub(crate) fn abandon(&mut self, command: CommandId) {
         match self.of.get_mut(&command) {
             Some(job)
@@ -182,14 +185,14 @@ impl Relay {
         }
     }
 
-    /// This member is retired, and finishes no command.
+    /// Refuses all pending commands, because this member is retired.
     pub(crate) fn refuse_all(&mut self, cx: &mut Context) {
         for id in core::mem::take(&mut self.of).into_keys() {
             cx.out.answer(id, Reply::Refused(CommandRefusal::NotVoting));
         }
     }
 
-    /// Asks again: a site carries the same errand out once.
+    /// Repeats unanswered requests. A site carries each out only once.
     pub(crate) fn run(&mut self, cx: &mut Context, now: Now) {
         let pause = cx.asks_again();
         let mut lost = Vec::new();
@@ -217,7 +220,8 @@ impl Relay {
         }
     }
 
-    /// The site is ready for an errand. If it was before, another errand has come since, and this one may have been done.
+    /// Handles a site's turn for a request. If the site had named another turn before, a later request has
+    /// intervened, and this one may or may not have been carried out.
     pub(crate) fn on_turn(
         &mut self,
         cx: &mut Context,
@@ -246,7 +250,7 @@ impl Relay {
         debug_assert!(follow_up.is_none(), "only a revoke that every site has confirmed goes on");
     }
 
-    /// An errand has its result.
+    /// Handles the result of a request.
     pub(crate) fn on_entrusted(
         &mut self,
         cx: &mut Context,
@@ -269,7 +273,7 @@ impl Relay {
                 if site != *to && why != CommandRefusal::Unreachable(site) => {}
             (Task::Offer { .. }, Reply::Done(_)) => {}
             (&mut Task::Release { from, to, turn }, Reply::Done(_)) => {
-                // The new site may not have heard from the old one yet.
+                // The new site may not have received the old site's release yet.
                 cx.announce(&Key::Claim(job.ticket.clone(), from));
                 (job.task, reserved) =
                     (Task::One(to, Errand::Take), Some(turn).filter(|_| !planted!(MoveBeatsRevoke)));
@@ -295,7 +299,7 @@ impl Relay {
         None
     }
 
-    /// Takes out the job that has this errand; gives the errand's place in it, too.
+    /// Removes the job that has this request, and returns it with the request's index.
     fn take(&mut self, to: MemberId, id: RequestId) -> Option<(CommandId, Job, usize)> {
         let place = |job: &Job| job.open.iter().position(|sent| (sent.id, sent.to) == (id, to));
         let (command, place) = self.of.iter().find_map(|(command, job)| Some((*command, place(job)?)))?;
@@ -322,8 +326,8 @@ impl Task {
     }
 }
 
-/// The result of a revoke once every site has answered or was given up on. None yet if a grant from before the ticket was manual
-/// still stands: it would count again as soon as `manual` is removed.
+/// The result of a revoke once every site has answered or timed out. `None` while a grant from before the
+/// ticket was manual still stands, since that would count again as soon as `manual` is removed.
 fn revoked(
     cx: &Context,
     ticket: &TicketName,

@@ -1,4 +1,5 @@
-//! A site and one of its manual tickets: administrators grant and revoke it at the site itself, which asks the other sites first.
+//! The state machine of one manual ticket at a site. A grant or revoke goes to the site itself, which asks
+//! the other sites before it starts.
 
 use sitegate_mutant::planted;
 use sitegate_types::{Arming, Boot, Deadline, Now, Span};
@@ -25,14 +26,16 @@ use crate::settings::Twice;
 use crate::timer::Soonest;
 use crate::value::Claim;
 
-/// The fence daemon knows deadlines only: this is none.
+/// The fence daemon needs a deadline, so a manual ticket gets one that never comes.
 const FOR_GOOD: Span = Span::from_secs(10 * 365 * 86_400);
 
-/// This site while it looks at one manual ticket. What it keeps about that ticket is handed along, and it reaches no other.
+/// This site's logic for one manual ticket. The ticket's local state is passed in, and no other ticket's is
+/// reachable.
 pub(crate) struct ManualSite<'a> {
     pub(crate) cx: &'a mut Context,
     pub(crate) proposer: &'a mut Proposer,
-    /// Whether the fence daemon answers: without it nothing is taken, and nothing is known to have stopped.
+    /// Whether the fence daemon is connected. Without it, nothing is taken, and nothing is known to have
+    /// stopped.
     pub(crate) fence_up: bool,
 }
 
@@ -44,7 +47,7 @@ impl ManualSite<'_> {
             .filter(|_| !self.cx.lacks_settings())
     }
 
-    /// Does whatever is to be done about the ticket now, and says when to look at it next. Idempotent.
+    /// Takes every action that is due for the ticket, and returns its next wake-up. Idempotent.
     pub(crate) fn step(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Soonest {
         let mut soonest = Soonest::default();
         let me = self.cx.me();
@@ -81,7 +84,8 @@ impl ManualSite<'_> {
         soonest
     }
 
-    /// Claims the ticket again if this site has outlasted a later holder or an attestation, or if the claim is that of a forgotten life.
+    /// Claims the ticket again if this site has outlasted a later holder or an attestation, or if the claim
+    /// was made by a life whose state is lost.
     fn reaffirm(&mut self, ticket: &TicketName, token: Token) {
         let (claim, own) = (Claim { token, held: true }, claims::own_ballot(self.cx, ticket));
         let claims = self.cx.settings.sites().filter_map(|site| self.cx.claim(ticket, site));
@@ -96,7 +100,7 @@ impl ManualSite<'_> {
         }
     }
 
-    /// It is ill: it is started again here.
+    /// Schedules a restart here after a failed health check.
     pub(crate) fn on_unhealthy(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
         if local.manual.stage == ManualStage::Held(token) {
             self.cx.note(Note::Unhealthy(ticket.clone(), token));
@@ -105,7 +109,7 @@ impl ManualSite<'_> {
         }
     }
 
-    /// Nobody else takes what does not start here.
+    /// Restarts the service here when that is due. A manual ticket never fails over.
     fn start_again(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
         let (ManualStage::Held(token), Some(at)) = (&local.manual.stage, local.manual.again) else { return };
         if now.boot < at {
@@ -116,7 +120,7 @@ impl ManualSite<'_> {
         (local.manual.stage, local.manual.again) = (ManualStage::Restarting(*token), None);
     }
 
-    /// Takes up what an earlier process of this site held, or has it fenced.
+    /// Resumes a ticket that an earlier process of this site held, or fences it.
     fn step_idle(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
         local.manual.is_evicted &= self.cx.claimants(ticket).next().is_none();
         if !self.fence_up {
@@ -125,7 +129,7 @@ impl ManualSite<'_> {
         let claim = self.cx.claim(ticket, self.cx.me()).filter(|claim| claim.held).map(|claim| claim.token);
         let (armed, fencing) = local.report.take().map_or((None, None), |report| {
             let FenceReport { armed, fencing, .. } = *report;
-            // It may have ended since.
+            // A receipt may have arrived since the report.
             let open = |token: &Token| local.receipt < Some(*token);
             (armed.map(|(token, _)| token).filter(open), fencing.filter(open))
         });
@@ -139,19 +143,19 @@ impl ManualSite<'_> {
             self.cx.note(Note::Resumed(ticket.clone(), token));
             self.arm(now, ticket, local, token);
         } else if armed.is_none() && lost_hosts::is_predecessors_claim(self.cx, ticket) {
-            // A fence here would prove nothing about the host that has made the claim.
+            // A fence here would prove nothing about the host that made the claim.
         } else if let Some(token) = armed.or(claim).filter(|token| local.receipt < Some(*token)) {
             self.fence(ticket, local, token, FenceReason::Unknown, again);
         } else if claim.is_some() && !again {
             self.disclaim(now, ticket);
         } else if again {
-            // This machine has restarted: meanwhile somebody may have granted it to another site.
+            // This host has rebooted, and the ticket may have been granted to another site meanwhile.
             local.manual.stage = self.asking(now, false);
             soonest.boot(now.boot);
         }
     }
 
-    /// The fence daemon says how the ticket stands there.
+    /// Reconciles the ticket's state with the fence daemon's report after a new connection.
     pub(crate) fn reconcile(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
         let report = local.report.take();
         local.receipt = local.receipt.max(report.as_ref().and_then(|r| r.receipt));
@@ -189,7 +193,7 @@ impl ManualSite<'_> {
         }
     }
 
-    /// What the fence daemon says of a manual ticket.
+    /// Handles a fence event for a manual ticket.
     pub(crate) fn on_fence(&mut self, now: Now, ticket: &TicketName, local: &mut Local, event: &FenceEvent) {
         match (event, &local.manual.stage) {
             (FenceEvent::Armed(armed) | FenceEvent::Ready(armed), ManualStage::Arming(arming))
@@ -202,7 +206,7 @@ impl ManualSite<'_> {
                 }
                 local.manual.stage = ManualStage::Held(token);
                 self.answer_callers(local, &Reply::Done(Done::Held(self.cx.me(), token)));
-                // Taken up after a restart: another site may have been given it, and have said so before.
+                // If the ticket was resumed after a restart, another site's claim may have arrived earlier.
                 self.cx.drive_soon(now, ticket);
             }
             (FenceEvent::ArmRefused(_, token), ManualStage::Arming(arming)) if token == arming => {
@@ -246,7 +250,7 @@ impl ManualSite<'_> {
         }
     }
 
-    /// Claims the ticket under a token above all that this site has heard of.
+    /// Claims the ticket under a token above all that this site knows.
     fn claim_anew(&mut self, ticket: &TicketName, local: &Local) -> Token {
         let told = if let ManualStage::Asking { last, .. } = local.manual.stage { last } else { Token(0) };
         let ballot = claims::next_ballot(self.cx, ticket, told.max(local.receipt.unwrap_or_default()));
@@ -279,7 +283,7 @@ impl ManualSite<'_> {
         local.manual.stage = ManualStage::Fencing(token, again);
     }
 
-    /// Nothing runs any more.
+    /// Handles the end of a fence. With `again`, the site keeps its claim and takes the ticket back.
     fn on_fenced(&mut self, now: Now, ticket: &TicketName, local: &mut Local, again: bool) {
         local.manual.stage = ManualStage::Idle;
         if !again {
@@ -290,7 +294,7 @@ impl ManualSite<'_> {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// Says that this site does not hold it any more.
+    /// Withdraws this site's claim, if it has proof that the ticket has stopped.
     fn disclaim(&mut self, now: Now, ticket: &TicketName) {
         let has_proof =
             !lost_hosts::is_predecessors_claim(self.cx, ticket) && !self.cx.settings.plans(ticket).is_void;
@@ -320,7 +324,7 @@ impl ManualSite<'_> {
 
     // Commands, and the question whether another site holds the ticket.
 
-    /// An administrator wants something of this site. The same errand may come again.
+    /// Handles a relayed command, which may be a repeat.
     pub(crate) fn on_entrust(
         &mut self,
         now: Now,
@@ -356,7 +360,7 @@ impl ManualSite<'_> {
         }
     }
 
-    /// Takes the ticket, after the others have been asked, or without.
+    /// Takes the ticket, after asking the other sites unless the grant is forced (`unasked`).
     fn grant(&mut self, now: Now, ticket: &TicketName, local: &mut Local, caller: Requester, unasked: bool) {
         let me = self.cx.me();
         let refusal = self.refusal(now, ticket, local);
@@ -392,13 +396,13 @@ impl ManualSite<'_> {
             .then(|| CommandRefusal::RunsAlone(ticket.clone(), self.cx.me()))
     }
 
-    /// Why this site would not take it.
+    /// Why this site would not take the ticket.
     fn refusal(&self, now: Now, ticket: &TicketName, local: &Local) -> Option<CommandRefusal> {
         let me = self.cx.me();
         match self.cx.firm_hindrance(now, ticket, self.fence_up, Occasion::Granted) {
             Some(why) => Some(why.of_manual(me)),
             None if local.resting.is_some() => Some(CommandRefusal::Unwilling(me, Refusal::Resting)),
-            // It is being given up as a leased ticket.
+            // The ticket's earlier lease is still being given up.
             None => (local.state != State::Idle).then_some(CommandRefusal::Busy),
         }
     }
@@ -422,12 +426,13 @@ impl ManualSite<'_> {
                 local.manual.stage = ManualStage::Idle;
                 let holder = self.cx.claimants(ticket).find(|(site, _)| *site != me).map(|(site, _)| site);
                 let reply = match self.cx.claim(ticket, me).filter(|claim| claim.held) {
-                    // Lost with this machine, and not taken up again so far.
+                    // The service stopped with this host's reboot, and has not been resumed since.
                     Some(claim) if self.fence_up && self.is_idle(local) => {
                         Reply::Done(Done::Free(Ownership::released(claim.token)))
                     }
                     Some(_) => Reply::Refused(CommandRefusal::Unwilling(me, Refusal::NoFence)),
-                    // Something may run here all the same: a lease from before the ticket was manual, or what a lost disk held.
+                    // The service may still be running here: under a lease from before the ticket was manual,
+                    // or a claim that was lost with the disk.
                     None if !self.fence_up => Reply::Refused(CommandRefusal::Unwilling(me, Refusal::NoFence)),
                     None if !self.is_idle(local) => Reply::Refused(CommandRefusal::Busy),
                     None => Reply::Refused(holder.map_or(CommandRefusal::NotHeld, CommandRefusal::ClaimedBy)),
@@ -441,7 +446,7 @@ impl ManualSite<'_> {
         local.manual.callers.push(caller);
     }
 
-    /// Whether nothing of the ticket runs here: its fence daemon has said so, and nothing has begun since.
+    /// Whether the ticket is stopped here: the fence daemon has reported that, and nothing has begun since.
     fn is_idle(&self, local: &Local) -> bool {
         local.report.is_none() && local.state == State::Idle && local.manual.stage == ManualStage::Idle
     }
@@ -481,7 +486,7 @@ impl ManualSite<'_> {
         if asked.0 > 0 && now.boot < asked.plus(pause) {
             return soonest.boot(asked.plus(pause));
         }
-        // A site that takes up its own again asks for as long as it takes: nobody waits for that.
+        // A site that resumes its own claim keeps asking for as long as it takes, since no client is waiting.
         if !local.manual.callers.is_empty() && now.boot >= since.plus(pause.times(2)) {
             self.stop_asking(now, ticket, local, &CommandRefusal::Unanswered(first));
             return soonest.boot(now.boot.plus(pause));
@@ -500,7 +505,7 @@ impl ManualSite<'_> {
         let other = self.cx.claimants(ticket).find(|(site, _)| *site != me).map(|(site, _)| site);
         let asks = matches!(local.manual.stage, ManualStage::Asking { unasked: false, .. });
         if let Some(other) = other.filter(|_| asks) {
-            // It was granted there meanwhile, by somebody who did not ask.
+            // A forced grant has given the ticket to that site meanwhile.
             self.stop_asking(now, ticket, local, &CommandRefusal::ClaimedBy(other));
             if claims::is_claimed_here(self.cx, ticket) {
                 local.manual.stage = self.asking(now, false);
@@ -522,8 +527,8 @@ impl ManualSite<'_> {
         }
     }
 
-    /// Another site would take the ticket, and asks whether this one holds it. Of two that ask each other the one with the lower number
-    /// goes on.
+    /// Answers another site's question whether this site holds the ticket. If two sites ask each other, the
+    /// one with the lower id proceeds.
     pub(crate) fn on_question(
         &mut self,
         from: MemberId,
@@ -553,7 +558,8 @@ impl ManualSite<'_> {
         self.cx.reply(from, nonce, Body::Settled { ticket: ticket.clone(), id, ownership, intent: None });
     }
 
-    /// Another site has said whether it holds the ticket. It `is_leased` there if that site answered with an intent.
+    /// Handles another site's answer whether it holds the ticket. An answer with an intent shows that the
+    /// ticket `is_leased` there.
     #[expect(clippy::too_many_arguments, reason = "they are the message")]
     pub(crate) fn on_reply(
         &mut self,
@@ -591,7 +597,8 @@ impl ManualSite<'_> {
             None => {
                 open.remove(&from);
             }
-            // Both have held it at once, and this site later: the other gives it up, or people say which.
+            // Both sites hold the ticket, and this one took it later. The other site gives it up, or an
+            // operator decides.
             Some(theirs) if claim > Some(theirs) && !*tentative => return true,
             Some(_) => {
                 self.refuse_callers(local, &CommandRefusal::ClaimedBy(from));

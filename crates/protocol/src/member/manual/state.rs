@@ -1,4 +1,4 @@
-//! What a site keeps about a manual ticket (docs/dev/protocol.md, "Manual tickets").
+//! A site's local state for a manual ticket (docs/dev/protocol.md, "Manual tickets").
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -11,59 +11,59 @@ use crate::ids::{MemberId, Nonce, Token};
 use crate::message::RequestId;
 use crate::view::LocalState;
 
-/// What a site is doing about a manual ticket.
+/// A site's local state for a manual ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Manual {
     pub(crate) stage: ManualStage,
-    /// Its start has failed: when to try again.
+    /// When to restart the service after a failure.
     pub(crate) again: Option<Boot>,
     /// Whether this site has given the ticket up because of a prerequisite or a reload, and no command has followed.
     pub(crate) is_evicted: bool,
-    /// Those who wait for the end of it.
+    /// The relayed commands that wait for the current stage to end.
     pub(crate) callers: Vec<Requester>,
-    /// Whose turn it is to be entrusted with something: another with each errand.
+    /// The current turn, which a relayed command must name. It changes with each command.
     pub(crate) turn: Option<RequestId>,
-    /// What the last one was answered: that may have been lost, and is asked for again.
+    /// The last reply, kept in case it was lost and the request is repeated.
     pub(crate) answered: Option<Box<(MemberId, RequestId, Reply)>>,
 }
 
-/// Who has passed a command on, in which process, and of which request.
+/// The member that relayed a command, the nonce of its process, and the request's id.
 pub(crate) type Requester = (MemberId, Nonce, RequestId);
 
-/// How far it has come.
+/// The stage that a site has reached with a manual ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum ManualStage {
-    /// It has nothing to do.
+    /// The site does not hold the ticket.
     #[default]
     Idle,
-    /// The other sites are asked whether they hold it, and then the check before acquiring.
+    /// The site asks the other sites whether they hold the ticket, and then runs the `before-acquire` check.
     Asking {
         id: RequestId,
-        /// Whether it takes the ticket whoever else holds it: then nobody is asked.
+        /// Whether the grant is forced, so that no site is asked.
         unasked: bool,
-        /// Who has not said that it does not.
+        /// The sites that have not yet confirmed that they do not hold the ticket.
         open: BTreeSet<MemberId>,
-        /// The newest tenure that they have told of.
+        /// The newest token in their answers.
         last: Token,
         since: Boot,
         asked: Boot,
         /// Whether the site has claimed the ticket for this question. It withdraws that claim unless it takes the ticket.
         tentative: bool,
     },
-    /// It has taken it, and its fence daemon is not armed yet.
+    /// The site has taken the ticket, but its fence daemon is not armed yet.
     Arming(Token),
-    /// It holds it.
+    /// The site holds the ticket.
     Held(Token),
-    /// It holds it, and the stop hook runs, since the start has failed.
+    /// The site holds the ticket, and is stopping the service for a restart.
     Restarting(Token),
-    /// It gives it up, and the stop hook runs.
+    /// The site is giving the ticket up, and the stop hook is running.
     Stopping(Token),
-    /// The fence plan runs. Whether the site takes it again afterwards.
+    /// The fence plan is running. The flag is set if the site takes the ticket again afterwards.
     Fencing(Token, bool),
 }
 
 impl ManualStage {
-    /// As views show it, and the tenure that it is about.
+    /// The stage as views show it, with its token.
     pub(crate) const fn shown(&self) -> (LocalState, Option<Token>) {
         match self {
             Self::Idle => (LocalState::Idle, None),

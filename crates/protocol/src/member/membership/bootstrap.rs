@@ -30,7 +30,8 @@ pub(crate) fn begin(cx: &mut Context, now: Now) {
 pub(crate) fn ask(cx: &mut Context, now: Now) {
     let Standing::Bootstrapping(bootstrap) = &cx.standing else { return };
     let Bootstrap { ask, confirmed } = bootstrap.clone();
-    // Who has confirmed the list may have been born since, and somebody else have gone for good.
+    // Ask even those that have confirmed the list: they may have bootstrapped since, while another member has
+    // gone for good.
     for other in Arc::clone(&cx.settings).others() {
         if planted!(ConfirmedNotAskedAgain) && confirmed.contains(&other) {
             continue;
@@ -40,7 +41,8 @@ pub(crate) fn ask(cx: &mut Context, now: Now) {
     cx.timers.set_boot(Timer::Standing, now.boot.plus(cx.settings.timing.retry()));
 }
 
-/// Another identity under a name replaces the one before, if its process is certain to run now.
+/// Records the sender's identity. It replaces an earlier one under that name only if the frame proves that
+/// its process is running now.
 pub(crate) fn meet(cx: &mut Context, now: Now, header: &Header) {
     let fresh = header.to == Some(cx.life.nonce);
     let known = cx.memory.durable().met.get(&header.from);
@@ -49,7 +51,7 @@ pub(crate) fn meet(cx: &mut Context, now: Now, header: &Header) {
         return;
     }
     cx.write(Record::Met(header.from, header.identity));
-    // Another identity, another life: incarnations count from 1 again.
+    // A new identity's incarnations start over from 1.
     if let Some(peer) = cx.peers.get_mut(header.from) {
         (peer.life, peer.told) = (None, None);
     }
@@ -88,7 +90,7 @@ pub(crate) fn confirm_list(
     (bootstrap.confirmed.len() == needed).then_some(Identities { epoch: Epoch(0), of: all })
 }
 
-/// A new formation knows nothing of the leases of the one that it replaces, so it must not begin while those run.
+/// Whether bootstrap must wait for the leases of an earlier formation, of which the new one knows nothing.
 pub(crate) fn is_delayed(
     cx: &Context,
     tickets: &Locals,

@@ -13,19 +13,19 @@ use crate::membership::{MemberStatus, MembershipPhase};
 use crate::message::{Body, Sureness};
 use crate::timer::Timer;
 
-/// How far this process has come in this epoch.
+/// This process's progress with the current epoch's carry-over.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum CarryOver {
     /// There is nothing to carry over, or this member does not vote.
     #[default]
     Idle,
-    /// The other voters send their registers, as to a member that recovers.
+    /// The other voters are sending their registers, as for a recovery.
     Copying(Box<Recovery>),
     Done,
 }
 
 impl CarryOver {
-    /// Begins if this member has to.
+    /// Begins a carry-over if this member needs one.
     pub(crate) fn begin(cx: &mut Context, now: Now) -> Self {
         let is_due = cx.settings.membership.as_ref().is_some_and(|membership| !membership.is_settled());
         if !is_due || !cx.votes() || cx.settings.status(cx.me()) != MemberStatus::Voter {
@@ -35,7 +35,7 @@ impl CarryOver {
         Self::Copying(Box::new(Recovery::new(now)))
     }
 
-    /// Asks the voters that have not sent everything.
+    /// Asks the voters that have not sent all of their registers.
     pub(crate) fn ask(&mut self, cx: &mut Context, now: Now) {
         let Self::Copying(copies) = self else { return };
         copies.forget_outlived(&cx.peers);
@@ -45,12 +45,13 @@ impl CarryOver {
         cx.timers.set_boot(Timer::CarryOver, now.boot.plus(cx.settings.timing.retry()));
     }
 
-    /// Adopts the newest values once enough voters have sent theirs, and guards every lease in full. True if it did so now.
+    /// Adopts the newest values once enough voters have sent theirs, and guards every lease in full. Returns
+    /// whether it did so in this call.
     pub(crate) fn try_finish(&mut self, cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
         let Self::Copying(copies) = self else { return false };
         let needed = match cx.settings.membership.as_ref().map(|membership| &membership.phase) {
             _ if planted!(CarriedFromFewer) => cx.settings.majority() - 1,
-            // No majority of the survivors is known to have everything.
+            // No majority of the survivors is known to have every chosen value.
             Some(MembershipPhase::AfterRecovery) => cx.settings.n(),
             _ => cx.settings.majority(),
         };

@@ -20,15 +20,15 @@ use crate::membership::{MemberRequest, MemberStatus, Membership, MembershipPhase
 use crate::settings::SLICE;
 use crate::timer::Timer;
 
-/// Commands about the members that wait here at a time.
+/// How many commands that change the members may be pending here.
 const REQUESTS_MAX: usize = 64;
 
-/// The commands about the members that were given here, and this member's part in finishing any change.
+/// This member's pending commands that change the members, and its part in finishing any change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Changes {
     requests: BTreeMap<CommandId, Request>,
     pub(crate) survey: Survey,
-    /// What this member's round about the members proposes.
+    /// The membership that this member's round proposes.
     proposal: Option<Arc<Membership>>,
     /// Since when the next step has been possible.
     possible_since: Option<Boot>,
@@ -36,7 +36,7 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    /// Takes a command on, or refuses it at once.
+    /// Accepts a command, or refuses it at once.
     pub(crate) fn accept(
         &mut self,
         cx: &mut Context,
@@ -58,7 +58,7 @@ impl Changes {
         }
     }
 
-    /// Reports and proposals hold for one epoch only.
+    /// Discards the reports and the proposal, which are valid for one epoch only.
     pub(crate) fn begin_epoch(&mut self, cx: &mut Context, now: Now) {
         *self = Self { requests: core::mem::take(&mut self.requests), ..Self::default() };
         if cx.settings.membership.is_some() || !self.requests.is_empty() {
@@ -70,7 +70,8 @@ impl Changes {
         self.proposal.clone()
     }
 
-    /// Does whatever is to be done now. Returns the survivors' membership once a recovery is due: no quorum can choose that.
+    /// Takes every action that is due. Returns the survivors' membership once a recovery is due, since no
+    /// quorum can choose that.
     pub(crate) fn drive(
         &mut self,
         cx: &mut Context,
@@ -90,7 +91,7 @@ impl Changes {
             cx.settings.membership.clone().filter(|membership| cx.votes() && !next::is_final(membership));
         let later_step =
             unfinished.as_ref().and_then(|membership| self.later_step(cx, proposer, now, membership));
-        // A round that has waited long for its promises proposes what is right by then, if anything.
+        // A round that has waited long for its promises proposes the step that is due by then, if any.
         self.proposal = first_step.or(later_step).map(Arc::new);
         if self.proposal.is_some() {
             proposer.begin(cx, now, &Key::Identities, 0, Aim::Members);
@@ -99,7 +100,8 @@ impl Changes {
             self.survey = Survey::default();
             return None;
         }
-        // A wrong address must cost nothing, and a report walks through all registers.
+        // Do not survey while a new member is unreachable: a wrong address must cost nothing, and each report
+        // scans all registers.
         if !self.requests.values().all(Request::is_recorded)
             || !matches!(self.obstacle, Some(Obstacle::NotSeen(_)))
         {

@@ -1,4 +1,5 @@
-//! Identities: who is one of us, and how somebody with a new identity comes back (docs/dev/protocol.md, "Identities").
+//! Identities: detecting unknown ones, and readmitting a member under a new one
+//! (docs/dev/protocol.md, "Identities").
 
 use alloc::vec::Vec;
 
@@ -20,16 +21,16 @@ use crate::note::Note;
 use crate::timer::Timer;
 use crate::value::Value;
 
-/// How often a quarantined member shows itself.
+/// How often a quarantined member announces itself.
 const ANNOUNCE_EVERY: Span = Span::from_secs(1);
 
-/// An unknown identity that has missed so many of its announcements may have gone.
+/// An unknown identity that has missed this many announcements may have gone.
 const ANNOUNCEMENTS_MISSED_MAX: u64 = 5;
 
-/// A member that was not heard for so many heartbeats may be dead.
+/// A member that has missed this many heartbeats may be dead.
 const BEATS_MISSED_MAX: u64 = 3;
 
-/// What a command that readmits a member has looked at: later events do not change what it asks for.
+/// The identities that a readmission was given for. Later events do not change them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Readmission {
     pub(crate) member: MemberId,
@@ -37,7 +38,7 @@ pub(crate) struct Readmission {
     pub(crate) replaces: Identity,
 }
 
-/// Somebody under the name of a member, with an identity that is not the formation's.
+/// Handles a frame from a known member's name with an unknown identity.
 pub(crate) fn on_unknown(cx: &mut Context, now: Now, header: &Header) {
     let Some(peer) = cx.peers.get_mut(header.from) else { return };
     match &mut peer.unknown {
@@ -60,7 +61,7 @@ pub(crate) fn tell_epoch(cx: &mut Context, to: MemberId, nonce: Nonce) {
     } else {
         cx.memory.chosen_at(&Key::Identities)
     };
-    // Its own vote may be for a ballot that only confirms them, and is not chosen yet.
+    // This member's own vote may be for a ballot that only confirms the identities, and is not chosen yet.
     let ballot = accepted
         .filter(|a| known == Some(a.ballot) && a.value.identities() == Some(&identities))
         .map(|a| a.ballot);
@@ -72,7 +73,8 @@ pub(crate) fn tell_epoch(cx: &mut Context, to: MemberId, nonce: Nonce) {
     cx.reply(to, nonce, body);
 }
 
-/// Others live in a formation that this member is not in. That is no news if they `expect` it.
+/// Quarantines this member, whose identity the formation does not have. That is not logged if the formation
+/// is known to `expect` a new member.
 pub(crate) fn quarantine(cx: &mut Context, now: Now, expect: bool) {
     if cx.standing != Standing::Quarantined {
         cx.standing = Standing::Quarantined;
@@ -83,17 +85,17 @@ pub(crate) fn quarantine(cx: &mut Context, now: Now, expect: bool) {
     }
 }
 
-/// A quarantined member shows its identity, so that it can be readmitted.
+/// Announces a quarantined member's identity, so that it can be readmitted.
 pub(crate) fn announce(cx: &mut Context, now: Now) {
     let ask = cx.request_id();
     cx.send_to_others(&Body::Meet { ask });
     cx.timers.set_boot(Timer::Standing, now.boot.plus(ANNOUNCE_EVERY));
 }
 
-/// What readmitting `member` would mean now.
+/// The readmission that a command for `member` would perform now.
 ///
 /// # Errors
-/// Why it cannot be: no new identity is announced under its name, or the identity that would be replaced is or may be alive.
+/// If no new identity is announced under that name, or the old one is or may be alive.
 pub(crate) fn readmission_of(
     cx: &Context,
     now: Now,
@@ -112,7 +114,7 @@ pub(crate) fn readmission_of(
 /// The new identity that is announced under the name of `member`.
 ///
 /// # Errors
-/// There is none, or the identity that it would replace is alive.
+/// If there is none, or the identity that it would replace is alive.
 pub(crate) fn newcomer(cx: &Context, now: Now, member: MemberId) -> Result<Identity, CommandRefusal> {
     let none = || CommandRefusal::NotQuarantined(member);
     let peer = cx.peers.get(member).ok_or_else(none)?;
@@ -125,13 +127,13 @@ pub(crate) fn newcomer(cx: &Context, now: Now, member: MemberId) -> Result<Ident
     Ok(unknown.identity)
 }
 
-/// Whether `readmission` is carried out, by whomever.
+/// Whether `readmission` has taken effect, through any member's command.
 pub(crate) fn is_readmitted(cx: &Context, readmission: &Readmission) -> bool {
     let formation = cx.memory.own().formation.as_ref();
     formation.is_some_and(|f| f.of.get(&readmission.member) == Some(&readmission.identity))
 }
 
-/// Whom `value` replaces: they have no say in it, whoever asked for it.
+/// The members whose identities `value` replaces. Their votes do not count for it.
 pub(crate) fn replaced_by(cx: &Context, value: &Value) -> Vec<MemberId> {
     match (value.identities(), &cx.memory.own().formation) {
         (Some(next), Some(ours)) => changed(ours, next).collect(),
@@ -139,12 +141,12 @@ pub(crate) fn replaced_by(cx: &Context, value: &Value) -> Vec<MemberId> {
     }
 }
 
-/// From here on this member speaks in the new epoch, once that is durable; one that is `readmitted` begins a new life.
+/// Enters a new epoch, which frames carry once it is durable. A `readmitted` member also begins a new life.
 pub(crate) fn enter_epoch(cx: &mut Context, identities: &Identities, readmitted: bool) {
     cx.out.begin_epoch();
     cx.memory.header_changed(planted!(EpochBeforeCommit));
     if readmitted {
-        // Above every life of the name's earlier identity: registers and leases still speak of those.
+        // Go above every life of the earlier identity, which registers and leases may still name.
         cx.life.incarnation = cx.life.incarnation.max(identities.epoch.first_incarnation());
         let (me, life) = (cx.me(), cx.life);
         if let Some(peer) = cx.peers.get_mut(me) {
@@ -162,7 +164,7 @@ pub(crate) fn enter_epoch(cx: &mut Context, identities: &Identities, readmitted:
     cx.note(Note::EpochChanged(identities.epoch));
 }
 
-/// Who has another identity in `next`, or is new there.
+/// The members that have another identity in `next`, or are new there.
 pub(crate) fn changed<'a>(
     before: &'a Identities,
     next: &'a Identities,

@@ -8,7 +8,8 @@ use crate::key::Key;
 use crate::member::context::Context;
 use crate::value::{Value, Wanted};
 
-/// The registers of `ticket` with the ballots of their values, if all of these are chosen and mean the same as no value.
+/// The registers of `ticket` with the ballots of their values, if all of those values are chosen and
+/// equivalent to no value.
 pub(crate) fn final_values(cx: &Context, ticket: &TicketName) -> Option<Vec<(Key, Ballot)>> {
     let retired = cx.settings.membership.iter().flat_map(|membership| membership.retired.keys().copied());
     let of_site = |site| [Key::Attributes(ticket.clone(), site), Key::Claim(ticket.clone(), site)];

@@ -1,4 +1,5 @@
-//! A member that may have forgotten looks for witnesses before it votes (docs/dev/protocol.md, "Recovery").
+//! Recovery: a member whose disk may have lost writes fetches its peers' registers before it votes
+//! (docs/dev/protocol.md, "Recovery"). A peer that supplies them is a *witness*.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -30,8 +31,8 @@ pub(crate) fn begin(cx: &mut Context, now: Now) {
     cx.timers.set_boot(Timer::Standing, now.boot);
 }
 
-/// Asks everybody who has not told everything for certain; trusts the disk when nobody answers for too long.
-/// True if the member may vote from here on.
+/// Asks every peer that has not sent its complete state, and trusts the own disk if too few answer in time.
+/// Returns whether the member may now vote.
 #[must_use]
 pub(crate) fn ask(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     let wait = cx.settings.timing.recovery_wait.max(cx.longest_guard());
@@ -49,13 +50,13 @@ pub(crate) fn ask(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     for (id, after) in questions {
         cx.send(id, Body::RecoverAsk { after });
     }
-    // A page on its way is given the time of a few round trips before it is asked for again.
+    // A page in transit gets a few round trips before it is requested again.
     cx.timers.set_boot(Timer::Standing, now.boot.plus(cx.settings.timing.retry().times(2)));
     // A sole voter has nobody to wait for.
     cx.settings.n() == 1 && try_finish(cx, acceptor, now)
 }
 
-/// True if the member may vote from here on.
+/// Finishes the recovery if enough peers have answered. Returns whether the member may now vote.
 #[must_use]
 pub(crate) fn try_finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     let Standing::Recovering(recovery) = &cx.standing else { return false };
@@ -79,10 +80,11 @@ pub(crate) fn try_finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) ->
     false
 }
 
-/// Adopts the most that anybody knows, and contradicts nothing that this member may have said.
-/// True if the member may vote from here on.
+/// Adopts the newest values that any peer has, and raises the promises above all that this member may have
+/// given. Returns whether the member may now vote.
 ///
-/// One that `trusts` its disk assumes that its earlier life has ended. So the guards that began with this one cover all that it knew.
+/// A member that `trusts` its disk assumes that its earlier life has ended. So the guards that began with
+/// this process cover every lease on that disk.
 #[must_use]
 fn finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now, trusts: bool) -> bool {
     let Standing::Recovering(recovery) = core::mem::replace(&mut cx.standing, Standing::Quarantined) else {
@@ -109,7 +111,7 @@ fn finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now, trusts: bool) -> 
     true
 }
 
-/// True if the member may vote from here on.
+/// Ends a readmitted member's wait if the longest lease has passed. Returns whether the member may now vote.
 #[must_use]
 pub(crate) fn finish_settling(cx: &mut Context, now: Now, since: Now) -> bool {
     let guard = Guard::after(since, cx.longest_guard());
@@ -121,21 +123,21 @@ pub(crate) fn finish_settling(cx: &mut Context, now: Now, since: Now) -> bool {
     false
 }
 
-/// Others remember more of this member than it does itself: it writes that down and starts again.
+/// Handles evidence that peers have seen a later state of this member: records that, and restarts.
 pub(crate) fn on_rolled_back(cx: &mut Context, incarnation: Incarnation, lsn: Lsn) {
     if cx.is_over() {
         return;
     }
     let recovers = match cx.standing {
         Standing::Recovering(_) => cx.memory.own().duty != Duty::Look,
-        // It will, as soon as it has heard of the formation.
+        // The member will recover as soon as it learns of the formation.
         Standing::Bootstrapping(_) => cx.memory.own().duty == Duty::Recover,
         _ => false,
     };
     let recovered = cx.is_recovered && !planted!(RecoversTwice);
     if (recovers || recovered) && incarnation < cx.life.incarnation {
-        // Witnesses have told it of its earlier lives, or will, as it does not trust its disk: the sender only counts more
-        // commits of it.
+        // The member has recovered its earlier lives' state, or will, since it does not trust its disk. Only
+        // its commit count is behind the sender's.
         return cx.write_own(|own| {
             own.lsn_base = own.lsn_base.max(lsn.0);
             if own.duty == Duty::Doubt {
@@ -146,16 +148,16 @@ pub(crate) fn on_rolled_back(cx: &mut Context, incarnation: Incarnation, lsn: Ls
     restart(cx, incarnation, lsn, Duty::Recover);
 }
 
-/// This machine may have been put back in time.
+/// Restarts because this machine may have been restored from a snapshot.
 pub(crate) fn on_suspicion(cx: &mut Context) {
     let older = cx.memory.own().duty == Duty::Recover;
-    // It goes on counting its commits from where it is: should that be too few, others say so.
+    // The commit count stays as it is. If it is too low, peers reply with `RolledBack`.
     let duty = if older { Duty::Recover } else { Duty::Doubt };
     restart(cx, cx.life.incarnation, Lsn(0), duty);
 }
 
-/// Each set of voters in whose majorities this member may have voted last: today's, those before an unsettled change, and
-/// those of a next epoch that it may have entered and forgotten.
+/// Each set of voters in whose majorities this member may have voted last: the current one, the one before an
+/// unsettled change, and that of a next epoch which it may have entered and lost.
 fn voter_sets(cx: &Context, recovery: &Recovery) -> Vec<BTreeSet<MemberId>> {
     let mut sets = Vec::from([cx.settings.voters().collect()]);
     if let Some(MembershipPhase::CarryingOver { before }) =
@@ -170,7 +172,8 @@ fn voter_sets(cx: &Context, recovery: &Recovery) -> Vec<BTreeSet<MemberId>> {
     sets
 }
 
-/// The registers of which this member's disk has an old value, and no witness any: they were purged, or nothing was ever chosen.
+/// The registers that have an old value on this member's disk, but none at any peer. They were purged, or
+/// nothing was ever chosen.
 fn purged_since(cx: &Context, recovery: &Recovery) -> Vec<Key> {
     let Some(membership) = cx.settings.membership.as_ref().filter(|all| !all.purged.is_empty()) else {
         return Vec::new();
@@ -184,7 +187,8 @@ fn purged_since(cx: &Context, recovery: &Recovery) -> Vec<Key> {
     cx.memory.durable().registers.iter().filter(is_gone).map(|(key, _)| key.clone()).collect()
 }
 
-/// Whether every majority of `voters` has a member among those that have `told` all, and has its newest disk.
+/// Whether every majority of `voters` includes a member that has sent all of its registers and has its newest
+/// disk.
 fn has_witnesses(cx: &Context, voters: &BTreeSet<MemberId>, told: &BTreeMap<MemberId, Sureness>) -> bool {
     let needed = witnesses(voters.len());
     let others = || voters.iter().filter(|id| **id != cx.me()).map(|id| told.get(id).copied());
@@ -192,12 +196,12 @@ fn has_witnesses(cx: &Context, voters: &BTreeSet<MemberId>, told: &BTreeMap<Memb
     let newest =
         others().flatten().filter(|end| *end != Sureness::Amnesic || planted!(AmnesicCounted)).count();
     let own = voters.contains(&cx.me()) && has_newest_disk(cx);
-    // Everybody has been asked, and whatever majority there was has somebody among those with their newest disks.
+    // All voters have answered, and every possible majority includes one that has its newest disk.
     let all_disks = others().all(|end| end.is_some()) && newest + usize::from(own) >= needed;
     all_disks || sure + usize::from(planted!(RecoveryFromFewer)) >= needed
 }
 
-/// Starts again, above `incarnation`, and with `duty`.
+/// Restarts with this `duty`, above `incarnation`.
 fn restart(cx: &mut Context, incarnation: Incarnation, lsn: Lsn, duty: Duty) {
     cx.write_own(|own| {
         own.incarnation = own.incarnation.max(incarnation);
@@ -210,7 +214,7 @@ fn restart(cx: &mut Context, incarnation: Incarnation, lsn: Lsn, duty: Duty) {
     cx.start_again();
 }
 
-/// The asker's life is written down with this step, before the answer leaves.
+/// Replies with a page of registers. The asker's life is committed in the same step, before the reply leaves.
 pub(crate) fn on_ask(cx: &mut Context, from: MemberId, nonce: Nonce, after: Option<Key>) {
     let sureness = match cx.votes() || planted!(UnsureWitness) {
         true => Sureness::Sure,
@@ -232,19 +236,19 @@ pub(crate) fn on_ask(cx: &mut Context, from: MemberId, nonce: Nonce, after: Opti
     cx.reply(from, nonce, Body::RecoverPage { after, registers, last, sureness });
 }
 
-/// Whether everybody else had the opportunity to say that they know more of this member than its disk does.
+/// Whether every other voter has had the chance to report that this member's disk is stale.
 fn has_asked_all(cx: &Context) -> bool {
     let Standing::Recovering(recovery) = &cx.standing else { return false };
     let told = recovery.ended(&cx.peers);
     cx.settings.voters().all(|voter| voter == cx.me() || told.contains_key(&voter))
 }
 
-/// Whether its disk is its newest, as far as anybody has told it.
+/// Whether this member's disk is its newest, as far as any peer has reported.
 fn has_newest_disk(cx: &Context) -> bool {
     matches!(cx.memory.own().duty, Duty::None | Duty::Look | Duty::Doubt)
 }
 
-/// Looks at the standing again when `guard` may be over.
+/// Sets the timer for the end of `guard`.
 fn settle_until(cx: &mut Context, now: Now, guard: Guard) {
     let mut soonest = Soonest::default();
     soonest.guard(guard, now);

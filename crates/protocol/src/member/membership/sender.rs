@@ -1,4 +1,5 @@
-//! The header of a frame: whether its sender is a member of this epoch, in its newest life. Only then do the contents count.
+//! Checks a frame's header. The contents count only if the sender is a member of this epoch, in its newest
+//! life.
 
 use sitegate_mutant::planted;
 use sitegate_types::Now;
@@ -14,13 +15,13 @@ use crate::message::Body;
 use crate::mirror::Mirror;
 use crate::note::Note;
 
-/// How the sender of a frame stands to this member.
+/// How far a frame's sender is trusted.
 pub(crate) enum Sender {
-    /// One of us, in its newest life.
+    /// A member of this epoch, in its newest life.
     Member,
-    /// Only what it says about identities matters.
+    /// Only the sender's messages about identities count.
     Outsider,
-    /// Nothing it says matters.
+    /// None of the sender's messages count.
     Ignored,
 }
 
@@ -43,7 +44,7 @@ pub(crate) fn classify(
             return Sender::Outsider;
         }
         if header.epoch > formation.epoch {
-            // Our header shows that we are behind; the answer brings the news.
+            // Our header shows the sender that we are behind, so it replies with the new epoch.
             cx.reply(header.from, header.life.nonce, Body::Want { keys: alloc::vec::Vec::new() });
             return Sender::Outsider;
         }
@@ -71,11 +72,12 @@ fn classify_life(cx: &mut Context, acceptor: &mut Acceptor, header: &Header) -> 
         life.incarnation < known.incarnation
             || (life.incarnation == known.incarnation && life.nonce != known.nonce)
     });
-    // Others may have told of this life before it speaks itself: what it told of an earlier one stands.
+    // Peers may report this life before its own first frame arrives. The commit count from its earlier life
+    // still applies.
     let forgot = outlived || told.is_some_and(|(of, lsn)| of != life && header.lsn < lsn);
     let hidden = known == Some(life) && planted!(HearsayHidesRollback);
     if forgot && !hidden && !planted!(RollbackNotSeen) {
-        // Before bootstrap it may be another identity, whose lives count from 1.
+        // Before bootstrap the sender may be another identity, whose lives count from 1.
         let met = cx.memory.durable().met.get(&from) == Some(&header.identity);
         if met || cx.memory.own().formation.is_some() {
             let newest = if outlived { known } else { told.map(|(of, _)| of) };
@@ -95,7 +97,7 @@ fn classify_life(cx: &mut Context, acceptor: &mut Acceptor, header: &Header) -> 
     Sender::Member
 }
 
-/// A newer life of `member`: whatever an older one said counts no more.
+/// Records a newer life of `member`, which voids all replies of older ones.
 fn learn_life(cx: &mut Context, acceptor: &mut Acceptor, member: MemberId, life: Life) {
     let me = cx.settings.me;
     if member == me || cx.peers.life_of(member).is_some_and(|known| known >= life) {

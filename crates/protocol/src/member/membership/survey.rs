@@ -1,4 +1,5 @@
-//! Surveys: what the members report that a change of members depends on (docs/dev/membership.md, "Surveys").
+//! Surveys: collecting from each member the state that a change of members depends on
+//! (docs/dev/membership.md, "Surveys").
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -24,7 +25,7 @@ use crate::value::Value;
 /// The latest reports of this epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Survey {
-    /// When the members were asked first, and last.
+    /// When the members were first and last asked.
     asked: Option<(Boot, Boot)>,
     received: BTreeMap<MemberId, ReceivedReport>,
 }
@@ -39,12 +40,13 @@ struct ReceivedReport {
 /// The reports that are recent, and from processes that still run.
 pub(crate) struct Reports<'a> {
     of: BTreeMap<MemberId, &'a Report>,
-    /// Whether every member has answered, or has had the time to.
+    /// Whether every member has answered, or has had time to.
     pub(crate) is_complete: bool,
 }
 
 impl Survey {
-    /// Asks every member, unless that was just done. Those that have missed a value that is to be `purged` learn it first.
+    /// Asks every member, unless that was just done. The values that are to be `purged` are announced first,
+    /// in case a member has missed one.
     pub(crate) fn ask(&mut self, cx: &mut Context, now: Now, purged: &[(Key, Ballot)]) {
         if self.asked.is_none_or(|(_, last)| now.boot.since(last) >= cx.settings.timing.retry()) {
             self.asked = Some((self.asked.map_or(now.boot, |(first, _)| first), now.boot));
@@ -112,7 +114,7 @@ impl Reports<'_> {
         site.map_or(Ok(()), |(site, _)| Err(Obstacle::Unsupported(*site)))
     }
 
-    /// Whether each of `members` has these final values, and so could bring back no earlier one.
+    /// Whether each of `members` has these final values, and so cannot bring back an earlier one.
     pub(crate) fn check_finals(
         &self,
         mut members: impl Iterator<Item = MemberId>,
@@ -125,7 +127,8 @@ impl Reports<'_> {
             .map_or(Ok(()), |id| Err(Obstacle::Silent(id)))
     }
 
-    /// Whether nothing can run at `site`. A majority knows of every lease, and each site of every claim.
+    /// Whether nothing can be running at `site`. A majority knows of every lease, and each site knows of
+    /// every claim.
     pub(crate) fn check_idle(&self, cx: &Context, site: MemberId) -> Result<(), Obstacle> {
         if !cx.settings.is_site(site) || planted!(HolderRetired) {
             return Ok(());

@@ -12,7 +12,8 @@ use crate::member::context::Context;
 use crate::revision::Revision;
 use crate::timer::Timer;
 
-/// Leaves their proposer, and members with lower ids, the time to finish them.
+/// Sets the timer for completing such values. It leaves their proposer, and members with lower ids, time to
+/// finish first.
 pub(crate) fn watch(cx: &mut Context, now: Now) {
     if cx.votes() && !registers(cx).is_empty() {
         let turn = cx.settings.members.keys().filter(|id| **id <= cx.me()).count();
@@ -27,7 +28,8 @@ pub(crate) fn complete(cx: &mut Context, proposer: &mut Proposer, now: Now) {
     watch(cx, now);
 }
 
-/// The registers in which this member has accepted a membership or configuration that nobody may be finishing.
+/// The registers in which this member has accepted a membership or configuration that may have lost its
+/// proposer.
 pub(crate) fn registers(cx: &Context) -> Vec<Key> {
     let accepted = |key| cx.memory.accepted(key).map(|accepted| &accepted.value);
     let members = accepted(&Key::Identities)

@@ -1,4 +1,4 @@
-//! What a recovering member has heard so far from those who may remember more.
+//! The registers that a recovering member has received from its peers so far.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -11,33 +11,33 @@ use crate::member::peers::Peers;
 use crate::message::Sureness;
 use crate::register::Register;
 
-/// A look for witnesses (docs/dev/protocol.md, "Recovery").
+/// The state of a running recovery (docs/dev/protocol.md, "Recovery").
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Recovery {
     pub(crate) since: Now,
     witnesses: BTreeMap<MemberId, Witness>,
 }
 
-/// What one other member has told.
+/// The registers received from one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Witness {
     nonce: Nonce,
     told: BTreeMap<Key, Register>,
-    /// The last key of the page before: the next page is being asked for.
+    /// The last key of the previous page, after which the next page starts.
     after: Option<Key>,
-    /// Whether a page has come since it was last looked at.
+    /// Whether a page has arrived since the last round of requests.
     tells: bool,
     end: Option<Sureness>,
 }
 
-/// What a page leads to.
+/// The result of adding a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PageOutcome {
-    /// It was not the page that was asked for.
+    /// The page was not the requested one.
     Nothing,
     /// The next page follows this key.
     More(Option<Key>),
-    /// This witness has told all.
+    /// The peer has sent all of its registers.
     All,
 }
 
@@ -46,17 +46,18 @@ impl Recovery {
         Self { since, witnesses: BTreeMap::new() }
     }
 
-    /// What a process has told that is over counts no more.
+    /// Discards the pages from processes that have ended.
     pub(crate) fn forget_outlived(&mut self, peers: &Peers) {
         self.witnesses.retain(|id, witness| peers.nonce_of(*id) == Some(witness.nonce));
     }
 
-    /// How many have told all, for certain.
+    /// How many voting peers have sent all of their registers.
     pub(crate) fn sure(&self) -> usize {
         self.witnesses.values().filter(|witness| witness.end == Some(Sureness::Sure)).count()
     }
 
-    /// Whom of `others` to ask now, and for the page after which key. One that tells has been asked for its next page.
+    /// The peers to ask now, each with the key after which its next page starts. A peer that is sending pages
+    /// has already been asked for its next one.
     pub(crate) fn questions(
         &mut self,
         others: impl Iterator<Item = MemberId>,
@@ -75,7 +76,8 @@ impl Recovery {
         questions
     }
 
-    /// Takes in a page of what process `nonce` of `from` knows; `end` says how certain it is, if it is the last.
+    /// Adds a page from process `nonce` of `from`. On the last page, `end` is how far the peer's state can be
+    /// trusted.
     pub(crate) fn told(
         &mut self,
         from: MemberId,
@@ -103,18 +105,19 @@ impl Recovery {
         PageOutcome::All
     }
 
-    /// What those are worth who have told all and are still the process that did.
+    /// The peers that have sent all registers and have not restarted since, each with how far it can be
+    /// trusted.
     pub(crate) fn ended(&self, peers: &Peers) -> BTreeMap<MemberId, Sureness> {
         let current = self.witnesses.iter().filter(|(id, witness)| peers.is_current(**id, witness.nonce));
         current.filter_map(|(id, witness)| Some((*id, witness.end?))).collect()
     }
 
-    /// What was told of one register.
+    /// The peers' copies of one register.
     pub(crate) fn register<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Register> {
         self.witnesses.values().filter_map(|witness| witness.told.get(key))
     }
 
-    /// All that was told.
+    /// All registers received.
     pub(crate) fn registers(&self) -> impl Iterator<Item = (&Key, &Register)> {
         self.witnesses.values().flat_map(|witness| witness.told.iter())
     }

@@ -15,7 +15,7 @@ pub(super) fn is_final(membership: &Membership) -> bool {
     membership.is_settled() && membership.members.values().all(|entry| entry.status == MemberStatus::Voter)
 }
 
-/// The next epoch, or what it waits for.
+/// The next epoch, or the obstacle that it waits for.
 pub(super) fn step(
     cx: &Context,
     now: Now,
@@ -60,7 +60,7 @@ fn admit(
     reports: &Reports<'_>,
     member: MemberId,
 ) -> Result<Membership, Obstacle> {
-    // It has never counted, so any host with its certificate may take its place.
+    // A joining member's votes have never counted, so any host with its certificate may take its place.
     if let Ok(identity) = identity::newcomer(cx, now, member) {
         let mut next = membership.next();
         next.identities.of.insert(member, identity);

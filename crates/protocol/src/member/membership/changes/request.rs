@@ -1,4 +1,4 @@
-//! A command about the members: whether it is done, is refused, or may take its first step.
+//! Decides whether a command that changes the members is done, is refused, or may take its first step.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -22,36 +22,36 @@ use crate::membership::{
 };
 use crate::quorum::majority;
 
-/// A command that is under way.
+/// A pending command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Request {
     asked: MemberRequest,
     caller: Caller,
     given: Now,
-    /// Whether its first step has been seen in force.
+    /// Whether the command's first step has been seen in force.
     recorded: bool,
     /// The registers that a purge deletes next, and how many of its tickets they complete.
     batch: (Vec<(Key, Ballot)>, usize),
 }
 
-/// What to do about a command now.
+/// The next action for a command.
 pub(super) enum Outcome {
-    /// Nothing yet.
+    /// Wait, possibly for this obstacle.
     Waits(Option<Obstacle>),
-    /// Propose its first step.
+    /// Propose the command's first step.
     Propose(Membership),
     /// Enter the survivors' epoch.
     Recover(Membership),
-    /// Tell the caller that the change will be finished even if nobody waits.
+    /// Reply that the change will complete even if the client stops waiting.
     Recorded,
     Ends(Reply),
 }
 
-/// How far a change has come.
+/// The progress of a change.
 enum Progress {
-    /// It has not begun, and this is its first step.
+    /// The change has not begun, and this is its first step.
     Before(Membership),
-    /// It has not begun, and cannot yet.
+    /// The change cannot begin yet.
     Blocked(Obstacle),
     Begun,
     Finished,
@@ -70,7 +70,7 @@ impl Request {
         &self.batch.0
     }
 
-    /// Strikes the tickets of a batch that is done off a purge, and picks the next batch.
+    /// Removes the tickets of a finished batch from a purge, and picks the next batch.
     fn next_batch(&mut self, cx: &Context, now: Now, current: &Membership) {
         let MemberChange::Purge(tickets) = &mut self.asked.change else { return };
         let (batch, count) = &mut self.batch;
@@ -130,7 +130,7 @@ impl Request {
                 let next = Membership { author, reason: Author::shorten(&self.caller.reason), ..next };
                 if is_recovery { Outcome::Recover(next) } else { Outcome::Propose(next) }
             }
-            // An answer may still be on its way.
+            // A report may still be in transit.
             Err(
                 Obstacle::NoQuorum(_) | Obstacle::Silent(_) | Obstacle::Unsupported(_) | Obstacle::Holds(..),
             ) if !reports.is_complete || now.boot.since(self.given.boot) < cx.asks_again() => {
@@ -209,7 +209,7 @@ impl Request {
         Ok(Progress::Before(current.recovering(&dead, highest)))
     }
 
-    /// The members once the change, of which `begun` has the first step, is finished.
+    /// The members at the end of the change whose first step is `begun`.
     fn result(&self, begun: &Membership) -> Arc<Membership> {
         Arc::new(match &self.asked.change {
             MemberChange::Add(profile, _) => match begun.named(&profile.name) {
