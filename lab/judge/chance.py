@@ -16,7 +16,7 @@ TIMEOUTS = (
     re.compile(r"(Command) .* timed out after [\d.]+ seconds"),
     re.compile(r"(TimeoutExpired)\("),
     re.compile(r"\S+ was not (written) steadily within [\d.]+ s"),
-    re.compile(r"\S+ was (down) for [01]\.\d+ needless seconds"),
+    re.compile(r"\S+ was (down) for [\d.]+ needless seconds"),
     re.compile(r"\S+ does not (report) \S+ within [\d.]+ s"),
 )
 # Something that does not stop may be a false receipt, and a row that does not arrive a lost commit.

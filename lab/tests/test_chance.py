@@ -44,6 +44,10 @@ class Chance(unittest.TestCase):
         for reason in ("db was not written steadily within 20.0 s after 31.0 s", "paris does not report service-down within 40.0 s"):
             self.assertFalse(may_repeat(failed(reason, stalled_s=0.1)), reason)
 
+    def test_needless_downtime_is_repeated_only_on_a_stalled_machine(self):
+        reason = "web was down for 5.95 needless seconds at 84.75 s"
+        self.assertEqual([may_repeat(failed(reason, stalled_s=late)) for late in (2.0, 0.1)], [True, False])
+
     def test_a_scene_that_was_never_set_is_repeated(self):
         self.assertTrue(may_repeat(failed("RuntimeError('corosync failed')", "db was never written", tenures=0)))
         self.assertTrue(may_repeat(failed("the set-up: initdb failed", stalled_s=0)))
