@@ -80,7 +80,12 @@ def tune(lab: PostgresLab) -> None:
     create = MANUAL.commands("sitegate create")[0][1].replace(f"/{VERSION}/", f"/{lab.version}/")
     lab.do("$", f"{create} --failover-within {TUNED} --dir tuned")
     for site in SITES:
-        lab.do("$", f"scp tuned/hosts/{site}/fenced.toml root@{site}:/etc/sitegate/ && ssh root@{site} sitegate reload")
+        lab.do("$", f"scp tuned/hosts/{site}/fenced.toml root@{site}:/etc/sitegate/")
+        # A reload cannot change `kill-within`.
+        lab.do("$", f"ssh root@{site} systemctl restart sitegate-fenced")
+    # The holder keeps its plan until it is next fenced.
+    lab.move_to(lab.heal()[1])
+    lab.heal()
     lab.do("$", "scp tuned/formation.toml root@paris:tuned.toml && ssh root@paris sitegate config apply tuned.toml")
     # A lease keeps its length until the ticket moves.
     lab.move_to(lab.heal()[1])
