@@ -83,6 +83,8 @@ def tune(lab: PostgresLab) -> None:
         lab.do("$", f"scp tuned/hosts/{site}/fenced.toml root@{site}:/etc/sitegate/")
         # A reload cannot change `kill-within`.
         lab.do("$", f"ssh root@{site} systemctl restart sitegate-fenced")
+    # The site whose server has died would refuse the move until `check-hold` has passed.
+    lab.do("$", "ssh root@paris sitegate resume db")
     # The holder keeps its plan until it is next fenced.
     lab.move_to(lab.heal()[1])
     lab.heal()
