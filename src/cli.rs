@@ -2,14 +2,12 @@
 
 use std::process::ExitCode;
 
-use clap::CommandFactory;
 use sitegate_api::{Command as Kind, CommandRequest};
 use sitegate_config::MemberName;
 use sitegate_host::errln;
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::terminal::output;
 
 mod args;
 mod attest;
@@ -18,6 +16,7 @@ mod booth;
 mod bundle;
 pub(crate) mod command;
 pub(crate) mod commit;
+mod completions;
 mod config;
 mod create;
 pub(crate) mod dashboard;
@@ -131,11 +130,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Pki(command) => pki::run(command),
         Command::Playground(args) => crate::playground::run(args).await,
         Command::PlaygroundWriter(command) => crate::playground::run_writer(command),
-        Command::Completions { shell } => {
-            let mut script = Vec::new();
-            clap_complete::generate(*shell, &mut Cli::command(), "sitegate", &mut script);
-            output::print(&String::from_utf8_lossy(&script))
-        }
+        Command::Completions { shell } => completions::run(*shell),
         Command::Control(command) => control(command).await,
     }
 }

@@ -105,7 +105,7 @@ class Packages(unittest.TestCase):
         self.assertGreater(len(cases), 50)
         for case, words in cases:
             name = case.replace("__subcmd__", "-").replace("__", "-")
-            if not re.search(r"-help\b|^sitegate-(run-joined|playground-writer|ticket-edit-site)", name):
+            if not re.search(r"-help\b", name):
                 page = self.page(name)
                 self.assertEqual([word for word in words.split() if word.startswith("--") and word not in page], [], name)
 

@@ -181,6 +181,17 @@ fn completions_are_for_the_shell_that_was_named() {
 }
 
 #[test]
+fn completions_offer_no_internal_command() {
+    for shell in ["bash", "zsh", "fish"] {
+        let script = stdout(&sitegate(&["completions", shell]));
+        for internal in ["run-joined", "on-host", "playground-writer", "edit-site"] {
+            assert!(!script.contains(internal), "{shell} offers {internal}");
+        }
+        assert!(script.contains("version") && script.contains("yes-i-have-seen-it-dead"), "{shell}");
+    }
+}
+
+#[test]
 fn the_configuration_of_the_install_guide_is_good() {
     let guide = include_str!("../../docs/install.md");
     let blocks: Vec<&str> =
