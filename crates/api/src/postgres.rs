@@ -71,7 +71,12 @@ impl Server {
         attribute: impl Fn(&str) -> Option<&'a str>,
     ) -> Option<Self> {
         let role = ServerRole::from(attribute(ROLE)?);
-        let in_sync = |mark| if role == ServerRole::Foreign { InSync::No } else { InSync::from(mark) };
+        // The mark is about the site's copy of the cluster, so it means nothing without that copy.
+        let has_no_copy = matches!(role, ServerRole::Foreign | ServerRole::Empty);
+        let in_sync = |mark| match InSync::from(mark) {
+            InSync::Yes | InSync::Forced if has_no_copy => InSync::No,
+            mark => mark,
+        };
         Some(Self {
             site: site.to_owned(),
             in_sync: attribute(IN_SYNC).map(in_sync),
@@ -265,6 +270,9 @@ mod tests {
             text(Mode::Sync, 48 << 20, server("lyon", false, "standby", "no")),
             "paris primary, lyon unreachable (NOT IN SYNC), mode sync, lag 48 MB"
         );
+        for role in ["foreign", "empty"] {
+            assert_eq!(server("lyon", true, role, "yes").in_sync, Some(InSync::No), "{role}");
+        }
         assert_eq!(Server::of("lyon", true, |_| None), None);
     }
 }

@@ -172,7 +172,8 @@ impl<'a> Standby<'a> {
     }
 
     async fn ask(&mut self) -> Result<Receiving> {
-        let session = match self.session.take() {
+        // A session from the time of maintenance has not examined the cluster.
+        let session = match self.session.take().filter(|_| self.memory.examined.is_some()) {
             Some(session) => session,
             None => {
                 let session = self.server.connect().await?;

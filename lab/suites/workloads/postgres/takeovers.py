@@ -61,10 +61,17 @@ def fresh_cluster(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     fresh, real = f"{lab.data}.fresh", f"{lab.data}.real"
     standby.run(*as_postgres(lab, f"initdb --no-sync --locale=C.UTF-8 {fresh}"))
     primary.run("sitegate", "revoke", "db")
-    command(lab, "maintenance", "db", "on", "--site", primary.name)
+    command(lab, "maintenance", "db", "on")
     lab.stop_server(standby)
     standby.run("sh", "-ec", f"mv {lab.data} {real}; mv {fresh} {lab.data}; systemctl start sitegate-postgres")
+    # The agent first connects to the new cluster during the maintenance.
+    standby.run(*as_postgres(lab, f"touch {lab.data}/standby.signal; pg_ctl start -D {lab.etc} --log=/tmp/by-hand.log"))
+    sessions = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'"
+    until("the agent has a session", lambda: lab.sql(standby, sessions) == "2", PATIENCE_S)
+    command(lab, "maintenance", "db", "off", "--site", standby.name)
     lab.expect_problem("postgres-degraded", "holds another cluster")
+    health = lab.tiebreak.out("sitegate", "health", check=False)
+    expect(f"{standby.name} foreign (NOT IN SYNC)" in health, f"the other cluster is not shown as in sync: {health}")
     granted = standby.run("sitegate", "grant", "db", "--site", standby.name, "--timeout=8s", check=False)
     expect(granted.returncode != 0 and lab.mark(primary) == "yes", f"the empty cluster is not promoted: {granted.stdout}")
     command(lab, "maintenance", "db", "off")
