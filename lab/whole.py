@@ -22,12 +22,13 @@ from lab.suite import absolute
 TOOLS = {
     "booth": ('lab/get_booth.sh "$0"', ""),
     "kubernetes": ('lab/get_kubernetes.sh "$0"', ""),
+    "last_release": ('ln -s "$(python3 tests/release --build-only | tail -n 1)" "$0"', ""),
     "pacemaker": ('lab/get_pacemaker.sh "$0"', ""),
     "patroni": ('/usr/bin/python3 -m venv "$0" && "$0/bin/pip" install --quiet "patroni[etcd3,psycopg3]~=4.1"', "bin/patroni"),
     "release": ('RELEASE=3b42b4c python3 tests/release --build-only && ln -s "$PWD"/target/releases/3b42b4c*/target/debug "$0"', ""),
 }
 # The Debian packages that scenarios need, beside those that their suites declare.
-MORE_PACKAGES = "apache2 etcd-server mariadb-server nginx pgbackrest python3-pika python3-venv rabbitmq-server redis-server"
+MORE_PACKAGES = "apache2 etcd-server nginx pgbackrest python3-pika python3-venv rabbitmq-server redis-server"
 
 
 def runs() -> dict[str, tuple[str, str]]:

@@ -14,7 +14,7 @@ from lab.rig.watchdog import TIMEOUT_S
 
 PORT = 9929
 # Of the shipped units.
-NICE = {"sitegated": -10, "sitegate-arbitrator": -10, "sitegate-fenced": -15}
+NICE = {"sitegated": -10, "sitegate-arbitrator": -10, "sitegate-deputy": -10, "sitegate-fenced": -15}
 # By number of members.
 ROLES = {
     3: {"paris": "site", "lyon": "site", "tiebreak": "arbitrator"},

@@ -25,14 +25,15 @@ DISK_MIB = 24
 # With many tickets: the journals alone take 64 MiB.
 LARGE_DISK_MIB = 96
 BOOT_S_MAX = 30
-FROZEN = set()
+# Each frozen machine with a descriptor of its disk, which still works after the machine has reset itself.
+FROZEN = {}
+FITHAW = 0xC0045878
 
 
 def thaw_all():
     """A frozen file system is the one thing that would outlive the lab, and hold on to its loop device."""
     for machine in list(FROZEN):
-        if machine.init:
-            subprocess.run(["fsfreeze", "--unfreeze", machine.disk_seen()], stderr=subprocess.DEVNULL)
+        machine.thaw()
 
 
 class Machine:
@@ -68,7 +69,7 @@ class Machine:
         """With CLOCK_BOOTTIME and CLOCK_MONOTONIC `offsets` away from the lab's, in seconds."""
         for directory in self.volatile:
             shutil.rmtree(directory, ignore_errors=True)
-            directory.mkdir()
+            directory.mkdir(exist_ok=True)
             directory.chmod(0o777)
         (self.directory / "boot_id").write_text(f"{uuid.uuid4()}\n")
         settings = self.directory / "init.json"
@@ -163,12 +164,15 @@ class Machine:
         os.unlink(f"{self.disk_seen()}/filler")
 
     def freeze(self):
-        FROZEN.add(self)
+        FROZEN[self] = os.open(self.disk_seen(), os.O_RDONLY)
         run(["fsfreeze", "--freeze", self.disk_seen()])
 
     def thaw(self):
-        run(["fsfreeze", "--unfreeze", self.disk_seen()])
-        FROZEN.discard(self)
+        disk = FROZEN.pop(self)
+        try:
+            fcntl.ioctl(disk, FITHAW, 0)
+        finally:
+            os.close(disk)
 
     def make_read_only(self):
         """The kernel finds the file system broken, and lets nobody write any more (errors=remount-ro)."""

@@ -6,6 +6,8 @@ import random
 import shlex
 import subprocess
 import time
+import tomllib
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +31,9 @@ class Violation(Exception):
 
 class Desk(MembershipLab):
     system = DrawnFormation
+    formation: DrawnFormation
+    # For a new member, two workstations and a node.
+    spare_nodes = 4
 
     def __init__(self, options: Any, ground: Path, say: Any) -> None:
         super().__init__(options, ground, options.directory, say)
@@ -38,6 +43,8 @@ class Desk(MembershipLab):
         self.began = time.monotonic()
         # By the commands that have succeeded: since when each ticket is to run.
         self.granted: dict[str, float] = {}
+        # Whether the members have changed. The network has room for one change.
+        self.has_changed = False
         self.receipts: set[tuple[str, str, int, float]] = set()
 
     def liking(self, kind: str) -> float:
@@ -52,7 +59,7 @@ class Desk(MembershipLab):
 
     def start(self) -> None:
         self.formation.prepare()
-        for machine in self.machines.values():
+        for machine in (*self.machines.values(), *self.formation.nodes.values()):
             machine.boot(self.offsets())
             self.expect_confined(machine)
             machine.power_off()
@@ -71,6 +78,10 @@ class Desk(MembershipLab):
     def up(self) -> list[str]:
         return [host for host in self.hosts if self.machines[host].init]
 
+    def outdated(self) -> list[str]:
+        """The hosts that run the last release."""
+        return [host for host in self.hosts if self.formation.programs_of(self.machines[host]) != self.options.programs]
+
     def site_names(self) -> list[str]:
         return [host for host in self.hosts if host in self.sites]
 
@@ -78,16 +89,18 @@ class Desk(MembershipLab):
         """Something that is no part of the story. A command that does not return in time has the exit code 124."""
         machine = self.machines[host]
         limit = ["timeout", "--signal=INT", "--preserve-status", f"{interrupt_s:.3f}"] if interrupt_s else ["timeout", within_s]
-        line = [*limit, self.formation.program("sitegate"), *words]
+        line = [*limit, self.formation.programs_of(machine) / "sitegate", *words]
         done: Done = machine.run(*line, timeout=within_s + 10, env={"SITEGATE_CONFIG": str(machine.directory)})
         return done
 
     def type(self, host: str, *words: object, interrupt_s: float = 0) -> Done:
         done = self.ask(host, *words, interrupt_s=interrupt_s)
-        said = " / ".join((done.stderr + done.stdout).strip().splitlines()[-3:])[:400]
-        how = f"Ctrl-C after {interrupt_s:.2f} s, " if interrupt_s else ""
-        self.tell(f"root@{host}# sitegate {shlex.join(map(str, words))}  # {how}exit {done.returncode}: {said}")
+        self.tell_of(f"root@{host}#", words, done, f"Ctrl-C after {interrupt_s:.2f} s, " if interrupt_s else "")
         return done
+
+    def tell_of(self, prompt: str, words: Iterable[object], done: Done, how: str = "") -> None:
+        said = " / ".join((done.stderr + done.stdout).strip().splitlines()[-3:])[:400]
+        self.tell(f"{prompt} sitegate {shlex.join(map(str, words))}  # {how}exit {done.returncode}: {said}")
 
     def attempt(self, host: str, *arguments: str) -> Done:
         return self.type(host, *arguments, "--timeout", "20s")
@@ -99,6 +112,10 @@ class Desk(MembershipLab):
     def ticket(self, host: str, name: str) -> dict[str, Any]:
         return next((ticket for ticket in self.status(host).get("tickets", []) if ticket["ticket"] == name), {})
 
+    def terms(self, name: str) -> dict[str, Any]:
+        """A ticket's own keys in the configuration that is in force."""
+        return dict(tomllib.loads(self.ask(self.hosts[0], "config", "show").stdout).get("ticket", {}).get(name, {}))
+
     def followers(self, name: str) -> set[str]:
         return {other for other, ticket in self.drawn.items() if ticket.terms.get("with") == name}
 
@@ -107,14 +124,16 @@ class Desk(MembershipLab):
     def look(self) -> None:
         """Also boots a host that has reset itself."""
         self.tail.read_on()
-        for host in self.up():
-            machine = self.machines[host]
-            if machine.outer.poll() is not None:
-                self.log("reset", member=host)
-                self.tell(f"# {host} has reset itself")
+        for machine in (machine for host in self.hosts for machine in self.formation.site(host)):
+            if machine.init and machine.outer.poll() is not None:
+                self.log("reset", member=machine.name)
+                self.tell(f"# {machine.name} has reset itself")
                 until("its disk is let go", lambda machine=machine: not machine.loops())
-                machine.mend()
-                machine.boot(self.offsets())
+                self.boot(machine)
+
+    def boot(self, machine: Machine) -> None:
+        machine.mend()
+        machine.boot(self.offsets())
 
     def last_write(self, resource: str) -> Write | None:
         self.look()

@@ -26,13 +26,15 @@ def with_key(table: str, key: str, value: str) -> Edit:
     return edit
 
 
-def put_in_force(desk: Desk, host: str, file: str, edit: Edit, what: str) -> bool:
-    """An edit that is refused is undone."""
+def put_in_force(desk: Desk, host: str, file: str, edit: Edit, what: str, may_forget: bool = False) -> bool:
+    """An edit that is refused is undone. With `may_forget`, the administrator may check the edit and forget the reload."""
     path: Path = desk.machines[host].directory / file
     old = path.read_text()
     path.write_text(edit(old))
     desk.tell(f"root@{host}# $EDITOR {file}  # {what}")
-    if desk.dice.random() < 0.7:
+    if may_forget and desk.dice.random() < 0.4:
+        is_taken = desk.type(host, "check", path.parent).returncode == 0
+    elif desk.dice.random() < 0.7:
         is_taken = desk.type(host, "reload").returncode == 0
     elif is_taken := desk.type(host, "check", path.parent).returncode == 0:
         for daemon in reversed(desk.formation.daemons(host)):
@@ -77,8 +79,8 @@ def edit_formation(desk: Desk) -> None:
         raise Violation(NO_HARM, f"after the edit {what}, {lost[0]} runs nowhere")
 
 
-def apply(desk: Desk, edit: Edit, what: str) -> None:
-    host = desk.dice.choice(desk.hosts)
+def apply(desk: Desk, edit: Edit, what: str, but: str = "") -> None:
+    host = desk.dice.choice([host for host in desk.hosts if host != but])
     file = desk.machines[host].directory / "new.toml"
     file.write_text(edit(desk.ask(host, "config", "show").stdout))
     desk.tell(f"root@{host}# sitegate config show >new.toml && $EDITOR new.toml  # {what}")
@@ -116,29 +118,30 @@ def roll_back(desk: Desk) -> None:
         raise Violation(NO_HARM, f"after a rollback, {lost[0]} runs nowhere")
 
 
+PLAN_EDITS: dict[str, Edit] = {
+    "a shorter reboot level": lambda text: text.replace('"300ms"', '"250ms"'),
+    "a plan that outlasts acquire-after": lambda text: text.replace('"syscall", within = "', '"syscall", within = "9'),
+    "monitor-every": lambda text: text.replace('monitor-every = "500ms"', 'monitor-every = "700ms"'),
+    "a typo": lambda text: text.replace("fence =", "fenc =", 1),
+    "another runtime-dir": lambda text: text.replace('"fenced-run"', '"fenced-run2"'),
+}
+
+
+def draw_plan_edit(desk: Desk, host: str, name: str) -> tuple[str, Edit]:
+    machine, ticket = desk.machines[host], desk.drawn[name]
+    if name != "db" or host in desk.formation.seats or desk.dice.random() >= 0.6:
+        return desk.dice.choice(sorted(PLAN_EDITS.items()))
+    # Whatever has been started under the old steps must still be fenced.
+    resources = [name] if f"={STEP}" in (machine.directory / "fenced.toml").read_text() else [name, STEP]
+    table = resource_toml(machine, name, replace(ticket, resources=resources))
+    ticket.resources = [name]
+    return f"db has the steps {resources}", lambda text: re.sub(r"(?s)\n\[resource\.db\]\n.*?(?=\n\[resource|\Z)", lambda _: table, text)
+
+
 def edit_fenced(desk: Desk) -> None:
     dice, before = desk.dice, desk.settled()
     name = dice.choice(sorted(desk.drawn))
-    ticket = desk.drawn[name]
-    edits: dict[str, Edit] = {
-        "a shorter reboot level": lambda text: text.replace('"300ms"', '"250ms"'),
-        "a plan that outlasts acquire-after": lambda text: text.replace('"syscall", within = "', '"syscall", within = "9'),
-        "monitor-every": lambda text: text.replace('monitor-every = "500ms"', 'monitor-every = "700ms"'),
-        "a typo": lambda text: text.replace("fence =", "fenc =", 1),
-        "another runtime-dir": lambda text: text.replace('"fenced-run"', '"fenced-run2"'),
-    }
     for host in dice.sample(desk.site_names(), dice.randint(1, 2)):
-        machine = desk.machines[host]
-        what, edit = dice.choice(sorted(edits.items()))
-        if name == "db" and host not in desk.formation.seats and dice.random() < 0.6:
-            # Whatever has been started under the old steps must still be fenced.
-            resources = [name] if f"={STEP}" in (machine.directory / "fenced.toml").read_text() else [name, STEP]
-            table = resource_toml(machine, name, replace(ticket, resources=resources))
-            what = f"db has the steps {resources}"
-            desk.drawn[name].resources = [name]
-
-            def edit(text: str, table: str = table) -> str:
-                return re.sub(r"(?s)\n\[resource\.db\]\n.*?(?=\n\[resource|\Z)", lambda _: table, text)
-
+        what, edit = draw_plan_edit(desk, host, name)
         put_in_force(desk, host, "fenced.toml", edit, what)
     kept(desk, before, desk.settled(), (), "an edit of fenced.toml")

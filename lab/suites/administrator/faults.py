@@ -1,70 +1,19 @@
 """One fault at a time, sometimes with a command meanwhile."""
 
-import signal
 import time
 import tomllib
 from collections.abc import Callable
 from typing import Any
 
-from lab.faults.fault import Fault
-from lab.faults.kinds import KINDS
 from lab.suites.administrator import commands, edits
 from lab.suites.administrator.desk import Desk, Picture, Violation
 from lab.suites.administrator.expectation import Facts
 from lab.suites.administrator.judges import NO_HARM, NOTICED_WITHIN_S, TRUE_HEALTH, kept, no_needless_second, watch
+from lab.suites.administrator.troubles import BRIEF, DOWN, OF_HOSTS, OF_NODES, OF_SERVICES, WEIGHTS
 
 LENGTHS_S = (0.5, 2, 8, NOTICED_WITHIN_S + 3)
 # From the ticket to the first write.
 START_S = 2
-
-
-class ServiceDies(Fault):
-    def choose(self) -> None:
-        running = self.lab.picture() or {"db": (self.lab.site_names()[0], 0)}
-        resource = self.chance.choice(sorted(running))
-        self.detail = {"member": running[resource][0], "resource": resource}
-
-    def begin(self) -> None:
-        self.machine.run("sh", "-c", 'kill -9 $(cat "$0".*.pid)', self.machine.writers / self.detail["resource"])
-
-    def heal(self) -> None:
-        pass
-
-
-class StartFails(Fault):
-    def choose(self) -> None:
-        self.detail = {"member": self.chance.choice(self.lab.site_names())}
-
-    def begin(self) -> None:
-        (self.machine.writers / "broken").touch()
-
-    def heal(self) -> None:
-        (self.machine.writers / "broken").unlink(missing_ok=True)
-
-
-class Signal(Fault):
-    """It is started again if that ends it."""
-
-    def choose(self) -> None:
-        member = self.any_member()
-        number = self.chance.choice((signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGUSR1, signal.SIGPIPE))
-        self.detail = {"member": member, "daemon": self.chance.choice(self.lab.formation.daemons(member)), "signal": number.name}
-
-    def begin(self) -> None:
-        self.machine.signal(self.detail["daemon"], signal.Signals[self.detail["signal"]])
-
-    def heal(self) -> None:
-        pass
-
-
-SHARED = "partition partition-in partition-out partition-pair kill-sitegated kill-fenced kill-both kill-arbitrator down-sitegated"
-SHARED += " down-arbitrator freeze-sitegated freeze-fenced freeze-arbitrator power-cut other-clocks disk-full"
-FAULTS: dict[str, Callable[..., Any]] = {kind: KINDS[kind] for kind in SHARED.split()}
-FAULTS |= {"service-dies": ServiceDies, "start-fails": StartFails, "signal": Signal}
-WEIGHTS = {"service-dies": 5, "start-fails": 2, "signal": 2, "power-cut": 2}
-DOWN = ("down-sitegated", "down-arbitrator", "power-cut")
-# These cost no ticket at all.
-BRIEF = ("kill-sitegated", "kill-fenced", "kill-both", "signal", "start-fails")
 
 
 def forecasts(desk: Desk, before: Picture) -> dict[str, dict[str, Any]]:
@@ -95,18 +44,21 @@ def still_held(desk: Desk, paused: list[str]) -> None:
             raise Violation(NO_HARM, f"{name} was given up although it is paused, so that no site can take it")
 
 
-def strike(desk: Desk, restore: Callable[[Desk], None]) -> None:
+def strike(desk: Desk, restore: Callable[[Desk], None], kind: str = "", member: str = "", has_command: bool = True) -> None:
+    """The kind of fault and its member are drawn unless they are given."""
     dice, before = desk.dice, desk.settled()
     promised = {*must_fail_over(desk, before), *forecasts(desk, before)}
     paused = [it["ticket"] for it in desk.status(desk.hosts[0]).get("tickets", []) if it["paused"] and it["holder"]]
-    kind = dice.choices(list(FAULTS), [WEIGHTS.get(kind, 1) * desk.liking(kind) for kind in FAULTS])[0]
-    fault = FAULTS[kind](desk, dice, f"fault{len(desk.story)}")
+    kinds = OF_HOSTS | (OF_NODES if set(desk.formation.seats) & set(desk.hosts) else {})
+    kind = kind or dice.choices(list(kinds), [WEIGHTS.get(kind, 1) * desk.liking(kind) for kind in kinds])[0]
+    fault = kinds[kind](desk, dice, f"fault{len(desk.story)}")
+    fault.detail |= {"member": member} if member else {}
     struck = set(fault.detail.get("members") or [fault.detail["member"]])
     exposed = set() if kind in BRIEF else {name for name in desk.drawn if before.get(name, ("",))[0] in struck}
     desk.tell(f"# {kind}: {fault.detail}")
     since = desk.log("begin", kind=kind, id=fault.key, **fault.detail)
     fault.begin()
-    command = commands.draw(desk, before) if dice.random() < 0.5 else None
+    command = commands.draw(desk, before) if has_command and dice.random() < 0.5 else None
     if command:
         watch(desk, dice.uniform(0, 2))
         host = dice.choice(desk.up())
@@ -124,7 +76,7 @@ def strike(desk: Desk, restore: Callable[[Desk], None]) -> None:
     if not command:
         kept(desk, before, desk.picture(), exposed, kind)
         still_held(desk, paused if kind == "service-dies" else [])
-        free = [name for name in sorted(promised) if not desk.drawn[name].needs and (kind != "service-dies" or desk.drawn[name].fails_over)]
+        free = [name for name in sorted(promised) if not desk.drawn[name].needs and (kind not in OF_SERVICES or desk.drawn[name].fails_over)]
         no_needless_second(desk, free, since)
     restore(desk)
 
@@ -139,7 +91,8 @@ def test_forecast(desk: Desk, restore: Callable[[Desk], None]) -> None:
     promised = {name: forecast for name, forecast in promised.items() if before[name][0] == holder}
     desk.tell(f"# {holder} loses power; forecast: {promised}")
     since = desk.log("begin", kind="power-cut", id=holder, member=holder)
-    desk.machines[holder].power_off()
+    for machine in desk.formation.site(holder):
+        machine.power_off()
     for name, forecast in promised.items():
         site = next(host for host in desk.hosts if desk.formation.member_of(host) == forecast["successor"])
         # A forecast leaves out the wait for other tickets, as docs/dependencies.md says.
@@ -150,7 +103,18 @@ def test_forecast(desk: Desk, restore: Callable[[Desk], None]) -> None:
     if desk.dice.random() < 0.5:
         attest = ["attest-dead", desk.formation.member_of(holder), "--reason", "powered off", "--yes-i-have-seen-it-dead"]
         desk.type(desk.dice.choice(desk.up()), *attest, *commands.TIMEOUT)
-    desk.machines[holder].mend()
-    desk.machines[holder].boot(desk.offsets())
+    for machine in desk.formation.site(holder):
+        desk.boot(machine)
     desk.log("heal", kind="power-cut", id=holder)
     restore(desk)
+
+
+def edit_before_power_cut(desk: Desk, restore: Callable[[Desk], None]) -> None:
+    """A site boots with a plan that it has deferred, or has never loaded."""
+    host = desk.dice.choice(desk.site_names())
+    name = desk.dice.choice(sorted(desk.drawn))
+    before = desk.settled()
+    what, edit = edits.draw_plan_edit(desk, host, name)
+    edits.put_in_force(desk, host, "fenced.toml", edit, what, may_forget=True)
+    kept(desk, before, desk.settled(), (), "an edit of fenced.toml")
+    strike(desk, restore, desk.dice.choice(("power-cut", "other-clocks")), host)

@@ -1,14 +1,15 @@
 """A drawn formation, and its files."""
 
 import json
+import os
 import random
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any
 
 from lab import GUEST
-from lab.rig.formation import NICE
 from lab.rig.machine import PYTHON, Machine
-from lab.rig.network import address, run
+from lab.rig.network import Network, address, run
 from lab.rig.times import Times, ms
 from lab.suites.membership.lab import ChangingFormation
 
@@ -18,7 +19,9 @@ SITES = ("paris", "lyon", "rome", "oslo")
 STEP = "jobs"
 READY = "always ready ne no"
 VERBS = ("start", "stop", "status")
-NODE_DAEMONS = ["node-fenced", "sitegate-deputy"]
+NODE_DAEMONS = ("sitegate-deputy", "sitegate-fenced")
+# Of each runtime directory, so that it can be filled.
+RUN_KIB = 512
 
 
 @dataclass
@@ -56,31 +59,56 @@ def draw_tickets(dice: random.Random, may_run_alone: bool) -> dict[str, Ticket]:
 
 
 class DrawnFormation(ChangingFormation):
-    def __init__(self, options: Any, *more: Any) -> None:
-        super().__init__(options, *more)
+    def __init__(self, options: Any, network: Network, ground: Path, logs: Path, *more: Any) -> None:
+        super().__init__(options, network, ground, logs, *more)
         self.drawn: dict[str, Ticket] = options.drawn
         self.tickets = tuple(self.drawn)
-        # Their resources run on a node, which shares the seat's host.
         self.seats: list[str] = options.seats
+        # By seat: the host that runs its site's resources. It has the last place on the network.
+        self.nodes = {seat: Machine(f"{seat}-node", network.nodes, network, ground, logs) for seat in self.seats}
+        for host in options.outdated:
+            for machine in self.site(host):
+                (machine.directory / "bin").symlink_to(options.last_release)
 
-    def daemons(self, name: str) -> list[str]:
-        return [*super().daemons(name), *NODE_DAEMONS * (name in self.seats)]
+    def site(self, host: str) -> list[Machine]:
+        """A member's host, and its node if it has one."""
+        return [self.machines[host], *([self.nodes[host]] if host in self.nodes else [])]
+
+    def runner(self, host: str) -> Machine:
+        """The host that runs a site's resources."""
+        return self.site(host)[-1]
+
+    def programs_of(self, machine: Machine) -> Path:
+        link: Path = machine.directory / "bin"
+        return link.resolve() if link.exists() else Path(self.programs)
 
     def start_one(self, name: str, offsets: list[int]) -> None:
+        for directory in self.machines[name].volatile[:2]:
+            if not os.path.ismount(directory):
+                directory.mkdir(exist_ok=True)
+                run(["mount", "-t", "tmpfs", "-o", f"size={RUN_KIB}k", "run", str(directory)])
+        # A store must be created by the release that opens it.
+        usual, self.programs = self.programs, self.programs_of(self.machines[name])
         super().start_one(name, offsets)
-        if name not in self.seats:
-            return
-        machine, pki = self.machines[name], self.ground / f"pki/deputy-{name}"
+        self.programs = usual
+        if name in self.nodes:
+            self.start_node(name, offsets)
+
+    def start_node(self, seat: str, offsets: list[int]) -> None:
+        node, pki = self.nodes[seat], self.ground / f"pki/deputy-{seat}"
         if not pki.exists():
-            run([self.program("sitegate"), "pki", "issue", "--deputy", name, "--pki", str(self.ground / "pki")])
-        (node := machine.directory / "node").mkdir(exist_ok=True)
-        (node / "fenced.toml").write_text(self.plans(machine, "../disk/node-fenced"))
-        (node / "deputy.toml").write_text(
-            f'seat = ["{address(machine.node)}"]\nnode = "{name}1"\nstate-dir = "../disk/node"\nfence-socket = "fenced-run/fenced.sock"\n'
-            f'[tls]\nca = "{pki}/ca.pem"\ncert = "{pki}/{name}.pem"\nkey = "{pki}/{name}.key"\n'
+            run([self.program("sitegate"), "pki", "issue", "--deputy", seat, "--pki", str(self.ground / "pki")])
+        hook = json.loads((self.machines[seat].directory / "hook.json").read_text())
+        (node.directory / "hook.json").write_text(json.dumps(hook | {"init": str(node.control), "writers": str(node.writers)}))
+        tickets = {name: replace(ticket, fails_over=False) for name, ticket in self.drawn.items()}
+        (node.directory / "fenced.toml").write_text(self.head(seat) + plans(node, tickets))
+        (node.directory / "deputy.toml").write_text(
+            f'seat = ["{address(self.machines[seat].node)}"]\nnode = "{node.name}"\nstate-dir = "disk/node"\n'
+            f'fence-socket = "fenced-run/fenced.sock"\n[tls]\nca = "{pki}/ca.pem"\ncert = "{pki}/{seat}.pem"\nkey = "{pki}/{seat}.key"\n'
         )
-        machine.order("node-fenced", [self.program("sitegate-fenced"), "--config", node / "fenced.toml"], NICE["sitegate-fenced"])
-        machine.order("sitegate-deputy", [self.program("sitegate-deputy"), "--config", node], NICE["sitegated"])
+        node.boot(offsets)
+        self.order(node, "sitegate-fenced", node.directory / "fenced.toml", self.times.watchdog_s)
+        self.order(node, "sitegate-deputy", node.directory)
 
     def formation_toml(self) -> str:
         text = f'formation = "lab"\nheartbeat = "{ms(TIMES.heartbeat_s)}"\nrtt-max = "100ms"\n'
@@ -92,21 +120,21 @@ class DrawnFormation(ChangingFormation):
         return text
 
     def fenced_toml(self, machine: Machine) -> str:
+        text = self.head(machine.name)
         if machine.name not in self.seats:
-            return self.plans(machine, "disk/fenced-state")
-        text = self.head(machine, "disk/fenced-state")
+            return text + plans(machine, self.drawn)
         for name, ticket in self.drawn.items():
             text += f"\n[resource.{name}]\n" + "".join(f'{verb} = {{ nodes = true, within = "6s" }}\n' for verb in VERBS)
             text += 'failover-after = "1s"\n' * ticket.fails_over + 'fence = [{ driver = "nodes", within = "2400ms" }]\n'
         return text
 
-    def plans(self, machine: Machine, state: str) -> str:
-        tickets = {name: replace(it, fails_over=it.fails_over and machine.name not in self.seats) for name, it in self.drawn.items()}
-        return self.head(machine, state) + "".join(resource_toml(machine, name, ticket) for name, ticket in tickets.items())
-
-    def head(self, machine: Machine, state: str) -> str:
-        text = f'site = "{self.member_of(machine.name)}"\nstate-dir = "{state}"\nruntime-dir = "fenced-run"\n'
+    def head(self, host: str) -> str:
+        text = f'site = "{self.member_of(host)}"\nstate-dir = "disk/fenced-state"\nruntime-dir = "fenced-run"\n'
         return text + 'kill-within = "200ms"\ncontainment = "tree"\nmonitor-every = "500ms"\n'
+
+
+def plans(machine: Machine, tickets: dict[str, Ticket]) -> str:
+    return "".join(resource_toml(machine, name, ticket) for name, ticket in tickets.items())
 
 
 def resource_toml(machine: Machine, name: str, ticket: Ticket) -> str:

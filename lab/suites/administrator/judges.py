@@ -47,9 +47,13 @@ def true_health(desk: Desk) -> None:
 
     for name in filter(is_missed, desk.granted):
         for host in desk.up():
+            if not is_too_mild(host, desk.ask(host, "health", "--timeout", "1s").returncode):
+                continue
+            # A problem ends when its cause does, a moment before the service is back or the next problem is found.
+            if desk.comes_true(lambda name=name: not is_missed(name), STARTS_WITHIN_S):
+                break
             done = desk.ask(host, "health", "--timeout", "1s")
-            # A problem ends when its cause does, a moment before the service is back.
-            if is_too_mild(host, done.returncode) and not desk.comes_true(lambda name=name: not is_missed(name), STARTS_WITHIN_S):
+            if is_too_mild(host, done.returncode) and is_missed(name):
                 raise Violation(TRUE_HEALTH, f"{name} has not run for {NOTICED_WITHIN_S} s, and {host} says {done.stdout.split('|')[0]}")
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from lab.judge.verdict import read_verdict
 from lab.suite import Say, Verdict
-from lab.suites.administrator import commands, edits, faults, judges, members, tickets
+from lab.suites.administrator import alone, commands, drills, edits, faults, judges, members, tickets, upgrades, workstations
 from lab.suites.administrator.desk import Desk, Violation
 from lab.suites.administrator.formation import TIMES, draw_roles, draw_tickets
 from lab.suites.administrator.remedies import grant_somewhere, let_sites_take, restore
@@ -26,8 +26,10 @@ def command(desk: Desk) -> None:
 
 def change_members(desk: Desk) -> None:
     restore(desk)
-    desk.dice.choice(members.CHANGES)(desk)
-    restore(desk)
+    if not desk.has_changed:
+        desk.has_changed = True
+        desk.dice.choice(members.CHANGES)(desk)
+        restore(desk)
 
 
 def add_ticket(desk: Desk) -> None:
@@ -45,7 +47,35 @@ def forecast(desk: Desk) -> None:
     faults.test_forecast(desk, restore)
 
 
-ACTS = {command: 50, fault: 22, forecast: 6, edits.edit_formation: 12, edits.edit_fenced: 10, edits.roll_back: 5, add_ticket: 3}
+def edit_before_power_cut(desk: Desk) -> None:
+    faults.edit_before_power_cut(desk, restore)
+
+
+def drill(desk: Desk) -> None:
+    restore(desk)
+    drills.drill(desk)
+    restore(desk)
+
+
+def run_alone(desk: Desk) -> None:
+    restore(desk)
+    alone.run_alone(desk)
+    restore(desk)
+
+
+ACTS = {
+    command: 40,
+    fault: 26,
+    forecast: 5,
+    edits.edit_formation: 10,
+    edits.edit_fenced: 7,
+    edits.roll_back: 4,
+    add_ticket: 3,
+    edit_before_power_cut: 5,
+    drill: 6,
+    run_alone: 10,
+    workstations.work_at_once: 6,
+}
 
 
 def play(desk: Desk, count: int) -> None:
@@ -53,6 +83,7 @@ def play(desk: Desk, count: int) -> None:
     for name in desk.drawn:
         if not desk.comes_true(lambda name=name: grant_somewhere(desk, "paris", name), 20):
             raise RuntimeError(f"the set-up: {name} is not granted")
+    upgrades.upgrade_all(desk, restore)
     acts = desk.dice.choices(list(ACTS), [weight * desk.liking(act.__name__) ** 0.5 for act, weight in ACTS.items()], k=count)
     if desk.dice.random() < 0.4:
         acts.insert(desk.dice.randrange(count), change_members)
@@ -76,6 +107,8 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     options.roles, options.drawn, options.times = draw_roles(dice), draw_tickets(dice, options.is_new), TIMES
     options.seats = ["lyon"] * (dice.random() < 0.25)
     options.members = len(options.roles)
+    is_mixed = options.last_release and dice.random() < 0.25
+    options.outdated = dice.sample(sorted(options.roles), dice.randint(1, options.members)) if is_mixed else []
     desk, why = Desk(options, ground, say), []
     try:
         play(desk, options.acts)

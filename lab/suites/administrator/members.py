@@ -8,8 +8,9 @@ from lab.suites.administrator.judges import WAY_OUT, kept
 
 def forget(desk: Desk, host: str) -> None:
     desk.collect_receipts()
-    if desk.machines[host].init:
-        desk.machines[host].power_off()
+    for machine in desk.formation.site(host):
+        if machine.init:
+            machine.power_off()
     del desk.machines[host]
     for names in (desk.hosts, desk.sites):
         if host in names:
@@ -47,10 +48,10 @@ def reinstall(desk: Desk) -> None:
     host = desk.dice.choice(desk.hosts)
     desk.collect_receipts()
     desk.tell(f"# {host} is reinstalled")
-    machine = desk.machines[host]
-    machine.power_off()
-    machine.format()
-    machine.orders = {}
+    for machine in desk.formation.site(host):
+        machine.power_off()
+        machine.format()
+        machine.orders = {}
     desk.formation.start_one(host, desk.offsets())
     # Its manual tickets are lost with its store.
     desk.granted = {name: since for name, since in desk.granted.items() if not desk.drawn[name].is_manual}

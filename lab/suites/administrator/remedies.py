@@ -131,7 +131,8 @@ FADING = {"member-restarted"}
 def is_open(desk: Desk, problem: Problem) -> bool:
     """A formation that `never` or a recovery has left with one site for a ticket is as well as it can be."""
     is_final = "never" in problem["text"] or "no other site" in problem["text"] or len(desk.hosts) < 3
-    return problem["id"] not in FADING and not (is_final and problem["id"] in ("no-failover-target", "quorum-at-risk"))
+    is_expected = problem["id"] in FADING or (problem["id"] == "version-differs" and desk.outdated())
+    return not is_expected and not (is_final and problem["id"] in ("no-failover-target", "quorum-at-risk"))
 
 
 def restore(desk: Desk) -> None:
