@@ -113,8 +113,15 @@ impl Commands {
         let (seen, wrote) = (Ownership::NEVER, None);
         let follows_relay = matches!(&command, Command::Revoke(ticket) if cx.settings.is_manual(ticket));
         let replaced = matches!(command, Command::Configure(_)).then(|| cx.revision().cloned()).flatten();
+        let judged = match &command {
+            Command::Move(ticket, _) => {
+                Some((cx.ownership(ticket).token(), cx.intent(ticket).map_or(0, |intent| intent.version)))
+            }
+            _ => None,
+        };
         let pending = Pending {
             replaced,
+            judged,
             command,
             revocation,
             caller,

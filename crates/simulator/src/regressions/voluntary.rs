@@ -1,8 +1,8 @@
 //! The gate before a voluntary stop, and the way back (docs/dev/protocol.md, "Voluntary stops").
 
 use sitegate_protocol::{
-    Asked, Change, Comparison, Conditions, Date, Dependencies, GiveUp, Needs, NoReceipt, Note, OnlyIf,
-    Prerequisite, Span, Takeover, TicketName,
+    Asked, Change, CommandRefusal, Comparison, Conditions, Date, Dependencies, GiveUp, Needs, NoReceipt,
+    Note, OnlyIf, Prerequisite, Span, Takeover, TicketName,
 };
 use sitegate_sans_io::site::Finding;
 
@@ -201,4 +201,17 @@ fn a_revoke_without_stop_does_not_wait_for_the_stop_of_a_follower() {
         Command::RevokeWith(db(), sitegate_protocol::Revocation { skips_stop: true, ..Default::default() }),
     );
     s.wait_for(3 * SECOND, "db is released", |s| s.ownership(PARIS).held().is_none());
+}
+
+#[test]
+fn a_move_does_not_stop_a_lease_that_another_command_has_begun_since_it_was_given() {
+    let mut s = Stage::held();
+    s.lose(|from, _, body| from == TIEBREAK && matches!(body, Body::Prepare { .. }));
+    let late = s.ask(TIEBREAK, Command::Move(db(), id_of(PARIS)));
+    s.finish(PARIS, Command::Move(db(), id_of(LYON)));
+    let token = s.token(LYON);
+    s.lose(|_, _, _| false);
+    s.wait_for(30 * SECOND, "the late move ends", |s| s.answer(late).is_some());
+    assert_eq!(s.answer(late), Some(&Reply::Refused(CommandRefusal::Overruled)));
+    assert!(token.is_some() && s.token(LYON) == token);
 }

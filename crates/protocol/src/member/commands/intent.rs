@@ -19,7 +19,14 @@ pub(super) fn next_intent(
     current: &Intent,
     ownership: &Ownership,
 ) -> Result<Intent, CommandRefusal> {
+    // Another command has moved the ticket meanwhile, to a site that may be unable to give it up.
+    let is_unjudged = |site| {
+        pending.judged.zip(ownership.held()).is_some_and(|((token, version), lease)| {
+            lease.site != site && lease.token > token && current.version > version
+        })
+    };
     match &pending.command {
+        Command::Move(_, site) if is_unjudged(*site) => Err(CommandRefusal::Overruled),
         Command::Grant(..) | Command::Move(..) => {
             cx.rules(pending.given).give(&pending.command, current, ownership)
         }
