@@ -6,7 +6,7 @@
 set -eu
 out=${1:?usage: template-units.sh OUT [UNIT...]}
 shift
-[ $# != 0 ] || set -- sitegate-arbitrator sitegated sitegate-fenced sitegate-guard sitegate-handover sitegate-postgres
+[ $# != 0 ] || set -- sitegate-arbitrator sitegated sitegate-fenced sitegate-guard sitegate-handover sitegate-postgres sitegate-replica
 directory=/etc/sitegate/instances/%i
 mkdir -p "$out"
 for unit in "$@"; do

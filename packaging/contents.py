@@ -100,6 +100,7 @@ def add_site(release: Release, programs: Path, tree: Path) -> None:
     install(tree / "usr/sbin", "conf/patroni/sitegate-patroni", mode=0o755)
     man.install(release, tree, man.of_program(tree / "usr/sbin/sitegate-patroni", "sitegate-patroni"))
     install(tree / "usr/share/sitegate", "conf/rabbitmq/follow-chair", mode=0o755)
+    install(tree / "usr/share/sitegate/recipes", "conf/recipes/*", mode=0o755)
     install(tree / "usr/share/sitegate/postgresql", "conf/postgresql/*")
     man.install(release, tree, man.of_reference("fenced.toml"))
 

@@ -38,6 +38,7 @@ mod pki;
 mod postgres;
 mod recover;
 mod reload;
+mod replica;
 mod report;
 mod run;
 mod site;
@@ -115,6 +116,8 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Recover(args) => recover::run(args).await,
         Command::Attr(command) => attr::run(command).await,
         Command::Postgres(command) => postgres::run(command).await,
+        Command::Replica(command) => replica::run(command).await,
+        Command::Recipe(command) => crate::playground::run_recipe(command).await,
         Command::Fence(command) => fence::run(command).await,
         Command::Check(args) => host::check(args),
         Command::Reload(args) => reload::run(args).await,

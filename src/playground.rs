@@ -16,6 +16,7 @@ mod interrupt;
 mod live;
 mod observer;
 mod processes;
+mod recipe;
 mod results;
 mod scenario;
 mod timeline;
@@ -23,6 +24,7 @@ mod writer;
 mod writers;
 mod writes;
 
+pub(crate) use recipe::{RecipeCommand, run as run_recipe};
 pub(crate) use writer::{WriterCommand, run as run_writer};
 
 use crate::terminal::exit::Exit;

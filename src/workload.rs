@@ -3,6 +3,7 @@
 //! To add a kind, write a module with a [`Kind`] and list it in [`KINDS`]. The flag, its help, the question on a terminal, the timers
 //! and the checks of `join` all follow from that.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use sitegate_backend::config::Config as FenceConfig;
@@ -18,6 +19,7 @@ pub(crate) mod node;
 mod pacemaker;
 pub(crate) mod patroni;
 mod postgres;
+pub(crate) mod replica;
 mod seat;
 mod unit;
 
@@ -27,8 +29,15 @@ pub(crate) use kind::{Gate, Kind, Pace, TicketOptions, quoted};
 pub(crate) const CURL: &str = "/usr/bin/curl";
 
 /// Every kind, in the order of the help.
-pub(crate) const KINDS: [&Kind; 5] =
-    [&unit::KIND, &pacemaker::KIND, &command::KIND, &postgres::KIND, &kubernetes::KIND];
+pub(crate) const KINDS: [&Kind; 7] = [
+    &unit::KIND,
+    &pacemaker::KIND,
+    &command::KIND,
+    &postgres::KIND,
+    &kubernetes::KIND,
+    &replica::MARIADB,
+    &replica::FILES,
+];
 
 impl Kind {
     /// Whether its sites are Kubernetes clusters.
@@ -79,7 +88,12 @@ pub(crate) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
 
 /// The services that the resources of `fenced` need beside the daemons.
 pub(crate) fn agents(fenced: &FenceConfig) -> Vec<&'static str> {
-    KINDS.iter().filter(|kind| fenced.uses(kind.flag)).filter_map(|kind| kind.agent).collect()
+    all_agents().filter(|agent| fenced.uses(agent.trim_start_matches("sitegate-"))).collect()
+}
+
+/// The services that any kind of workload needs beside the daemons.
+pub(crate) fn all_agents() -> impl Iterator<Item = &'static str> {
+    BTreeSet::from_iter(KINDS.iter().filter_map(|kind| kind.agent)).into_iter()
 }
 
 /// Checks the configuration at `path`, and the services that it gates on this host.
@@ -88,6 +102,7 @@ pub(crate) fn check_on_host(path: &Path) -> Result<Checked, ConfigError> {
         let found = sitegate_postgres::check::check(fenced, false);
         checked.problems.extend(found.problems);
         checked.warnings.extend(found.warnings);
+        checked.warnings.extend(replica::obstacles(fenced, false));
         let directory = if path.is_dir() { path } else { path.parent().unwrap_or(path) };
         checked.warnings.extend(DropIns::of(directory, fenced).warnings());
     })

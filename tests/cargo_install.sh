@@ -10,6 +10,6 @@ cd "$scratch"
 
 commit=$(git -C "$repository" rev-parse HEAD)
 cargo install --locked --root "$scratch" --git "file://$repository" --rev "$commit" sitegate
-diff <(printf '%s\n' sitegate sitegate-{arbitrator,deputy,fenced,postgres,runnable} sitegated) <(LC_ALL=C ls bin)
+diff <(printf '%s\n' sitegate sitegate-{arbitrator,deputy,fenced,postgres,replica,runnable} sitegated) <(LC_ALL=C ls bin)
 bin/sitegate --version | grep -F "(${commit:0:12})"
 bin/sitegate playground --scenario all

@@ -33,6 +33,7 @@ use super::pattern::parse_pattern;
 use super::postgres::PostgresCommand;
 use super::recover::RecoverArgs;
 use super::reload::ReloadArgs;
+use super::replica::ReplicaCommand;
 use super::report::ReportArgs;
 use super::run::{RunArgs, RunJoinedArgs};
 use super::site::SiteCommand;
@@ -43,7 +44,7 @@ use super::tune::TuneArgs;
 use super::verify::VerifyArgs;
 use crate::join::JoinArgs;
 use crate::pki::PkiCommand;
-use crate::playground::{PlaygroundArgs, WriterCommand};
+use crate::playground::{PlaygroundArgs, RecipeCommand, WriterCommand};
 use crate::simulate::SimulateArgs;
 use crate::terminal::exit::Exit;
 
@@ -103,6 +104,12 @@ pub(crate) enum Command {
     /// Maintain, restart and repair a PostgreSQL pair
     #[command(subcommand)]
     Postgres(PostgresCommand),
+    /// Repair a pair of MariaDB, of copied files, or of your own recipe
+    #[command(subcommand)]
+    Replica(ReplicaCommand),
+    /// Test a recipe for replicated data
+    #[command(subcommand)]
+    Recipe(RecipeCommand),
     /// List, add, remove, replace and readmit members
     #[command(subcommand)]
     Member(MemberCommand),

@@ -1,7 +1,5 @@
 //! `sitegate completions`.
 
-use std::sync::LazyLock;
-
 use clap::builder::Resettable;
 use clap::{Command, CommandFactory};
 use clap_complete::Shell;
@@ -10,12 +8,11 @@ use super::args::Cli;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
-/// Static, because clap borrows the names of commands for good.
-static CLI: LazyLock<Command> = LazyLock::new(Cli::command);
-
 pub(super) fn run(shell: Shell) -> Result<(), Failure> {
+    // clap borrows the names of commands for good.
+    let all = Box::leak(Box::new(Cli::command()));
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut without_hidden(&CLI), "sitegate", &mut script);
+    clap_complete::generate(shell, &mut without_hidden(all), "sitegate", &mut script);
     print(&String::from_utf8_lossy(&script))
 }
 

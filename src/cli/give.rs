@@ -115,7 +115,7 @@ struct Start {
 }
 
 impl Start {
-    /// Whether one of the tickets gates PostgreSQL.
+    /// Whether one of the tickets gates a primary with a standby.
     async fn is_promotion(&self) -> bool {
         let Ok(status) = self.client.status(&StatusQuery::first(1)).await else { return false };
         let mut patterns =

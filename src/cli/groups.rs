@@ -7,12 +7,15 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Monitoring commands", &["status", "health", "explain", "history", "dashboard", "report", "notify"]),
     (
         "Ticket commands",
-        &["grant", "move", "revoke", "pause", "resume", "drill", "attr", "run", "ticket", "postgres"],
+        &[
+            "grant", "move", "revoke", "pause", "resume", "drill", "attr", "run", "ticket", "postgres",
+            "replica",
+        ],
     ),
     ("Site commands", &["standby", "online", "attest-dead", "fence", "site"]),
     ("Formation commands", &["config", "member", "tune", "recover"]),
     ("Setup commands", &["create", "join", "bundle", "init", "pki", "check", "reload", "import", "export"]),
-    ("Other commands", &["playground", "simulate", "verify", "completions", HELP]),
+    ("Other commands", &["playground", "recipe", "simulate", "verify", "completions", HELP]),
 ];
 
 /// What `-h` lists.

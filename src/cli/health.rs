@@ -166,6 +166,9 @@ fn databases(all: &[Database]) -> (String, String) {
     let text = match all {
         [] => return Default::default(),
         [only] => format!("; {}: {}", only.ticket, only.text),
+        _ if all.iter().any(|database| database.recipe.is_some()) => {
+            format!("; {in_sync} of {count} standbys in sync")
+        }
         _ => format!("; {in_sync} of {count} PostgreSQL standbys in sync"),
     };
     let lag = all.iter().filter_map(|database| database.lag_bytes).max().unwrap_or_default();

@@ -2,13 +2,9 @@
 
 use clap::Subcommand;
 
+use super::replica::force::{self, ForceArgs};
+use super::replica::requests::{self, MaintenanceArgs, ReinitArgs, RequestArgs};
 use crate::terminal::failure::Failure;
-
-mod force;
-mod requests;
-
-use force::ForceArgs;
-use requests::{MaintenanceArgs, ReinitArgs, RequestArgs};
 
 const MAINTENANCE: &str = "\
 The agents then neither start, stop nor rebuild a server. A primary that is down is not failed over, and a site in maintenance is not \
@@ -49,7 +45,7 @@ pub(crate) enum PostgresCommand {
     #[command(after_long_help = REINIT)]
     Reinit(ReinitArgs),
     /// Promote a standby that is not in sync, and lose what it lacks
-    #[command(long_about = force::ABOUT, after_long_help = force::EXAMPLE)]
+    #[command(long_about = force::ABOUT, after_long_help = force::example("postgres"))]
     Force(ForceArgs),
 }
 

@@ -9,7 +9,7 @@ use super::error::{failed, refused};
 use crate::systemctl::{UnitState, is_booted, last_log_lines, suffix, systemctl};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::workload::KINDS;
+use crate::workload::all_agents;
 
 /// The units for `directory` that are not both enabled and running. A member that `is_running` needs no systemd.
 pub(super) fn to_start(
@@ -46,9 +46,10 @@ pub(crate) fn stop_all(directory: &Path) -> Result<Vec<String>, Failure> {
     let Some(suffix) = suffix(directory).filter(|_| is_booted()) else {
         return Err(refused("systemd does not run the daemons", "stop them yourself"));
     };
-    let agents = KINDS.iter().filter_map(|kind| kind.agent);
     let mut stopped = Vec::new();
-    for daemon in agents.chain(["sitegate-arbitrator", "sitegated", "sitegate-deputy", "sitegate-fenced"]) {
+    for daemon in
+        all_agents().chain(["sitegate-arbitrator", "sitegated", "sitegate-deputy", "sitegate-fenced"])
+    {
         let unit = format!("{daemon}{suffix}.service");
         let state = UnitState::of(&unit).map_err(failed)?;
         if state.is_enabled || state.is_active {

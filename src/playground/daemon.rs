@@ -1,6 +1,7 @@
 //! The daemons as processes, and a supervisor that treats them as systemd does with `Restart=on-failure`, but for signals: one
 //! that exits with an error is started again, one that was killed stays down, as if its machine had failed.
 
+use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ pub(super) enum Program {
     Sitegated,
     Fenced,
     Arbitrator,
+    Replica,
 }
 
 impl Program {
@@ -34,12 +36,13 @@ impl Program {
             Self::Sitegated => "sitegated",
             Self::Fenced => "sitegate-fenced",
             Self::Arbitrator => "sitegate-arbitrator",
+            Self::Replica => "sitegate-replica",
         }
     }
 
     fn configuration(self, directory: &Path) -> PathBuf {
         match self {
-            Self::Sitegated | Self::Arbitrator => directory.to_owned(),
+            Self::Sitegated | Self::Arbitrator | Self::Replica => directory.to_owned(),
             Self::Fenced => directory.join("fenced.toml"),
         }
     }
@@ -67,7 +70,8 @@ pub(super) struct Daemon {
 /// How it is started.
 #[derive(Clone, Debug)]
 struct CommandLine {
-    binary: PathBuf,
+    /// The program, with the words before and after it.
+    words: Vec<OsString>,
     configuration: PathBuf,
     mark: PathBuf,
     log: PathBuf,
@@ -75,13 +79,18 @@ struct CommandLine {
     pid_file: PathBuf,
 }
 
-/// The five daemons of the playground: the fence daemons first, since the sites' daemons ask for them.
+/// The daemons of the playground: the fence daemons first, since the sites' daemons ask for them.
 pub(super) fn daemons_of(root: &RootDirectory, timeline: &Timeline) -> Result<Vec<Daemon>, Failure> {
     let fenced = SITES.iter().map(|site| (*site, Program::Fenced));
     let members = MEMBERS.iter().map(|member| {
         (*member, if SITES.contains(member) { Program::Sitegated } else { Program::Arbitrator })
     });
-    fenced.chain(members).map(|(member, program)| Daemon::new(root, member, program, timeline)).collect()
+    let agents = SITES.iter().filter(|_| root.is_apart()).map(|site| (*site, Program::Replica));
+    fenced
+        .chain(members)
+        .chain(agents)
+        .map(|(member, program)| Daemon::new(root, member, program, timeline))
+        .collect()
 }
 
 /// The program of that name, beside this one.
@@ -102,8 +111,11 @@ impl Daemon {
         timeline: &Timeline,
     ) -> Result<Self, Failure> {
         let directory = root.of(member);
+        let mut words = Vec::from_iter(root.enter(member).into_iter().map(OsString::from));
+        words.push(binary(root, program)?.into());
+        words.extend((program == Program::Replica).then(|| "agent".into()));
         let command = CommandLine {
-            binary: binary(root, program)?,
+            words,
             configuration: program.configuration(&directory),
             mark: mark_of(root.path(), member),
             log: directory.join(format!("{}.log", program.name())),
@@ -170,8 +182,8 @@ impl Drop for Daemon {
 impl CommandLine {
     fn spawn(&self) -> io::Result<(Child, Process)> {
         let log = self.open_log()?;
-        let mut command = Command::new(&self.binary);
-        command.arg("--config").arg(&self.configuration).env(MARK, &self.mark);
+        let mut command = Command::new(&self.words[0]);
+        command.args(&self.words[1..]).arg("--config").arg(&self.configuration).env(MARK, &self.mark);
         // What the playground's own environment says about services and members is not meant for these.
         for variable in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID"] {
             command.env_remove(variable);

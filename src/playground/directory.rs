@@ -57,16 +57,26 @@ impl Hooks {
 pub(super) struct RootDirectory {
     directory: TempDir,
     program: PathBuf,
-    ports: [u16; 3],
+    /// The members' ports on loopback; `None` if each member has a network namespace, for a test of a recipe.
+    ports: Option<[u16; 3]>,
 }
 
 impl RootDirectory {
     /// Makes it. Nothing runs yet.
     pub(super) fn make(hooks: Hooks) -> Result<Self, Failure> {
+        Self::with_ports(hooks, Some(free_ports().map_err(|error| Failure::machine("find ports", &error))?))
+    }
+
+    /// Makes it for members in the network namespaces that have their names.
+    pub(super) fn make_apart() -> Result<Self, Failure> {
+        Self::with_ports(Hooks::Plain, None)
+    }
+
+    fn with_ports(hooks: Hooks, ports: Option<[u16; 3]>) -> Result<Self, Failure> {
         let failed = |error: io::Error| Failure::machine("create the playground's directory", &error);
         let directory = tempfile::Builder::new().prefix("sitegate-").tempdir().map_err(failed)?;
         let program = std::env::current_exe().map_err(failed)?;
-        let root = Self { directory, program, ports: free_ports().map_err(failed)? };
+        let root = Self { directory, program, ports };
         root.make_certificates()?;
         for member in MEMBERS {
             root.write_configuration(member, hooks).map_err(failed)?;
@@ -98,7 +108,24 @@ impl RootDirectory {
     /// Where a member listens.
     pub(super) fn address(&self, member: &str) -> String {
         let index = MEMBERS.iter().position(|name| *name == member).unwrap_or_default();
-        format!("127.0.0.1:{}", self.ports[index])
+        self.ports.map_or_else(
+            || format!("{}:9929", host_of(member)),
+            |ports| format!("127.0.0.1:{}", ports[index]),
+        )
+    }
+
+    /// Whether each member has a network namespace.
+    pub(super) fn is_apart(&self) -> bool {
+        self.ports.is_none()
+    }
+
+    /// The words in front of a command that runs in a member's network.
+    pub(super) fn enter(&self, member: &str) -> Vec<String> {
+        if self.is_apart() {
+            vec!["nsenter".to_owned(), format!("--net=/run/netns/{member}")]
+        } else {
+            Vec::new()
+        }
     }
 
     /// The certificate directory of the operator `you`.
@@ -249,8 +276,13 @@ impl RootDirectory {
     }
 }
 
+/// The address of a member that has a network namespace.
+pub(super) fn host_of(member: &str) -> String {
+    format!("192.0.2.{}", MEMBERS.iter().position(|name| *name == member).unwrap_or_default() + 1)
+}
+
 /// Puts text before and after what is in a file.
-fn add(file: &Path, before: &str, after: &str) -> io::Result<()> {
+pub(super) fn add(file: &Path, before: &str, after: &str) -> io::Result<()> {
     let text = fs::read_to_string(file)?;
     fs::write(file, format!("{before}{text}{after}"))
 }

@@ -88,7 +88,11 @@ pub(super) struct Harness {
 impl Harness {
     /// Makes a formation. Nothing runs yet.
     pub(super) fn new(hooks: Hooks, timeline: Timeline) -> Result<Self, Failure> {
-        let root = RootDirectory::make(hooks)?;
+        Self::on(RootDirectory::make(hooks)?, hooks, timeline)
+    }
+
+    /// The formation that `root` has the files of.
+    pub(super) fn on(root: RootDirectory, hooks: Hooks, timeline: Timeline) -> Result<Self, Failure> {
         let daemons = daemons_of(&root, &timeline)?;
         let observer = Observer::start(root.path(), timeline.clone())
             .map_err(|error| Failure::machine("start a thread", &error))?;

@@ -26,6 +26,8 @@ pub(super) enum To {
     Data,
     /// Standard error, where standard output has JSON.
     Talk,
+    /// Nowhere.
+    Nobody,
 }
 
 impl Timeline {
@@ -78,6 +80,7 @@ impl Out {
                 out.write_all(text.as_bytes()).and_then(|()| out.flush())
             }
             To::Talk => io::stderr().lock().write_all(text.as_bytes()),
+            To::Nobody => Ok(()),
         };
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct Kind {
     pub(crate) preparation: fn(&Gate<'_>) -> String,
     /// Why `join` should not start the daemons on this host yet, each with its remedy. The flag is set if the resources are new here, so none may run.
     pub(crate) obstacles: fn(&FenceConfig, bool) -> Vec<String>,
-    /// The service that `join` starts beside the daemons, if fenced.toml uses the back end that is named like the flag.
+    /// The service that `join` starts beside the daemons, if fenced.toml uses the back end NAME of `sitegate-NAME`.
     pub(crate) agent: Option<&'static str>,
     /// The flag's value if it is left out; `None` if it is required. Several tickets may then have the same.
     pub(crate) usual_subject: Option<&'static str>,

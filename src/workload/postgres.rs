@@ -1,9 +1,10 @@
 //! `--postgres`: a PostgreSQL primary, with its standby at the other site.
 
-use sitegate_backend::drivers::postgres::{PREREQUISITE, PROGRAM, parse_data_dir};
+use sitegate_backend::drivers::postgres::{PROGRAM, parse_data_dir};
 use sitegate_host::diagnostic::Period;
 
 use super::kind::{Gate, Kind, kill_within, quoted};
+use super::replica;
 
 pub(super) const KIND: Kind = Kind {
     flag: "postgres",
@@ -16,12 +17,7 @@ pub(super) const KIND: Kind = Kind {
     failover_after: Some(Period::from_secs(10)),
     short_outages: "move nothing, but commits wait while the standby is cut off",
     replicates: true,
-    terms: || {
-        format!(
-            "# Only a standby that has every acknowledged commit takes over by itself.\nprerequisites = [{}]\n",
-            quoted(PREREQUISITE)
-        )
-    },
+    terms: replica::terms,
     hooks,
     level,
     checks,

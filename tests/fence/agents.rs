@@ -247,8 +247,12 @@ fn trial(
         retry_after: Duration::from_secs(1),
         attempt_within: Duration::from_secs(1),
     };
-    let environment =
-        sitegate_backend::program::Environment { site: None, reason: revoked(), deadline: ahead(60_000) };
+    let environment = sitegate_backend::program::Environment {
+        predecessor: None,
+        site: None,
+        reason: revoked(),
+        deadline: ahead(60_000),
+    };
     let case = Case { resource: db(), token: Token(0), run: 1, environment };
     try_out(Arc::new(agent), case, false, within, std::sync::Arc::new(programs), cancel)
 }

@@ -1,4 +1,4 @@
-//! The DNS back end (docs/clients.md, "DNS"), against BIND on loopback.
+//! Announcements: the DNS back end (docs/clients.md, "DNS"), against BIND on loopback, and the back end `announce`.
 
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Write};
@@ -251,4 +251,23 @@ async fn the_check_names_each_cause_and_a_repaired_key_ends_the_finding() {
     write_key(&site, KEY);
     findings.are(&[]).await;
     assert_eq!(bind.dig("db", "A"), "192.0.2.1");
+}
+
+#[tokio::test]
+async fn a_program_that_announces_is_retried_and_stops_nothing() {
+    let mut site = Site::new();
+    let provider = site.path("provider");
+    site.configure(&format!(
+        "[resource.db]\nfence = []\nunfenced = true\nstart = {{ command = ['/bin/true'], within = '60s' }}\n[[resource.db.then]]\n\
+         start = {{ announce = ['/bin/sh', '-c', 'echo $SITEGATE_TOKEN >$0/record', '{}'], within = '60s' }}\n",
+        provider.display()
+    ));
+    let (client, _events) = site.running(Token(7)).await;
+    let mut findings = Findings::of(&site).await;
+    let why = findings.are(&[Kind::AnnouncementFails]).await;
+    assert!(why.contains("provider/record"), "{why}");
+    fs::create_dir(&provider).unwrap();
+    findings.are(&[]).await;
+    assert_eq!(fs::read_to_string(provider.join("record")).unwrap(), "7\n");
+    client.stop(db(), Token(7)).await.unwrap().unwrap();
 }

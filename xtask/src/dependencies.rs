@@ -6,7 +6,7 @@ use crate::cargo::tree;
 use crate::error::Error;
 
 /// What must not end up in a package, by the beginning of its name. None of them may depend on the command line either.
-const NOT_IN: [(&str, &[&str]); 6] = [
+const NOT_IN: [(&str, &[&str]); 7] = [
     // The simulator touches no machine, and neither does `assess`, which it links.
     ("sitegate-simulator", &["tokio", "zbus", "roxmltree", "rustix", "sitegate-fence", "sitegate-host"]),
     // Daemons issue no certificates and contain no test code. Only the fence daemon talks to systemd and Pacemaker.
@@ -48,6 +48,7 @@ const NOT_IN: [(&str, &[&str]); 6] = [
     // `sitegated` links it, so a back end keeps its large libraries elsewhere.
     ("sitegate-backend", &["hyper", "roxmltree", "rustls", "zbus"]),
     ("sitegate-postgres", &["redb", "sitegate-member"]),
+    ("sitegate-replica", &["postgres", "redb", "sitegate-member"]),
     // A client of the API links neither the daemon nor its store.
     ("sitegate-api", &["redb", "sitegate-member"]),
 ];

@@ -2,7 +2,20 @@
 
 use sitegate_types::words::length;
 
-use crate::status::Forecast;
+use crate::postgres::size;
+use crate::status::{Forecast, Loss};
+
+impl Loss {
+    /// The loss as a clause, such as "loses nothing".
+    #[must_use]
+    pub fn describe(self) -> String {
+        match (self.at_most_ms, self.at_most_bytes) {
+            (Some(ms), _) => format!("loses at most {} of writes", at_most(ms)),
+            (None, Some(bytes)) => format!("loses at most about {} of WAL", size(bytes)),
+            (None, None) => "loses nothing".to_owned(),
+        }
+    }
+}
 
 impl Forecast {
     /// The forecast for a ticket that `holder` holds, without a capital or a full stop.
@@ -19,10 +32,11 @@ impl Forecast {
             };
         }
         let awaits = self.awaits.as_ref().map(|it| format!(", plus the start of {it}")).unwrap_or_default();
+        let loss = self.loss.map(|loss| format!(" and {}", loss.describe())).unwrap_or_default();
         let Some(silent_ms) = self.holder_unreachable_ms else {
             let within = self.within_ms.map(|ms| format!(" within {}", at_most(ms))).unwrap_or_default();
             return match &self.successor {
-                Some(site) => format!("if {holder} fails now, {site} takes over{within}{awaits}"),
+                Some(site) => format!("if {holder} fails now, {site} takes over{within}{loss}{awaits}"),
                 None => format!("if {holder} fails now, no site takes over{obstacle}"),
             };
         };
@@ -68,6 +82,18 @@ mod tests {
                 Forecast { holder_unreachable_ms, successor, within_ms, obstacle, ..Forecast::default() };
             assert_eq!(forecast.describe("paris"), expected);
         }
+    }
+
+    #[test]
+    fn a_forecast_states_the_loss() {
+        let describe = |at_most_ms, at_most_bytes| {
+            let loss = Some(Loss { at_most_ms, at_most_bytes });
+            Forecast { successor: Some("lyon".into()), within_ms: Some(30_000), loss, ..Forecast::default() }
+                .describe("paris")
+        };
+        assert_eq!(describe(None, None), "if paris fails now, lyon takes over within 30 s and loses nothing");
+        assert!(describe(Some(40_000), None).ends_with("and loses at most 40 s of writes"));
+        assert!(describe(None, Some(16 << 20)).ends_with("and loses at most about 16 MB of WAL"));
     }
 
     #[test]

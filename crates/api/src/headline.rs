@@ -64,6 +64,7 @@ const fn words(id: &ProblemId) -> Option<&'static str> {
         ProblemId::ReloadRefused => "a daemon at {member} has refused a reload",
         ProblemId::RegisterLimit => "the store is nearly full",
         ProblemId::SharedKey => "members share a key",
+        ProblemId::ReplicaDegraded => "the replication of {ticket} is degraded",
         ProblemId::PostgresDegraded => "the PostgreSQL pair of {ticket} is degraded",
         ProblemId::RollIncomplete => "{member} cannot prove that its nodes have stopped a ticket",
         ProblemId::ConfigError => "the configuration of {member} has an error",

@@ -1,4 +1,5 @@
-//! PostgreSQL under a ticket: the attributes that its agents keep, and the state that follows from them (docs/postgresql.md).
+//! A primary and its standby under a ticket: the attributes that their agents keep, and the state that follows from them
+//! (docs/postgresql.md, docs/recipes.md).
 
 use serde::{Deserialize, Serialize};
 
@@ -28,12 +29,69 @@ pub const REPLY: &str = "pg-reply";
 pub const PROBLEM: &str = "pg-problem";
 /// The attribute with the system identifier of the cluster that a site's [`InSync`] is about.
 pub const SYSTEM: &str = "pg-system";
+/// The attribute with the name of the recipe that runs a site's server.
+pub const RECIPE: &str = "replica-recipe";
 
-/// A pair of PostgreSQL servers.
+/// The names that differ between the agent for PostgreSQL and the agent for recipes.
+#[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Names {
+    /// The agent's program and unit.
+    pub agent: &'static str,
+    /// See [`ROLE`].
+    pub role: &'static str,
+    /// See [`MODE`].
+    pub mode: &'static str,
+    /// The attribute with the lag limit in asynchronous mode: in bytes for PostgreSQL, and in milliseconds for a recipe.
+    pub max_lag: &'static str,
+    /// See [`REQUEST`].
+    pub request: &'static str,
+    /// See [`REPLY`].
+    pub reply: &'static str,
+    /// See [`PROBLEM`].
+    pub problem: &'static str,
+    /// See [`SYSTEM`].
+    pub system: &'static str,
+}
+
+impl Names {
+    /// For PostgreSQL.
+    pub const POSTGRES: Self = Self {
+        agent: "sitegate-postgres",
+        role: ROLE,
+        mode: MODE,
+        max_lag: "pg-max-lag",
+        request: REQUEST,
+        reply: REPLY,
+        problem: PROBLEM,
+        system: SYSTEM,
+    };
+    /// For a recipe.
+    pub const RECIPE: Self = Self {
+        agent: "sitegate-replica",
+        role: "replica-role",
+        mode: "replica-mode",
+        max_lag: "replica-max-lag",
+        request: "replica-request",
+        reply: "replica-reply",
+        problem: "replica-problem",
+        system: "replica-data",
+    };
+
+    /// The names that a site's attributes use; `None` if no agent has reported there.
+    pub fn of<'a>(attribute: impl Fn(&str) -> Option<&'a str>) -> Option<&'static Self> {
+        [&Self::POSTGRES, &Self::RECIPE].into_iter().find(|names| attribute(names.role).is_some())
+    }
+}
+
+/// A primary and its standby.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Database {
     /// The ticket that gates being primary.
     pub ticket: String,
+    /// The recipe that runs the servers; null for PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recipe: Option<String>,
     /// The mode of the last primary; null before the first.
     pub mode: Option<Mode>,
     /// How much WAL the standby lacked when the last primary reported it.
@@ -70,7 +128,8 @@ impl Server {
         is_reachable: bool,
         attribute: impl Fn(&str) -> Option<&'a str>,
     ) -> Option<Self> {
-        let role = ServerRole::from(attribute(ROLE)?);
+        let names = Names::of(&attribute)?;
+        let role = ServerRole::from(attribute(names.role)?);
         // The mark is about the site's copy of the cluster, so it means nothing without that copy.
         let has_no_copy = matches!(role, ServerRole::Foreign | ServerRole::Empty);
         let in_sync = |mark| match InSync::from(mark) {
@@ -81,7 +140,7 @@ impl Server {
             site: site.to_owned(),
             in_sync: attribute(IN_SYNC).map(in_sync),
             role: is_reachable.then_some(role),
-            problem: attribute(PROBLEM).map(str::to_owned),
+            problem: attribute(names.problem).map(str::to_owned),
             pending_restart: attribute(RESTART).map(str::to_owned),
         })
     }
@@ -128,11 +187,18 @@ impl Database {
         Self {
             text: parts.collect::<Vec<_>>().join(", "),
             ticket,
+            recipe: None,
             mode,
             lag_bytes,
             replay_lag_bytes: None,
             servers,
         }
+    }
+
+    /// The names of its agents' attributes.
+    #[must_use]
+    pub fn names(&self) -> &'static Names {
+        if self.recipe.is_some() { &Names::RECIPE } else { &Names::POSTGRES }
     }
 
     /// The same with a replay lag, which the text names unless it is zero.

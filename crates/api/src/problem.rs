@@ -136,6 +136,8 @@ open_enum! {
         SharedKey = "shared-key",
         /// The agent of a PostgreSQL server needs an operator.
         PostgresDegraded = "postgres-degraded",
+        /// The agent that runs a recipe needs an operator.
+        ReplicaDegraded = "replica-degraded",
         /// A node on a site's roll is silent, or the roll is lost: the site can give no receipt.
         RollIncomplete = "roll-incomplete",
         /// A site runs with a configuration that `sitegate check` calls an error.

@@ -62,7 +62,7 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// How many tickets stand how, whatever was asked for.
     pub summary: Summary,
-    /// The first 100 PostgreSQL pairs, whatever was asked for.
+    /// The first 100 pairs of PostgreSQL or of a recipe, whatever was asked for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub databases: Vec<Database>,
     /// The tickets that were asked for, by name.
@@ -271,6 +271,15 @@ pub struct TicketStatus {
     pub forecast: Option<Forecast>,
 }
 
+/// The most that a failover loses. If both fields are null, it loses nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    /// The writes of this last span of time.
+    pub at_most_ms: Option<u64>,
+    /// About this much WAL.
+    pub at_most_bytes: Option<u64>,
+}
+
 /// The next failover of a ticket, from live state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forecast {
@@ -283,6 +292,9 @@ pub struct Forecast {
     /// A ticket that has to start first. The time of that start comes on top of `within_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaits: Option<String>,
+    /// The acknowledged writes that the failover loses; null unless sitegate replicates the ticket's data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<Loss>,
     /// Why no site would take over by itself.
     pub obstacle: Option<String>,
     /// Whether the holder keeps running without a quorum, so that a failover needs an attestation.

@@ -1,8 +1,8 @@
-//! The PostgreSQL pairs, from the attributes that their agents keep.
+//! The pairs of PostgreSQL and of recipes, from the attributes that their agents keep.
 
-use sitegate_api::ProblemId;
-use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, MODE, Mode, PROBLEM, REPLAY_LAG, ROLE, Server};
-use sitegate_protocol::{Attributes, TicketName};
+use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server};
+use sitegate_api::{Loss, ProblemId};
+use sitegate_protocol::{Attributes, MemberId, Tenancy, TicketName};
 
 use crate::prospects::Prospects;
 use crate::snapshot::Ticket;
@@ -17,24 +17,27 @@ pub(crate) fn survey(
     ticket: &Ticket,
     prospects: &Prospects,
     listed: &mut Vec<Database>,
-    problems: &mut Folded,
+    [of_postgres, of_recipes]: &mut [Folded; 2],
 ) {
     let sites = || {
-        ticket.view.attributes.iter().filter(|(site, attributes)| {
-            attributes.of.contains_key(ROLE) && prospects.member(*site).is_some()
-        })
+        ticket
+            .view
+            .attributes
+            .iter()
+            .filter(|(site, attributes)| names(attributes).is_some() && prospects.member(*site).is_some())
     };
     if !ticket.view.listed || sites().next().is_none() {
         return;
     }
     for (site, attributes) in sites() {
-        if let Some(problem) = attributes.of.get(PROBLEM) {
+        if let Some(problem) = names(attributes).and_then(|names| attributes.of.get(names.problem)) {
+            let (problems, id, product) = match value(attributes, RECIPE) {
+                Some(_) => (&mut *of_recipes, ProblemId::ReplicaDegraded, "the replica"),
+                None => (&mut *of_postgres, ProblemId::PostgresDegraded, "PostgreSQL"),
+            };
             problems.add(|| {
-                let text = format!("PostgreSQL of {name} at {}: {}", prospects.name(*site), problem.value);
-                Symptom::new(ProblemId::PostgresDegraded, text)
-                    .of_ticket(name)
-                    .of_member(*site)
-                    .common(Some(problem.at.0))
+                let text = format!("{product} of {name} at {}: {}", prospects.name(*site), problem.value);
+                Symptom::new(id, text).of_ticket(name).of_member(*site).common(Some(problem.at.0))
             });
         }
     }
@@ -49,11 +52,43 @@ pub(crate) fn survey(
         });
         let of_primary = |name| value(&last_primary?.1, name);
         let lag_bytes = of_primary(LAG).and_then(|lag| lag.parse().ok());
-        listed.push(
-            Database::new(name.to_string(), of_primary(MODE).map(Mode::from), lag_bytes, servers.collect())
-                .with_replay_lag(of_primary(REPLAY_LAG).and_then(|lag| lag.parse().ok())),
-        );
+        let mode = last_primary.and_then(|(_, attributes)| mode(attributes));
+        let database = Database::new(name.to_string(), mode, lag_bytes, servers.collect())
+            .with_replay_lag(of_primary(REPLAY_LAG).and_then(|lag| lag.parse().ok()));
+        let recipe = sites().find_map(|(_, attributes)| value(attributes, RECIPE)).map(str::to_owned);
+        listed.push(Database { recipe, ..database });
     }
+}
+
+/// What a failover from the holder of `tenancy` to `successor` loses; `None` if no agent vouches for a bound.
+pub(crate) fn loss(ticket: &Ticket, tenancy: &Tenancy, successor: MemberId) -> Option<Loss> {
+    let at = |site| ticket.view.attributes.iter().find(|(own, _)| *own == site).map(|(_, it)| &**it);
+    let primary = at(tenancy.site)?;
+    let names = names(primary)?;
+    if value(at(successor)?, IN_SYNC) != Some(InSync::Yes.as_str()) {
+        return None;
+    }
+    if matches!(mode(primary)?, Mode::Sync | Mode::Strict) {
+        return Some(Loss::default());
+    }
+    // The primary's agent enforces the limit, so the limit may not hold while that agent has a problem.
+    let limit = value(primary, names.max_lag).filter(|_| value(primary, names.problem).is_none());
+    let limit: u64 = limit?.parse().ok()?;
+    Some(match value(primary, RECIPE) {
+        // A primary that is cut off cannot store the mark, and accepts writes until it is fenced.
+        Some(_) => {
+            Loss { at_most_ms: Some(limit.saturating_add(tenancy.lease().as_millis())), at_most_bytes: None }
+        }
+        None => Loss { at_most_ms: None, at_most_bytes: Some(limit) },
+    })
+}
+
+fn names(attributes: &Attributes) -> Option<&'static Names> {
+    Names::of(|name| value(attributes, name))
+}
+
+fn mode(attributes: &Attributes) -> Option<Mode> {
+    value(attributes, names(attributes)?.mode).map(Mode::from)
 }
 
 fn value<'a>(attributes: &'a Attributes, name: &str) -> Option<&'a str> {

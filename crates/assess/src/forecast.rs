@@ -67,6 +67,7 @@ impl Facts<'_> {
                 };
                 forecast.successor = Some(self.prospects.name(start.site).to_owned());
                 forecast.within_ms = Some(within.as_millis());
+                forecast.loss = crate::databases::loss(ticket, tenancy, start.site);
                 forecast.awaits = start.awaits.map(|needed| needed.to_string());
             }
             other => forecast.obstacle = Some(self.prospects.describe_outcome(&other)),

@@ -22,6 +22,8 @@ use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 
 /// How long a granted ticket may be free: it is during every grant and every move.
 const FREE_GRACE: Duration = Duration::from_secs(5);
+/// How long a granted ticket may be free if no site can start it. The service may have been down long before this member saw that.
+const STRANDED_GRACE: Duration = Duration::from_secs(1);
 /// How long a ticket may lack a failover target: a site that restarts, or a new configuration, takes a moment.
 const TARGET_GRACE: Duration = Duration::from_secs(3);
 /// How long two claims may overlap: when a manual ticket moves, they reach a third member in any order.
@@ -50,7 +52,7 @@ pub struct Survey {
     pub plan_faults: Runs<NoReceipt>,
     /// See [`Readiness::resets`](crate::Readiness::resets).
     pub resets: Runs<()>,
-    /// The PostgreSQL pairs.
+    /// The pairs of PostgreSQL and of recipes.
     pub databases: Vec<Database>,
     /// Whether there are tickets, and all of them are manual.
     pub(crate) is_manual_only: bool,
@@ -92,7 +94,8 @@ struct Found {
     auto_paused: Folded,
     no_target: Folded,
     near_pause: Folded,
-    postgres: Folded,
+    /// The problems of PostgreSQL's agents, and those of the recipes' agents.
+    pairs: [Folded; 2],
 }
 
 impl Surveyor<'_> {
@@ -106,12 +109,12 @@ impl Surveyor<'_> {
             self.check_safety(name, ticket, &mut found);
             self.check_running(name, ticket, &mut survey, &mut found);
             self.check_failover(name, ticket, &mut found);
-            databases::survey(name, ticket, self.prospects, &mut survey.databases, &mut found.postgres);
+            databases::survey(name, ticket, self.prospects, &mut survey.databases, &mut found.pairs);
         }
-        let Found { twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause, postgres } =
+        let Found { twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause, pairs } =
             found;
-        let kinds = [twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause, postgres];
-        survey.symptoms = kinds.into_iter().flat_map(Folded::into_symptoms).collect();
+        let kinds = [twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause];
+        survey.symptoms = kinds.into_iter().chain(pairs).flat_map(Folded::into_symptoms).collect();
         survey
     }
 
@@ -229,7 +232,11 @@ impl Surveyor<'_> {
                     "{name} is not running anywhere: {}",
                     self.why_not_running(name, ticket, tenancy)
                 );
-                let grace = if has_expired || ticket.is_paused() { Duration::ZERO } else { FREE_GRACE };
+                let grace = match self.facts().settle(name) {
+                    _ if has_expired || ticket.is_paused() => Duration::ZERO,
+                    Outcome::Nowhere(_) => STRANDED_GRACE,
+                    _ => FREE_GRACE,
+                };
                 of_lease(ProblemId::TicketNotRunning, text, name, ticket).after(grace)
             }),
         }

@@ -6,6 +6,7 @@
 use crate::Registry;
 
 pub mod agent;
+pub mod announce;
 pub mod cluster_node;
 pub mod command;
 pub mod dns;
@@ -15,6 +16,7 @@ pub mod pacemaker;
 pub mod postgres;
 pub mod process;
 pub mod reboot;
+pub mod replica;
 pub mod systemd;
 pub mod watchdog;
 
@@ -27,7 +29,9 @@ pub fn registry() -> Registry {
         .with_settings::<systemd::Systemd>()
         .with_settings::<pacemaker::Pacemaker>()
         .with_settings::<dns::Dns>()
+        .with(announce::AnnounceBackend)
         .with(postgres::PostgresBackend)
+        .with(replica::ReplicaBackend)
         .with_settings::<nodes::Nodes>()
         .with_settings::<kubernetes::Kubernetes>()
         .with_settings::<process::Process>()

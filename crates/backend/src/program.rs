@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fmt, io};
 
+use sitegate_fence_client::site::Predecessor;
 use sitegate_fence_client::wire::{Deadline, Name, Reason, Token};
 use sitegate_host::process::Stat;
 use sitegate_host::spawn;
@@ -110,4 +111,6 @@ pub struct Environment {
     pub reason: Reason,
     /// For `start` and `stop` the tenure's deadline, for a level its own limit: `SITEGATE_DEADLINE`.
     pub deadline: Deadline,
+    /// For `start`: the previous holder, with empty fields if it is not known.
+    pub predecessor: Option<Predecessor>,
 }

@@ -29,7 +29,7 @@ use sitegate_member::tls::{MemberTls, Standing};
 mod checked;
 mod files;
 mod node_tickets;
-mod postgres;
+mod pairs;
 mod render;
 
 use checked::millis;
@@ -192,7 +192,7 @@ impl<'a> Host<'a> {
         self.check_shape(&mut checked);
         self.check_fencing(&mut checked);
         if let Some(fence) = self.fence {
-            postgres::check(formation, self.local, fence, &mut checked);
+            pairs::check(formation, self.local, fence, &mut checked);
         }
         node_tickets::check(formation, self.fence, &mut checked);
         checked

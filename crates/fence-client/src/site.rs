@@ -28,6 +28,24 @@ pub enum Request {
         /// Why the host is not to be reset, as a clause for the finding.
         why: String,
     },
+    /// Names the previous holder for the `start` hooks under this token.
+    SetPredecessor {
+        /// The resource.
+        resource: Name,
+        /// The token of the new lease.
+        token: Token,
+        /// The previous holder.
+        predecessor: Predecessor,
+    },
+}
+
+/// The site that held a ticket before this lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// `SITEGATE_PREVIOUS`: its name; empty before the first lease.
+    pub site: String,
+    /// `SITEGATE_PROOF`: why its resources count as stopped.
+    pub proof: String,
 }
 
 /// One run of a hook of `member.toml`.

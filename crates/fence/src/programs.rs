@@ -217,6 +217,10 @@ fn environment(run: &Run) -> BTreeMap<String, String> {
     let mut env = base_environment();
     env.extend(run.input.variables().clone());
     env.extend(variables(&run.resource, run.token, &run.environment));
+    if let Some(predecessor) = &run.environment.predecessor {
+        env.insert("SITEGATE_PREVIOUS".to_owned(), predecessor.site.clone());
+        env.insert("SITEGATE_PROOF".to_owned(), predecessor.proof.clone());
+    }
     if matches!(run.role, Role::Check(_)) && run.token == Token(0) {
         env.insert("SITEGATE_TOKEN".to_owned(), String::new());
     }

@@ -381,12 +381,14 @@ impl EventLoop {
     /// Carries out the effects of a committed turn: frames, orders, replies, journal.
     fn carry_out(&mut self, effects: Effects) -> Result<(), Ended> {
         let now = now();
-        let Effects { frames, orders, checks, replies, notes, fatal } = effects;
+        let Effects { frames, orders, checks, replies, mut notes, fatal } = effects;
+        let predecessors = Vec::from_iter(notes.extract_if(.., |note| matches!(note, Note::Follows(..))));
         // First, so that whoever gets a reply can wait for the configuration to catch up.
         notes.iter().for_each(|note| self.follow(note));
         self.send(frames);
         if let Some(site) = &self.site {
             orders.iter().for_each(|order| self.shared.ordered(order));
+            site.give(predecessors.into_iter().filter_map(SiteTask::of));
             site.give(orders.into_iter().map(SiteTask::Order));
             site.give(checks.into_iter().map(|(ticket, check)| SiteTask::Check(ticket, check)));
         }

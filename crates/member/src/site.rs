@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_protocol::{Attributes, CheckId, Event, Identity, Incarnation, Order, TicketName};
+use sitegate_protocol::{
+    Attributes, CheckId, Event, FreeReason, Identity, Incarnation, Note, Order, TicketName, Token,
+};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::event_loop::handle::Handle;
@@ -27,6 +29,8 @@ const RELOAD_WITHIN: Duration = Duration::from_secs(5);
 pub enum SiteTask {
     /// For the fence daemon.
     Order(Order),
+    /// The ticket's next lease at this site follows the lease with this token, which has ended with this proof.
+    Predecessor(TicketName, Token, FreeReason),
     /// Run the check before acquiring.
     Check(TicketName, CheckId),
     /// The ticket's attributes at this site have changed.
@@ -34,6 +38,14 @@ pub enum SiteTask {
     /// The configuration has changed: the site renews the settings, and tells the protocol if they are others.
     /// It drops the sender when that is done.
     Reload(oneshot::Sender<()>),
+}
+
+impl SiteTask {
+    /// The task that a note gives the site, if any.
+    pub(crate) fn of(note: Note) -> Option<Self> {
+        let Note::Follows(ticket, token, proof) = note else { return None };
+        Some(Self::Predecessor(ticket, token, proof))
+    }
 }
 
 /// The loop's end.

@@ -2,21 +2,19 @@
 //!
 //! It keeps nothing in memory that safety depends on, so it may be killed at any time. Its servers outlive it.
 
-use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::path::Path;
+use std::thread::JoinHandle;
+use std::time::Duration;
 
 use sitegate_api::postgres::{Request, ServerRole};
-use sitegate_backend::drivers::registry;
-use sitegate_config::{Configuration, FENCED_FILE};
-use sitegate_host::diagnostic::ConfigError;
-use sitegate_host::service::ServiceManager;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{Instant, sleep, timeout};
-use tracing::{error, info, info_span};
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_config::Configuration;
+use sitegate_replica::service::{self, Loaded, Tended};
+use tokio::time::{sleep, timeout};
+use tracing::info_span;
 
 use crate::error::{Error, Result};
 use crate::instance::{self, Instance, read_password};
-use crate::marks::Marks;
 use crate::peer::Peer;
 use crate::server::Server;
 use crate::startup;
@@ -41,122 +39,62 @@ use standby::Standby;
 /// The pause between two passes while nothing is changing. An asynchronous primary can exceed its lag limit for this long.
 const IDLE_EVERY: Duration = Duration::from_millis(200);
 const BUSY_EVERY: Duration = Duration::from_millis(40);
-const WATCH_FILES_EVERY: Duration = Duration::from_secs(1);
-const RETRY_CONFIGURATION_AFTER: Duration = Duration::from_secs(10);
 const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
 /// Less than the unit's `TimeoutStopSec`.
 const STOP_WITHIN: Duration = Duration::from_secs(7);
 
-/// What the agent runs with.
-#[derive(Default)]
-struct Loaded {
-    /// Each with its password.
-    databases: Vec<(Instance, String)>,
-    /// Whether the configuration or some database is unusable.
-    has_errors: bool,
-    /// A change of one of these files makes the agent read the configuration again.
-    watched: Vec<PathBuf>,
+/// A database of the configuration.
+#[derive(PartialEq)]
+pub(crate) struct Database {
+    instance: Instance,
+    password: String,
 }
 
-/// Runs until SIGTERM, or until the configuration changes: then systemd starts the agent again.
-pub(crate) async fn run(directory: &Path) -> Result<()> {
-    let listen = |kind| signal(kind).map_err(Error::file("listen for signals in", directory));
-    let (mut terminate, mut hang_up) = (listen(SignalKind::terminate())?, listen(SignalKind::hangup())?);
-    let manager = ServiceManager::from_environment();
-    let mut loaded = load(directory).await;
-    let running = std::mem::take(&mut loaded.databases);
-    let threads =
-        running.iter().map(|(instance, password)| spawn(instance, password)).collect::<Result<Vec<_>>>()?;
-    manager.ready();
-    let (mut stamps, mut loaded_at) = (modified(&loaded.watched), Instant::now());
-    let is_stopped = loop {
-        manager.alive();
-        let is_asked = tokio::select! {
-            _ = terminate.recv() => break true,
-            _ = hang_up.recv() => true,
-            () = sleep(WATCH_FILES_EVERY) => false,
-        };
-        if threads.iter().any(std::thread::JoinHandle::is_finished) {
-            return Err(Error::Blocked("the thread of a database has ended".to_owned()));
-        }
-        let is_due = loaded.has_errors && loaded_at.elapsed() > RETRY_CONFIGURATION_AFTER;
-        if is_asked || is_due || modified(&loaded.watched) != stamps {
-            (stamps, loaded, loaded_at) = (modified(&loaded.watched), load(directory).await, Instant::now());
-            // A mistake in a file must not leave a running database without its agent.
-            let is_complete = !loaded.has_errors || loaded.databases.len() > running.len();
-            if is_complete && loaded.databases != running {
-                info!("the configuration has changed; restarting");
-                break false;
-            }
-        }
-    };
-    manager.stopping();
-    for (instance, _) in &running {
-        rebuild::kill_jobs(&instance.layout.data_dir)?;
-        if is_stopped {
-            let _ = timeout(GOODBYE_WITHIN, report::goodbye(&Marks::new(instance))).await;
+impl Tended for Database {
+    type Error = Error;
+
+    async fn find(member: &Configuration, fenced: &FenceConfig, loaded: &mut Loaded<Self>) {
+        for (data_dir, (ticket, options)) in instance::levels(fenced) {
+            loaded.watched.push(options.password_file.clone());
+            let database = Instance::new(member, ticket, data_dir, options).await.and_then(|instance| {
+                let password = read_password(&options.password_file)?;
+                Ok(instance.map(|instance| Self { instance, password }))
+            });
+            loaded.add(ticket, database);
         }
     }
-    Ok(())
+
+    fn spawn(&self) -> Result<JoinHandle<()>> {
+        let server = Server::new(self.instance.clone())?;
+        let password = self.password.clone();
+        server.state.create()?;
+        rebuild::kill_jobs(server.data_dir())?;
+        Peer(&server).store_password(&password)?;
+        self.instance.publish(&server.state)?;
+        Ok(service::thread(async move || {
+            let _span = info_span!("postgres", ticket = server.instance.pair.ticket).entered();
+            tend(&server, &password).await;
+        })?)
+    }
+
+    async fn leave(&self, is_stopped: bool) -> Result<()> {
+        rebuild::kill_jobs(&self.instance.layout.data_dir)?;
+        if is_stopped {
+            let _ = timeout(GOODBYE_WITHIN, report::goodbye(&self.instance.marks())).await;
+        }
+        Ok(())
+    }
 }
 
 /// The SIGTERM with which systemd ends what is left would have a server wait for its clients, and hold up the host's shutdown.
 pub(crate) async fn stop_standbys(directory: &Path) -> Result<()> {
-    for (instance, _) in load(directory).await.databases {
-        let server = Server::new(instance)?;
+    for database in Loaded::<Database>::read(directory).await.servers {
+        let server = Server::new(database.instance)?;
         if server.state.gate()?.is_none() {
             server.shut_down(STOP_WITHIN).await?;
         }
     }
     Ok(())
-}
-
-async fn load(directory: &Path) -> Loaded {
-    let files = Configuration::load(directory).and_then(|member| {
-        Ok((member, sitegate_backend::config::load(&directory.join(FENCED_FILE), &registry())?))
-    });
-    let (member, fenced) = match files.map_err(ConfigError::without_text) {
-        Ok(files) => files,
-        Err(error) => {
-            error!("cannot load the configuration:\n{error}");
-            return Loaded { has_errors: true, ..Loaded::default() };
-        }
-    };
-    // The daemons write these when they have accepted a change, so a file that is being edited has no effect.
-    let watched =
-        vec![fenced.runtime_dir.join("accepted.toml"), member.local.state_dir.join("committed.json")];
-    let mut loaded = Loaded { watched, ..Loaded::default() };
-    for (data_dir, (ticket, options)) in instance::levels(&fenced) {
-        loaded.watched.push(options.password_file.clone());
-        let instance = Instance::new(&member, ticket, data_dir, options).await;
-        match instance.and_then(|instance| Ok(instance.zip(Some(read_password(&options.password_file)?)))) {
-            Ok(database) => loaded.databases.extend(database),
-            Err(error) => {
-                error!(%ticket, "{error}");
-                loaded.has_errors = true;
-            }
-        }
-    }
-    loaded
-}
-
-fn modified(files: &[PathBuf]) -> Vec<Option<SystemTime>> {
-    files.iter().map(|file| file.metadata().and_then(|found| found.modified()).ok()).collect()
-}
-
-fn spawn(instance: &Instance, password: &str) -> Result<std::thread::JoinHandle<()>> {
-    let (server, password) = (Server::new(instance.clone())?, password.to_owned());
-    server.state.create()?;
-    rebuild::kill_jobs(server.data_dir())?;
-    Peer(&server).store_password(&password)?;
-    instance.publish(&server.state)?;
-    let failed = || Error::file("start a thread for", &instance.layout.data_dir);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed())?;
-    let work = move || {
-        let _span = info_span!("postgres", ticket = server.instance.ticket).entered();
-        runtime.block_on(tend(&server, &password));
-    };
-    std::thread::Builder::new().spawn(work).map_err(failed())
 }
 
 enum Duty<'a> {
@@ -184,7 +122,7 @@ impl Duty<'_> {
 
 /// Reports, requests and reviews run beside the passes, so that none waits for another.
 async fn tend(server: &Server, password: &str) {
-    let marks = Marks::new(&server.instance);
+    let marks = server.instance.marks();
     let reporter = Reporter::new(server, &marks);
     let requests = Requests::new(server, &marks);
     let passes = async {

@@ -4,12 +4,26 @@ use std::fs::File;
 use std::io::Read;
 
 use crate::error::{Error, Result};
-use crate::rules::Cluster;
 use crate::server::Server;
 use crate::sql::{NAME, Session};
 
 /// The beginning of the comment on the replication role. The system identifier follows.
 const COMMENT: &str = "sitegate replicates the cluster ";
+
+/// A data directory's cluster, by its system identifier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Cluster {
+    pub(crate) system: u64,
+    /// The identifier that it had when it was last a primary under sitegate. `pg_upgrade` changes `system`, and keeps this.
+    pub(crate) former: Option<u64>,
+}
+
+impl Cluster {
+    /// Whether a mark that was stored with the identifier `marked` is about this cluster. An earlier release has stored none.
+    pub(crate) fn owns_mark(self, marked: Option<u64>) -> bool {
+        marked.is_none_or(|marked| marked == self.system || Some(marked) == self.former)
+    }
+}
 
 /// The system identifier, with which the control file begins in every version.
 pub(crate) fn system(server: &Server) -> Result<u64> {
@@ -48,6 +62,21 @@ pub(crate) fn foreign(server: &Server) -> Error {
     Error::Blocked(format!(
         "{} holds another cluster than {}; move it away, and it is cloned",
         server.data_dir().display(),
-        server.instance.peer
+        server.instance.pair.peer
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mark_belongs_to_one_cluster_and_to_its_upgrade() {
+        let owns = |system, former| Cluster { system, former }.owns_mark(Some(1));
+        assert_eq!(
+            [owns(1, None), owns(2, Some(1)), owns(2, None), owns(2, Some(3))],
+            [true, true, false, false]
+        );
+        assert!(Cluster { system: 2, former: None }.owns_mark(None));
+    }
 }

@@ -5,17 +5,15 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use sitegate_backend::drivers::postgres::parse_data_dir;
-use sitegate_backend::{ENDED, NOT_RUNNING, report_by};
+use sitegate_backend::report_by;
 use sitegate_config::{DIRECTORY_DEFAULT, directory_of};
 use sitegate_host::diagnostic::Period;
-use sitegate_host::log::{self, Log, LogFormat};
-use sitegate_host::text::one_line;
-use sitegate_host::{errln, outln};
+use sitegate_replica::program::{self, Answer};
 use tokio::time::timeout_at;
 
 use crate::agent;
 use crate::error::{Error, Result};
-use crate::hooks::{self, Answer};
+use crate::hooks;
 
 const AFTER_HELP: &str = "\
 The fence daemon also runs this program to promote, stop and fence the primary. See docs/postgresql.md.
@@ -83,49 +81,12 @@ struct Call {
 pub fn main(version: &'static str) -> ExitCode {
     let matches = Arguments::command().version(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let answer = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let answer =
-        answer.map_err(|error| Error::Blocked(format!("cannot start: {error}"))).and_then(|runtime| {
-            let answer = runtime.block_on(run(arguments));
-            // A program that has overrun may still be waited for.
-            runtime.shutdown_background();
-            answer
-        });
-    match answer {
-        Ok(Answer::Yes(text)) => {
-            outln!("{}", one_line(&text));
-            ExitCode::SUCCESS
-        }
-        Ok(Answer::NotRunning(text)) => {
-            outln!("{}", one_line(&text));
-            NOT_RUNNING.into()
-        }
-        Ok(Answer::Ended) => {
-            outln!("{}", Error::NotRunning);
-            ENDED.into()
-        }
-        Err(error) => {
-            errln!("{}", one_line(&error.to_string()));
-            ExitCode::FAILURE
-        }
-    }
+    program::answer("sitegate-postgres", run(arguments))
 }
 
 async fn run(arguments: Arguments) -> Result<Answer> {
-    if !rustix::process::geteuid().is_root() {
-        return Err(Error::Blocked(
-            "sitegate-postgres must run as root; it starts PostgreSQL as its own user".to_owned(),
-        ));
-    }
     match arguments {
-        Arguments::Agent { config } => {
-            let log = Log { format: LogFormat::default(), filter: "info".to_owned() };
-            let logging =
-                log::start(&log).map_err(|error| Error::Blocked(format!("cannot start logging: {error}")))?;
-            let ended = agent::run(directory_of(&config)).await;
-            logging.flush();
-            ended.map(|()| Answer::Yes("the agent has stopped; PostgreSQL keeps running".to_owned()))
-        }
+        Arguments::Agent { config } => program::agent::<agent::Database>(&config).await,
         Arguments::StopStandbys { config } => agent::stop_standbys(directory_of(&config))
             .await
             .map(|()| Answer::Yes("no standby runs".to_owned())),

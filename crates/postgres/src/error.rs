@@ -3,7 +3,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use sitegate_api::RefusalCode;
 use sitegate_host::durable::DurableError;
 use sitegate_host::text::one_line;
 
@@ -32,12 +31,8 @@ pub(crate) enum Error {
     Sql(#[from] tokio_postgres::Error),
     #[error("cannot understand {what}: {text:?}")]
     Unexpected { what: &'static str, text: String },
-    #[error("cannot reach sitegated: {}", sitegate_host::causes::with_causes(.0))]
-    Member(#[from] sitegate_api::Error),
-    #[error("the quorum refused to store an attribute: {text}")]
-    Refused { code: RefusalCode, text: String },
-    #[error("no quorum has confirmed an attribute: {0}")]
-    Unconfirmed(String),
+    #[error(transparent)]
+    Replica(#[from] sitegate_replica::error::Error),
     /// The configuration or the state of the pair forbids it; the text says what to do.
     #[error("{0}")]
     Blocked(String),

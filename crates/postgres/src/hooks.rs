@@ -6,13 +6,14 @@ use std::time::Duration;
 use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, size};
 use sitegate_protocol::UNREADY;
+use sitegate_replica::marks::{View, value};
+use sitegate_replica::program::Answer;
+use sitegate_replica::rules::may_take_over;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
-use crate::marks::{Marks, View, value};
 use crate::peer::Peer;
 use crate::replication::Receiving;
-use crate::rules::may_take_over;
 use crate::server::Server;
 use crate::sql::Session;
 use crate::state::{Flag, State};
@@ -33,16 +34,6 @@ const MEASURE_FOR: Duration = Duration::from_secs(1);
 const REPLAYED_AT_ONCE_BYTES: u64 = 16 << 20;
 const ASK_PRIMARY_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
-
-/// The answer of a hook.
-#[derive(Debug)]
-pub(crate) enum Answer {
-    Yes(String),
-    /// No primary runs, and why not.
-    NotRunning(String),
-    /// The primary has no process left.
-    Ended,
-}
 
 /// Whether there is anything to fence.
 pub(crate) fn status(data_dir: &Path) -> Result<Answer> {
@@ -73,7 +64,9 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
         Err(down) if server.state.has(Flag::Maintenance) => {
             Err(Error::Blocked(format!("{down}, and is in maintenance")))
         }
-        Err(Error::NotRunning) if server.postmaster()?.is_none() => Ok(Answer::Ended),
+        Err(Error::NotRunning) if server.postmaster()?.is_none() => {
+            Ok(Answer::Ended(Error::NotRunning.to_string()))
+        }
         Err(down @ (Error::NotRunning | Error::NotReady | Error::Silent(_))) => {
             Ok(Answer::NotRunning(down.to_string()))
         }
@@ -84,7 +77,7 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
 /// A server that waits for its disk cannot be killed, so stopping it may reset the host. Only a failover is worth that.
 async fn stalled(server: &Server) -> Result<Answer> {
     let why = "no commit succeeds, because PostgreSQL's disk does not complete writes".to_owned();
-    let view = Marks::new(&server.instance).view().await;
+    let view = server.instance.marks().view().await;
     let has_successor =
         view.is_ok_and(|view| may_take_over(view.peer.as_ref()) && !is_peer_unready(server, &view));
     if has_successor && !server.state.has(Flag::Maintenance) {
@@ -95,7 +88,7 @@ async fn stalled(server: &Server) -> Result<Answer> {
 }
 
 fn is_peer_unready(server: &Server, view: &View) -> bool {
-    value(&view.ticket, &server.instance.peer, UNREADY).is_some()
+    value(&view.ticket, &server.instance.pair.peer, UNREADY).is_some()
 }
 
 pub(crate) async fn fence(data_dir: &Path) -> Result<String> {
@@ -110,7 +103,7 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
         Answer::Yes(_) => {
             format!("would kill the {count} processes of the primary in {}", data_dir.display())
         }
-        Answer::NotRunning(_) | Answer::Ended => {
+        Answer::NotRunning(_) | Answer::Ended(_) => {
             format!("no primary runs in {}, so nothing would be killed", data_dir.display())
         }
     })
@@ -120,7 +113,7 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
 pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     let server = Server::published(data_dir)?;
     start::refuse_unusable(&server)?;
-    let (until, marks) = (Instant::now() + READY_WITHIN, Marks::new(&server.instance));
+    let (until, marks) = (Instant::now() + READY_WITHIN, server.instance.marks());
     let view = marks.view().await?;
     // After a revoke, the agent starts it only when the grant is recorded.
     let session = if view.ticket.wanted == Wanted::Revoked && server.is_stopped_primary().await {
@@ -166,7 +159,7 @@ async fn why_keep_primary(server: &Server, session: Option<&Session>, view: &Vie
     if server.instance.is_strict && is_peer_unready(server, view) {
         return Some(format!(
             "{} would not start as a standby, so no commit would succeed",
-            server.instance.peer
+            server.instance.pair.peer
         ));
     }
     if let Ok(Some(bytes)) = slow_replay(session?).await {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use sitegate_api::postgres::Names;
 use sitegate_backend::Driver;
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::postgres::{Options, Postgres};
@@ -15,6 +16,8 @@ use sitegate_config::Configuration;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::input::read_at_most;
 use sitegate_host::text::is_control;
+use sitegate_replica::marks::Marks;
+use sitegate_replica::pair::Pair;
 
 use crate::error::{Error, Result};
 use crate::layout::Layout;
@@ -26,13 +29,8 @@ const PASSWORD_BYTES_MAX: u64 = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Instance {
-    pub(crate) ticket: String,
-    pub(crate) site: String,
-    /// The other site.
-    pub(crate) peer: String,
-    pub(crate) peer_hosts: Vec<String>,
-    /// The API socket of `sitegated`.
-    pub(crate) socket: PathBuf,
+    #[serde(flatten)]
+    pub(crate) pair: Pair,
     pub(crate) layout: Layout,
     pub(crate) owner: String,
     /// This server's port, and the other one's until that has reported its own.
@@ -59,31 +57,13 @@ impl Instance {
         data_dir: &Path,
         options: &Options,
     ) -> Result<Option<Self>> {
-        let me = &member.local.name;
-        let Some(terms) = member.formation.tickets.get(ticket).filter(|terms| !terms.never.contains(me))
-        else {
-            return Ok(None);
-        };
-        let others: Vec<_> = member
-            .formation
-            .sites()
-            .filter(|site| site.name != *me && !terms.never.contains(&site.name))
-            .collect();
-        let [peer] = others[..] else {
-            return Err(Error::Blocked(
-                "PostgreSQL needs exactly two sites; list the others in the ticket's `never`".to_owned(),
-            ));
-        };
+        let Some(pair) = Pair::of(member, ticket)? else { return Ok(None) };
         let owner = Owner::find(&options.owner)?;
         let layout = Layout::find(data_dir, options, &owner)?;
         // Before the first base backup, a postgresql.conf in the data directory does not exist.
         let port = layout.setting(&owner, "port").await.ok().and_then(|port| port.parse().ok());
         Ok(Some(Self {
-            ticket: ticket.to_string(),
-            site: me.to_string(),
-            peer: peer.name.to_string(),
-            peer_hosts: peer.addresses.iter().map(|address| address.host.to_string()).collect(),
-            socket: member.local.socket.clone(),
+            pair,
             layout,
             owner: options.owner.clone(),
             port: port.unwrap_or(5432),
@@ -96,6 +76,10 @@ impl Instance {
             max_rate: options.max_rate,
             connection: options.connection.clone(),
         }))
+    }
+
+    pub(crate) fn marks(&self) -> Marks {
+        Marks::new(&self.pair, &Names::POSTGRES, &State::of(&self.layout.data_dir).runtime_file(""))
     }
 
     pub(crate) fn publish(&self, state: &State) -> Result<()> {

@@ -10,11 +10,11 @@ use std::time::Duration;
 use sitegate_api::postgres::PORT;
 use sitegate_host::durable;
 use sitegate_host::modes::PRIVATE_FILE;
+use sitegate_replica::marks::{View, value};
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
 use crate::lineage::Lineage;
-use crate::marks::{View, value};
 use crate::server::Server;
 use crate::sql::{ARCHIVE_SLOT, NAME};
 use crate::wal::Lsn;
@@ -56,7 +56,8 @@ impl Peer<'_> {
 
     /// Notes the port that the other site has reported. Before the first base backup, this site may have no configuration to guess from.
     pub(crate) fn learn_port(self, view: &View) -> Result<()> {
-        match value(&view.ticket, &self.0.instance.peer, PORT).and_then(|port| port.parse::<u16>().ok()) {
+        match value(&view.ticket, &self.0.instance.pair.peer, PORT).and_then(|port| port.parse::<u16>().ok())
+        {
             Some(port) if port != self.port() => self.0.state.write(PORT_FILE, &port),
             _ => Ok(()),
         }
@@ -83,7 +84,7 @@ impl Peer<'_> {
         format!(
             "host={} port={} user={NAME} dbname=postgres passfile='{}' connect_timeout={CONNECT_WITHIN_S} keepalives_idle=5 \
              keepalives_interval=2 keepalives_count=3 tcp_user_timeout=15000 {} application_name={NAME}-agent",
-            instance.peer_hosts.join(","),
+            instance.pair.peer_hosts.join(","),
             self.port(),
             passfile.replace('\\', "\\\\").replace('\'', "\\'"),
             instance.connection
@@ -173,7 +174,7 @@ impl Peer<'_> {
         psql.args(["--no-psqlrc", "--no-password", "--no-align", "--tuples-only", "--quiet"]);
         psql.args(["--dbname", &format!("{} {parameters}", self.for_programs()), "--command", sql]);
         let connecting =
-            Duration::from_secs(u64::from(CONNECT_WITHIN_S) * self.0.instance.peer_hosts.len() as u64);
+            Duration::from_secs(u64::from(CONNECT_WITHIN_S) * self.0.instance.pair.peer_hosts.len() as u64);
         self.0.owner.output("the query at the other site", psql, connecting + within).await
     }
 }

@@ -1,17 +1,13 @@
 //! What the hooks and the agent keep about a data directory on this host: files in `/run` and `/var/lib`, under the directory's own path.
 
-use std::fs::{self, File, TryLockError};
-use std::io::ErrorKind;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use sitegate_host::durable;
 use sitegate_host::lock::Locked;
-use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, ensure_directory};
-use tokio::time::{Instant, sleep};
+use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
+use sitegate_replica::files;
 
 use crate::error::{Error, Result};
 use crate::processes::{self, DirectoryId};
@@ -19,7 +15,6 @@ use crate::processes::{self, DirectoryId};
 const RUNTIME_ROOT: &str = "/run/sitegate-postgres";
 const STATE_ROOT: &str = "/var/lib/sitegate-postgres";
 const GATE: &str = "gate";
-const LOCK_AGAIN_AFTER: Duration = Duration::from_millis(2);
 
 /// Makes a server start in recovery. A promotion deletes it.
 pub(crate) const STANDBY_SIGNAL: &str = "standby.signal";
@@ -58,7 +53,7 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn of(data_dir: &Path) -> Self {
-        let under = |root: &str| Path::new(root).join(data_dir.strip_prefix("/").unwrap_or(data_dir));
+        let under = |root| files::under(root, data_dir);
         Self { data_dir: data_dir.to_owned(), runtime: under(RUNTIME_ROOT), durable: under(STATE_ROOT) }
     }
 
@@ -73,17 +68,11 @@ impl State {
     }
 
     pub(crate) fn read<T: DeserializeOwned>(&self, name: &'static str) -> Result<Option<T>> {
-        let parse = |bytes: Vec<u8>| {
-            serde_json::from_slice(&bytes)
-                .map_err(|error| Error::Unexpected { what: name, text: error.to_string() })
-        };
-        durable::read(&self.runtime_file(name))?.map(parse).transpose()
+        Ok(files::read(&self.runtime_file(name))?)
     }
 
     pub(crate) fn write(&self, name: &str, value: &impl Serialize) -> Result<()> {
-        let path = self.runtime_file(name);
-        let bytes = serde_json::to_vec(value).map_err(|error| Error::file("write", &path)(error.into()))?;
-        Ok(durable::replace_with_mode(&path, &bytes, PRIVATE_FILE)?)
+        Ok(files::write(&self.runtime_file(name), value)?)
     }
 
     /// A file that survives a reboot.
@@ -92,15 +81,11 @@ impl State {
     }
 
     pub(crate) fn remove(&self, name: &str) -> Result<()> {
-        remove(&self.runtime_file(name)).map(drop)
+        Ok(files::remove(&self.runtime_file(name)).map(drop)?)
     }
 
     pub(crate) fn remove_durable(&self, name: &str) -> Result<()> {
-        let path = self.durable_file(name);
-        if remove(&path)? {
-            durable::sync_parent(&path)?;
-        }
-        Ok(())
+        Ok(files::set_flag(&self.durable_file(name), false)?)
     }
 
     pub(crate) fn gate(&self) -> Result<Option<Gate>> {
@@ -131,7 +116,7 @@ impl State {
     pub(crate) async fn fence(&self) -> Result<bool> {
         if let Some(gate) = self.gate()? {
             let was_running = gate.directory.kill_all().await?;
-            return remove(&self.runtime_file(GATE)).map(|_| was_running);
+            return self.remove(GATE).map(|()| was_running);
         }
         let Some(directory) = DirectoryId::of(&self.data_dir)? else { return Ok(false) };
         if !self.has_stray_primary()? {
@@ -151,19 +136,7 @@ impl State {
 
     /// Keeps the agent and the hooks from acting at once. The fence never takes it.
     pub(crate) async fn lock(&self, within: Duration) -> Result<Locked> {
-        let (path, until) = (self.runtime_file("lock"), Instant::now() + within);
-        let file = File::options().append(true).create(true).mode(PRIVATE_FILE).open(&path);
-        let file = file.map_err(Error::file("open", &path))?;
-        loop {
-            match file.try_lock() {
-                Ok(()) => return Ok(Locked(file)),
-                Err(TryLockError::Error(error)) => return Err(Error::file("lock", &path)(error)),
-                Err(TryLockError::WouldBlock) if Instant::now() < until => sleep(LOCK_AGAIN_AFTER).await,
-                Err(TryLockError::WouldBlock) => {
-                    return Err(Error::Blocked(format!("another process holds {}", path.display())));
-                }
-            }
-        }
+        Ok(files::lock(&self.runtime_file("lock"), within).await?)
     }
 
     pub(crate) fn has(&self, flag: Flag) -> bool {
@@ -171,12 +144,7 @@ impl State {
     }
 
     pub(crate) fn set(&self, flag: Flag, is_set: bool) -> Result<()> {
-        if !is_set {
-            self.remove_durable(flag.name())?;
-        } else if !self.has(flag) {
-            durable::write(&self.durable_file(flag.name()), b"")?;
-        }
-        Ok(())
+        Ok(files::set_flag(&self.durable_file(flag.name()), is_set)?)
     }
 
     pub(crate) fn is_rebuilding(&self) -> bool {
@@ -193,13 +161,5 @@ impl Flag {
             Self::Strayed => "strayed",
             Self::Maintenance => "maintenance",
         }
-    }
-}
-
-/// Returns whether there was such a file.
-fn remove(path: &Path) -> Result<bool> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        removed => removed.map(|()| true).map_err(Error::file("remove", path)),
     }
 }

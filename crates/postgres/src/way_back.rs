@@ -5,10 +5,10 @@
 
 use serde::{Deserialize, Serialize};
 use sitegate_host::durable;
+use sitegate_replica::marks::Marks;
 
 use crate::cluster;
 use crate::error::{Error, Result};
-use crate::marks::Marks;
 use crate::server::Server;
 use crate::state::Flag;
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Ballot, Epoch, Incarnation, MemberId, TicketName, Token};
 use crate::membership::Membership;
+use crate::ownership::FreeReason;
 use crate::revision::Revision;
 use crate::value::{Intent, StandbyMode};
 use sitegate_types::{Deadline, Span};
@@ -46,6 +47,9 @@ pub enum Note {
     CheckFailed(TicketName),
     /// This site tries to acquire the ticket.
     Candidate(TicketName, Ballot),
+    /// This site proposes a lease that follows the lease with this token, and has this proof that it has ended. The note is for the
+    /// `start` hook, and is not journalled.
+    Follows(TicketName, Token, FreeReason),
     /// The check has passed, and a majority has voted for this site.
     Acquired(TicketName, Token),
     /// This site holds the ticket, and its fence daemon is armed.

@@ -25,6 +25,7 @@ mod link;
 mod node;
 mod nodes;
 mod plans;
+mod predecessors;
 mod reload;
 mod requests;
 mod roll;

@@ -40,6 +40,7 @@ use super::hooks::{Launchers, Run};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
 use super::plans::{in_force, resetting};
+use super::predecessors::Predecessors;
 use super::unmanaged::Unmanaged;
 use super::{requests, spare};
 
@@ -95,6 +96,7 @@ pub(super) struct SiteLoop {
     findings: FenceFindings,
     /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for it.
     fencing: BTreeSet<TicketName>,
+    predecessors: Predecessors,
     /// The tickets' attributes at this site.
     attributes: watch::Sender<SiteAttributes>,
     linked: Channel<(Line, Linked)>,
@@ -157,6 +159,7 @@ impl SiteLoop {
             barred: Vec::new(),
             findings: FenceFindings::new(),
             fencing: BTreeSet::new(),
+            predecessors: Predecessors::default(),
             attributes: watch::Sender::default(),
             linked: mpsc::channel(1),
             compared: mpsc::channel(1),
@@ -279,6 +282,7 @@ impl SiteLoop {
     fn take_on(&mut self, work: SiteTask) {
         match work {
             SiteTask::Order(order) => self.pump.order(order),
+            SiteTask::Predecessor(ticket, token, proof) => self.predecessors.set(ticket, token, proof),
             SiteTask::Check(ticket, check) => self.pump.check(ticket, check),
             SiteTask::Attributes(ticket, attributes) => {
                 self.attributes.send_modify(|all| drop(all.insert(ticket, attributes)));
@@ -321,6 +325,9 @@ impl SiteLoop {
             self.spared.remove(ticket).inspect(AbortHandle::abort);
         }
         let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
+        if let Order::Start(ticket, token) = &order {
+            self.predecessors.send(&link.client, ticket, *token, &self.port.shared.names);
+        }
         let answers = self.answers.0.clone();
         link.client.send(&requests::request(order.clone(), self.port.incarnation), move |reply| {
             let answer = requests::answer(&order, reply);

@@ -4,6 +4,7 @@ from lab.suite import FAULTS, HOST_NEEDS, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, p
 from lab.suites.workloads import main
 
 SERVERS = {"pg_createcluster": "postgresql", "curl": "curl", "named": "bind9", "dig": "bind9-dnsutils", "haproxy": "haproxy"}
+SERVERS |= {"mariadbd": "mariadb-server", "rsync": "rsync"}
 
 
 SUITE = Suite(

@@ -14,7 +14,7 @@ from lab.rig.hosts import Say, chosen
 from lab.suites.workloads import clients as workloads_clients
 from lab.suites.workloads import dependencies as workloads_dependencies
 from lab.suites.workloads import manual as workloads_manual
-from lab.suites.workloads import patroni_pair, rabbitmq
+from lab.suites.workloads import files, mariadb, patroni_pair, rabbitmq
 from lab.suites.workloads.postgres import main as workloads_postgres
 
 PARTS: dict[str, ModuleType] = {
@@ -22,6 +22,8 @@ PARTS: dict[str, ModuleType] = {
     "dependencies": workloads_dependencies,
     "manual": workloads_manual,
     "postgres": workloads_postgres,
+    "mariadb": mariadb,
+    "files": files,
     "patroni": patroni_pair,
     "rabbitmq": rabbitmq,
 }

@@ -270,14 +270,16 @@ fn tickets(status: &Status, is_overview: bool) -> String {
     format!("{text}{}{table}", if text.is_empty() { "" } else { "\n" })
 }
 
-/// The servers of the PostgreSQL pairs. An overview has all pairs, even if it only counts their tickets.
+/// The servers of the replicated tickets. An overview has all pairs, even if it only counts their tickets.
 fn databases(status: &Status, is_overview: bool) -> Option<Table> {
     let is_shown = |database: &&Database| {
         is_overview || status.tickets.iter().any(|ticket| ticket.ticket == database.ticket)
     };
     let mut shown = status.databases.iter().filter(is_shown).peekable();
     shown.peek()?;
-    let mut table = Table::new(&["POSTGRESQL", "SITE", "ROLE", "SYNC STATE", "LAG"]);
+    let heading =
+        if shown.clone().all(|database| database.recipe.is_none()) { "POSTGRESQL" } else { "REPLICATED" };
+    let mut table = Table::new(&[heading, "SITE", "ROLE", "SYNC STATE", "LAG"]);
     for Database { ticket, mode, lag_bytes, replay_lag_bytes, servers, .. } in shown {
         for server in servers {
             let (state, lag) = match (&server.role, mode) {

@@ -306,3 +306,24 @@ fn a_site_that_cannot_arm_leaves_the_ticket_to_another() {
     let ticket = fixture.ticket("lyon");
     assert!(ticket["paused"] == false && ticket["takeovers"] == 1, "{ticket}");
 }
+
+#[test]
+fn the_start_hook_learns_who_held_the_ticket_and_with_what_proof() {
+    let (fixture, _, mut sites) = started(&[]);
+    let seen = fixture.of("paris", "seen");
+    let _fence_daemons = ["paris", "lyon"].map(|site| {
+        let line = format!("echo $SITEGATE_SITE:$SITEGATE_PREVIOUS:$SITEGATE_PROOF >>{}", seen.display());
+        let (file, start) = (fixture.of(site, "fenced.toml"), fixture.script(site, "start", &line));
+        fs::write(&file, fs::read_to_string(&file).unwrap().replacen("/bin/true", &start, 1)).unwrap();
+        fixture.start_fenced(site)
+    });
+    let starts = |count: usize| {
+        wait_for("a start", || fs::read_to_string(&seen).ok().filter(|text| text.lines().count() >= count))
+    };
+    fixture.grant("lyon");
+    starts(1);
+    fixture.give("paris", &json!({ "command": "move", "ticket": "db", "site": "paris" }));
+    starts(2);
+    sites.remove(0).kill();
+    assert_eq!(starts(3), "lyon::first\nparis:lyon:receipt\nlyon:paris:expired\n");
+}

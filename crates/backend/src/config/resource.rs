@@ -118,13 +118,14 @@ impl Resource {
         unusable(&Vec::from_iter(self.drivers()), users)
     }
 
-    /// Why this host could not run its hooks. A broken level does not count: it is a configuration error, but the service would run.
+    /// Why this host could not run its hooks. A broken level or announcement does not count: it is a configuration error, but the service would run.
     /// May block.
     #[must_use]
     pub fn why_unready(&self) -> Option<String> {
         let mut starts =
             self.start.iter().flat_map(|start| start.parts()).filter(|step| !step.is_announcement());
-        let hooks = Vec::from_iter(self.hooks().map(|hook| &hook.driver));
+        let hooks = self.hooks().filter(|hook| !hook.is_announcement());
+        let hooks = Vec::from_iter(hooks.map(|hook| &hook.driver));
         unusable(&hooks, &mut BTreeMap::new())
             .first()
             .map(|error| with_causes(error))

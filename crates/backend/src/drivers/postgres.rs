@@ -12,6 +12,7 @@ use sitegate_host::text::is_control;
 use tokio::sync::oneshot;
 
 use crate::drivers::command::checked;
+use crate::program::Exited;
 use crate::{
     Attempt, Backend, BackendError, BoxFuture, Descriptor, ENDED, Health, HookSyntax, Keys, Machine,
     NOT_RUNNING, Outcome, Presence, Reported, Settings, found,
@@ -133,7 +134,7 @@ impl Settings for Postgres {
     }
 
     fn programs(&self) -> Vec<PathBuf> {
-        vec![program()]
+        vec![beside_daemon(PROGRAM)]
     }
 
     fn programs_at_once(&self) -> usize {
@@ -163,7 +164,7 @@ pub fn parse_data_dir(text: &str) -> Result<PathBuf, Rejected> {
     Ok(path.components().collect())
 }
 
-fn data_dir(written: &Spanned<String>, keys: &mut Keys<'_>) -> Result<PathBuf, Reported> {
+pub(super) fn data_dir(written: &Spanned<String>, keys: &mut Keys<'_>) -> Result<PathBuf, Reported> {
     parse_data_dir(written.get_ref())
         .map_err(|why| keys.problem(written.span(), why.cause(), why.advice().unwrap_or_default()))
 }
@@ -226,8 +227,19 @@ fn connection(keys: &mut Keys<'_>) -> Result<String, Reported> {
     Ok(written.into_inner())
 }
 
-fn program() -> PathBuf {
-    std::env::current_exe().unwrap_or_else(|_| "/usr/sbin/sitegate".into()).with_file_name(PROGRAM)
+/// The path of a program that is installed beside the daemons.
+pub(super) fn beside_daemon(program: &str) -> PathBuf {
+    std::env::current_exe().unwrap_or_else(|_| "/usr/sbin/sitegate".into()).with_file_name(program)
+}
+
+/// Reads the exit code of an agent's hook `monitor`.
+pub(super) fn health(exited: Exited) -> Result<Health, BackendError> {
+    match u8::try_from(exited.code) {
+        Ok(0) => Ok(Health::Up),
+        Ok(NOT_RUNNING) => Ok(Health::Down(exited.tail.trim().to_owned())),
+        Ok(ENDED) => Ok(Health::Ended(exited.tail.trim().to_owned())),
+        _ => Err(BackendError::Exited(exited)),
+    }
 }
 
 impl Postgres {
@@ -237,7 +249,11 @@ impl Postgres {
 
     /// The command line for `verb`, and what the log calls it.
     fn call(&self, verb: &str, within: Duration) -> (Vec<String>, String) {
-        let command = [program().display().to_string(), verb.to_owned(), self.data_dir.display().to_string()];
+        let command = [
+            beside_daemon(PROGRAM).display().to_string(),
+            verb.to_owned(),
+            self.data_dir.display().to_string(),
+        ];
         let limit = format!("--within={}ms", within.as_millis());
         (command.into_iter().chain([limit]).collect(), format!("{PROGRAM} {verb}"))
     }
@@ -297,15 +313,7 @@ impl Backend for PostgresBackend {
 
     fn monitor(&self, hook: &Postgres, attempt: Attempt) -> Outcome<Health> {
         let (command, shown) = hook.call("monitor", attempt.within);
-        Box::pin(async {
-            let exited = attempt.exit(command, shown).await?;
-            match u8::try_from(exited.code) {
-                Ok(0) => Ok(Health::Up),
-                Ok(NOT_RUNNING) => Ok(Health::Down(exited.tail.trim().to_owned())),
-                Ok(ENDED) => Ok(Health::Ended(exited.tail.trim().to_owned())),
-                _ => Err(BackendError::Exited(exited)),
-            }
-        })
+        Box::pin(async { health(attempt.exit(command, shown).await?) })
     }
 
     fn pid_file(&self, hook: &Postgres) -> Option<PathBuf> {

@@ -635,6 +635,14 @@ impl Core {
                 self.site_checks.end(client, number);
                 Some(Reply::Stopped { failed: None })
             }
+            site::Request::SetPredecessor { resource, token, predecessor }
+                if rights == Rights::Everything =>
+            {
+                if self.plans.config.resources.contains_key(&resource) {
+                    self.runs.predecessors.insert(resource, (token, predecessor));
+                }
+                Some(Reply::Stopped { failed: None })
+            }
             site::Request::TryPlan { resource, token, why } if rights == Rights::Everything => {
                 match self.pump.view(&resource).map(|view| view.state) {
                     Some(State::Armed { token: armed, .. }) if armed == token => {
@@ -979,7 +987,7 @@ impl Core {
 
     fn terms(&self, resource: &Name, token: Token, deadline: Deadline) -> Joined {
         let reason = Reason::new("join").expect("a word is a reason");
-        let known = Environment { site: self.site.get(), reason, deadline };
+        let known = Environment { site: self.site.get(), reason, deadline, predecessor: None };
         let mark = self.runs.programs.containment.mark_of_joined(resource);
         let environment: BTreeMap<String, String> = variables(resource, token, &known)
             .into_iter()

@@ -30,8 +30,12 @@ impl Launcher {
         within: Duration,
     ) -> (Attempt, oneshot::Sender<()>) {
         let reason = Reason::new(verb.name()).expect("a word is a reason");
-        let environment =
-            Environment { site: self.site.clone(), reason, deadline: limit_from(leases::now(), within) };
+        let environment = Environment {
+            site: self.site.clone(),
+            reason,
+            deadline: limit_from(leases::now(), within),
+            predecessor: None,
+        };
         let (sender, cancel) = oneshot::channel();
         let attempt = Attempt {
             resource,

@@ -8,6 +8,7 @@ use sitegate_backend::config::{Hook, Level, Plan, Resource};
 use sitegate_backend::program::Role;
 use sitegate_backend::{BackendError, BoxFuture, Machine, Presence, Verb, leases};
 use sitegate_deadman::RunId;
+use sitegate_fence_client::site::Predecessor;
 use sitegate_fence_client::wire::{Deadline, Name, Proof, Reason, Token};
 use sitegate_host::clock::{boot_ns, unix_ms};
 use sitegate_host::sweep::Swept;
@@ -53,11 +54,14 @@ pub(super) struct Runs {
     /// Where to tell of the end.
     pub(super) done: mpsc::Sender<Completion>,
     room: Arc<Semaphore>,
+    /// The previous holder of each resource, with the token of the lease that follows it.
+    pub(super) predecessors: HashMap<Name, (Token, Predecessor)>,
 }
 
 impl Runs {
     pub(super) fn new(programs: Programs, done: mpsc::Sender<Completion>) -> Self {
-        Self { programs, cancels: HashMap::new(), done, room: Arc::new(Semaphore::new(PROGRAMS_AT_ONCE)) }
+        let room = Arc::new(Semaphore::new(PROGRAMS_AT_ONCE));
+        Self { programs, cancels: HashMap::new(), done, room, predecessors: HashMap::new() }
     }
 
     pub(super) fn launcher(&self, site: Option<Name>) -> Launcher {
@@ -101,6 +105,10 @@ impl Runs {
         let driver = hook.with_levels(resource.plan.drivers());
         let (mut attempt, cancel) = self.launcher(site).attempt(verb, name.clone(), run.0, role, hook.within);
         (attempt.token, attempt.environment.deadline) = (token, deadline);
+        if verb == Verb::Start {
+            let known = self.predecessors.get(&name).filter(|(lease, _)| *lease == token);
+            attempt.environment.predecessor = Some(known.map(|(_, it)| it.clone()).unwrap_or_default());
+        }
         self.cancels.insert(run, cancel);
         let room = (driver.programs_at_once() > 0).then(|| Arc::clone(&self.room));
         let done = self.done.clone();

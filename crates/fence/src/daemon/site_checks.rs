@@ -101,8 +101,12 @@ impl Shared {
         let Check { resource, token, reason, mut command, program, user, within_ms, .. } = check;
         command[0].clone_from(&program);
         let within = Duration::from_millis(within_ms);
-        let environment =
-            Environment { site: launcher.site, reason, deadline: limit_from(leases::now(), within) };
+        let environment = Environment {
+            site: launcher.site,
+            reason,
+            deadline: limit_from(leases::now(), within),
+            predecessor: None,
+        };
         // For handlers that were written for booth.
         let input = Input::new(Vec::new(), [("BOOTH_TICKET".to_owned(), resource.to_string())].into());
         let run = Run {

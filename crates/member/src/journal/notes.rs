@@ -119,6 +119,7 @@ fn content(note: &Note, names: &Names, now: Now) -> Content {
         Note::DrillCancelled(_, token) => Content::DrillCancelled(TokenDetail { token: *token }),
         Note::Barred(bar) => Content::Barred(Silence { bar: *bar }),
         Note::Unbarred => Content::Unbarred(nothing),
+        Note::Follows(..) => unreachable!("the loop passes it to the site instead"),
         Note::Membership(membership) => Content::Membership(describe_membership(membership).1),
         Note::Retired => Content::Retired(nothing),
         Note::Configured(revision) => Content::Configured(describe_revision(revision).1),

@@ -190,7 +190,11 @@ impl Archive<'_> {
         }
         missing.iter().try_for_each(|name| self.mark(name, "ready", "done"))?;
         if !missing.is_empty() {
-            info!("archiving {} files that {} has not archived", missing.len(), self.server.instance.peer);
+            info!(
+                "archiving {} files that {} has not archived",
+                missing.len(),
+                self.server.instance.pair.peer
+            );
         }
         self.shrink_gap(gap).await
     }

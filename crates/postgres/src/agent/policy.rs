@@ -2,7 +2,6 @@
 
 #[cfg(test)]
 mod model;
-pub(super) mod primary;
 pub(super) mod progress;
 pub(super) mod rebuild;
 pub(super) mod standby;

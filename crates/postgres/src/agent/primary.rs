@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use sitegate_api::RefusalCode;
 use sitegate_api::postgres::{InSync, Request, ServerRole};
+use sitegate_replica::error::Error as ReplicaError;
+use sitegate_replica::marks::{Marks, Side};
+use sitegate_replica::primary::{Action, Facts, Phase};
+use sitegate_replica::rules::may_take_over;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use super::policy::primary::{Action, Facts, Phase};
 use super::policy::progress::Progress;
 use super::report::Finding;
-use super::requests::unanswered;
 use crate::error::{Error, Result};
-use crate::marks::{Marks, Side};
 use crate::peer::Peer;
 use crate::replication::Sending;
-use crate::rules::may_take_over;
 use crate::server::{POLL_EVERY, Server};
 use crate::settings::Settings;
 use crate::sql::{NAME, Session};
@@ -104,7 +104,7 @@ impl<'a> Primary<'a> {
                     ..finding
                 }
             }
-            Err(error @ Error::Refused { code: RefusalCode::StaleToken, .. }) => {
+            Err(error @ Error::Replica(ReplicaError::Refused { code: RefusalCode::StaleToken, .. })) => {
                 error!("another lease has begun, and this site has not fenced; killing the primary");
                 finding.failing(&self.gate.directory.kill_all().await.err().unwrap_or(error))
             }
@@ -133,7 +133,7 @@ impl<'a> Primary<'a> {
             self.phase = Phase::Unknown;
             let switched = switched.map_err(|error| Error::Blocked(error.to_string()))?;
             self.trouble = switched.as_ref().err().map(ToString::to_string);
-            self.phase = Phase::Waiting(switched?);
+            self.phase = Phase::Waiting(switched?.0);
         }
         let Some((mark, _)) = self.mark.clone() else { return viewed };
         let facts = Facts {
@@ -143,7 +143,7 @@ impl<'a> Primary<'a> {
             mark,
             is_proven_no: self.marks.is_proven_no(self.gate.token),
             is_synchronous: sending.is_synchronous,
-            standby: sending.standby,
+            standby: sending.standby.map(|position| position.0),
             lag: sending.lag(),
             is_gone: self.is_gone() || self.is_closed().await,
             // Another replica may have taken the slot while the standby was away.
@@ -180,10 +180,10 @@ impl<'a> Primary<'a> {
         // A member that hangs must not keep the lag limit from being enforced.
         let viewed = tokio::time::timeout(VIEW_EVERY, self.marks.view())
             .await
-            .unwrap_or(Err(Error::Silent("sitegated")));
+            .map_or(Err(Error::Silent("sitegated")), |viewed| Ok(viewed?));
         let view = viewed.inspect_err(|_| self.mark.iter_mut().for_each(|(_, at)| *at = Instant::now()))?;
         self.is_reinit =
-            unanswered(&view, &self.server.instance.peer).map(Request::of) == Some(Request::Reinit);
+            view.unanswered(&self.server.instance.pair.peer).map(Request::of) == Some(Request::Reinit);
         self.mark = Some((view.peer.clone(), Instant::now()));
         if view.own != Some(InSync::Yes) {
             self.marks.change(Side::Own, Some(self.gate.token), None, |_| Ok(InSync::Yes)).await?;
@@ -213,7 +213,7 @@ impl<'a> Primary<'a> {
     }
 
     fn stall(&self) -> Option<String> {
-        let peer = &self.server.instance.peer;
+        let peer = &self.server.instance.pair.peer;
         (self.server.instance.is_strict && self.is_gone()).then(|| {
             format!("NO COMMIT SUCCEEDS until {peer} streams again; to go on alone, set mode = \"sync\" in fenced.toml, and reload")
         })
@@ -227,14 +227,14 @@ impl<'a> Primary<'a> {
             format!(
                 "another replica has application_name={NAME}, and confirms commits in place of {}; find it in pg_stat_replication, \
                  and rename it",
-                self.server.instance.peer
+                self.server.instance.pair.peer
             )
         });
         namesake.or(unsynchronized)
     }
 
     async fn act(&mut self, action: Action, facts: &Facts, session: &Session) -> Result<()> {
-        let (state, peer, token) = (&self.server.state, &self.server.instance.peer, self.gate.token);
+        let (state, peer, token) = (&self.server.state, &self.server.instance.pair.peer, self.gate.token);
         match action {
             Action::Disqualify | Action::GoAlone => {
                 self.switching = JoinSet::new();
@@ -263,7 +263,7 @@ impl<'a> Primary<'a> {
             Action::Qualify => {
                 self.phase = Phase::Qualified;
                 state.set(Flag::Replicated, facts.max_lag.is_none())?;
-                self.mark = Some((Some(self.marks.qualify_peer(token).await?), Instant::now()));
+                self.mark = Some((Some(self.marks.qualify_peer(token, None).await?), Instant::now()));
                 info!("{peer} is in sync");
             }
             Action::Release => {
@@ -287,7 +287,7 @@ async fn switch(server: Server) -> Result<Lsn> {
         if began.elapsed() > CONFIRM_WITHIN {
             return Err(Error::Blocked(format!(
                 "cannot confirm that {} has the WAL: {why}",
-                server.instance.peer
+                server.instance.pair.peer
             )));
         }
         sleep((began.elapsed() / 4).clamp(POLL_EVERY, VIEW_EVERY)).await;

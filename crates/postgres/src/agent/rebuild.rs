@@ -12,6 +12,9 @@ use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_host::durable::{self, sync_parent};
 use sitegate_host::modes::{PRIVATE_DIRECTORY, create_directory};
 use sitegate_host::process::{self, Environment};
+use sitegate_replica::error::Error as ReplicaError;
+use sitegate_replica::marks::{Marks, Side};
+use sitegate_replica::rules::dispensable;
 use tracing::{info, warn};
 
 use super::archive;
@@ -21,9 +24,7 @@ use super::policy::rebuild::{Reason, Remedy};
 use super::report::{Finding, Reporter};
 use crate::error::{Error, Result};
 use crate::lineage::Relation;
-use crate::marks::{Marks, Side};
 use crate::peer::{Peer, Primary};
-use crate::rules::dispensable;
 use crate::server::Server;
 use crate::sql::NAME;
 use crate::state::{Flag, RECOVERY_SIGNAL, STANDBY_SIGNAL};
@@ -92,9 +93,9 @@ impl Rebuild<'_> {
             let why =
                 "the standby needs a rewind or a base backup, but may have commits that no other site has";
             dispensable(mark, peer.mark.as_ref(), self.server.instance.is_strict)
-                .ok_or_else(|| Error::Blocked(why.to_owned()))
+                .ok_or_else(|| ReplicaError::Blocked(why.to_owned()))
         };
-        self.marks.change(Side::Own, None, Some(own), confirm).await
+        Ok(self.marks.change(Side::Own, None, Some(own), confirm).await?)
     }
 
     /// Returns false if the directory needs a base backup instead.
@@ -111,7 +112,7 @@ impl Rebuild<'_> {
             server.state.set(Flag::Replicated, true)?;
         }
         let has_archive = !server.instance.layout.setting(&server.owner, "restore_command").await?.is_empty();
-        info!("rewinding to the history of {}", server.instance.peer);
+        info!("rewinding to the history of {}", server.instance.pair.peer);
         server.state.set(Flag::Rewinding, true)?;
         // The crash recovery that `pg_rewind` may run refuses a standby.
         [STANDBY_SIGNAL, RECOVERY_SIGNAL].into_iter().try_for_each(|name| server.remove(name))?;
@@ -273,7 +274,7 @@ impl Rebuild<'_> {
 
     async fn take_base_backup(&self, wal: Option<&Path>) -> Result<()> {
         let server = self.server;
-        info!("taking a base backup from {}", server.instance.peer);
+        info!("taking a base backup from {}", server.instance.pair.peer);
         let mut command = server.command("pg_basebackup");
         command.arg("--pgdata").arg(server.data_dir()).args(["--dbname", &Peer(server).for_programs()]);
         command.args([

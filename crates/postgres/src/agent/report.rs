@@ -7,16 +7,16 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use sitegate_api::postgres::{
-    LAG, MODE, Mode, PORT, PROBLEM, READABLE, REPLAY_LAG, RESTART, ROLE, ServerRole,
+    LAG, MODE, Mode, Names, PORT, PROBLEM, READABLE, REPLAY_LAG, RESTART, ROLE, ServerRole,
 };
-use sitegate_host::text::{one_line, shortened};
+use sitegate_host::text::one_line;
 use sitegate_protocol::UNREADY;
+use sitegate_replica::marks::{Marks, PROBLEM_BYTES_MAX, fitted, value};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::{archive, kept};
 use crate::error::Result;
-use crate::marks::{Marks, value};
 use crate::peer::Peer;
 use crate::server::Server;
 use crate::state::Flag;
@@ -28,8 +28,6 @@ const COMPARE_EVERY: Duration = Duration::from_secs(5);
 const PROBLEM_GRACE: Duration = Duration::from_secs(8);
 /// The least change of the lag that is reported, in bytes.
 const LAG_STEP_MIN: u64 = 64 << 10;
-/// All attributes of a site share 1000 bytes.
-const PROBLEM_BYTES_MAX: usize = 255;
 const RESTART_BYTES_MAX: usize = 100;
 
 /// The result of one pass.
@@ -148,7 +146,7 @@ impl<'a> Reporter<'a> {
     }
 
     fn maintenance(&self) -> Option<String> {
-        let ticket = &self.server.instance.ticket;
+        let ticket = &self.server.instance.pair.ticket;
         self.server.state.has(Flag::Maintenance).then(|| {
             format!("in maintenance, so it is neither restarted nor promoted; end that with `sitegate postgres maintenance {ticket} off`")
         })
@@ -164,7 +162,7 @@ impl<'a> Reporter<'a> {
 
     async fn publish(&self, finding: &Finding, problem: Option<String>, is_unready: bool) -> Result<()> {
         let (view, instance) = (self.marks.view().await?, &self.server.instance);
-        let stored = |name| value(&view.ticket, &instance.site, name);
+        let stored = |name| value(&view.ticket, &instance.pair.site, name);
         let mode = match instance.max_lag {
             Some(_) => Mode::Async,
             None if instance.is_strict => Mode::Strict,
@@ -174,6 +172,7 @@ impl<'a> Reporter<'a> {
             (READABLE, finding.is_readable.then(|| "yes".to_owned())),
             (ROLE, Some(finding.role.to_string())),
             (MODE, Some(mode.to_string())),
+            (Names::POSTGRES.max_lag, instance.max_lag.map(|bytes| bytes.to_string())),
             (PROBLEM, problem.map(|text| fitted(&text, PROBLEM_BYTES_MAX))),
             (RESTART, finding.pending_restart.as_ref().map(|names| fitted(names, RESTART_BYTES_MAX))),
         ];
@@ -204,7 +203,8 @@ pub(super) async fn goodbye(marks: &Marks) -> Result<()> {
     marks.report(READABLE, None).await?;
     marks
         .report(PROBLEM, Some("the agent is stopped; run `systemctl start sitegate-postgres`".to_owned()))
-        .await
+        .await?;
+    Ok(())
 }
 
 /// Whether `lag` differs from the stored one by a step, and by a quarter.
@@ -212,13 +212,6 @@ fn is_news(stored: Option<u64>, lag: u64) -> bool {
     stored.is_none_or(|stored| {
         stored.abs_diff(lag) >= LAG_STEP_MIN.max(stored / 4) || (stored > 0 && lag < LAG_STEP_MIN)
     })
-}
-
-/// `text` as the value of an attribute.
-pub(super) fn fitted(text: &str, bytes_max: usize) -> String {
-    let line = one_line(text);
-    let mut candidates = (0..bytes_max).rev().map(|chars| shortened(&line, chars));
-    candidates.find(|text| text.len() <= bytes_max).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]
@@ -229,11 +222,5 @@ mod tests {
     fn only_a_lag_that_has_changed_much_is_written() {
         assert!(is_news(None, 0) && is_news(Some(0), LAG_STEP_MIN) && is_news(Some(LAG_STEP_MIN), 10));
         assert!(!is_news(Some(0), 8192) && !is_news(Some(100 << 20), 110 << 20));
-    }
-
-    #[test]
-    fn any_problem_fits_into_an_attribute() {
-        sitegate_config::check_value(&fitted(&"é\n\u{1b}".repeat(500), PROBLEM_BYTES_MAX)).unwrap();
-        assert_eq!(fitted("the disk is full", PROBLEM_BYTES_MAX), "the disk is full");
     }
 }

@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use sitegate_api::postgres::{REPLY, REQUEST, Request, outcome};
 use sitegate_protocol::UNREADY;
+use sitegate_replica::marks::{Marks, REPLY_BYTES_MAX, fitted, value};
 use tokio::time::sleep;
 use tracing::{debug, info};
 
-use super::report::fitted;
 use crate::error::Result;
-use crate::marks::{Marks, View, value};
 use crate::server::Server;
 use crate::state::Flag;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-const REPLY_BYTES_MAX: usize = 200;
 
 pub(super) struct Requests<'a> {
     server: &'a Server,
@@ -55,11 +53,11 @@ impl<'a> Requests<'a> {
     }
 
     async fn exchange(&self) -> Result<()> {
-        let (view, site) = (self.marks.view().await?, &self.server.instance.site);
+        let (view, site) = (self.marks.view().await?, &self.server.instance.pair.site);
         // The hooks, and the agent after a reboot, must know this without the member.
         let is_maintained = value(&view.ticket, site, REQUEST).map(Request::of) == Some(Request::Maintenance);
         self.server.state.set(Flag::Maintenance, is_maintained)?;
-        let open = unanswered(&view, site);
+        let open = view.unanswered(site);
         self.open.replace(open.map(str::to_owned));
         let reply = self.reply.borrow().clone();
         match open {
@@ -68,15 +66,9 @@ impl<'a> Requests<'a> {
                 if Request::of(request) == Request::Resume && value(&view.ticket, site, UNREADY).is_some() {
                     self.marks.report(UNREADY, None).await?;
                 }
-                self.marks.report(REPLY, reply).await
+                Ok(self.marks.report(REPLY, reply).await?)
             }
             _ => Ok(()),
         }
     }
-}
-
-/// The request to `site` that has no stored reply.
-pub(super) fn unanswered<'a>(view: &'a View, site: &str) -> Option<&'a str> {
-    value(&view.ticket, site, REQUEST)
-        .filter(|request| outcome(request, value(&view.ticket, site, REPLY)).is_none())
 }

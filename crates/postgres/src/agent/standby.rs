@@ -9,6 +9,8 @@ use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_host::lock::Locked;
 use sitegate_host::process::Process;
+use sitegate_replica::marks::{Marks, View};
+use sitegate_replica::rules::may_take_over;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -17,14 +19,13 @@ use super::policy::rebuild::Reason;
 use super::policy::standby::{Comparison, Condition, Identity, Local, Observed, Step, Upkeep};
 use super::rebuild::{Rebuild, SHUTDOWN_WITHIN};
 use super::report::{Finding, Reporter};
+use crate::cluster::Cluster;
 use crate::control::{RECOVERY_TARGETS, raised_limits_sql};
 use crate::error::{Error, Result};
 use crate::lineage::Lineage;
-use crate::marks::{Marks, View};
 use crate::peer::{Peer, Primary};
 use crate::processes::{self, DirectoryId};
 use crate::replication::{Receiving, leftover_slots_sql};
-use crate::rules::{Cluster, may_take_over};
 use crate::server::Server;
 use crate::settings::Settings;
 use crate::sql::Session;
@@ -138,7 +139,7 @@ impl<'a> Standby<'a> {
     /// A failure must not keep the standby from starting, so it is only logged.
     async fn take_way_back(&self) {
         let Ok(Some(_lock)) = self.lock().await else { return };
-        let peer = &self.server.instance.peer;
+        let peer = &self.server.instance.pair.peer;
         match way_back::take(self.server, self.marks).await {
             Ok(true) => warn!("the promotion has failed before any commit, so {peer} is in sync again"),
             Ok(false) => {}
@@ -197,7 +198,7 @@ impl<'a> Standby<'a> {
     async fn observe(&mut self, asked: Option<&Result<Receiving>>, view: Option<&View>) -> Result<Observed> {
         let server = self.server;
         let is_peer_holder =
-            view.is_some_and(|view| view.ticket.holder.as_ref() == Some(&server.instance.peer));
+            view.is_some_and(|view| view.ticket.holder.as_ref() == Some(&server.instance.pair.peer));
         let local = match asked {
             None => return Ok(Observed { is_peer_holder, ..Observed::default() }),
             Some(Ok(receiving)) => Local::Up(*receiving),
@@ -401,7 +402,7 @@ impl<'a> Standby<'a> {
             () if system == primary.system => Ok(()),
             () if view.own_system == Some(system) => Err(Error::Blocked(format!(
                 "{} runs another cluster than the one here, which was in sync; keep both directories, and find out which is right",
-                self.server.instance.peer
+                self.server.instance.pair.peer
             ))),
             () => Err(cluster::foreign(self.server)),
         }
@@ -428,7 +429,7 @@ impl<'a> Standby<'a> {
 
     /// Finds out why the standby does not stream, and removes the cause. Holds no lock while it waits for the other site, which may be lost.
     async fn follow(&mut self, observed: &Observed, view: &View) -> Result<()> {
-        let (server, peer) = (self.server, &self.server.instance.peer);
+        let (server, peer) = (self.server, &self.server.instance.pair.peer);
         Peer(server).learn_port(view)?;
         let unreachable = |error| Error::Blocked(format!("cannot follow {peer}: {error}"));
         let primary = Peer(server).primary().await.map_err(unreachable)?;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use sitegate_api::postgres::InSync;
 use sitegate_host::lock::Locked;
 use sitegate_host::outln;
+use sitegate_replica::marks::Marks;
+use sitegate_replica::rules::may_take_over;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::control::{INHERITED_LIMITS, raised_limits_sql};
 use crate::error::{Error, Result};
-use crate::marks::{Marks, Side};
 use crate::replication::Receiving;
-use crate::rules::{claimed, may_take_over};
 use crate::server::{POLL_EVERY, Server};
 use crate::sql::{NAME, Session};
 use crate::state::{Flag, RECOVERY_SIGNAL};
@@ -45,7 +45,7 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
     }
     // A standby that hangs must not disqualify the only site that works.
     let (_lock, session) = lock_working_standby(&server).await?;
-    let marks = Marks::new(&server.instance);
+    let marks = server.instance.marks();
     if let Some(system) = alone_as(&server, &marks, token).await {
         cluster::refuse_foreign(&server, session.as_ref(), system).await?;
     } else {
@@ -54,7 +54,7 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
     server.state.set(Flag::Replicated, false)?;
     server.state.set(Flag::Strayed, false)?;
     server.state.open_gate(token)?;
-    Ok(format!("{} is the only site in sync", server.instance.site))
+    Ok(format!("{} is the only site in sync", server.instance.pair.site))
 }
 
 /// The identifier that is stored with this site's mark, if the site is the only one in sync under this lease already. Its server then
@@ -68,24 +68,12 @@ async fn alone_as(server: &Server, marks: &Marks, token: u64) -> Option<Option<u
 }
 
 async fn record_claim(server: &Server, session: Option<&Session>, marks: &Marks, token: u64) -> Result<()> {
-    let (own, peer) = marks.read().await?;
-    cluster::refuse_foreign(server, session, own.system).await?;
-    let (system, is_first) = (cluster::system(server)?, own.mark.is_none() && peer.mark.is_none());
-    let is_new_cluster = own.system != Some(system);
-    // A move or a grant does not test the prerequisite. And the token makes the quorum refuse a former primary's writes from here on.
-    let confirm = |mark: Option<&InSync>| {
-        claimed(mark, is_first).ok_or_else(|| {
-            Error::Blocked(format!(
-                "{} is not in sync, so promoting it could lose acknowledged commits; see `sitegate postgres force --help`",
-                server.instance.site
-            ))
-        })
-    };
+    let found = marks.read().await?;
+    cluster::refuse_foreign(server, session, found.0.system).await?;
     // This comes before the promotion, so that two sites never begin the same timeline.
-    let mark = marks.change(Side::Own, Some(token), Some(own), confirm).await?;
-    if is_new_cluster {
-        marks.name_cluster(Side::Own, token, system).await?;
-    }
+    let mark = marks.claim(token, &found, cluster::system(server)?).await?;
+    let (own, peer) = found;
+    let is_first = own.mark.is_none() && peer.mark.is_none();
     if mark == InSync::Forced {
         way_back::close(server)?;
     } else if peer.mark == Some(InSync::Yes) {
@@ -93,11 +81,11 @@ async fn record_claim(server: &Server, session: Option<&Session>, marks: &Marks,
     }
     // After a restore too, the other site may be the only one with some commits.
     if mark == InSync::Forced || (server.is_restored() && !is_first) {
-        marks.change(Side::Peer, Some(token), Some(peer), |_| Ok(InSync::Diverged)).await?;
-        marks.change(Side::Own, Some(token), None, |_| Ok(InSync::Yes)).await.map(drop)
+        marks.overrule_peer(token, peer).await?;
     } else {
-        marks.disqualify_peer(token, Some(peer)).await.map(drop)
+        marks.disqualify_peer(token, Some(peer)).await?;
     }
+    Ok(())
 }
 
 /// Waits without the lock, because the agent needs it to start the standby.
@@ -161,7 +149,7 @@ async fn retreat(server: &Server, error: Error) -> Error {
         Ok::<_, Error>(
             way_back::is_open(server)? && {
                 server.state.fence().await?;
-                way_back::take(server, &Marks::new(&server.instance)).await?
+                way_back::take(server, &server.instance.marks()).await?
             },
         )
     };
@@ -170,7 +158,7 @@ async fn retreat(server: &Server, error: Error) -> Error {
     }
     Error::Blocked(format!(
         "the promotion failed before any commit, so {} can take over again; see `journalctl -u sitegate-postgres`: {error}",
-        server.instance.peer
+        server.instance.pair.peer
     ))
 }
 
@@ -236,7 +224,7 @@ async fn promote_in(session: &Session, is_strict: bool) -> Result<bool> {
 
 pub(super) fn refuse_unusable(server: &Server) -> Result<()> {
     if server.state.has(Flag::Maintenance) {
-        return Err(Error::Blocked(format!("PostgreSQL at {} is in maintenance", server.instance.site)));
+        return Err(Error::Blocked(format!("PostgreSQL at {} is in maintenance", server.instance.pair.site)));
     }
     if !server.is_whole()? {
         return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));

@@ -7,10 +7,11 @@ use rustix::process::Signal;
 use sitegate_api::postgres::InSync;
 use sitegate_host::outln;
 use sitegate_host::process::{self, Process};
+use sitegate_replica::error::Error as ReplicaError;
+use sitegate_replica::marks::Marks;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
-use crate::marks::Marks;
 use crate::peer::Peer;
 use crate::replication::Sending;
 use crate::server::{ARCHIVE_WITHIN, Server};
@@ -39,7 +40,7 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         return state.fence().await.map(|_| "no primary was running".to_owned());
     };
     let server = Server::published(data_dir)?;
-    let marks = Marks::new(&server.instance);
+    let marks = server.instance.marks();
     let primary = primary_session(&server).await;
     if let Ok(session) = &primary
         && commits::have_hung(session).await
@@ -66,7 +67,7 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     {
         let until = Instant::now() + within / 6;
         while let Err(error) = marks.disqualify_peer(gate.token, None).await {
-            if Instant::now() >= until || matches!(error, Error::Refused { .. }) {
+            if Instant::now() >= until || matches!(error, ReplicaError::Refused { .. }) {
                 outln!("a move may lose commits: {error}");
                 break;
             }
@@ -96,7 +97,7 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
             "{count} WAL files are not archived yet; the next primary archives them, if it has a restore_command"
         );
     }
-    let peer = &server.instance.peer;
+    let peer = &server.instance.pair.peer;
     Ok(match handed_over {
         Ok(()) => format!("stopped; {peer} has all WAL"),
         Err(why) => format!("stopped, but {peer} has not confirmed the last WAL: {why}"),
@@ -186,7 +187,7 @@ async fn hand_over(server: &Server, marks: &Marks, token: u64) -> Result<()> {
         || marks.view().await?.peer != Some(InSync::Yes)
         || !server.state.has(Flag::Replicated)
     {
-        marks.qualify_peer(token).await?;
+        marks.qualify_peer(token, None).await?;
     }
     server.state.set(Flag::Replicated, true)
 }

@@ -5,15 +5,14 @@
 use std::time::Duration;
 
 use sitegate_api::postgres::InSync;
+use sitegate_replica::primary::{Action, Facts, Phase};
+use sitegate_replica::rules::{claimed, dispensable, given_back, may_take_over};
 
-use super::primary::{Action, Facts, Phase};
 use super::rebuild::{Reason, Remedy};
 use super::standby::tests::FOLLOWS;
 use super::standby::{Comparison, Local, Observed, Step};
 use crate::lineage::Relation;
 use crate::replication::Receiving;
-use crate::rules::{claimed, dispensable, given_back, may_take_over};
-use crate::wal::Lsn;
 
 const SEEDS: u64 = 2000;
 const STEPS: usize = 300;
@@ -125,7 +124,7 @@ impl Pair {
 
     fn primary_pass(&mut self, primary: &mut Primary) {
         let peer = 1 - primary.site;
-        let [flushed, received] = [primary.site, peer].map(|site| Lsn(self.sites[site].wal.len() as u64));
+        let [flushed, received] = [primary.site, peer].map(|site| self.sites[site].wal.len() as u64);
         if primary.phase == Phase::Switching {
             primary.phase = Phase::Waiting(flushed);
         }
@@ -137,7 +136,7 @@ impl Pair {
             is_proven_no: primary.is_proven_no,
             is_synchronous: primary.is_synchronous,
             standby: self.is_streaming(primary).then_some(received),
-            lag: Some(flushed.bytes_since(received)),
+            lag: Some(flushed.saturating_sub(received)),
             is_gone: !self.is_streaming(primary),
             is_in_doubt: false,
         };

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::rebuild::Reason;
 use crate::bypass::HANGS_AFTER;
+use crate::cluster::Cluster;
 use crate::lineage::Relation;
 use crate::replication::Receiving;
-use crate::rules::Cluster;
 
 /// How often a start may fail before that is a problem, and before processes that are left over are killed.
 const STARTS_MAX: u32 = 2;

@@ -783,11 +783,22 @@ impl Site<'_> {
         let (acquire_after, takeover, has_deadline) = self.next_terms(ticket, None, false)?;
         let again = planted!(TokenUsedAgain);
         let token = if again { found.token().max(Ballot::ZERO.token()) } else { ballot.token() };
+        let expire = settings.expire;
+        let proof = match found {
+            Ownership::Free { proof, .. } => *proof,
+            Ownership::Held(tenancy) if tenancy.site == me => FreeReason::Receipt,
+            Ownership::Held(tenancy) if intent.attests(tenancy.token) => FreeReason::Attested,
+            Ownership::Held(_) => FreeReason::Waited,
+        };
+        // A proposal of this site that never became a lease has the same predecessor as this one.
+        if found.held().is_none_or(|tenancy| local.never_armed != Some(tenancy.token)) {
+            self.cx.note(Note::Follows(ticket.clone(), found.token(), proof));
+        }
         Some(Ownership::Held(Tenancy {
             site: me,
             incarnation: self.cx.life.incarnation,
             token,
-            expire: settings.expire,
+            expire,
             acquire_after,
             takeover,
             has_deadline,

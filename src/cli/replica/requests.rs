@@ -1,9 +1,9 @@
-//! The commands that a PostgreSQL agent carries out: `maintenance`, `reinit` and `restart`.
+//! The commands that an agent carries out: `reinit`, and for PostgreSQL also `maintenance` and `restart`.
 
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use sitegate_api::postgres::{Database, InSync, Mode, REPLY, REQUEST, Request, Server, ServerRole, outcome};
+use sitegate_api::postgres::{Database, InSync, Mode, Request, Server, ServerRole, outcome};
 use sitegate_api::{
     AttributeWrite, AttributesQuery, Client, Command, CommandRequest, StatusQuery, TicketAttributes,
     WriteOutcome,
@@ -77,8 +77,8 @@ struct Pair<'a> {
     attributes: TicketAttributes,
 }
 
-pub(super) async fn maintenance(args: &MaintenanceArgs) -> Result<(), Failure> {
-    let pair = Pair::find(&args.request).await?;
+pub(crate) async fn maintenance(args: &MaintenanceArgs) -> Result<(), Failure> {
+    let pair = Pair::find(&args.request).await?.of_postgres()?;
     let servers = match &args.site {
         Some(site) => vec![pair.server(site.as_str())?],
         None => pair.database.servers.iter().collect(),
@@ -104,7 +104,7 @@ pub(super) async fn maintenance(args: &MaintenanceArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn reinit(args: &ReinitArgs) -> Result<(), Failure> {
+pub(crate) async fn reinit(args: &ReinitArgs) -> Result<(), Failure> {
     let (pair, site) = (Pair::find(&args.request).await?, args.site.as_str());
     let standby = pair.server(site)?;
     if pair.primary()?.site == site {
@@ -125,8 +125,8 @@ pub(super) async fn reinit(args: &ReinitArgs) -> Result<(), Failure> {
     print(&format!("{site} is cloned, and is a failover target again once it has caught up\n"))
 }
 
-pub(super) async fn restart(args: &RequestArgs) -> Result<(), Failure> {
-    let pair = Pair::find(args).await?;
+pub(crate) async fn restart(args: &RequestArgs) -> Result<(), Failure> {
+    let pair = Pair::find(args).await?.of_postgres()?;
     let primary = pair.primary()?;
     pair.database.servers.iter().try_for_each(|server| pair.refuse_unless_attended(server))?;
     let is_ready =
@@ -159,14 +159,23 @@ impl<'a> Pair<'a> {
         let attributes = client.attributes(ticket, &AttributesQuery { site: None }).await?;
         let status = client.status(&StatusQuery::matching(&[ticket.to_owned()])).await?;
         let database = status.databases.into_iter().find(|database| database.ticket == ticket);
-        let none =
-            || refused(format!("{ticket} gates no PostgreSQL")).hint("`sitegate status` lists the databases");
+        let none = || {
+            refused(format!("{ticket} gates no replicated data"))
+                .hint("`sitegate status` lists the databases")
+        };
         Ok(Self { args, client, database: database.ok_or_else(none)?, attributes })
+    }
+
+    fn of_postgres(self) -> Result<Self, Failure> {
+        if self.database.recipe.is_some() {
+            return Err(refused(format!("{} gates no PostgreSQL", self.args.ticket)));
+        }
+        Ok(self)
     }
 
     fn server(&self, site: &str) -> Result<&Server, Failure> {
         let found = self.database.servers.iter().find(|server| server.site == site);
-        found.ok_or_else(|| refused(format!("{site} has no PostgreSQL under {}", self.args.ticket)))
+        found.ok_or_else(|| refused(format!("{site} has no server under {}", self.args.ticket)))
     }
 
     fn primary(&self) -> Result<&Server, Failure> {
@@ -175,7 +184,10 @@ impl<'a> Pair<'a> {
     }
 
     fn is_maintained(&self, server: &Server) -> bool {
-        self.attributes.at(&server.site).and_then(|at| at.value(REQUEST)).map(Request::of)
+        self.attributes
+            .at(&server.site)
+            .and_then(|at| at.value(self.database.names().request))
+            .map(Request::of)
             == Some(Request::Maintenance)
     }
 
@@ -215,7 +227,12 @@ impl<'a> Pair<'a> {
     /// Returns the attribute's value.
     async fn send(&self, server: &Server, request: &Request) -> Result<String, Failure> {
         let value = format!("{request} {}", jiff::Timestamp::now().as_millisecond());
-        let write = AttributeWrite::set(self.args.ticket.as_str(), &server.site, REQUEST, &value);
+        let write = AttributeWrite::set(
+            self.args.ticket.as_str(),
+            &server.site,
+            self.database.names().request,
+            &value,
+        );
         let write = AttributeWrite { reason: self.args.reason.clone(), ..write };
         match self.client.write_attribute(&write).await? {
             WriteOutcome::Written { .. } => Ok(value),
@@ -226,18 +243,19 @@ impl<'a> Pair<'a> {
 
     async fn wait(&self, Server { site, .. }: &Server, request: &str) -> Result<(), Failure> {
         let (ticket, began) = (self.args.ticket.as_str(), Instant::now());
+        let names = self.database.names();
         while began.elapsed() < self.args.timeout.get() {
             let all = self.client.attributes(ticket, &AttributesQuery { site: Some(site.clone()) }).await?;
             let value = |name| all.at(site).and_then(|at| at.value(name));
-            if let Some(result) = outcome(request, value(REPLY)) {
+            if let Some(result) = outcome(request, value(names.reply)) {
                 return result.map_err(|why| refused(format!("{site}: {why}")));
             }
-            if value(REQUEST) != Some(request) {
+            if value(names.request) != Some(request) {
                 return Err(refused(format!("another command has replaced the request to {site}")));
             }
             sleep(LOOK_EVERY).await;
         }
         Err(Failure::timed_out(self.args.timeout.get(), &format!("the agent at {site} has not finished"))
-            .hint(format!("see `journalctl -u sitegate-postgres` there; `sitegate attr delete {ticket} {REQUEST} --site {site}` withdraws the request")))
+            .hint(format!("see `journalctl -u {}` there; `sitegate attr delete {ticket} {} --site {site}` withdraws the request", names.agent, names.request)))
     }
 }

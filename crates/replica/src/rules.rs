@@ -3,12 +3,14 @@
 use sitegate_api::postgres::InSync;
 
 /// Whether a site with this mark could be promoted.
-pub(crate) fn may_take_over(mark: Option<&InSync>) -> bool {
+#[must_use]
+pub fn may_take_over(mark: Option<&InSync>) -> bool {
     matches!(mark, Some(InSync::Yes | InSync::Forced))
 }
 
 /// The mark under which a site is promoted; `None` if it must not be. The first grant decides whose data counts.
-pub(crate) fn claimed(own: Option<&InSync>, is_first: bool) -> Option<InSync> {
+#[must_use]
+pub fn claimed(own: Option<&InSync>, is_first: bool) -> Option<InSync> {
     match own {
         None if is_first => Some(InSync::Yes),
         _ => own.filter(|_| may_take_over(own)).cloned(),
@@ -18,31 +20,18 @@ pub(crate) fn claimed(own: Option<&InSync>, is_first: bool) -> Option<InSync> {
 /// The mark that a site stores before it overwrites its data; `None` if it may have commits that the other site lacks.
 ///
 /// A strict primary leaves a lost standby its `yes`, so that standby gives it up here.
-pub(crate) fn dispensable(own: Option<&InSync>, peer: Option<&InSync>, is_strict: bool) -> Option<InSync> {
+#[must_use]
+pub fn dispensable(own: Option<&InSync>, peer: Option<&InSync>, is_strict: bool) -> Option<InSync> {
     let own = own.filter(|mark| !is_strict || **mark != InSync::Yes);
     (!may_take_over(own) && peer == Some(&InSync::Yes)).then(|| own.cloned().unwrap_or(InSync::No))
 }
 
 /// The other site's mark after a promotion that took its `yes` away, and never began.
-pub(crate) fn given_back(own: Option<&InSync>, peer: Option<&InSync>) -> InSync {
+#[must_use]
+pub fn given_back(own: Option<&InSync>, peer: Option<&InSync>) -> InSync {
     match peer {
         Some(InSync::No | InSync::Diverged) if own == Some(&InSync::Yes) => InSync::Yes,
         peer => peer.cloned().unwrap_or(InSync::No),
-    }
-}
-
-/// A data directory's cluster, by its system identifier.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Cluster {
-    pub(crate) system: u64,
-    /// The identifier that it had when it was last a primary under sitegate. `pg_upgrade` changes `system`, and keeps this.
-    pub(crate) former: Option<u64>,
-}
-
-impl Cluster {
-    /// Whether a mark that was stored with the identifier `marked` is about this cluster. An earlier release has stored none.
-    pub(crate) fn owns_mark(self, marked: Option<u64>) -> bool {
-        marked.is_none_or(|marked| marked == self.system || Some(marked) == self.former)
     }
 }
 
@@ -75,15 +64,5 @@ mod tests {
     fn a_yes_is_given_back_only_while_the_marks_are_as_the_claim_left_them() {
         assert_eq!(MARKS.map(|peer| given_back(Some(&Yes), peer)), [No, Yes, Yes, Forced, Yes]);
         assert_eq!(given_back(Some(&No), Some(&No)), No);
-    }
-
-    #[test]
-    fn a_mark_belongs_to_one_cluster_and_to_its_upgrade() {
-        let owns = |system, former| Cluster { system, former }.owns_mark(Some(1));
-        assert_eq!(
-            [owns(1, None), owns(2, Some(1)), owns(2, None), owns(2, Some(3))],
-            [true, true, false, false]
-        );
-        assert!(Cluster { system: 2, former: None }.owns_mark(None));
     }
 }

@@ -1,7 +1,7 @@
-//! `sitegate postgres force`.
+//! `sitegate postgres force` and `sitegate replica force`.
 
 use clap::Args;
-use sitegate_api::postgres::{IN_SYNC, InSync, LAG, ROLE, ServerRole, size};
+use sitegate_api::postgres::{IN_SYNC, InSync, LAG, Names, ServerRole, size};
 use sitegate_api::{
     AttributeWrite, AttributesQuery, Client, Command, CommandRequest, RefusalCode, ServiceState,
     SiteAttributes, Status, StatusQuery, Wanted, WriteOutcome,
@@ -22,21 +22,22 @@ use crate::terminal::failure::Failure;
 /// How often the mark is written, if other attributes of the site keep changing.
 const ATTEMPTS_MAX: usize = 5;
 
-pub(super) const ABOUT: &str = "\
+pub(crate) const ABOUT: &str = "\
 Promote a standby that is not in sync, and lose what it lacks
 
 Use this when the primary is lost for good, or for longer than you can wait, and its standby does not take over because it is not in \
 sync. The command shows what is lost, and asks before it changes anything. It still waits for the old primary's lease to expire.
 
-If the old primary returns, its agent keeps its data directory aside and takes a new base backup.";
+If the old primary returns, its agent keeps its data aside and copies the new primary's.";
 
-pub(super) const EXAMPLE: &str = "\
-Example:
-  sitegate postgres force db --to lyon
+pub(crate) fn example(command: &str) -> String {
+    format!(
+        "Example:\n  sitegate {command} force db --to lyon\n\n\
+         Exit codes: 0 the standby is primary, 1 refused, 2 not confirmed, 3 no member answers, 4 timed out, 7 the promotion failed."
+    )
+}
 
-Exit codes: 0 the standby is primary, 1 refused, 2 not confirmed, 3 no member answers, 4 timed out, 7 the promotion failed.";
-
-/// `sitegate postgres force`.
+/// The arguments of `force`.
 #[derive(Debug, Args)]
 pub(crate) struct ForceArgs {
     /// The ticket
@@ -54,14 +55,14 @@ pub(crate) struct ForceArgs {
 
 /// # Errors
 /// Forcing is not needed or not possible, it is not confirmed, or the promotion fails.
-pub(super) async fn run(args: &ForceArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &ForceArgs) -> Result<(), Failure> {
     let (ticket, site) = (args.ticket.as_str(), args.to.as_str());
     let client = client_of(args.how.wait.place.resolve()?);
     let all = client.attributes(ticket, &AttributesQuery { site: None }).await?;
     let status = client.status(&StatusQuery::matching(&[ticket.to_owned()])).await?;
-    let has_server = |found: &&SiteAttributes| found.value(ROLE).is_some();
+    let has_server = |found: &&SiteAttributes| Names::of(|name| found.value(name)).is_some();
     let standby = all.at(site).filter(has_server).ok_or_else(|| {
-        Failure::new(Exit::Refused, format!("{site} has no PostgreSQL under {ticket}"))
+        Failure::new(Exit::Refused, format!("{site} has no standby under {ticket}"))
             .hint("`sitegate status` lists the databases")
     })?;
     refuse_unless_needed(&status, ticket, standby)?;
@@ -124,10 +125,11 @@ fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes)
             format!("once {site} streams, {ordinary}"),
         );
     }
-    if !is_reachable(site) || standby.value(ROLE) != Some(ServerRole::Standby.as_str()) {
+    let names = Names::of(|name| standby.value(name)).unwrap_or(&Names::POSTGRES);
+    if !is_reachable(site) || standby.value(names.role) != Some(ServerRole::Standby.as_str()) {
         return refuse(
             format!("no standby runs at {site}"),
-            format!("see `journalctl -u sitegate-postgres` at {site}"),
+            format!("see `journalctl -u {}` at {site}", names.agent),
         );
     }
     Ok(())
@@ -155,7 +157,7 @@ fn loss(standby: &SiteAttributes, primary: Option<&SiteAttributes>) -> String {
     };
     format!(
         "{site} is not in sync.{since}\nPromoting it LOSES every commit that {other} has acknowledged and {site} has not received.\n{amount}\n\
-         If {other} returns, its data directory is set aside and replaced by a base backup.\n"
+         If {other} returns, its data is kept aside and replaced by a copy.\n"
     )
 }
 

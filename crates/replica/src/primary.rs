@@ -1,49 +1,57 @@
-//! What a primary does about its standby.
+//! When a primary waits for its standby, and when it stores the standby's mark. No I/O.
+//!
+//! A *position* is a number that grows with the primary's writes. The unit of a lag is the caller's, such as bytes or milliseconds.
 
 use sitegate_api::postgres::InSync;
 
 use crate::rules::may_take_over;
-use crate::wal::Lsn;
 
-/// The most that a standby may lack when commits begin to wait for it: they stall until it has caught up.
-const JOIN_LAG_BYTES_MAX: u64 = 4 << 20;
+/// The most bytes that a standby may lack when commits begin to wait for it: they stall until it has caught up.
+const JOIN_LAG_MAX: u64 = 4 << 20;
 
 /// What this agent has established since it started, or since the promotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub enum Phase {
+    /// Nothing yet.
     Unknown,
     /// The quorum has stored `no`, and no `yes` has been sent since.
     Alone,
     /// The synchronous setting is on its way to the server's processes.
     Switching,
     /// Every commit beyond this position waits for the standby.
-    Waiting(Lsn),
+    Waiting(u64),
     /// A `yes` may have been sent.
     Qualified,
 }
 
+/// One observation of the primary and its standby.
 #[derive(Clone, Debug)]
-pub(crate) struct Facts {
+pub struct Facts {
     /// The lag limit in asynchronous mode.
-    pub(crate) max_lag: Option<u64>,
+    pub max_lag: Option<u64>,
     /// Whether commits wait for the standby whatever its mark is.
-    pub(crate) is_strict: bool,
-    pub(crate) phase: Phase,
-    pub(crate) mark: Option<InSync>,
+    pub is_strict: bool,
+    /// The agent's progress towards a standby that is in sync.
+    pub phase: Phase,
+    /// The standby's mark.
+    pub mark: Option<InSync>,
     /// Whether the quorum has stored `no` under this lease, and no `yes` has been sent since.
-    pub(crate) is_proven_no: bool,
-    pub(crate) is_synchronous: bool,
+    pub is_proven_no: bool,
+    /// Whether commits wait for the standby.
+    pub is_synchronous: bool,
     /// How far the standby has flushed, if it is connected.
-    pub(crate) standby: Option<Lsn>,
-    pub(crate) lag: Option<u64>,
+    pub standby: Option<u64>,
+    /// How far the standby is behind, if that is known.
+    pub lag: Option<u64>,
     /// Whether the standby has made no progress for `standby-timeout`.
-    pub(crate) is_gone: bool,
+    pub is_gone: bool,
     /// Whether commits may be acknowledged without the standby, however well it follows.
-    pub(crate) is_in_doubt: bool,
+    pub is_in_doubt: bool,
 }
 
+/// The primary's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
     /// Store `no`, and only then stop waiting for the standby. In strict mode, wait for it from then on.
     Disqualify,
     /// The same for a standby whose `no` is proven, which needs no quorum.
@@ -57,7 +65,9 @@ pub(crate) enum Action {
 }
 
 impl Facts {
-    pub(crate) fn action(&self) -> Option<Action> {
+    /// `None` if nothing is to be done.
+    #[must_use]
+    pub fn action(&self) -> Option<Action> {
         match self.wanted()? {
             Action::Disqualify if self.is_proven_no && !self.may_be_qualified() => Some(Action::GoAlone),
             action => Some(action),
@@ -81,7 +91,8 @@ impl Facts {
     }
 
     /// Whether the standby could take over now, or once a write has landed.
-    pub(crate) fn may_be_qualified(&self) -> bool {
+    #[must_use]
+    pub fn may_be_qualified(&self) -> bool {
         may_take_over(self.mark.as_ref()) || (self.phase == Phase::Qualified && !self.is_proven_no)
     }
 
@@ -93,7 +104,7 @@ impl Facts {
                 (self.standby >= Some(position)).then_some(Action::Qualify)
             }
             Phase::Qualified if self.mark == Some(InSync::Yes) => None,
-            _ => (self.is_within(JOIN_LAG_BYTES_MAX) || (self.is_synchronous && self.standby.is_some()))
+            _ => (self.is_within(JOIN_LAG_MAX) || (self.is_synchronous && self.standby.is_some()))
                 .then_some(Action::Switch),
         }
     }
@@ -123,7 +134,7 @@ mod tests {
         mark: Some(InSync::Yes),
         is_proven_no: false,
         is_synchronous: true,
-        standby: Some(Lsn(100)),
+        standby: Some(100),
         lag: Some(0),
         is_gone: false,
         is_in_doubt: false,
@@ -133,14 +144,14 @@ mod tests {
 
     #[test]
     fn a_standby_qualifies_only_after_it_has_everything_that_did_not_wait() {
-        assert_eq!(Facts { lag: Some(JOIN_LAG_BYTES_MAX + 1), ..ALONE }.action(), None);
+        assert_eq!(Facts { lag: Some(JOIN_LAG_MAX + 1), ..ALONE }.action(), None);
         assert_eq!(ALONE.action(), Some(Action::Switch));
         let after = |phase| Facts { phase, is_synchronous: true, ..ALONE }.action();
         assert_eq!(after(Phase::Unknown), Some(Action::Switch));
         assert_eq!(after(Phase::Switching), None);
-        assert_eq!(after(Phase::Waiting(Lsn(101))), None);
-        assert_eq!(after(Phase::Waiting(Lsn(100))), Some(Action::Qualify));
-        assert_eq!(Facts { phase: Phase::Waiting(Lsn(100)), ..ALONE }.action(), Some(Action::Switch));
+        assert_eq!(after(Phase::Waiting(101)), None);
+        assert_eq!(after(Phase::Waiting(100)), Some(Action::Qualify));
+        assert_eq!(Facts { phase: Phase::Waiting(100), ..ALONE }.action(), Some(Action::Switch));
         assert_eq!(IN_SYNC.action(), None);
     }
 
@@ -161,7 +172,7 @@ mod tests {
     #[test]
     fn a_standby_that_is_lost_before_any_yes_was_sent_is_left_without_a_quorum() {
         let lost = Facts { is_gone: true, is_synchronous: true, is_proven_no: true, ..ALONE };
-        for phase in [Phase::Unknown, Phase::Switching, Phase::Waiting(Lsn(1)), Phase::Qualified] {
+        for phase in [Phase::Unknown, Phase::Switching, Phase::Waiting(1), Phase::Qualified] {
             assert_eq!(Facts { phase, ..lost.clone() }.action(), Some(Action::GoAlone));
         }
         assert_eq!(Facts { mark: Some(InSync::Yes), ..lost }.action(), Some(Action::Disqualify));

@@ -1,0 +1,13 @@
+//! The program `sitegate-replica`: hooks and an agent that run a recipe's verbs (docs/recipes.md).
+//!
+//! The recipe knows the product and nothing of tickets. This module decides when each verb may run.
+
+mod agent;
+pub mod command_line;
+mod hooks;
+mod policy;
+mod server;
+mod verbs;
+
+pub use server::{Server, levels};
+pub use verbs::Recipe;

@@ -1,0 +1,146 @@
+//! The agent: `sitegate-replica.service`, with a thread for each server.
+//!
+//! It keeps nothing in memory that safety depends on, so it may be killed at any time. Its servers outlive it.
+
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use sitegate_api::postgres::{InSync, Names, ServerRole};
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_config::Configuration;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::info_span;
+
+use super::server::{Instance, levels};
+use crate::error::{Error, Result};
+use crate::marks::View;
+use crate::pair::Pair;
+use crate::service::{self, Loaded, Tended};
+
+mod context;
+mod primary;
+mod report;
+mod standby;
+
+use context::Context;
+use primary::Primary;
+use report::Reporter;
+use standby::Standby;
+
+/// How often the agent checks whether a pass is due, which runs no verb.
+const TICK: Duration = Duration::from_millis(100);
+/// The pause between two passes while the pair is in sync and nothing changes.
+const PAUSE: Duration = Duration::from_secs(1);
+/// In asynchronous mode, the pause is this part of the lag limit if that is longer.
+const PASSES_PER_MAX_LAG: u32 = 10;
+const VIEW_WITHIN: Duration = Duration::from_secs(1);
+
+impl Tended for Instance {
+    type Error = Error;
+
+    async fn find(member: &Configuration, fenced: &FenceConfig, loaded: &mut Loaded<Self>) {
+        let own = member.formation.sites().find(|site| site.name == member.local.name);
+        let site_id = own.map_or(0, |site| site.id.get());
+        for (directory, (ticket, options)) in levels(fenced) {
+            let instance =
+                |pair| Self { directory: directory.to_owned(), options: options.clone(), pair, site_id };
+            loaded.add(ticket, Pair::of(member, ticket).map(|pair| pair.map(instance)));
+        }
+    }
+
+    fn spawn(&self) -> Result<JoinHandle<()>> {
+        self.publish()?;
+        let instance = self.clone();
+        service::thread(async move || {
+            let _span = info_span!("replica", ticket = instance.pair.ticket).entered();
+            let (server, marks) = (instance.server(), instance.marks());
+            let context = Context { instance, server, marks, reporter: Reporter::default() };
+            let Context { instance, server, marks, reporter } = &context;
+            tokio::join!(
+                context.tend(),
+                reporter.run(&instance.pair.site, server, marks),
+                reporter.review(server)
+            );
+        })
+    }
+
+    async fn leave(&self, is_stopped: bool) -> Result<()> {
+        if is_stopped {
+            let problem = "the agent is stopped; run `systemctl start sitegate-replica`".to_owned();
+            let _ = timeout(2 * VIEW_WITHIN, self.marks().report(Names::RECIPE.problem, Some(problem))).await;
+        }
+        Ok(())
+    }
+}
+
+/// The state whose change makes the next pass due at once.
+#[derive(PartialEq)]
+struct Cue {
+    gate: Option<u64>,
+    token: u64,
+    marks: [Option<InSync>; 2],
+    is_peer_primary: bool,
+    request: Option<String>,
+}
+
+impl Context {
+    async fn tend(&self) {
+        let mut primary: Option<Primary> = None;
+        let mut standby = Standby::default();
+        let mut last: Option<(Cue, Instant)> = None;
+        loop {
+            sleep(TICK).await;
+            // A member that hangs must not keep the agent from its server.
+            let view = timeout(VIEW_WITHIN, self.marks.view()).await.ok().and_then(Result::ok);
+            let Ok(gate) = self.server.gate() else { continue };
+            let cue = self.cue(gate, view.as_ref());
+            if last.as_ref().is_some_and(|(before, due)| *before == cue && Instant::now() < *due) {
+                continue;
+            }
+            let began = Instant::now();
+            let report = match gate {
+                Some(token) => {
+                    standby = Standby::default();
+                    primary.take_if(|primary| primary.token != token);
+                    primary.get_or_insert_with(|| Primary::new(token)).pass(self, view.as_ref()).await
+                }
+                None => {
+                    primary = None;
+                    tokio::select! {
+                        report = standby.pass(self, view.as_ref()) => report,
+                        () = self.interrupted() => None,
+                    }
+                }
+            };
+            let pause = match &report {
+                Some(report) if !report.is_busy => self.pause(began.elapsed()),
+                _ => Duration::ZERO,
+            };
+            report.into_iter().for_each(|report| self.reporter.set(report));
+            last = Some((cue, Instant::now() + pause));
+        }
+    }
+
+    fn cue(&self, gate: Option<u64>, view: Option<&View>) -> Cue {
+        Cue {
+            gate,
+            token: view.map_or(0, |view| view.ticket.token),
+            marks: view.map(|view| [view.own.clone(), view.peer.clone()]).unwrap_or_default(),
+            is_peer_primary: view.and_then(|view| self.peer_role(view)) == Some(ServerRole::Primary),
+            request: view.and_then(|view| view.unanswered(&self.instance.pair.site)).map(str::to_owned),
+        }
+    }
+
+    /// A pass that has taken long, such as a copy of many files, is followed by a longer pause.
+    fn pause(&self, took: Duration) -> Duration {
+        let share = self.server.options.max_lag.unwrap_or_default() / PASSES_PER_MAX_LAG;
+        took.clamp(share, 2 * share).max(PAUSE)
+    }
+
+    /// Ends when a promotion needs the lock.
+    async fn interrupted(&self) {
+        while self.server.interrupt(Duration::ZERO).await.is_ok() {
+            sleep(TICK).await;
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! What the passes of the primary and of the standby share.
+
+use sitegate_api::postgres::{Names, ServerRole};
+
+use super::report::Reporter;
+use crate::error::Result;
+use crate::marks::{Marks, REPLY_BYTES_MAX, View, fitted, value};
+use crate::recipe::server::{Instance, Server};
+
+/// All that a pass works with.
+pub(super) struct Context {
+    pub(super) instance: Instance,
+    pub(super) server: Server,
+    pub(super) marks: Marks,
+    pub(super) reporter: Reporter,
+}
+
+impl Context {
+    pub(super) fn peer_role(&self, view: &View) -> Option<ServerRole> {
+        value(&view.ticket, &self.instance.pair.peer, Names::RECIPE.role).map(ServerRole::from)
+    }
+
+    /// Stores the reply to an operator's request.
+    pub(super) async fn reply(&self, request: &str, result: Result<()>) -> Result<()> {
+        let reply = result.map_or_else(|error| format!("{request}: {error}"), |()| request.to_owned());
+        self.marks.report(Names::RECIPE.reply, Some(fitted(&reply, REPLY_BYTES_MAX))).await
+    }
+}

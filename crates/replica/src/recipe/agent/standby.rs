@@ -1,0 +1,191 @@
+//! The agent's work while the gate is closed.
+
+use std::time::Duration;
+
+use sitegate_api::postgres::{InSync, Request, ServerRole};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::context::Context;
+use super::report::Report;
+use crate::error::{Error, Result};
+use crate::marks::{Side, View};
+use crate::recipe::policy::{Observed, Step};
+use crate::recipe::server::{Flag, QUICK, SLOW};
+use crate::recipe::verbs::Role;
+use crate::rules::dispensable;
+
+/// The pause after a copy, so that a standby which cannot follow does not keep its primary busy.
+const COPY_AGAIN_AFTER: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(super) struct Standby {
+    /// The token of the other site's lease under which this server has last rejoined.
+    rejoined_under: Option<u64>,
+    /// When the last copy ended, unless the site has been in sync since.
+    copied_at: Option<Instant>,
+}
+
+impl Standby {
+    /// `None` while a hook is at work.
+    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<Report> {
+        let server = &context.server;
+        let _lock = server.lock(Duration::ZERO).await.ok()?;
+        server.gate().ok()?.is_none().then_some(())?;
+        let role = match server.recipe.role(QUICK).await {
+            Ok(Role::Standby) if server.has(Flag::Rejoining) => Role::Detached,
+            Ok(role) => role,
+            Err(error) => return Some(Report::failing(ServerRole::Stopped, &error)),
+        };
+        let report = self.tend(context, role, view).await;
+        Some(report.unwrap_or_else(|error| {
+            let role = match role {
+                Role::Stopped => ServerRole::Stopped,
+                _ if server.has(Flag::Copying) => ServerRole::Empty,
+                _ => ServerRole::Standby,
+            };
+            Report::failing(role, &error)
+        }))
+    }
+
+    async fn tend(&mut self, context: &Context, role: Role, view: Option<&View>) -> Result<Report> {
+        let (server, pair) = (&context.server, &context.instance.pair);
+        let marked = view.and_then(|view| view.peer_system.or(view.own_system));
+        let token = view.map(|view| view.ticket.token);
+        let observed = Observed {
+            role,
+            has_data: marked.is_none() || server.data_set()? == marked,
+            was_primary: server.has(Flag::WasPrimary),
+            has_rejoined: self.rejoined_under == token,
+            own: view.and_then(|view| view.own.clone()),
+            peer: view.and_then(|view| view.peer.clone()),
+            is_peer_holder: view.is_some_and(|view| view.ticket.holder.as_ref() == Some(&pair.peer)),
+            is_peer_primary: view.and_then(|view| context.peer_role(view)) == Some(ServerRole::Primary),
+        };
+        let step = observed.step();
+        let request = view.and_then(|view| view.unanswered(&pair.site));
+        if let Some(request) = request.filter(|_| !matches!(step, Step::Start | Step::Kill)) {
+            let result = match Request::of(request) {
+                Request::Reinit if observed.is_peer_holder => self.copy(context, marked).await,
+                Request::Reinit => Err(Error::Blocked(format!("{} does not hold the ticket", pair.peer))),
+                _ => Err(Error::Blocked("its agent does not know this request".to_owned())),
+            };
+            return context.reply(request, result).await.map(|()| Report::new(ServerRole::Standby, true));
+        }
+        if observed.own == Some(InSync::Yes) {
+            self.copied_at = None;
+        }
+        match step {
+            Step::Start => {
+                server.recipe.run("up", &[], QUICK).await?;
+                return Ok(Report::failing(ServerRole::Stopped, &"the server does not start"));
+            }
+            Step::Kill => {
+                warn!("the server accepts writes without the ticket; killing it");
+                server.recipe.run("kill", &[], QUICK).await?;
+                server.set(Flag::WasPrimary, true)?;
+                return Ok(Report::failing(ServerRole::Stopped, &"the server does not start read-only"));
+            }
+            Step::Withdraw => {
+                warn!("the standby may lack writes that it has confirmed, so it is no longer in sync");
+                withdraw(context).await?;
+            }
+            Step::Copy
+                if !observed.has_data
+                    && !server.has(Flag::Copying)
+                    && !server.recipe.can("empty", QUICK).await? =>
+            {
+                let (directory, ticket, site) = (server.directory.display(), &pair.ticket, &pair.site);
+                let advice = format!(
+                    "to keep it aside and replace it, run `sitegate replica reinit {ticket} --site {site}`"
+                );
+                return Ok(Report::failing(
+                    ServerRole::Foreign,
+                    &format!("{directory} holds other data; {advice}"),
+                ));
+            }
+            Step::Copy => self.copy_again(context, marked).await?,
+            Step::Rejoin if rejoin(context).await? => self.rejoined_under = token,
+            Step::Rejoin => self.copy_again(context, marked).await?,
+            Step::Follow if server.recipe.can("follow", SLOW).await? => {
+                // A primary that is stopping waits for this site in asynchronous mode.
+                let is_awaited = server.options.max_lag.is_some() && !observed.is_peer_primary;
+                return Ok(Report::new(ServerRole::Standby, is_awaited));
+            }
+            Step::Follow => {
+                self.rejoined_under = None;
+                return Ok(Report::failing(
+                    ServerRole::Standby,
+                    &format!("it has stopped following {}", pair.peer),
+                ));
+            }
+            Step::Wait if observed.has_data => return Ok(Report::new(ServerRole::Standby, false)),
+            Step::Wait => return Ok(Report::new(ServerRole::Empty, false)),
+        }
+        Ok(Report::new(ServerRole::Standby, true))
+    }
+
+    async fn copy_again(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
+        if let Some(at) = self.copied_at {
+            tokio::time::sleep_until(at + COPY_AGAIN_AFTER).await;
+        }
+        self.copy(context, data_set).await
+    }
+
+    /// Keeps the data aside, and replaces it by a copy of the primary's.
+    async fn copy(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
+        let (server, peer) = (&context.server, &context.instance.pair.peer);
+        context.reporter.set(Report::new(ServerRole::Cloning, false));
+        withdraw(context).await?;
+        // A copy that has never been in sync has nothing of its own.
+        let is_worthless =
+            self.copied_at.is_some() && !server.has(Flag::WasPrimary) || server.has(Flag::Copying);
+        if !is_worthless && !server.recipe.can("empty", QUICK).await? {
+            let path =
+                format!("{}{}", server.kept_prefix(), jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
+            warn!("keeping the data in {path}, because it may have writes that {peer} lacks");
+            server.recipe.run("keep", &[&path], SLOW).await?;
+        }
+        server.set(Flag::Copying, true)?;
+        info!("copying the data of {peer}");
+        let copied = server.recipe.run("copy", &[], SLOW).await;
+        self.copied_at = Some(Instant::now());
+        self.rejoined_under = None;
+        copied?;
+        server.name_data_set(data_set)?;
+        // This also ends the mark `diverged`.
+        context.marks.change(Side::Own, None, None, |_| Ok(InSync::No)).await?;
+        server.set(Flag::WasPrimary, false)?;
+        server.set(Flag::Copying, false)
+    }
+}
+
+/// Returns false if the server needs a copy instead.
+async fn rejoin(context: &Context) -> Result<bool> {
+    let server = &context.server;
+    withdraw(context).await?;
+    server.set(Flag::Rejoining, true)?;
+    if !server.recipe.can("rejoin", SLOW).await? {
+        return Ok(false);
+    }
+    // The primary may have stored a `yes` just before the verb dropped something.
+    withdraw(context).await?;
+    server.set(Flag::WasPrimary, false)?;
+    server.set(Flag::Rejoining, false)?;
+    info!("following {}", context.instance.pair.peer);
+    Ok(true)
+}
+
+/// Has a quorum store that this site is not in sync. Fails unless the other site has every write.
+async fn withdraw(context: &Context) -> Result<()> {
+    let (own, peer) = context.marks.read().await?;
+    let given_up = |mark: Option<&InSync>| {
+        dispensable(mark, peer.mark.as_ref(), true).ok_or_else(|| {
+            Error::Blocked(format!(
+                "the data stays as it is, because {} may lack writes",
+                context.instance.pair.peer
+            ))
+        })
+    };
+    context.marks.change(Side::Own, None, Some(own), given_up).await.map(drop)
+}

@@ -1,0 +1,102 @@
+//! The command line of `sitegate-replica`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
+use sitegate_backend::drivers::postgres::parse_data_dir;
+use sitegate_backend::drivers::replica::{PROGRAM, Replica};
+use sitegate_backend::report_by;
+use sitegate_config::DIRECTORY_DEFAULT;
+use sitegate_host::diagnostic::Period;
+use tokio::time::timeout_at;
+
+use super::hooks;
+use super::server::{Instance, Server};
+use crate::error::{Error, Result};
+use crate::program::{self, Answer};
+
+const AFTER_HELP: &str = "\
+The fence daemon also runs this program to promote, demote and fence the primary. See docs/recipes.md.
+
+Exit codes: 0 success, 1 failure, 2 invalid arguments.";
+
+/// Runs a standby by a recipe, and keeps it ready to take over with a ticket
+#[derive(Debug, Parser)]
+#[command(name = PROGRAM, bin_name = PROGRAM, version, after_help = AFTER_HELP)]
+#[command(disable_help_subcommand = true)]
+enum Arguments {
+    /// Run the agent for every `replica` level in fenced.toml (sitegate-replica.service)
+    Agent {
+        /// The directory with the configuration
+        #[arg(short, long, value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
+        config: PathBuf,
+    },
+    /// Exit with 0 if this site could become primary; the `before-acquire` check
+    Ready {
+        /// The directory of the data
+        #[arg(value_name = "DIR", value_parser = parse_data_dir)]
+        directory: PathBuf,
+    },
+    /// Called by the back end in `sitegate_backend::drivers::replica`
+    #[command(hide = true)]
+    Hook {
+        hook: Hook,
+        /// The level, as JSON
+        level: String,
+        #[arg(long)]
+        within: Period,
+        #[arg(long, env = "SITEGATE_TOKEN")]
+        token: u64,
+    },
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Hook {
+    Start,
+    Stop,
+    Status,
+    Monitor,
+    Fence,
+    Test,
+}
+
+/// Does what the command line says. `version` is for `--version`.
+#[must_use]
+pub fn main(version: &'static str) -> ExitCode {
+    let matches = Arguments::command().version(version).get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    program::answer(PROGRAM, async {
+        match arguments {
+            Arguments::Agent { config } => program::agent::<Instance>(&config).await,
+            Arguments::Ready { directory } => {
+                hooks::ready(&Instance::published(&directory)?).await.map(Answer::Yes)
+            }
+            Arguments::Hook { hook, level, within, token } => {
+                let late = |_| Error::Blocked(format!("the recipe took longer than {within}"));
+                timeout_at(report_by(within.get()), hook.run(&level, within, token)).await.map_err(late)?
+            }
+        }
+    })
+}
+
+impl Hook {
+    async fn run(self, level: &str, within: Period, token: u64) -> Result<Answer> {
+        let Ok(Replica { directory, options: Some(options) }) = serde_json::from_str(level) else {
+            return Err(Error::Blocked(
+                "the fence plan has no `replica` level for this directory".to_owned(),
+            ));
+        };
+        // Fencing must work without the agent.
+        let server = Server::new(&directory, &options);
+        Ok(Answer::Yes(match self {
+            Self::Start => hooks::start(&Instance::published(&directory)?, token).await?,
+            Self::Stop if server.gate()?.is_none() => "the server is not primary".to_owned(),
+            Self::Stop => hooks::stop(&Instance::published(&directory)?).await?,
+            Self::Status => return hooks::status(&server).await,
+            Self::Monitor => return hooks::monitor(&server, within.get()).await,
+            Self::Fence => hooks::fence(&server, within.get()).await?,
+            Self::Test => hooks::test(&server).await?,
+        }))
+    }
+}

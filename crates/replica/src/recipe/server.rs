@@ -1,0 +1,204 @@
+//! One site's copy of the data: its recipe, and what the hooks and the agent keep about it in `/run` and `/var/lib`.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use sitegate_api::postgres::Names;
+use sitegate_backend::Driver;
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::replica::{Options, Replica};
+use sitegate_fence_client::wire::Name;
+use sitegate_host::durable;
+use sitegate_host::lock::Locked;
+use sitegate_host::modes::{PRIVATE_DIRECTORY, ensure_directory};
+
+use super::verbs::{Recipe, Role};
+use crate::error::{Error, Result};
+use crate::files;
+use crate::marks::Marks;
+use crate::pair::Pair;
+
+const RUNTIME_ROOT: &str = "/run/sitegate-replica";
+const STATE_ROOT: &str = "/var/lib/sitegate-replica";
+/// The file with the token under which the server may be primary. It exists from before the promotion until after the demotion.
+const GATE: &str = "gate";
+/// The file in which the agent publishes its [`Instance`] for the hooks.
+const INSTANCE: &str = "instance.json";
+/// The file in the data's directory that identifies the data set.
+const IDENTIFIER: &str = ".sitegate-id";
+/// The time limit of a verb that only asks or switches something.
+pub(super) const QUICK: Duration = Duration::from_secs(10);
+/// The time limit of a verb that moves data.
+pub(super) const SLOW: Duration = Duration::from_hours(24);
+
+/// A server as the configuration describes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Instance {
+    pub(super) directory: PathBuf,
+    pub(super) options: Options,
+    pub(super) pair: Pair,
+    /// This site's member id.
+    pub(super) site_id: u8,
+}
+
+/// A fact that survives a reboot.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Flag {
+    /// The server has been primary since it last rejoined, so it may have writes that the other site lacks.
+    WasPrimary,
+    /// `rejoin` may have dropped confirmed writes, and no mark has been stored since.
+    Rejoining,
+    /// The old data has been kept, and the directory holds an unfinished copy.
+    Copying,
+}
+
+/// The server at this site.
+#[derive(Clone, Debug)]
+pub struct Server {
+    /// The recipe, with all variables that are known.
+    pub recipe: Recipe,
+    /// The directory that no reboot survives.
+    pub runtime: PathBuf,
+    pub(super) directory: PathBuf,
+    pub(super) options: Options,
+    durable: PathBuf,
+}
+
+/// The `replica` levels of fenced.toml by their directories, each with its ticket.
+#[must_use]
+pub fn levels(fenced: &FenceConfig) -> BTreeMap<&Path, (&Name, &Options)> {
+    let mut found = BTreeMap::new();
+    for (ticket, resource) in &fenced.resources {
+        for Replica { directory, options } in resource.drivers().filter_map(Driver::settings) {
+            found.extend(options.as_ref().map(|options| (&**directory, (ticket, options))));
+        }
+    }
+    found
+}
+
+impl Instance {
+    /// The instance that the agent runs with.
+    pub(super) fn published(directory: &Path) -> Result<Self> {
+        files::read(&files::under(RUNTIME_ROOT, directory).join(INSTANCE))?.ok_or_else(|| {
+            Error::Blocked(
+                "the agent has not started this server; see `systemctl status sitegate-replica`".to_owned(),
+            )
+        })
+    }
+
+    pub(super) fn server(&self) -> Server {
+        let mut server = Server::new(&self.directory, &self.options);
+        server.recipe.set("SITEGATE_TICKET", &self.pair.ticket);
+        server.recipe.set("SITEGATE_SITE", &self.pair.site);
+        server.recipe.set("SITEGATE_SITE_ID", &self.site_id);
+        server.recipe.set("SITEGATE_PEER", &self.pair.peer_hosts.first().cloned().unwrap_or_default());
+        server
+    }
+
+    pub(super) fn marks(&self) -> Marks {
+        Marks::new(&self.pair, &Names::RECIPE, &files::under(RUNTIME_ROOT, &self.directory))
+    }
+
+    pub(super) fn publish(&self) -> Result<()> {
+        let server = self.server();
+        server.create()?;
+        files::write(&server.runtime.join(INSTANCE), self)
+    }
+}
+
+impl Server {
+    /// A server whose recipe knows nothing of the other site, which is enough to check and to fence it.
+    #[must_use]
+    pub fn new(directory: &Path, options: &Options) -> Self {
+        let runtime = files::under(RUNTIME_ROOT, directory);
+        let durable = files::under(STATE_ROOT, directory);
+        let mut recipe = Recipe::new(options);
+        recipe.set("SITEGATE_DIRECTORY", &directory.display());
+        recipe.set("SITEGATE_RUN", &runtime.display());
+        recipe.set("SITEGATE_STATE", &durable.display());
+        Self { recipe, runtime, directory: directory.to_owned(), options: options.clone(), durable }
+    }
+
+    /// Creates the directories in `/run` and `/var/lib`.
+    pub fn create(&self) -> Result<()> {
+        let create =
+            |path: &PathBuf| ensure_directory(path, PRIVATE_DIRECTORY).map_err(Error::file("create", path));
+        [&self.runtime, &self.durable].into_iter().try_for_each(create)
+    }
+
+    /// Fails if the recipe finds the set-up wrong, or if a server that `is_new` to sitegate accepts writes.
+    pub async fn check(&self, is_new: bool) -> Result<()> {
+        self.recipe.run("check", &[], QUICK).await?;
+        if is_new && self.recipe.role(QUICK).await? == Role::Primary {
+            return Err(Error::Blocked(format!(
+                "the server in {} accepts writes, so it would be killed; restart it read-only first",
+                self.directory.display()
+            )));
+        }
+        Ok(())
+    }
+
+    pub(super) fn gate(&self) -> Result<Option<u64>> {
+        files::read(&self.runtime.join(GATE))
+    }
+
+    pub(super) fn set_gate(&self, token: Option<u64>) -> Result<()> {
+        let path = self.runtime.join(GATE);
+        token.map_or_else(|| files::remove(&path).map(drop), |token| files::write(&path, &token))
+    }
+
+    /// Keeps the agent and the hooks from acting at once. The fence never takes it.
+    pub(super) async fn lock(&self, within: Duration) -> Result<Locked> {
+        files::lock(&self.runtime.join("lock"), within).await
+    }
+
+    /// A promotion holds this second lock, which makes the agent cancel its verb and give the first lock up.
+    pub(super) async fn interrupt(&self, within: Duration) -> Result<Locked> {
+        files::lock(&self.runtime.join("interrupt"), within).await
+    }
+
+    pub(super) fn has(&self, flag: Flag) -> bool {
+        self.flag_file(flag).exists()
+    }
+
+    pub(super) fn set(&self, flag: Flag, is_set: bool) -> Result<()> {
+        files::set_flag(&self.flag_file(flag), is_set)
+    }
+
+    fn flag_file(&self, flag: Flag) -> PathBuf {
+        self.durable.join(match flag {
+            Flag::WasPrimary => "was-primary",
+            Flag::Rejoining => "rejoining",
+            Flag::Copying => "copying",
+        })
+    }
+
+    /// The identifier of the data set in the directory. An unmounted or unfinished copy has none.
+    pub(super) fn data_set(&self) -> Result<Option<u64>> {
+        if self.has(Flag::Copying) { Ok(None) } else { files::read(&self.directory.join(IDENTIFIER)) }
+    }
+
+    /// Without `identifier`, it draws one. Returns the identifier.
+    pub(super) fn name_data_set(&self, identifier: Option<u64>) -> Result<u64> {
+        let identifier = identifier.unwrap_or_else(|| RandomState::new().hash_one(jiff::Timestamp::now()));
+        durable::write(&self.directory.join(IDENTIFIER), format!("{identifier}\n").as_bytes())?;
+        Ok(identifier)
+    }
+
+    /// The beginning of the path of each copy of diverged data.
+    pub(super) fn kept_prefix(&self) -> String {
+        format!("{}.diverged-", self.directory.display())
+    }
+
+    /// The oldest copy of diverged data that no operator has deleted.
+    pub(super) fn kept(&self) -> Option<String> {
+        let beside = std::fs::read_dir(self.directory.parent()?).ok()?.flatten();
+        beside
+            .map(|entry| entry.path().display().to_string())
+            .filter(|it| it.starts_with(&self.kept_prefix()))
+            .min()
+    }
+}

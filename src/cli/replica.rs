@@ -1,0 +1,36 @@
+//! `sitegate replica`: what an operator decides about a pair that a recipe runs. `sitegate postgres` shares the commands.
+
+use clap::Subcommand;
+
+use crate::terminal::failure::Failure;
+
+pub(super) mod force;
+pub(super) mod requests;
+
+const REINIT: &str = "\
+The primary goes on alone meanwhile. The standby's old data is kept beside its directory until you delete it.
+
+Example:
+  sitegate replica reinit db --site lyon --timeout 2h
+
+Exit codes: 0 copied, 1 refused or failed, 3 no member answers, 4 timed out.";
+
+/// The commands of `sitegate replica`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ReplicaCommand {
+    /// Replace the standby's data by a copy of the primary's
+    #[command(after_long_help = REINIT)]
+    Reinit(requests::ReinitArgs),
+    /// Promote a standby that is not in sync, and lose what it lacks
+    #[command(long_about = force::ABOUT, after_long_help = force::example("replica"))]
+    Force(force::ForceArgs),
+}
+
+/// # Errors
+/// The command is refused, fails, or takes too long.
+pub(crate) async fn run(command: &ReplicaCommand) -> Result<(), Failure> {
+    match command {
+        ReplicaCommand::Reinit(args) => requests::reinit(args).await,
+        ReplicaCommand::Force(args) => force::run(args).await,
+    }
+}
