@@ -10,7 +10,16 @@ from pathlib import Path
 
 from tools import CARGO, ROOT, Failure, run
 
-PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-deputy", "sitegate-fenced", "sitegate-postgres", "sitegate-replica", "sitegate-runnable")
+PROGRAMS = (
+    "sitegate",
+    "sitegated",
+    "sitegate-arbitrator",
+    "sitegate-deputy",
+    "sitegate-fenced",
+    "sitegate-postgres",
+    "sitegate-replica",
+    "sitegate-runnable",
+)
 # Only the image for Kubernetes has these.
 KUBERNETES_PROGRAMS = ("sitegate-node", "sitegate-controller")
 LICENSE = "MIT OR Apache-2.0"

@@ -19,7 +19,16 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 ROOT = Path(__file__).resolve().parent.parent
-PROGRAMS = {"sitegate", "sitegated", "sitegate-arbitrator", "sitegate-deputy", "sitegate-fenced", "sitegate-postgres", "sitegate-replica", "sitegate-runnable"}
+PROGRAMS = {
+    "sitegate",
+    "sitegated",
+    "sitegate-arbitrator",
+    "sitegate-deputy",
+    "sitegate-fenced",
+    "sitegate-postgres",
+    "sitegate-replica",
+    "sitegate-runnable",
+}
 FORMATION = 'formation = "acme"\n' + "".join(
     f'[[member]]\nid = {number}\nname = "{name}"\nrole = "{role}"\naddress = "127.0.0.{number}"\n'
     for number, (name, role) in enumerate((("paris", "site"), ("lyon", "site"), ("tiebreak", "arbitrator")), 1)

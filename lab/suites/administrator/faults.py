@@ -76,7 +76,9 @@ def strike(desk: Desk, restore: Callable[[Desk], None], kind: str = "", member: 
     if not command:
         kept(desk, before, desk.picture(), exposed, kind)
         still_held(desk, paused if kind == "service-dies" else [])
-        free = [name for name in sorted(promised) if not desk.drawn[name].needs and (kind not in OF_SERVICES or desk.drawn[name].fails_over)]
+        free = [
+            name for name in sorted(promised) if not desk.drawn[name].needs and (kind not in OF_SERVICES or desk.drawn[name].fails_over)
+        ]
         no_needless_second(desk, free, since)
     restore(desk)
 

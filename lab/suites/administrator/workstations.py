@@ -25,7 +25,9 @@ def type_at_once(desk: Desk, lines: Sequence[Sequence[object]]) -> list[Done]:
         place = desk.network.enter(desk.network.nodes - 1 - index)
         calls.append([*place, program, *map(str, words), *commands.TIMEOUT, "--member", member, "--cert", str(certificate)])
     with ThreadPoolExecutor() as pool:
-        results = list(pool.map(lambda call: subprocess.run(call, capture_output=True, text=True, timeout=COMMAND_S_MAX, check=False), calls))
+        results = list(
+            pool.map(lambda call: subprocess.run(call, capture_output=True, text=True, timeout=COMMAND_S_MAX, check=False), calls)
+        )
     for operator, words, done in zip(OPERATORS, lines, results, strict=True):
         desk.tell_of(f"{operator}$", words, done, "at the same moment, ")
     return results

@@ -1,6 +1,7 @@
 """The part of `--suite workloads` that follows docs/files.md word for word, with rsync over real ssh."""
 
 from argparse import Namespace
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -36,7 +37,7 @@ def manual(lab: InstallLab) -> None:
     expect("written at paris" in paris.out("cat", "/srv/app/note"), "the empty source has not emptied the copy")
 
 
-SCENARIOS = {"files-manual": manual}
+SCENARIOS: dict[str, Callable[[Any], None]] = {"files-manual": manual}
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:

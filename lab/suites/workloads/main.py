@@ -13,8 +13,8 @@ from typing import Any
 from lab.rig.hosts import Say, chosen
 from lab.suites.workloads import clients as workloads_clients
 from lab.suites.workloads import dependencies as workloads_dependencies
-from lab.suites.workloads import manual as workloads_manual
 from lab.suites.workloads import files, mariadb, patroni_pair, rabbitmq
+from lab.suites.workloads import manual as workloads_manual
 from lab.suites.workloads.postgres import main as workloads_postgres
 
 PARTS: dict[str, ModuleType] = {

@@ -70,7 +70,8 @@ class MariadbLab(InstallLab):
             level = 's/recipe = "mariadb"/&, standby-timeout = "3s"/; s/"reboot" }/"reboot", within = "300ms" }/'
             host.run("sed", "-i", f'{level}; s/^failover-after = .*/failover-after = "2s"/', "/etc/sitegate/fenced.toml")
             host.run("sitegate", "reload")
-        timers = f's/^expire = .*/expire = "{EXPIRE_S}s"\\ntakeover-limit = 1000/; s/^acquire-after = .*/acquire-after = "{ACQUIRE_AFTER_S}s"/'
+        timers = f's/^expire = .*/expire = "{EXPIRE_S}s"\\ntakeover-limit = 1000/'
+        timers += f'; s/^acquire-after = .*/acquire-after = "{ACQUIRE_AFTER_S}s"/'
         timers += '; s/^formation = .*/&\\nheartbeat = "400ms"\\nrtt-max = "100ms"/'
         self.do("$", f"sitegate config show | sed '{timers}' >short.toml; sitegate config apply short.toml")
 
@@ -89,7 +90,9 @@ class MariadbLab(InstallLab):
                 host.boot()
             status, last = self.tiebreak.status(), self.rows[-1:]
             found = {it["site"]: (it["role"], it["in_sync"]) for pair in status.get("databases", []) for it in pair["servers"]}
-            return any(it.sent > since and found == {site: ("primary" if site == it.site else "standby", "yes") for site in SITES} for it in last)
+            return any(
+                it.sent > since and found == {site: ("primary" if site == it.site else "standby", "yes") for site in SITES} for it in last
+            )
 
         try:
             until("the pair heals", is_whole, PATIENCE_S)
@@ -158,7 +161,8 @@ def repair(lab: MariadbLab) -> dict[str, Any]:
     lab.do("$", f"sitegate replica reinit db --site {standby.name}")
     lab.heal()
     lose_lone_primary(lab, primary, standby)
-    until("the primary is missed", lambda: "unreachable" in lab.tiebreak.out("sitegate", "health", check=False), PATIENCE_S)
+    attest = ["sitegate", "attest-dead", primary.name, "--reason", "off", "--yes-i-have-seen-it-dead", "--no-wait"]
+    until("the primary is attested dead", lambda: lab.tiebreak.run(*attest, check=False).returncode == 0, PATIENCE_S)
     lab.do("$", f"sitegate replica force db --to {standby.name} --yes-lose-commits")
     expect(lab.heal()[0] is standby, "the forced standby stays primary")
     lost, kept = lab.lost(standby), primary.out("sh", "-c", "cat /var/lib/mysql.diverged-*")

@@ -198,7 +198,7 @@ impl Server {
         let beside = std::fs::read_dir(self.directory.parent()?).ok()?.flatten();
         beside
             .map(|entry| entry.path().display().to_string())
-            .filter(|it| it.starts_with(&self.kept_prefix()))
+            .filter(|it| it.starts_with(&self.kept_prefix()) && it.rsplit('.').next() != Some("part"))
             .min()
     }
 }
