@@ -12,7 +12,6 @@ usage: tickets.py [--programs DIRECTORY] [--booth DIRECTORY] [--tickets N …] [
 """
 
 import argparse
-import datetime
 import json
 import multiprocessing
 import os
@@ -385,7 +384,7 @@ def machine():
     """What a figure is worth nothing without."""
     model = next((line.split(":")[1].strip() for line in Path("/proc/cpuinfo").read_text().splitlines()
                   if line.startswith("model name")), platform.machine())
-    return f"{datetime.date.today()}; {os.cpu_count()} processors ({model}), Linux {platform.release()}"
+    return f"{os.cpu_count()} processors ({model}), Linux {platform.release()}"
 
 
 def write(path, text):
@@ -417,7 +416,7 @@ def main():
         def say(what, tickets=tickets):
             print(f"{tickets} tickets: {what}", file=sys.stderr, flush=True)
         found[tickets] = measure(options.programs, tickets, options, say)
-    text = f"On {machine()}.\n\n{table(found)}"
+    text = f"With {machine()}.\n\n{table(found)}"
     print(json.dumps({"machine": machine(), "tickets": found}) if options.json else text)
     if options.write:
         write(options.write, text)

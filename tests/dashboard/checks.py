@@ -72,7 +72,7 @@ def confirm(page: Page, title: str, reason: str) -> None:
 def healthy(scene: Stage) -> None:
     page = scene.page
     expect(verdict(page)).to_have_text("Healthy")
-    expect(row(page, "db")).to_contain_text(re.compile(r"paris.*lyon within \d+ s"))
+    expect(row(page, "db")).to_contain_text(re.compile(r"paris.*lyon would take over within \d+ s"))
     expect(page.locator(".edge-label")).to_have_text([re.compile(r"\d ms")] * 3)
     expect(page.locator("#timeline").get_by_role("button", name="paris held db")).to_be_visible()
     page.set_viewport_size(PHONE)

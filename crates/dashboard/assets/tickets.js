@@ -45,9 +45,11 @@ export function replication({ ticket }, { databases }) {
 function outlook(ticket, status, ageMs) {
   const { forecast, holder, paused } = ticket;
   if (isStranded(ticket, status)) return h("strong", { class: "critical" }, countdown(ticket, ageMs));
-  if (holder && forecast?.successor && forecast.within_ms !== null) return `${forecast.successor} within ${seconds(forecast.within_ms)}`;
+  if (holder && forecast?.successor && forecast.within_ms !== null) {
+    return `${forecast.successor} would take over within ${seconds(forecast.within_ms)}`;
+  }
   if (paused) return state("warning", "Paused: no failover");
-  if (holder && forecast) return state("warning", `None: ${forecast.obstacle ?? "no site can take over"}`);
+  if (holder && forecast) return state("warning", `No failover: ${forecast.obstacle ?? "no site can take over"}`);
   return h("span", { class: "quiet" }, ticket.takeover === "manual" ? "Manual ticket" : "–");
 }
 
@@ -99,7 +101,7 @@ export function showTickets(page, status, { pageNumber, isFiltered, canOperate, 
   show("ticket-counts", [count(summary.tickets, "ticket"), ...counts].filter(Boolean).join(" · "));
 
   const { value, error, ageMs } = page;
-  const titles = ["Ticket", "Holder", "State", "Next failover"].map((title) => h("th", { scope: "col" }, title));
+  const titles = ["Ticket", "Holder", "State", "If the holder fails"].map((title) => h("th", { scope: "col" }, title));
   const none = isFiltered ? "No ticket matches. The search is case-sensitive, and * and ? are wildcards." : "There are no tickets.";
   // A disabled button would lose the focus.
   const turn = (/** @type {string} */ label, /** @type {boolean} */ isPossible) =>

@@ -178,9 +178,9 @@ def pacemaker(lab: InstallLab) -> None:
 
 
 def by_hand(lab: InstallLab) -> None:
-    """The section "Set up by hand", with a short lease."""
+    """The section "Set up by hand"."""
     lab.follow(INSTALL, "dpkg --install")
-    (lab.shared / "desk/formation.toml").write_text(INSTALL.block("toml", "[[member]]").replace('"60s"', '"8s"'))
+    (lab.shared / "desk/formation.toml").write_text(INSTALL.block("toml", "[[member]]"))
     lab.follow(INSTALL, "pki init")
     for name in (*SITES, "tiebreak"):
         lab.write(name, "/etc/sitegate/member.toml", INSTALL.block("toml", "[tls]").replace("paris", name))

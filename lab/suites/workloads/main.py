@@ -13,7 +13,7 @@ from typing import Any
 from lab.rig.hosts import Say, chosen
 from lab.suites.workloads import clients as workloads_clients
 from lab.suites.workloads import dependencies as workloads_dependencies
-from lab.suites.workloads import files, mariadb, patroni_pair, rabbitmq
+from lab.suites.workloads import files, mariadb, patroni_pair, rabbitmq, tutorial
 from lab.suites.workloads import manual as workloads_manual
 from lab.suites.workloads.postgres import main as workloads_postgres
 
@@ -21,6 +21,7 @@ PARTS: dict[str, ModuleType] = {
     "clients": workloads_clients,
     "dependencies": workloads_dependencies,
     "manual": workloads_manual,
+    "tutorial": tutorial,
     "postgres": workloads_postgres,
     "mariadb": mariadb,
     "files": files,
