@@ -1,6 +1,6 @@
 """Builds the manual as a book in target/book/html, and checks its links: python3 .ci/book.py
 
-The parts and chapters are those of the README's list "Documentation", in that order.
+The parts and chapters are those of the README's table "Documentation", in that order.
 """
 
 import re
@@ -48,7 +48,7 @@ class Page(HTMLParser):
 
 def summary() -> str:
     listed = (ROOT / "README.md").read_text().partition("\n## Documentation\n")[2]
-    entries = re.findall(r"\*\*(\w+):\*\*|(\[[^]]+\]\([\w/-]+\.md\))", listed)
+    entries = re.findall(r"\n\| (\w+) \| (?=\[)|(\[[^]]+\]\([\w/-]+\.md\))", listed)
     return "[Overview](README.md)\n" + "".join(f"\n# {part}\n\n" if part else f"- {chapter}\n" for part, chapter in entries)
 
 
@@ -66,7 +66,7 @@ def faults() -> list[str]:
     html = BOOK / "html"
     wanted = [file.relative_to(BOOK / "src") for file in (BOOK / "src").rglob("*.md") if file.name != "SUMMARY.md"]
     pages = {file: Page(file) for name in wanted if (file := html / name.with_suffix(".html")).exists()}
-    found = [f"{name} is not in the README's list" for name in wanted if html / name.with_suffix(".html") not in pages]
+    found = [f"{name} is not in the README's table" for name in wanted if html / name.with_suffix(".html") not in pages]
     for file, page in pages.items():
         for link in page.links:
             path, _, anchor = unquote(link).partition("#")
