@@ -25,8 +25,8 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: AsEver,
         size: Small,
-        states: 5_171,
-        transitions: 11_000,
+        states: 5_127,
+        transitions: 10_930,
     },
     Row {
         name: "failover-fast",
@@ -37,8 +37,8 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: Rates([FAST, SLOW, SLOW]),
         size: Small,
-        states: 25_169,
-        transitions: 50_858,
+        states: 25_306,
+        transitions: 51_166,
     },
     Row {
         name: "failover-clocks",
@@ -49,8 +49,8 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: Rates([[8, 12], [12, 8], [12, 8]]),
         size: Small,
-        states: 5_135,
-        transitions: 10_288,
+        states: 5_085,
+        transitions: 10_206,
     },
     Row {
         name: "failover-confirmed",
@@ -61,8 +61,8 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: Confirmed,
         size: Small,
-        states: 13_512,
-        transitions: 28_854,
+        states: 13_467,
+        transitions: 28_782,
     },
     Row {
         name: "failover-sites",
@@ -73,8 +73,8 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: AsEver,
         size: Small,
-        states: 11_839,
-        transitions: 24_440,
+        states: 11_709,
+        transitions: 24_212,
     },
     Row {
         name: "failover-four",
@@ -85,8 +85,8 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: AsEver,
         size: Small,
-        states: 7_825,
-        transitions: 18_613,
+        states: 8_067,
+        transitions: 19_500,
     },
     Row {
         name: "grant-late",
@@ -145,8 +145,8 @@ const TABLE: &[Row] = &[
         faults: &[KillFenced, Pause, Drop],
         twist: AsEver,
         size: Small,
-        states: 30_128,
-        transitions: 58_739,
+        states: 30_027,
+        transitions: 58_507,
     },
     Row {
         name: "revoke",
@@ -313,7 +313,7 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: Changes(&[Add(3)]),
         size: Large,
-        states: 3_756,
+        states: 3_760,
         transitions: 5_199,
     },
     Row {
@@ -349,7 +349,7 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: Changes(&[Remove(3)]),
         size: Large,
-        states: 930,
+        states: 924,
         transitions: 1_295,
     },
     Row {
@@ -385,7 +385,7 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: Changes(&[Remove(2), Add(3)]),
         size: Large,
-        states: 4_655,
+        states: 4_658,
         transitions: 6_677,
     },
     Row {
@@ -397,7 +397,7 @@ const TABLE: &[Row] = &[
         faults: &[Kill],
         twist: Changes(&[Remove(2), Add(3)]),
         size: Large,
-        states: 8_047,
+        states: 8_044,
         transitions: 10_949,
     },
     Row {
@@ -421,8 +421,8 @@ const TABLE: &[Row] = &[
         faults: &[Cut],
         twist: Alone,
         size: Large,
-        states: 74_128,
-        transitions: 153_710,
+        states: 105_927,
+        transitions: 223_772,
     },
     Row {
         name: "alone-crash-lost",

@@ -217,3 +217,19 @@ fn a_reinstalled_site_does_not_release_what_its_old_host_may_run_alone() {
     s.run(30 * SECOND);
     assert!(s.votes(PARIS) && s.ownership(TIEBREAK).held().is_some());
 }
+
+/// The other site has waited for an attestation meanwhile, and has committed the lease again under ballots of its own.
+#[test]
+fn a_lone_holder_keeps_its_ticket_if_it_needs_a_quorum_when_it_reconnects() {
+    let mut s = Stage::running_at(PARIS, run_if_alone());
+    s.finish(TIEBREAK, Command::Pause(db()));
+    s.expect_takeover(Takeover::Confirmed);
+    s.expect_no_stop(|s| {
+        s.isolate(PARIS, 40 * SECOND);
+        s.run(8 * SECOND);
+        s.finish(LYON, Command::Resume(db()));
+        s.run(31 * SECOND);
+        let tickets = with_ticket(|_| {}).settings.tickets;
+        s.world.reload_with(PARIS, Settings { tickets, ..s.world.nodes[PARIS].settings.clone() });
+    });
+}

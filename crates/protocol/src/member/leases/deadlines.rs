@@ -186,14 +186,12 @@ pub(crate) fn on_cohort_timer(cx: &mut Context, now: Now, id: CohortId) {
     }
 }
 
-/// Makes the leases of a cohort seek wider support if some responsive member does not support them. They do
-/// not seek it while renewals are suspended, so the lack is detected again afterwards.
-pub(crate) fn watch_cohorts(cx: &mut Context, now: Now, is_barred: bool) {
+/// Makes the leases of a cohort seek wider support if some responsive member does not support them.
+pub(crate) fn watch_cohorts(cx: &mut Context, now: Now) {
     let lacks = |cohort: &Cohort| {
-        !is_barred
-            && lacks_support(cx, now, |id, mirror| {
-                cohort.supporters.get(&id).is_some_and(|shown| shown.nonce == mirror.nonce())
-            })
+        lacks_support(cx, now, |id, mirror| {
+            cohort.supporters.get(&id).is_some_and(|shown| shown.nonce == mirror.nonce())
+        })
     };
     let news = cx.cohorts.iter().filter(|(_, cohort)| lacks(cohort) != cohort.lacks_support);
     for id in news.map(|(id, _)| id).collect::<Vec<_>>() {

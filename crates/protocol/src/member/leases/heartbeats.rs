@@ -113,6 +113,11 @@ impl Heartbeats {
         self.has_beaten && self.bar == Some(Bar::Unheard)
     }
 
+    /// Whether this process has ever sent a heartbeat.
+    pub(crate) const fn has_beaten(&self) -> bool {
+        self.has_beaten
+    }
+
     /// The last time at which this site is known to have lacked the quorum that it once had.
     pub(crate) fn last_without_quorum(&self, now: Now) -> Option<Boot> {
         if self.has_lost_quorum() { Some(now.boot) } else { self.regained }

@@ -58,10 +58,12 @@ impl Renewer<'_> {
             self.fence.ordered(now);
         }
         let bar = self.find_bar(now);
+        let resumes = bar.is_none() && self.heartbeats.has_beaten() && !planted!(WideningForgotten);
         if self.heartbeats.set_bar(now, bar) {
             self.cx.note(bar.map_or(Note::Unbarred, Note::Barred));
-            if self.heartbeats.has_lost_quorum() {
-                self.cx.drive_all_soon(now); // candidates withdraw
+            // Without a quorum, candidates withdraw. Afterwards, holders make the proposals that had to wait.
+            if self.heartbeats.has_lost_quorum() || resumes {
+                self.cx.drive_all_soon(now);
             }
         }
         if bar == Some(Bar::Fence) && !planted!(OrderNotRepeated) {
@@ -72,7 +74,7 @@ impl Renewer<'_> {
             self.cx.write(Record::Touch);
         }
         self.settle_loose();
-        deadlines::watch_cohorts(self.cx, now, bar.is_some() && !planted!(WideningForgotten));
+        deadlines::watch_cohorts(self.cx, now);
         let seq = self.heartbeats.next_seq(now);
         let barred = bar.is_some() && !planted!(HeartbeatWhileBarred);
         self.cx.send_to_all(&if barred { Body::Ping { seq } } else { Body::Heartbeat { seq } });
