@@ -9,6 +9,8 @@ use sitegate_host::errln;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
+#[cfg(test)]
+mod advice;
 mod args;
 mod attest;
 mod attr;
@@ -196,7 +198,7 @@ fn attest_request(args: &AttestArgs) -> Result<CommandRequest, Failure> {
     Ok(CommandRequest {
         ticket,
         site: Some(args.site.to_string()),
-        reason: Some(args.reason.clone()),
+        reason: Some(args.reason.clone().map_or_else(attest::reason, Ok)?),
         token: args.token,
         ..CommandRequest::new(Kind::AttestDead)
     })

@@ -306,11 +306,11 @@ pub(crate) struct AttestArgs {
     /// Attest only the lease with this token, and none that the site has acquired since
     #[arg(long, requires = "ticket")]
     pub(crate) token: Option<u64>,
-    /// Evidence that the site is dead; recorded in the history
+    /// Evidence that the site is dead; recorded in the history [default: ask for it]
     #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
+    pub(crate) reason: Option<String>,
     /// Skip the confirmation prompts, for scripts that have verified that the site is dead
-    #[arg(long)]
+    #[arg(long, requires = "reason")]
     pub(crate) yes_i_have_seen_it_dead: bool,
     #[command(flatten)]
     pub(crate) wait: WaitArgs,

@@ -1,6 +1,8 @@
 //! `sitegate attest-dead`: shows what the operator confirms, and asks twice.
 
-use crate::terminal::ask::{Questions, is_interactive};
+use std::io;
+
+use crate::terminal::ask::{Questions, answer, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -33,9 +35,22 @@ pub(crate) fn confirm(site: &str, ticket: Option<&str>, already: bool) -> Result
             Exit::Usage,
             "attest-dead needs confirmation, but standard input is not a terminal",
         )
-        .hint("read `sitegate attest-dead --help`, then add --yes-i-have-seen-it-dead"));
+        .hint("read `sitegate attest-dead --help`, then add --reason TEXT --yes-i-have-seen-it-dead"));
     }
     questions(site, ticket).ask()
+}
+
+/// Asks for the reason that the command line lacks.
+///
+/// # Errors
+/// The operator gives none.
+pub(crate) fn reason() -> Result<String, Failure> {
+    let reason =
+        answer("How do you know? This is recorded: ", &mut io::stdin().lock(), &mut io::stderr().lock())?;
+    if reason.is_empty() {
+        return Err(Failure::new(Exit::Refused, "no reason given; nothing was changed"));
+    }
+    Ok(reason)
 }
 
 fn questions(site: &str, ticket: Option<&str>) -> Questions {

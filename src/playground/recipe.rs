@@ -40,7 +40,7 @@ const FILES_MAX_LAG: Period = Period::from_secs(8);
 /// The commands of `sitegate recipe`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RecipeCommand {
-    /// Take a recipe through moves and failures, and count the writes that it loses
+    /// Count the writes that a recipe loses in moves and failures
     #[command(after_long_help = TEST)]
     Test(TestArgs),
 }

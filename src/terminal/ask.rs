@@ -49,6 +49,23 @@ pub(crate) fn secret(question: &str) -> Result<String, Failure> {
     answer.ok_or_else(|| Failure::new(Exit::Interrupted, "interrupted at the password prompt"))
 }
 
+/// Asks one question, and returns the trimmed line.
+///
+/// # Errors
+/// The terminal fails.
+pub(crate) fn answer(
+    question: &str,
+    from: &mut impl BufRead,
+    to: &mut impl Write,
+) -> Result<String, Failure> {
+    let mut line = String::new();
+    write!(to, "{question}")
+        .and_then(|()| to.flush())
+        .and_then(|()| io::Read::take(from, ANSWER_BYTES_MAX).read_line(&mut line))
+        .map_err(|error| Failure::machine("ask", &error))?;
+    Ok(line.trim().to_owned())
+}
+
 impl Questions {
     /// Asks on the terminal.
     ///
@@ -59,13 +76,9 @@ impl Questions {
     }
 
     pub(crate) fn ask_on(&self, from: &mut impl BufRead, to: &mut impl Write) -> Result<(), Failure> {
-        let lost = |error: io::Error| Failure::machine("ask", &error);
-        writeln!(to, "{}", self.statement).map_err(lost)?;
+        writeln!(to, "{}", self.statement).map_err(|error| Failure::machine("ask", &error))?;
         for (question, expected) in &self.questions {
-            write!(to, "{question}").and_then(|()| to.flush()).map_err(lost)?;
-            let mut answer = String::new();
-            io::Read::take(&mut *from, ANSWER_BYTES_MAX).read_line(&mut answer).map_err(lost)?;
-            if answer.trim() != expected {
+            if answer(question, from, to)? != *expected {
                 return Err(Failure::new(Exit::Refused, "not confirmed; nothing was changed"));
             }
         }

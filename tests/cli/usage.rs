@@ -79,7 +79,7 @@ fn a_wrong_command_line_is_2() {
         &["status", "--socket", "/s", "--member", "paris"],
         &["revoke", "db", "--timeout", "soon"],
         &["playground", "--scenario", "none"],
-        &["attest-dead", "lyon"],
+        &["attest-dead", "lyon", "--yes-i-have-seen-it-dead"],
     ] {
         failure(line, 2);
     }

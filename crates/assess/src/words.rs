@@ -71,7 +71,7 @@ impl Prospects {
             }
             Obstacle::TakeoverLimit => "the ticket has reached its `takeover-limit`".into(),
             Obstacle::Unconfirmed { holder, successor } => format!(
-                "takeover is `confirmed`, so {} waits while {1} may still run it: for a fence receipt, or `sitegate attest-dead {1}`",
+                "{1} may still run it, so {0} waits for a fence receipt or `sitegate attest-dead {1}`",
                 name(successor),
                 name(holder)
             ),

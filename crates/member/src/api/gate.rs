@@ -102,9 +102,7 @@ pub(super) fn remedy(api: &Api, stop: &Stop) -> String {
     match why {
         NoReceipt::NoFence => format!("start sitegate-fenced at {holder}"),
         NoReceipt::Disk => {
-            format!(
-                "repair the disk at {holder}, or leave that site with `sitegate attest-dead {holder} --reason TEXT`"
-            )
+            format!("repair the disk at {holder}, or leave that site with `sitegate attest-dead {holder}`")
         }
         NoReceipt::VoidPlan => {
             format!("correct what `sitegate check` reports at {holder}, and run `sitegate reload` there")

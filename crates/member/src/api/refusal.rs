@@ -334,7 +334,7 @@ fn unwilling_hint(why: Refusal, site: &str, ticket: &str) -> String {
 
 /// How to attest `site` dead, as a clause.
 pub(super) fn attest_advice(site: &str) -> String {
-    format!("make sure that the lost host is off, run `sitegate attest-dead {site} --reason TEXT`")
+    format!("make sure that the lost host is off, run `sitegate attest-dead {site}`")
 }
 
 #[cfg(test)]

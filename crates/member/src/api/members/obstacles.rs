@@ -156,7 +156,7 @@ impl<'a> Blocked<'a> {
                 format!("`sitegate member remove {}` waits until the removal has finished", name(id))
             }
             Obstacle::NameTaken(id) => format!(
-                "for a new host, run `sitegate member replace {}`; for a new address of the same host, `sitegate config apply`",
+                "for a new host, run `sitegate member replace {} --address HOST`; for a new address of the same host, `sitegate config apply`",
                 name(id)
             ),
             Obstacle::IdTaken(_) => {
