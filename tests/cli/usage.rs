@@ -48,6 +48,7 @@ fn every_program_names_the_same_version_and_commit() {
         "sitegate-deputy",
         "sitegate-fenced",
         "sitegate-postgres",
+        "sitegate-replica",
     ] {
         let program = Path::new(env!("CARGO_BIN_EXE_sitegate")).with_file_name(name);
         let output = Command::new(program).arg("--version").output().unwrap();

@@ -9,7 +9,7 @@ const KINDS: [&str; 8] = ["service", "target", "socket", "timer", "path", "mount
 
 /// Units that the machine itself rests on (systemd.special(7)), and sitegate's own. No ticket's loss stops them, whatever depends
 /// on what.
-const SPECIAL: [&str; 88] = [
+const SPECIAL: [&str; 89] = [
     "-.mount",
     "-.slice",
     "basic.target",
@@ -73,6 +73,7 @@ const SPECIAL: [&str; 88] = [
     "sitegate-guard.service",
     "sitegate-handover.service",
     "sitegate-postgres.service",
+    "sitegate-replica.service",
     "sitegated.service",
     "sleep.target",
     "slices.target",
