@@ -433,7 +433,7 @@ const TABLE: &[Row] = &[
         faults: &[Kill, Drop],
         twist: Alone,
         size: Large,
-        states: 1_449_997,
-        transitions: 3_353_816,
+        states: 1_449_996,
+        transitions: 3_353_814,
     },
 ];
