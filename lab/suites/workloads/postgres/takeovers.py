@@ -75,6 +75,7 @@ def fresh_cluster(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     granted = standby.run("sitegate", "grant", "db", "--site", standby.name, "--timeout=8s", check=False)
     expect(granted.returncode != 0 and lab.mark(primary) == "yes", f"the empty cluster is not promoted: {granted.stdout}")
     command(lab, "maintenance", "db", "off")
+    lab.expect_writes(primary)
     primary.run("sitegate", "grant", "db", "--site", primary.name)
     standby.run("rm", "-r", real, lab.data)
     return None
