@@ -39,8 +39,11 @@ fn a_lone_holder_outlasts_a_failed_commit_and_can_be_left() {
     let held = formation.db("lyon");
     formation.break_disk("paris");
     formation.ok("lyon", "attr set db lag 1");
-    formation
-        .wait_until("lyon", "the failure", |status| status["problems"].to_string().contains("disk-fails"));
+    // The disk probe may raise `disk-fails` before the commit has been stuck for long enough to count.
+    wait_for("the stuck commit", || {
+        (formation.run("lyon", "move db --to lyon --dry-run").code == Some(1)).then_some(())
+    });
+    assert!(formation.status("lyon")["problems"].to_string().contains("disk-fails"));
     formation.fails("lyon", "move db --to lyon", 1, &["cannot write", "attest-dead paris"]);
     assert_eq!(formation.db("lyon"), held);
     let attested = formation.run("lyon", "attest-dead paris --reason disk --yes-i-have-seen-it-dead");
