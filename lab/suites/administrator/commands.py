@@ -128,7 +128,8 @@ def command_at_rest(desk: Desk) -> bool:
         raise Violation(TRUE_COMMANDS, f"`{line}` has exited with {done.returncode}, and its dry run with {dry.returncode}")
     after = desk.settled()
     kept(desk, before, after, command.stops, f"`{line}`")
-    if done.returncode == REFUSED and not is_interrupted and (after != before or desired(desk, host) != wanted):
+    # A start may be the late effect of the previous command. One that this command has caused shows in the desired state.
+    if done.returncode == REFUSED and not is_interrupted and (before.items() - after.items() or desired(desk, host) != wanted):
         raise Violation(TRUE_COMMANDS, f"`{line}` was refused, but has changed something")
     if command.grants in before and done.returncode != 0 and after.get(command.grants or "") != before[command.grants or ""]:
         raise Violation(NO_HARM, f"`{line}` has started a move that it could not finish")

@@ -1,10 +1,13 @@
 """One fault at a time, sometimes with a command meanwhile."""
 
+import contextlib
 import time
 import tomllib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
+from lab.judge import checker
+from lab.judge.history import read_events, read_writes
 from lab.suites.administrator import commands, edits
 from lab.suites.administrator.desk import Desk, Picture, Violation
 from lab.suites.administrator.expectation import Facts
@@ -12,7 +15,7 @@ from lab.suites.administrator.judges import NO_HARM, NOTICED_WITHIN_S, TRUE_HEAL
 from lab.suites.administrator.troubles import BRIEF, DOWN, OF_HOSTS, OF_NODES, OF_SERVICES, WEIGHTS
 
 LENGTHS_S = (0.5, 2, 8, NOTICED_WITHIN_S + 3)
-# From the ticket to the first write.
+# From the ticket to its start hook.
 START_S = 2
 
 
@@ -83,6 +86,25 @@ def strike(desk: Desk, restore: Callable[[Desk], None], kind: str = "", member: 
     restore(desk)
 
 
+@contextlib.contextmanager
+def without_power(desk: Desk, site: str) -> Iterator[float]:
+    """Yields the time of the power cut, and boots the site afterwards."""
+    desk.tell(f"# {site} loses power")
+    since = desk.log("begin", kind="power-cut", id=site, member=site)
+    for machine in desk.formation.site(site):
+        machine.power_off()
+    yield since
+    for machine in desk.formation.site(site):
+        desk.boot(machine)
+    desk.log("heal", kind="power-cut", id=site)
+
+
+def start_began(desk: Desk, name: str) -> float:
+    """When the ticket's last start hook began. The lab's own hook can take seconds on a busy machine."""
+    last = checker.tenures_of(read_writes(desk.writes))[name][-1:]
+    return float(min([last[0].first, *(start.begin for start in checker.starts_of(last, read_events(desk.starts)))]))
+
+
 def test_forecast(desk: Desk, restore: Callable[[Desk], None]) -> None:
     """The holder loses power, and what a member has forecast must happen."""
     before = desk.settled()
@@ -91,23 +113,19 @@ def test_forecast(desk: Desk, restore: Callable[[Desk], None]) -> None:
         return
     holder = before[desk.dice.choice(sorted(promised))][0]
     promised = {name: forecast for name, forecast in promised.items() if before[name][0] == holder}
-    desk.tell(f"# {holder} loses power; forecast: {promised}")
-    since = desk.log("begin", kind="power-cut", id=holder, member=holder)
-    for machine in desk.formation.site(holder):
-        machine.power_off()
-    for name, forecast in promised.items():
-        site = next(host for host in desk.hosts if desk.formation.member_of(host) == forecast["successor"])
-        # A forecast leaves out the wait for other tickets, as docs/dependencies.md says.
-        needed_s = desk.failover_s if desk.drawn[name].needs else 0
-        left_s = since + forecast["within_ms"] / 1000 + needed_s + START_S - time.monotonic()
-        if not desk.comes_true(lambda name=name, site=site: desk.runs_at(name, site, since), left_s):
-            raise Violation(TRUE_HEALTH, f"{name} does not run at {site} within the forecast time")
-    if desk.dice.random() < 0.5:
-        attest = ["attest-dead", desk.formation.member_of(holder), "--reason", "powered off", "--yes-i-have-seen-it-dead"]
-        desk.type(desk.dice.choice(desk.up()), *attest, *commands.TIMEOUT)
-    for machine in desk.formation.site(holder):
-        desk.boot(machine)
-    desk.log("heal", kind="power-cut", id=holder)
+    desk.tell(f"# forecast: {promised}")
+    with without_power(desk, holder) as since:
+        for name, forecast in promised.items():
+            site = next(host for host in desk.hosts if desk.formation.member_of(host) == forecast["successor"])
+            # A forecast leaves out the wait for other tickets, as docs/dependencies.md says.
+            needed_s = desk.failover_s if desk.drawn[name].needs else 0
+            due = since + forecast["within_ms"] / 1000 + needed_s + START_S
+            runs = desk.comes_true(lambda name=name, site=site: desk.runs_at(name, site, since), due + NOTICED_WITHIN_S - time.monotonic())
+            if not runs or start_began(desk, name) > due:
+                raise Violation(TRUE_HEALTH, f"{name} does not run at {site} within the forecast time")
+        if desk.dice.random() < 0.5:
+            attest = ["attest-dead", desk.formation.member_of(holder), "--reason", "powered off", "--yes-i-have-seen-it-dead"]
+            desk.type(desk.dice.choice(desk.up()), *attest, *commands.TIMEOUT)
     restore(desk)
 
 

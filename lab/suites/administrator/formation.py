@@ -49,7 +49,7 @@ def draw_tickets(dice: random.Random, may_run_alone: bool) -> dict[str, Ticket]:
         leased = [other for other, ticket in tickets.items() if not ticket.is_manual and "with" not in ticket.terms]
         kinds: list[dict[str, Any]] = [{}, {}, {"takeover": "confirmed"}, {"manual": True}]
         kinds += [{"without-quorum": "run-if-alone"}] * 2 * may_run_alone
-        kinds += [terms for other in leased for terms in ({"with": other}, {"after": [other]})]
+        kinds += [terms for other in leased for terms in ({"with": other}, {"with": other}, {"after": [other]})]
         terms = dict(dice.choice(kinds))
         if dice.random() < 0.3:
             terms["prerequisites"] = [dice.choice((READY, "auto ready ne no", "manual ready ne no"))]

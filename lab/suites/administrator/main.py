@@ -11,7 +11,7 @@ from typing import Any
 
 from lab.judge.verdict import read_verdict
 from lab.suite import Say, Verdict
-from lab.suites.administrator import alone, commands, drills, edits, faults, judges, members, tickets, upgrades, workstations
+from lab.suites.administrator import alone, commands, drills, edits, faults, judges, members, obstacles, tickets, upgrades, workstations
 from lab.suites.administrator.desk import Desk, Violation
 from lab.suites.administrator.formation import TIMES, draw_roles, draw_tickets
 from lab.suites.administrator.remedies import grant_somewhere, let_sites_take, restore
@@ -63,9 +63,22 @@ def run_alone(desk: Desk) -> None:
     restore(desk)
 
 
+def obstruct(desk: Desk) -> None:
+    restore(desk)
+    obstacles.obstruct(desk)
+    restore(desk)
+
+
+def fail_prerequisite(desk: Desk) -> None:
+    obstacles.fail_prerequisite(desk)
+    restore(desk)
+
+
 ACTS = {
     command: 40,
     fault: 26,
+    obstruct: 18,
+    fail_prerequisite: 5,
     forecast: 5,
     edits.edit_formation: 10,
     edits.edit_fenced: 7,
@@ -80,8 +93,10 @@ ACTS = {
 
 def play(desk: Desk, count: int) -> None:
     desk.start()
+    # Any site may be the first holder, a seat too.
+    sites = desk.dice.sample(desk.site_names(), len(desk.site_names()))
     for name in desk.drawn:
-        if not desk.comes_true(lambda name=name: grant_somewhere(desk, "paris", name), 20):
+        if not desk.comes_true(lambda name=name: grant_somewhere(desk, "paris", name, among=sites), 20):
             raise RuntimeError(f"the set-up: {name} is not granted")
     upgrades.upgrade_all(desk, restore)
     acts = desk.dice.choices(list(ACTS), [weight * desk.liking(act.__name__) ** 0.5 for act, weight in ACTS.items()], k=count)
@@ -105,7 +120,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     # A release without drills has neither `without-quorum` nor `ticket add`.
     options.is_new = subprocess.run([options.programs / "sitegate", "drill", "--help"], capture_output=True, check=False).returncode == 0
     options.roles, options.drawn, options.times = draw_roles(dice), draw_tickets(dice, options.is_new), TIMES
-    options.seats = ["lyon"] * (dice.random() < 0.25)
+    options.seats = ["lyon"] * (dice.random() < 0.35)
     options.members = len(options.roles)
     is_mixed = options.last_release and dice.random() < 0.25
     options.outdated = dice.sample(sorted(options.roles), dice.randint(1, options.members)) if is_mixed else []

@@ -42,8 +42,8 @@ def let_sites_take(desk: Desk, host: str, problem: Problem) -> None:
     resume(desk, host, {})
 
 
-def grant_somewhere(desk: Desk, host: str, name: str, verb: str = "grant", but: str = "") -> bool:
-    sites = [site for site in desk.site_names() if site != but]
+def grant_somewhere(desk: Desk, host: str, name: str, verb: str = "grant", among: list[str] | None = None) -> bool:
+    sites = desk.site_names() if among is None else among
     return any(commands.carry_out(desk, commands.give(desk, verb, name, site), host).returncode == 0 for site in sites)
 
 
@@ -66,7 +66,7 @@ def move_away(desk: Desk, host: str, problem: Problem) -> None:
     """Where no other site takes it, it is stopped and started again."""
     let_sites_take(desk, host, problem)
     for name in tickets_of(desk, problem):
-        if not grant_somewhere(desk, host, name, "move", but=problem.get("member") or ""):
+        if not grant_somewhere(desk, host, name, "move", [site for site in desk.site_names() if site != problem.get("member")]):
             commands.carry_out(desk, commands.revoke(desk, name), host)
             grant_somewhere(desk, host, name)
 
