@@ -1,4 +1,5 @@
-//! A tiny replicated service: a counter at several sites, that is counted up where a ticket is held.
+//! A tiny replicated service: a counter with a replica at each site. Only the site that holds the ticket
+//! increments it.
 //!
 //! ```text
 //! replicated SOCKET TICKET LISTEN [PEER…]
@@ -18,16 +19,16 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-/// How long one count may take, copies included.
+/// The time limit of one increment, including its replication.
 const COUNT_WITHIN: Duration = Duration::from_millis(500);
-/// How long one copy may take.
+/// The time limit for sending the value to one peer.
 const COPY_WITHIN: Duration = Duration::from_millis(200);
-/// How often it counts.
+/// The interval between increments.
 const EVERY: Duration = Duration::from_millis(50);
 /// The longest line: two numbers.
 const LINE_BYTES_MAX: u64 = 64;
 
-/// What a replica has.
+/// The state of a replica.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counter {
     token: Token,
@@ -35,7 +36,7 @@ struct Counter {
 }
 
 impl Counter {
-    /// Takes what a holder sends, unless a later one has sent something before.
+    /// Accepts a value from a holder, unless a later holder has already sent one.
     fn take(&mut self, token: Token, value: u64) -> bool {
         let newer = (token, value) >= (self.token, self.value);
         if newer {
@@ -67,7 +68,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
             let token = section.token();
             let value = with(&replica, |counter| counter.value + 1);
             let copies = copy(peers, token, value).await;
-            // It counts only if this site may still count: what has been copied is then the newest everywhere.
+            // The increment counts only if the lease is still valid. The replicated value is then the newest
+            // at every site.
             if section.leave().is_ok() && with(&replica, |counter| counter.take(token, value)) {
                 println!("{token} {value} {copies}");
             }
@@ -77,7 +79,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Sends a value to all peers; tells how many have taken it.
+/// Sends a value to all peers, and returns how many have accepted it.
 async fn copy(peers: &[String], token: Token, value: u64) -> usize {
     let mut copies = 0;
     for peer in peers {
@@ -97,7 +99,7 @@ async fn send(peer: &str, token: Token, value: u64) -> std::io::Result<bool> {
 
 async fn serve(listener: TcpListener, replica: Replica) {
     loop {
-        // One after the other: it is tiny. A peer that stalls is left after a moment.
+        // Connections are served one at a time, so a peer that stalls is dropped after a moment.
         if let Ok((stream, _)) = listener.accept().await {
             let _ = timeout(COPY_WITHIN, answer(stream, &replica)).await;
         }

@@ -1,4 +1,4 @@
-//! What is known of a watched ticket, as the fence daemon has told it last.
+//! The state of a watched ticket, as the fence daemon last reported it.
 
 use std::time::Duration;
 
@@ -7,7 +7,6 @@ use sitegate_fence_client::wire::Notice;
 
 use crate::tenure::Tenure;
 
-/// What is known of a ticket.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Known {
     pub(crate) tenure: Option<Tenure>,
@@ -15,14 +14,14 @@ pub(crate) struct Known {
 }
 
 impl Known {
-    /// Takes note of an event; true if that changes anything.
+    /// Applies an event. Returns whether the state has changed.
     pub(crate) fn hear(&mut self, notice: &Notice) -> bool {
         let tenure = match notice {
             Notice::Armed { token, deadline, .. } | Notice::Extended { token, deadline, .. } => {
                 Some(Tenure { token: *token, deadline: *deadline })
             }
             Notice::Fencing { .. } => None,
-            // A receipt may be that of an earlier tenure, repeated.
+            // The daemon may repeat the receipt of an earlier lease.
             Notice::Receipt(_)
             | Notice::Started { .. }
             | Notice::Stopped { .. }
@@ -61,7 +60,7 @@ mod tests {
             !known.hear(&Notice::Extended { resource: resource.clone(), token: Token(7), deadline }),
             "no news"
         );
-        // One that somebody has asked for again.
+        // An old receipt that a client has requested again.
         let old = Receipt {
             resource: resource.clone(),
             token: Token(6),

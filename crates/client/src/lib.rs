@@ -1,10 +1,10 @@
-//! For applications that do something only where a ticket is held, and know of that themselves: a cluster of its own that is told
-//! which site may write, a job that must run at one site, a service that hands its token to its storage.
+//! For applications that check for themselves whether their site holds a ticket: a cluster that must know
+//! which site may write, a job that must run at one site, or a service that passes its token to its storage.
 //!
-//! [`Watch`] follows one ticket on the socket of this site's `sitegate-fenced`, which is who knows until when the site may go on
-//! ([`Tenure`]), and who fences at that deadline even if everything else is dead. A [`Section`] is entered only with enough time left,
-//! and says at its end whether the tenure still stood. The user has to be allowed to connect: see `allow-uid` and `join` in
-//! `docs/fencing.md`.
+//! [`Watch`] follows one ticket on the socket of this site's `sitegate-fenced`. That daemon knows the
+//! deadline of the lease ([`Tenure`]), and fences at the deadline even if every other daemon is dead. A
+//! [`Section`] can be entered only with enough time left, and reports at its end whether the lease was still
+//! valid. The user must be allowed to connect: see `allow-uid` and `join` in `docs/fencing.md`.
 //!
 //! ```no_run
 //! use std::{path::Path, time::Duration};

@@ -1,4 +1,4 @@
-//! Critical sections: what must be done within a tenure.
+//! Critical sections: work that must finish within one lease.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use crate::known::Known;
 use crate::tenure::{Tenure, now};
 
-/// A critical section that was entered. Dropped, it is left without a look.
+/// An open critical section. Dropping it skips the check that [`leave`](Self::leave) makes.
 #[derive(Debug)]
 #[must_use = "work done in a section is valid only if `leave` succeeds"]
 pub struct Section {
@@ -19,24 +19,24 @@ pub struct Section {
 /// The ticket is not held here, or not for long enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotHeld {
-    /// Not at all.
+    /// This site does not hold the ticket.
     #[error("the ticket is not held here")]
     Elsewhere,
-    /// Not for as long as the section needs.
+    /// The lease ends too soon for the section.
     #[error("the lease has {} ms left, but {} ms are needed", left.as_millis(), needed.as_millis())]
     TooShort {
-        /// What is left.
+        /// The time until the deadline.
         left: Duration,
-        /// What was asked for.
+        /// The time that the section needs.
         needed: Duration,
     },
 }
 
-/// The tenure has ended within the section: another site may have acted meanwhile.
+/// The lease ended during the section, so another site may have acted meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the lease with token {token} ended during the critical section")]
 pub struct Lost {
-    /// Of the tenure that has ended.
+    /// The token of the lease that has ended.
     pub token: Token,
 }
 
@@ -56,16 +56,16 @@ impl Section {
         self.token
     }
 
-    /// How much time is left, extensions since counted in; nothing once the tenure is over.
+    /// The time until the lease's current deadline, including renewals; zero once the lease has ended.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.left_at(now())
     }
 
-    /// Ends it. All that was done in it was done within the tenure.
+    /// Ends the section, and confirms that all its work was done within the lease.
     ///
     /// # Errors
-    /// [`Lost`] if that is not certain: then whatever was done must not be taken as done.
+    /// [`Lost`] if that is not certain. The caller must then not treat the work as done.
     pub fn leave(self) -> Result<(), Lost> {
         self.leave_at(now())
     }

@@ -1,16 +1,17 @@
-//! A tenure, as the fence daemon knows it.
+//! A lease, as the fence daemon knows it.
 
 use std::time::Duration;
 
 use sitegate_fence_client::wire::{Boot, Deadline, Now, Raw, Token};
 use sitegate_host::clock::{boot_ns, raw_ns};
 
-/// The site holds the ticket, up to a deadline that is moved on as long as it does.
+/// This site's lease on a ticket. Each renewal moves its deadline forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tenure {
-    /// Larger than that of every tenure before, at whatever site.
+    /// The fencing token. It is greater than that of every earlier lease at any site.
     pub token: Token,
-    /// When the fence daemon fences unless it is extended: on two clocks, whichever is the first.
+    /// When the fence daemon fences unless the lease is renewed. The deadline has passed as soon as either of
+    /// its two clocks reaches it.
     pub deadline: Deadline,
 }
 
@@ -21,14 +22,14 @@ impl Tenure {
         !self.deadline.has_passed(now)
     }
 
-    /// How much time is left; nothing once it has passed.
+    /// The time until the deadline; zero once it has passed.
     #[must_use]
     pub fn remaining(&self, now: Now) -> Duration {
         Duration::from_nanos(self.deadline.remaining(now).as_nanos())
     }
 }
 
-/// Now, on both clocks: `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC_RAW`.
+/// The current time on both clocks: `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC_RAW`.
 #[must_use]
 pub fn now() -> Now {
     Now { boot: Boot(boot_ns()), raw: Raw(raw_ns()) }

@@ -1,4 +1,4 @@
-//! Clients against a real fence daemon: the library, and the examples of docs/clients.md as they are run.
+//! Tests against a real fence daemon, of the library and of the examples in docs/clients.md.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -34,7 +34,7 @@ async fn a_watch_follows_the_tenure_and_its_deadline() {
     eventually("the new deadline arrives", || watch.tenure().is_some_and(|t| t.deadline == later)).await;
     assert_eq!((section.token(), section.leave()), (Token(5), Ok(())));
 
-    // A restart of the daemon is no loss, and is not noticed but by what comes after it.
+    // A restart of the daemon does not end the lease. Only later events show that the watch has reconnected.
     site.crash();
     assert_eq!(watch.tenure().unwrap().token, Token(5));
     site.start();
@@ -49,7 +49,7 @@ async fn a_watch_follows_the_tenure_and_its_deadline() {
     assert_eq!(section.leave().unwrap_err().token, Token(5));
     client.arm(db(), Token(6), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     assert_eq!(watch.held().await.token, Token(6));
-    // An old receipt, told once more, ends nothing.
+    // A repeated old receipt does not end the current lease.
     client.fence(db(), Token(5), revoked()).await.unwrap();
     site.extend(&client, Token(6), ahead(FAR_MS)).await;
     assert_eq!(watch.held().await.token, Token(6));
@@ -88,7 +88,7 @@ fn replicated() -> PathBuf {
     example
 }
 
-/// What a replica has: token and value.
+/// Reads a replica's token and value.
 fn read(port: u16) -> (Token, u64) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     stream.shutdown(Shutdown::Write).unwrap();
@@ -119,7 +119,7 @@ async fn the_replicated_service_counts_on_where_the_ticket_goes() {
     eventually("it counts", || counted(&sites[0]).len() > 5).await;
     eventually("with copies", || site_copies(&sites[0])).await;
     clients[0].fence(db(), Token(257), revoked()).await.unwrap();
-    // The section that was under way may still end; then nothing more is counted.
+    // The section that was under way may still finish. After it, the counter stands still.
     let (_, value) = read(ports[1]);
     clients[1].arm(db(), Token(514), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     eventually("the other goes on", || counted(&sites[1]).len() > 5).await;
@@ -128,7 +128,7 @@ async fn the_replicated_service_counts_on_where_the_ticket_goes() {
     eventually("its copies arrive", || read(ports[0]).0 == Token(514)).await;
     assert!(counted(&sites[0]).iter().all(|(token, _)| *token == Token(257)));
 
-    // What a holder of yesterday still sends is refused.
+    // Values from a former holder are refused.
     let mut stream = TcpStream::connect(("127.0.0.1", ports[1])).unwrap();
     stream.write_all(b"257 1000000\n").unwrap();
     let mut answer = String::new();
@@ -136,7 +136,7 @@ async fn the_replicated_service_counts_on_where_the_ticket_goes() {
     assert_eq!(answer, "refused\n");
 }
 
-/// Whether a copy has been taken at last: the other replica may have come up later.
+/// Whether the other replica has accepted a value yet. It may have started later.
 fn site_copies(site: &FenceSite) -> bool {
     site.text("counted").lines().last().is_some_and(|line| line.ends_with(" 1"))
 }
@@ -171,7 +171,7 @@ mod slow {
             client.arm(db(), token, ahead(60_000), Incarnation(1)).await.unwrap();
             let says = format!("at work under token {token}");
             eventually("it works", || lines().contains(&says)).await;
-            // Not for as long as it needs: from now on it must not begin.
+            // The lease is now too short for the job, which must not start any more.
             let deadline = ahead(900);
             site.extend(&client, token, deadline).await;
             eventually("the deadline passes", || deadline.has_passed(now())).await;

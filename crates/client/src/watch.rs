@@ -14,15 +14,17 @@ use crate::known::Known;
 use crate::section::{NotHeld, Section};
 use crate::tenure::{Tenure, now};
 
-/// How long the fence daemon may take to answer: it never waits for a program to do so.
+/// The time limit for a reply of the fence daemon. No reply here depends on a hook.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// How long to wait before connecting again, the first time; twice as long each time after that,
+/// The first delay before reconnecting. It doubles with each attempt.
 const AGAIN_FIRST: Duration = Duration::from_millis(50);
-/// up to this. A daemon that is restarted is back within a second.
+/// The longest delay before reconnecting. A restarted daemon is back within a second.
 const AGAIN_MAX: Duration = Duration::from_secs(1);
 
-/// A ticket that is watched. Only the newest state is kept, however long nobody looks. When the connection is lost, it connects
-/// again for as long as this lives; what was known stands until its deadline, since nothing but a fence ends a tenure earlier.
+/// A watched ticket. Only its newest state is kept, however seldom the caller reads it.
+///
+/// The watch reconnects whenever the connection is lost. Meanwhile the last known lease counts until its
+/// deadline, since only a fence ends a lease earlier.
 #[derive(Debug)]
 pub struct Watch {
     known: watch::Receiver<Known>,
@@ -32,18 +34,18 @@ pub struct Watch {
 /// Why a ticket cannot be watched.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchError {
-    /// It could not be asked, or refused.
+    /// The fence daemon is unreachable, or has refused the request.
     #[error("cannot watch the ticket {ticket}")]
     Refused {
-        /// Which.
+        /// The ticket.
         ticket: Name,
-        /// Why not.
+        /// The cause.
         source: ClientError,
     },
-    /// It does not answer.
+    /// The fence daemon did not answer in time.
     #[error("sitegate-fenced at {} did not answer within {} s", socket.display(), ANSWER_WITHIN.as_secs())]
     Silent {
-        /// Where it was asked.
+        /// The fence daemon's socket.
         socket: PathBuf,
     },
 }
@@ -52,7 +54,7 @@ impl Watch {
     /// Connects to `sitegate-fenced`. Needs a tokio runtime with I/O and time.
     ///
     /// # Errors
-    /// [`WatchError`]: nobody answers, there is no such ticket, or this user may not connect.
+    /// [`WatchError`] if the daemon does not answer, the ticket does not exist, or this user may not connect.
     pub async fn connect(socket: &Path, ticket: Name) -> Result<Self, WatchError> {
         let link = Link::new(socket, &ticket).await?;
         let (tell, known) = watch::channel(Known::from(&link.found));
@@ -60,7 +62,7 @@ impl Watch {
         Ok(Self { known, following })
     }
 
-    /// The tenure, if the ticket is held here now.
+    /// The current lease, if this site holds the ticket.
     #[must_use]
     pub fn tenure(&self) -> Option<Tenure> {
         self.known.borrow().tenure.filter(|tenure| tenure.is_valid(now()))
@@ -69,7 +71,7 @@ impl Watch {
     /// Waits until the ticket is held here.
     pub async fn held(&mut self) -> Tenure {
         loop {
-            // Also marks it as seen, so that what comes after wakes.
+            // This also marks the state as seen, so that only a later change wakes the loop.
             if let Some(tenure) = self.known.borrow_and_update().tenure.filter(|t| t.is_valid(now())) {
                 return tenure;
             }
@@ -77,7 +79,7 @@ impl Watch {
         }
     }
 
-    /// Waits until the tenure with this token is over: fenced, or its deadline has passed.
+    /// Waits until the lease with this token has been fenced, or its deadline has passed.
     pub async fn lost(&mut self, token: Token) {
         loop {
             let tenure = self.known.borrow_and_update().tenure.filter(|tenure| tenure.token == token);
@@ -85,15 +87,17 @@ impl Watch {
             if left.is_zero() {
                 return;
             }
-            // Woken by what changes, or by the deadline; which it was is seen above.
+            // A change or the deadline ends the wait. The next iteration finds out which.
             let _ = timeout(left, self.changed()).await;
         }
     }
 
-    /// Waits until something has changed: most often the deadline, every second or so.
+    /// Waits until the ticket's state changes. While the ticket is held, the deadline changes about once a
+    /// second.
     pub async fn changed(&mut self) {
         if self.known.changed().await.is_err() {
-            // Only a panic ends the task before us; then nothing is ever held again.
+            // The task that follows the ticket ends early only by a panic. The state then never changes
+            // again.
             std::future::pending::<()>().await;
         }
     }
@@ -101,7 +105,7 @@ impl Watch {
     /// Enters a critical section that takes at most `needed`.
     ///
     /// # Errors
-    /// [`NotHeld`].
+    /// [`NotHeld`] if this site does not hold the ticket for that long.
     pub fn enter(&self, needed: Duration) -> Result<Section, NotHeld> {
         Section::enter(self.known.clone(), needed, now())
     }
@@ -121,7 +125,7 @@ impl Drop for Watch {
 
 /// A connection that reports on the ticket.
 struct Link {
-    /// The connection closes with it.
+    /// Keeps the connection open.
     _client: Client,
     events: Events,
     found: Watched,
