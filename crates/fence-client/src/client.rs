@@ -1,4 +1,5 @@
-//! The client: any number of requests under way at once on one connection, and the events that the daemon pushes.
+//! The client. One connection carries any number of concurrent requests, and the events that the daemon
+//! pushes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,7 +25,7 @@ const EVENTS_MAX: usize = 1024;
 /// A connection to `sitegate-fenced`. Clones share it; it closes with the last one.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// At most one for each request that waits.
+    /// Unbounded, but holds at most one line for each pending request.
     lines: mpsc::UnboundedSender<String>,
     waiting: Arc<Waiting>,
 }
@@ -42,7 +43,7 @@ impl Events {
 }
 
 impl Client {
-    /// Connects, to ask and not to be told of anything.
+    /// Connects without subscribing to events.
     ///
     /// # Errors
     /// [`ClientError::Connect`].
@@ -50,11 +51,11 @@ impl Client {
         Self::begin(path).await.map(|(client, _events)| client)
     }
 
-    /// Connects and says hello. `site` is this site's name, for the programs that the daemon runs; with `watch` set,
-    /// everything that happens to any resource arrives in [`Events`].
+    /// Connects and sends `hello`. `site` is this site's name, which the daemon passes to hooks. With
+    /// `watch`, the events of all resources arrive in [`Events`].
     ///
     /// # Errors
-    /// [`ClientError::Connect`]; the others as for any request.
+    /// [`ClientError::Connect`], or any error of a request.
     pub async fn connect(
         path: &Path,
         site: Option<Name>,
@@ -94,10 +95,10 @@ impl Client {
         }
     }
 
-    /// Sets deadlines; all are in force but those that it returns.
+    /// Extends deadlines, and returns those that were refused. All others are in force.
     ///
     /// # Errors
-    /// [`ClientError`]; then nothing is known to be in force.
+    /// [`ClientError`]. No extension is then known to be in force.
     pub async fn extend(
         &self,
         incarnation: Incarnation,
@@ -131,11 +132,12 @@ impl Client {
         }
     }
 
-    /// Fences everything of the resource up to `token`; returns when there is a receipt for it, however long that
-    /// takes. How it goes meanwhile can be read from [`Events`].
+    /// Fences the resource for all tokens up to `token`, and waits without a time limit for the receipt.
+    /// [`Events`] show the progress.
     ///
     /// # Errors
-    /// [`ClientError`]. On [`ClientError::Closed`] connect and ask again: the answer is the same receipt.
+    /// [`ClientError`]. After [`ClientError::Closed`], reconnect and repeat the request: it returns the same
+    /// receipt.
     pub async fn fence(&self, resource: Name, token: Token, reason: Reason) -> Result<Receipt, ClientError> {
         match self.ask(&Request::Fence { resource, token, reason }).await? {
             Reply::Receipt(receipt) => Ok(receipt),
@@ -143,7 +145,7 @@ impl Client {
         }
     }
 
-    /// How everything stands.
+    /// The state of the daemon and of all resources.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -151,7 +153,7 @@ impl Client {
         self.ask_status(&Request::Status {}).await
     }
 
-    /// The deadlines alone, and whether anything else has changed: see [`Status::take_over`].
+    /// The current deadlines, and whether anything else has changed: see [`Status::take_over`].
     ///
     /// # Errors
     /// [`ClientError`].
@@ -162,8 +164,8 @@ impl Client {
         }
     }
 
-    /// Says whether `sitegated` runs on this node of a cluster; returns how everything stands. If that is new, the daemon starts anew, and
-    /// has to be connected to again.
+    /// Sets whether `sitegated` runs on this node of a cluster, and returns the status. If the setting
+    /// changes, the daemon restarts, and the client must reconnect.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -171,7 +173,8 @@ impl Client {
         self.ask_status(&Request::Seat { here }).await
     }
 
-    /// Has this connection's [`Events`] report on `resource` from now on, including each new deadline; returns its state now.
+    /// Subscribes this connection's [`Events`] to `resource`, including each new deadline. Returns the
+    /// resource's current state.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -182,7 +185,7 @@ impl Client {
         }
     }
 
-    /// Tells all that is said about the ticket of `resource` at this site.
+    /// Passes all attributes that the ticket of `resource` has at this site to the daemon.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -193,10 +196,10 @@ impl Client {
         }
     }
 
-    /// Takes this process into what a fence of `resource` kills, with all that it starts from now on.
+    /// Adds this process and its future children to the processes that a fence of `resource` kills.
     ///
     /// # Errors
-    /// [`ClientError`]. On [`ClientError::Closed`] it may have joined.
+    /// [`ClientError`]. After [`ClientError::Closed`], the process may have joined.
     pub async fn join(&self, resource: Name) -> Result<Joined, ClientError> {
         match self.ask(&Request::Join { resource }).await? {
             Reply::Joined(joined) => Ok(joined),
@@ -204,7 +207,7 @@ impl Client {
         }
     }
 
-    /// Has the levels of plans checked, without fencing; those of one resource or of all.
+    /// Tests the fence plan of one resource or of all, without fencing.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -215,7 +218,7 @@ impl Client {
         }
     }
 
-    /// What happened lately, oldest first: of one resource or of all, the newest `limit` or all that is remembered.
+    /// Recent events of one resource or of all, oldest first. `limit` selects only the newest ones.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -230,8 +233,9 @@ impl Client {
         }
     }
 
-    /// Sends `request` without waiting: for thousands at once. The task that reads the connection calls `then` with the reply, or never if the
-    /// connection ends first. Requests leave in the order in which they were sent.
+    /// Sends `request` without waiting, so that thousands can be pending. The task that reads the connection
+    /// calls `then` with the reply, or never if the connection ends first. Requests are sent in the order of
+    /// the calls.
     pub fn send(&self, request: &Request, then: impl FnOnce(Result<Reply, ClientError>) + Send + 'static) {
         self.send_line(|id| request_line(id, request), then);
     }

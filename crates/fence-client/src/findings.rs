@@ -25,7 +25,7 @@ pub enum Request {
     Findings {},
 }
 
-/// What a finding is about.
+/// The kinds of findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -46,9 +46,9 @@ pub enum Kind {
     WatchdogFails,
     /// The daemon cannot write its log, because nothing reads it.
     LogBlocked,
-    /// Clients cannot be told that a started resource runs here: its DNS update fails.
+    /// The DNS update or other announcement of a started resource fails, so clients may not find it.
     AnnouncementFails,
-    /// A node that is on the roll has stopped asking, so the site can give no receipt.
+    /// A node on the roll has stopped polling the seat, so the site can give no receipt.
     NodeSilent,
     /// The roll of the site's nodes is lost or cannot be written, so the site can give no receipt.
     RollLost,
@@ -70,7 +70,8 @@ pub enum Kind {
     NotReady,
     /// The fence of this token waits only for nodes that do not contact the seat.
     AwaitsNodes,
-    /// The plan has failed short of its reset, and the site keeps the ticket, because that has reset another host already.
+    /// The plan has failed before its reset level. The site keeps the ticket, because the ticket has already
+    /// reset another host.
     StopFails,
     /// A kind that this release does not know.
     #[serde(other)]
@@ -81,7 +82,7 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Change {
-    /// What the finding is about.
+    /// The kind of finding.
     pub kind: Kind,
     /// The resource; null if the finding is about the host.
     pub resource: Option<Name>,

@@ -1,26 +1,27 @@
-//! What storage has to do with fencing tokens, as a type: a reference for those who build it into a store of their own.
-//! Why stands in docs/clients.md, "Storage that checks tokens"; `conf/postgresql/token_gate.sql` is the same in PostgreSQL.
+//! A reference implementation of the check that storage must make on fencing tokens. docs/clients.md explains
+//! it under "Storage that checks tokens", and `conf/postgresql/token_gate.sql` implements it in PostgreSQL.
 
 use crate::wire::Token;
 
-/// Admits writes under the greatest token so far, and refuses smaller ones: of one resource, in one store.
+/// Admits writes under the greatest token so far, and refuses smaller tokens. One gate guards one resource in
+/// one store.
 ///
-/// A holder that was frozen does not know that its lease is over; the store has heard of its successor. These are the
-/// sequencers of Chubby (Burrows, OSDI 2006, §2.4), also called fencing tokens (Kleppmann, "How to do distributed
-/// locking", 2016).
+/// A holder that was frozen does not know that its lease has ended, but the store has seen its successor's
+/// token. These are the sequencers of Chubby (Burrows, OSDI 2006, §2.4), also called fencing tokens
+/// (Kleppmann, "How to do distributed locking", 2016).
 ///
-/// The contract of a store that uses it:
+/// A store that uses the gate must do the following:
 ///
-/// 1. At its start it reads the token that it has stored and makes the gate [`restored`](Self::restored) with it, or
-///    [`new`](Self::new) if there is none.
-/// 2. It asks for each write, before the write: [`admit`](Self::admit).
-/// 3. **It stores [`Admitted::token`] in the same transaction as what is written**: with each write, not only with the
-///    first of a token, which may have failed. What is stored after the write, or is not as durable, is not enough:
-///    after a crash the gate would let in somebody whom it had refused.
-/// 4. It keeps the [`Admitted`] until that transaction is durable or has failed for certain. The gate is borrowed so
-///    long: nobody else is let in, so no write under a smaller token ends up behind one under a greater.
+/// 1. At its start, create the gate with [`restored`](Self::restored), or with [`new`](Self::new) if no token
+///    is stored.
+/// 2. Call [`admit`](Self::admit) before each write.
+/// 3. **Store [`Admitted::token`] in the same transaction as each write.**
+/// 4. Keep the [`Admitted`] until that transaction is durable or has certainly failed.
 ///
-/// A refusal needs no transaction.
+/// It is not enough to store the token with its first write only, which may fail, nor after the write or less
+/// durably: after a crash, the gate would admit a writer that it had refused. An [`Admitted`] borrows the
+/// gate, so no write under a smaller token can land after one under a greater token. A refusal needs no
+/// transaction.
 ///
 /// ```
 /// use sitegate_fence_client::gate::{Refused, TokenGate};
@@ -62,7 +63,7 @@ pub struct TokenGate {
 }
 
 impl TokenGate {
-    /// A gate that nobody has passed. Only for a store in which nothing was ever written under a token.
+    /// A gate for a store that has never accepted a write under a token.
     #[must_use]
     pub const fn new() -> Self {
         Self { greatest: None }
@@ -74,17 +75,17 @@ impl TokenGate {
         Self { greatest: Some(greatest) }
     }
 
-    /// The greatest token that was let in, or nothing before the first.
+    /// The greatest token that was admitted; `None` before the first write.
     #[must_use]
     pub const fn greatest(&self) -> Option<Token> {
         self.greatest
     }
 
-    /// Lets a write under `token` in, and from now on nothing smaller, whether or not that write succeeds: a transaction that
-    /// seems to have failed may be on the disk.
+    /// Admits a write under `token`. From now on smaller tokens are refused even if this write fails, because
+    /// a transaction that seems to have failed may be on the disk.
     ///
     /// # Errors
-    /// [`Refused`], and then nothing may be written.
+    /// [`Refused`]. The store must then write nothing.
     pub fn admit(&mut self, token: Token) -> Result<Admitted<'_>, Refused> {
         if token == Token(0) {
             return Err(Refused::NoTenure);
@@ -99,7 +100,7 @@ impl TokenGate {
     }
 }
 
-/// Leave to write once. Holds the gate until it is dropped, which is to be after the write's transaction.
+/// Permission for one write. It borrows the gate, and must be dropped only after the write's transaction.
 #[derive(Debug)]
 #[must_use = "hold the gate until the write's transaction has ended"]
 pub struct Admitted<'gate> {
@@ -109,25 +110,26 @@ pub struct Admitted<'gate> {
 }
 
 impl Admitted<'_> {
-    /// What is to be stored in the transaction of the write.
+    /// The token to store in the write's transaction.
     #[must_use]
     pub const fn token(&self) -> Token {
         self.token
     }
 }
 
-/// Why a write was not let in.
+/// Why a write was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The fault of nobody, and final: the writer has lost its resource to another, and should have been fenced.
+    /// Another site has taken the resource over, and the writer should have been fenced. A retry cannot
+    /// succeed.
     #[error("fencing token {token} is too old: the greatest is {greatest}")]
     TooOld {
-        /// The writer's.
+        /// The writer's token.
         token: Token,
-        /// The greatest that was let in.
+        /// The greatest token that was admitted.
         greatest: Token,
     },
-    /// The writer's fault: programs find this token when a plan is tested, and no tenure has it.
+    /// The writer used the token that hooks get during a test of a plan. No lease has that token.
     #[error("0 is not a valid fencing token")]
     NoTenure,
 }
@@ -141,25 +143,26 @@ mod tests {
     struct Store {
         gate: TokenGate,
         stored: Option<Token>,
-        /// The tokens of what was written, in order.
+        /// The token of each committed write, in order.
         written: Vec<Token>,
     }
 
-    /// What may happen to it.
+    /// An event in the life of a store.
     #[derive(Clone, Copy, Debug)]
     enum StoreEvent {
-        /// A write, committed.
+        /// A write that is committed.
         Write(Token),
         /// A write whose transaction fails.
         Fail(Token),
         /// A crash, while no transaction is under way.
         Crash,
-        /// A crash after the commit of a write, before anybody hears of it.
+        /// A crash after a write is committed, but before it is acknowledged.
         WriteAndCrash(Token),
     }
 
     impl Store {
-        /// Stores the token with each write, or, wrongly, as its own `stores` says.
+        /// Applies `event`. `stores` decides whether a write stores its token, which a correct store always
+        /// does.
         fn handle(&mut self, event: StoreEvent, stores: impl Fn(&Self, Token) -> bool) {
             match event {
                 StoreEvent::Crash => self.crash(),
@@ -204,7 +207,8 @@ mod tests {
         StoreEvent::Crash,
     ];
 
-    /// All runs of up to `left` more events: the first after which a write lies behind one under a greater token.
+    /// Searches all sequences of up to `left` more events for one in which a write lands after a write under
+    /// a greater token.
     fn disorder(
         store: &Store,
         left: u32,
@@ -267,12 +271,12 @@ mod tests {
         assert_eq!(disorder(&Store::default(), 5, |_, _| true), None);
     }
 
-    /// Each of these is what the contract forbids, and the search has to find it.
+    /// The search must find each of these violations of the contract.
     #[test]
     fn stores_that_break_the_contract_are_found_out() {
         let never = |_: &Store, _: Token| false;
         assert!(disorder(&Store::default(), 5, never).is_some());
-        // Only with the first write of a token that the gate has let in: that one may have failed.
+        // This store saves a token only with its first admitted write, which may fail.
         let when_the_gate_rises = |store: &Store, token: Token| store.gate.greatest() < Some(token);
         assert!(disorder(&Store::default(), 5, when_the_gate_rises).is_some());
     }

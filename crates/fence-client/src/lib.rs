@@ -1,8 +1,10 @@
-//! The client of `sitegate-fenced`, and the types that the two share: all that `sitegated` sees of fencing.
+//! The client of `sitegate-fenced`, and the types that both share. `sitegated` reaches the fence daemon only
+//! through this package.
 //!
-//! The fence daemon fences a resource at its deadline unless the client extends it. A client arms a resource with a
-//! token and a deadline, extends it, has it started and stopped, orders fences and gets receipts. Nothing is undone by
-//! closing the connection. The protocol is JSON lines over a Unix socket, see [`request`].
+//! The fence daemon fences a resource at its deadline unless the client extends it. A client arms a resource
+//! with a token and a deadline, extends the deadline, starts and stops the resource, orders fences and
+//! receives receipts. Closing the connection undoes nothing. The protocol is JSON lines over a Unix socket;
+//! see [`request`].
 
 pub mod client;
 pub mod findings;

@@ -20,33 +20,35 @@ pub const LINE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// receipt, fits.
 pub const REPLY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// What a client asks.
+/// A request from a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Request {
-    /// Introduces the client; wants to know how everything stands. Need not come first, nor at all.
+    /// Introduces the client, and requests the status. It is optional, and may come at any time.
     Hello {
-        /// The site's name for the programs that are run (`SITEGATE_SITE`); remembered.
+        /// The site's name, which the daemon stores and passes to hooks as `SITEGATE_SITE`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         site: Option<Name>,
         /// Whether events are to be pushed on this connection.
         #[serde(default)]
         watch: bool,
     },
-    /// Spares a client that watches everything the events `armed`, `started` and `stopped`: its replies say the same.
+    /// Suppresses the events `armed`, `started` and `stopped` for a client that watches all resources. Its
+    /// replies carry the same information.
     Quiet {},
-    /// Where `sitegated` runs in a cluster of several nodes. If that is new, the daemon starts anew: connect again.
+    /// Sets whether `sitegated` runs on this node of a cluster. If the setting changes, the daemon restarts,
+    /// and the client must reconnect.
     Seat {
-        /// Whether on this node.
+        /// Whether `sitegated` runs on this node.
         here: bool,
     },
     /// Arms a resource. Answered once that is durable.
     Arm {
         /// The resource.
         resource: Name,
-        /// The token of the tenure.
+        /// The token of the lease.
         token: Token,
-        /// When to fence unless it is extended.
+        /// When to fence, unless the deadline is extended.
         deadline: Deadline,
         /// The client's incarnation.
         #[serde(default)]
@@ -57,7 +59,7 @@ pub enum Request {
         /// The client's incarnation.
         #[serde(default)]
         incarnation: Incarnation,
-        /// Which.
+        /// The new deadlines.
         set: Vec<Extension>,
     },
     /// Runs `start`. Answered when it has ended.
@@ -78,14 +80,14 @@ pub enum Request {
     Fence {
         /// The resource.
         resource: Name,
-        /// Everything up to this token.
+        /// The fence covers all tokens up to this one.
         token: Token,
-        /// Why.
+        /// The reason for the fence.
         reason: Reason,
     },
     /// Checks every level of a plan, without fencing. Answered when all checks have ended.
     Test {
-        /// Only of this resource.
+        /// The resource to test; all resources if null.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         resource: Option<Name>,
     },
@@ -94,88 +96,89 @@ pub enum Request {
         /// The resource.
         resource: Name,
     },
-    /// All that is said about the resource's ticket at this site, for a cluster to keep.
+    /// Passes on all attributes of the resource's ticket at this site, for the cluster manager to store.
     Say {
         /// The resource.
         resource: Name,
         /// Values by name.
         attributes: BTreeMap<String, String>,
     },
-    /// Takes the process that has connected into what a fence of the resource kills. Answered once it is there.
+    /// Adds the connected process to those that a fence of the resource kills. Answered once the process has
+    /// been added.
     Join {
         /// The resource.
         resource: Name,
     },
-    /// How everything stands.
+    /// Requests the state of the daemon and of all resources.
     Status {},
-    /// The deadlines alone, and whether anything else has changed.
+    /// Requests only the deadlines, and whether anything else has changed.
     Deadlines {},
-    /// What happened lately, oldest first.
+    /// Requests recent events, oldest first.
     History {
-        /// Only of this resource.
+        /// The resource whose events to return; all resources if null.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         resource: Option<Name>,
-        /// At most this many, the newest.
+        /// How many of the newest events to return.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         limit: Option<usize>,
     },
 }
 
-/// What the daemon answers. Every request gets exactly one reply, which bears its id.
+/// A reply of the daemon. Every request gets exactly one, with the request's id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case")]
 pub enum Reply {
-    /// To `hello` and `status`.
+    /// The reply to `hello` and `status`.
     Status(Status),
-    /// To `deadlines`.
+    /// The reply to `deadlines`.
     Deadlines(Deadlines),
-    /// To `arm`: durable, with the deadline now in force.
+    /// The reply to `arm`: the arming is durable.
     Armed {
         /// The deadline in force.
         deadline: Deadline,
-        /// Whether `start` need not be asked for: the resource has none, and was not stopped.
+        /// Whether the client may skip `start`: the resource has no such hook, and was not stopped.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         nothing_to_start: bool,
     },
-    /// To `extend`.
+    /// The reply to `extend`.
     Extended(Extended),
-    /// To `start`.
+    /// The reply to `start`.
     Started {
-        /// Null if it succeeded, else why not.
+        /// Why `start` failed; null if it succeeded.
         failed: Option<String>,
     },
-    /// To `stop`.
+    /// The reply to `stop`.
     Stopped {
-        /// Null if it succeeded, else why not.
+        /// Why `stop` failed; null if it succeeded.
         failed: Option<String>,
     },
-    /// To `fence`.
+    /// The reply to `fence`.
     Receipt(Receipt),
-    /// To `history`.
+    /// The reply to `history`.
     History {
-        /// Oldest first.
+        /// The events, oldest first.
         entries: Vec<HistoryEntry>,
     },
-    /// To `watch`.
+    /// The reply to `watch`.
     Watched(Box<Watched>),
-    /// To `say` and `quiet`.
+    /// The reply to `say` and `quiet`.
     Said {},
-    /// To `join`.
+    /// The reply to `join`.
     Joined(Joined),
-    /// To `test`.
+    /// The reply to `test`.
     Tested {
-        /// By name.
+        /// The results, sorted by resource.
         resources: Vec<TestedResource>,
     },
-    /// What was asked for has not happened and will not.
+    /// The request was refused, and has no effect.
     Refused {
-        /// Why.
+        /// The reason, for programs.
         #[serde(flatten)]
         refusal: Refusal,
-        /// The same in words.
+        /// The reason, for people.
         why: String,
     },
-    /// The request was no request, or could not be carried out for a reason that lies with the machine.
+    /// The request was malformed, or a fault of the host prevented it.
     Error {
         /// What was wrong, and what to do.
         why: String,
@@ -183,7 +186,7 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// A refusal with its words.
+    /// The reply for `refusal`, with its text for people.
     #[must_use]
     pub fn refused(refusal: Refusal) -> Self {
         Self::Refused { why: refusal.to_string(), refusal }
@@ -193,22 +196,22 @@ impl Reply {
 /// A line from the daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FromDaemon {
-    /// The reply to the request with this id; without one, to a request without one, or to a line that was none.
+    /// A reply with its request's id. The id is missing if the request had none, or could not be parsed.
     Reply(Option<u64>, Reply),
-    /// An event, to those who watch.
+    /// An event for clients that watch.
     Event(Event),
 }
 
-/// What is pushed to those who watch.
+/// An event that the daemon pushes to clients that watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// Something happened to a resource.
     Resource(Notice),
-    /// The daemon works with another configuration: how everything stands now.
+    /// The daemon has reloaded its configuration. The event carries the new status.
     Reloaded(Box<Status>),
 }
 
-/// A line that is none of ours.
+/// Why a line cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 pub enum LineError {
     /// Not JSON, or not an object, or not of the known kinds.
@@ -217,7 +220,7 @@ pub enum LineError {
     /// The id is not a number from 0 to 2^64-1.
     #[error("\"id\" must be a whole number, 0 or more")]
     Id,
-    /// Neither a reply nor an event.
+    /// The line is neither a reply nor an event.
     #[error("the line has neither \"reply\" nor \"event\"")]
     Kind,
 }
@@ -230,10 +233,10 @@ pub fn request_line(id: u64, request: &Request) -> Result<String, LineError> {
     line(Some(id), request)
 }
 
-/// Reads a request. The id comes back even where the rest is no request, as far as it can be found.
+/// Parses a request.
 ///
 /// # Errors
-/// [`LineError`], with the id to answer under.
+/// [`LineError`], with the id to answer under if the line has one.
 pub fn parse_request(line: &[u8]) -> Result<(Option<u64>, Request), (Option<u64>, LineError)> {
     #[derive(Deserialize)]
     struct Line {
@@ -281,24 +284,25 @@ pub fn reloaded_line(status: &Status) -> Result<String, LineError> {
     line(None, &Reloaded { event: RELOADED, status })
 }
 
-/// The event that is not of a resource.
+/// The name of the one event that is not about a resource.
 const RELOADED: &str = "reloaded";
-/// What [`Reply::Status`] is called in a line.
+/// The tag of [`Reply::Status`] on the socket.
 const STATUS: &str = "status";
 
-/// Reads a line of the daemon's.
+/// Parses a line from the daemon.
 ///
 /// # Errors
 /// [`LineError`] if it is neither a reply nor an event.
 pub fn parse_from_daemon(line: &[u8]) -> Result<FromDaemon, LineError> {
-    /// What tells lines apart. The rest is then read straight into its type: with ten thousand resources it is long.
+    /// The fields that identify the kind of line. The rest is parsed directly into its type, because it is
+    /// long with 10 000 resources.
     #[derive(Deserialize)]
     struct Head<'l> {
         id: Option<Value>,
         event: Option<&'l str>,
         reply: Option<&'l str>,
     }
-    // Checked once, and not for each string in it.
+    // Validating UTF-8 once is faster than validating each string.
     let line = str::from_utf8(line).map_err(<serde_json::Error as serde::de::Error>::custom)?;
     let Head { id, event, reply } = serde_json::from_str(line)?;
     let id = id.map(|id| id.as_u64().ok_or(LineError::Id)).transpose()?;

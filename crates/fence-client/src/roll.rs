@@ -12,7 +12,7 @@ use crate::client::{Client, ClientError};
 use crate::request::REPLY_BYTES_MAX;
 use crate::wire::{Deadline, Name, Token};
 
-/// What is asked of the fence daemon of the seat, or of a node.
+/// A request to the fence daemon of the seat or of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -21,7 +21,8 @@ pub enum Request {
     Report(Report),
     /// At the seat: an operator attests that silent nodes run nothing. The reply is [`Reply::Attested`].
     AttestNodes {
-        /// Their names; null for every node that is not in contact, which also makes a lost roll count again.
+        /// The nodes' names. Null selects every node that is not in contact, and also makes a lost roll valid
+        /// again.
         nodes: Option<Vec<String>>,
     },
     /// At a node: like `arm`, but also under the token of the last receipt, which is void from then on.
@@ -30,37 +31,37 @@ pub enum Request {
         id: u64,
         /// The resource.
         resource: Name,
-        /// The token of the tenure.
+        /// The token of the lease.
         token: Token,
-        /// When to fence unless it is extended.
+        /// When to fence, unless the deadline is extended.
         deadline: Deadline,
     },
 }
 
-/// What the seat's fence daemon answers, once the roll is durable.
+/// A reply of the seat's fence daemon, sent once the roll is durable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Reply {
-    /// To `report`.
+    /// The reply to `report`.
     Answer(Answer),
-    /// To `attest-nodes`.
+    /// The reply to `attest-nodes`.
     Attested {
-        /// The nodes that were struck from the roll.
+        /// The nodes that were removed from the roll.
         nodes: Vec<String>,
     },
-    /// Nothing was done.
+    /// The request failed, and changed nothing.
     #[serde(alias = "refused")]
     Error {
-        /// Why not.
+        /// The cause.
         why: String,
     },
 }
 
-/// Asks the seat's fence daemon at `path`, on a connection of its own.
+/// Sends `request` to the seat's fence daemon at `path`, on a new connection.
 ///
 /// # Errors
-/// [`ClientError`], which [`Reply::Error`] becomes too.
+/// [`ClientError`], also for a [`Reply::Error`].
 pub async fn ask(path: &Path, request: &Request) -> Result<Reply, ClientError> {
     let connected = UnixStream::connect(path).await;
     let mut stream = connected.map_err(|source| ClientError::Connect { path: path.into(), source })?;

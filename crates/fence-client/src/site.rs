@@ -25,7 +25,7 @@ pub enum Request {
         resource: Name,
         /// The armed token.
         token: Token,
-        /// Why the host is not to be reset, as a clause for the finding.
+        /// Why the host must not be reset, as a clause for the finding.
         why: String,
     },
     /// Names the previous holder for the `start` hooks under this token.
@@ -51,11 +51,11 @@ pub struct Predecessor {
 /// One run of a hook of `member.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
-    /// Tells it from the client's other checks.
+    /// Identifies this check among those of the client.
     pub number: u64,
     /// The ticket.
     pub resource: Name,
-    /// 0 before the ticket is acquired.
+    /// The lease's token; 0 before the ticket is acquired.
     pub token: Token,
     /// `before-acquire` or `check`.
     pub reason: Reason,

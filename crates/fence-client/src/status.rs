@@ -1,4 +1,4 @@
-//! How everything stands, as `hello`, `status` and `history` tell it, and what became of deadlines.
+//! The bodies of the fence daemon's replies: its status, deadlines, test results and history.
 
 use std::collections::BTreeMap;
 
@@ -15,44 +15,45 @@ pub struct Status {
     pub protocol: u32,
     /// Version of the daemon.
     pub version: String,
-    /// What tells this boot from others; all times below are of this boot, receipts' perhaps of an earlier one.
+    /// The id of this boot. All times in the status are on its clocks, except perhaps those of receipts.
     pub boot_id: String,
-    /// Now, on both clocks.
+    /// The current time on both clocks.
     pub now: Now,
-    /// Is another one whenever what resources do has changed, but for the deadlines of cohorts.
+    /// Changes whenever the state of a resource does, except for the deadlines of cohorts.
     #[serde(default)]
     pub revision: u64,
-    /// The site's name that programs get, if it is known.
+    /// The site's name that hooks get, if it is known.
     pub site: Option<Name>,
-    /// How what is started is held together: `cgroup` or `tree`.
+    /// How the daemon tracks the processes that it starts: `cgroup` or `tree`.
     pub containment: String,
     /// How many plans run their levels at once.
     pub concurrency: usize,
-    /// Whether `sitegated` belongs on another node of the cluster: what this one proves is of its own node alone.
+    /// Whether `sitegated` runs on another node of the cluster. This daemon's receipts then cover only its
+    /// own node.
     #[serde(default)]
     pub deputy: bool,
-    /// The name of this node in its cluster, if others keep the same deadlines.
+    /// The name of this node in its cluster, if the site has several nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// All those nodes; empty if there is but this one.
+    /// The names of the site's nodes; empty if it has only one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
-    /// Why the state cannot be written, if so: then nothing can be armed, and no receipt given.
+    /// Why the state cannot be written. While this is set, the daemon can neither arm nor give a receipt.
     pub store_failed: Option<String>,
     /// All resources, by name.
     pub resources: Vec<ResourceStatus>,
 }
 
-/// When cohorts are fenced unless they are extended: all that changes from one heartbeat to the next.
+/// The deadlines of the cohorts. They are the only part of the status that changes with each heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deadlines {
-    /// What tells this boot from others.
+    /// The id of this boot.
     pub boot_id: String,
-    /// Now, on both clocks.
+    /// The current time on both clocks.
     pub now: Now,
-    /// That of the [`Status`] which they belong to.
+    /// The revision of the [`Status`] that these deadlines belong to.
     pub revision: u64,
-    /// Those of all cohorts, by number.
+    /// The deadline of each cohort, sorted by id.
     pub cohorts: Vec<(CohortId, Deadline)>,
 }
 
@@ -68,7 +69,8 @@ impl Status {
         })
     }
 
-    /// Takes over `deadlines`. False if something else has changed as well: then the whole status has to be asked for.
+    /// Updates this status with `deadlines`. Returns false if anything else has changed too: the caller must
+    /// then request the whole status.
     pub fn take_over(&mut self, deadlines: &Deadlines) -> bool {
         let Deadlines { boot_id, now, revision, cohorts } = deadlines;
         if (&self.boot_id, self.revision) != (boot_id, *revision) {
@@ -95,44 +97,45 @@ pub struct ResourceStatus {
     /// The cohort by whose deadline it is armed, if it shares one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cohort: Option<CohortId>,
-    /// What it does.
+    /// The resource's state.
     #[serde(flatten)]
     pub state: ResourceState,
     /// The last receipt.
     pub receipt: Option<Receipt>,
-    /// What fencing it means.
+    /// A summary of the resource's fence plan.
     pub plan: PlanStatus,
 }
 
-/// One resource, to a client that watches it from now on.
+/// The state of a resource at the moment when a client begins to watch it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watched {
-    /// Now, on both clocks.
+    /// The current time on both clocks.
     pub now: Now,
-    /// How it stands.
+    /// The resource's state.
     #[serde(flatten)]
     pub resource: ResourceStatus,
-    /// How long what has joined it may take to end after SIGTERM, in ms; null if nobody may join it.
+    /// How long a process that has joined the resource may take to end after SIGTERM, in ms; null if joining
+    /// is not allowed.
     pub join_within_ms: Option<u64>,
 }
 
-/// What a process has joined.
+/// The lease under which a process has joined a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
     /// The armed token.
     pub token: Token,
     /// The deadline in force.
     pub deadline: Deadline,
-    /// The variables that what it executes should find.
+    /// The environment variables for the programs that the process executes.
     pub environment: BTreeMap<String, String>,
 }
 
-/// What fencing a resource means, from the configuration.
+/// A summary of a resource's fence plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanStatus {
     /// The drivers of its levels, in order.
     pub levels: Vec<String>,
-    /// The longest that the plan takes by itself until its last level is over, in ms, including kills and a reset by the watchdog.
+    /// The longest that this plan takes alone, in ms, including kills and a reset by the watchdog.
     pub within_ms: u64,
     /// The longest that it takes if all resources are fenced at once, in ms.
     pub within_all_ms: u64,
@@ -168,7 +171,7 @@ impl Resetting {
     }
 }
 
-/// What a test of a resource's plan has found. Nothing was fenced for it.
+/// The result of testing a resource's plan. The test fences nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestedResource {
     /// Its name.
@@ -181,7 +184,7 @@ pub struct TestedResource {
     pub levels: Vec<TestedLevel>,
 }
 
-/// What a test of a level has found.
+/// The result of testing one level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestedLevel {
     /// Its driver.
@@ -190,51 +193,51 @@ pub struct TestedLevel {
     pub within_ms: u64,
     /// How long the test took, in ms.
     pub took_ms: u64,
-    /// What was found.
+    /// The outcome of the test.
     #[serde(flatten)]
     pub found: Found,
 }
 
-/// What a test says of a level.
+/// The outcome of a level's test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "found", rename_all = "kebab-case")]
 pub enum Found {
-    /// What it checks itself by has succeeded.
+    /// The level's check has succeeded.
     Ready {
-        /// What that was.
+        /// A description of the check.
         what: String,
     },
-    /// There is nothing that could be checked without fencing, or not more than this.
+    /// The level cannot be checked without fencing, or only in part.
     Untested {
-        /// What is known.
+        /// A description of any partial check.
         what: String,
     },
-    /// It would fail.
+    /// The level would fail.
     Failed {
-        /// Why.
+        /// The cause.
         why: String,
     },
 }
 
-/// Something that happened.
+/// An event in the fence daemon's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryEntry {
     /// Wall clock, milliseconds since 1970.
     pub unix_ms: u64,
-    /// What.
+    /// The event.
     #[serde(flatten)]
     pub event: Notice,
 }
 
-/// What became of deadlines: all are in force but for these.
+/// The result of `extend`. All deadlines are in force except those that are listed as refused or unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extended {
-    /// Resources by themselves.
+    /// The single resources whose extension was refused.
     pub refused: Vec<NotExtended>,
-    /// The cohorts that were to be, in their order.
+    /// The ids of the cohorts that the request has formed, in its order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cohorts: Vec<CohortId>,
-    /// Cohorts that there are no more: their resources have to be named.
+    /// Cohorts that no longer exist. The client must extend their resources by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<CohortId>,
 }
@@ -244,11 +247,11 @@ pub struct Extended {
 pub struct NotExtended {
     /// The resource.
     pub resource: Name,
-    /// The token it was asked for.
+    /// The token in the request.
     pub token: Token,
-    /// Why not.
+    /// The reason, for programs.
     #[serde(flatten)]
     pub refusal: Refusal,
-    /// The same in words.
+    /// The reason, for people.
     pub why: String,
 }

@@ -1,4 +1,4 @@
-//! What the fence daemon and its clients say to each other about resources, in the form that it has on the socket.
+//! The types about resources that the fence daemon and its clients exchange on the socket.
 
 pub use sitegate_types::{
     Activity, Boot, CohortId, Deadline, Extension, Incarnation, Name, NameError, Notice, Now, Proof, Raw,

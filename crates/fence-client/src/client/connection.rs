@@ -1,4 +1,4 @@
-//! The lines of a connection, and who waits for which.
+//! Reads and writes the lines of a connection, and matches replies to pending requests.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,8 @@ use tokio::sync::mpsc;
 use super::error::ClientError;
 use crate::request::{Event, FromDaemon, REPLY_BYTES_MAX, Reply, parse_from_daemon};
 
-/// Room for lines that is kept: the status of ten thousand resources is two megabytes, and seldom asked for.
+/// The capacity that the line buffer keeps between lines. The status of 10 000 resources has 2 MB, but is
+/// seldom requested.
 const LINE_BYTES_KEPT: usize = 64 * 1024;
 
 #[derive(Default)]
@@ -24,7 +25,7 @@ struct State {
     replies: BTreeMap<u64, Then>,
 }
 
-/// What is done with a reply.
+/// The callback for a reply.
 type Then = Box<dyn FnOnce(Reply) + Send>;
 
 impl fmt::Debug for Waiting {
@@ -33,7 +34,7 @@ impl fmt::Debug for Waiting {
     }
 }
 
-/// Why nothing will be answered any more.
+/// Why the connection has ended.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Closed {
     Ended,
@@ -72,13 +73,13 @@ impl Waiting {
         }
     }
 
-    /// Answers all with an error: what the daemon says to somebody it does not serve.
+    /// Fails all pending requests with the error that the daemon sends to a client that it refuses.
     fn fail_all(&self, why: &str) {
         let waiting = mem::take(&mut self.state().replies);
         waiting.into_values().for_each(|then| then(Reply::Error { why: why.to_owned() }));
     }
 
-    /// Ends all waiting: nobody is called any more.
+    /// Drops the callbacks of all pending requests, and accepts no new ones.
     pub(super) fn close(&self, why: Closed) {
         let mut state = self.state();
         state.closed.get_or_insert(why);
@@ -116,10 +117,10 @@ pub(super) async fn read_lines(from: OwnedReadHalf, events: mpsc::Sender<Event>,
         match parse_from_daemon(&line) {
             Ok(FromDaemon::Reply(Some(id), reply)) => waiting.answer(id, reply),
             Ok(FromDaemon::Event(event)) => {
-                // Nobody has to care for events.
+                // The caller may have dropped its `Events`.
                 let _ = events.send(event).await;
             }
-            // Said before it hung up on us: to no request of ours, since these bear ids.
+            // An error without an id answers no request: the daemon is about to close the connection.
             Ok(FromDaemon::Reply(None, Reply::Error { why })) => {
                 waiting.fail_all(&why);
                 break Closed::Ended;

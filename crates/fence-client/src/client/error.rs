@@ -8,24 +8,25 @@ use crate::wire::Refusal;
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Nobody answers on the socket.
+    /// Connecting to the socket failed.
     #[error("cannot connect to sitegate-fenced at {}: is it running?", path.display())]
     Connect {
         /// The socket.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The connection ended before the reply. Whether the request was followed is unknown; all may be repeated.
+    /// The connection ended before the reply, so the request may or may not have been carried out. Every
+    /// request is safe to repeat.
     #[error("sitegate-fenced has closed the connection")]
     Closed,
-    /// The daemon refused, for a reason that lies with the resource's state.
+    /// The daemon refused the request because of the resource's state.
     #[error(transparent)]
     Refused(Refusal),
-    /// The daemon could not follow, or did not understand.
+    /// The daemon did not understand the request, or could not carry it out.
     #[error("sitegate-fenced: {0}")]
     Failed(String),
-    /// The daemon said something that this client does not understand; most likely their versions do not fit.
+    /// This client does not understand the daemon's reply. Their versions are probably incompatible.
     #[error("cannot parse the reply of sitegate-fenced: do the client and the daemon have the same version?")]
     Unexpected,
 }
