@@ -113,7 +113,7 @@ impl AttributeWrite {
     }
 }
 
-/// What became of an [`AttributeWrite`].
+/// The outcome of an [`AttributeWrite`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "the write may have been refused"]
 pub enum WriteOutcome {
@@ -126,7 +126,7 @@ pub enum WriteOutcome {
     Refused {
         /// Why, for programs.
         code: RefusalCode,
-        /// In a sentence.
+        /// The reason, for people.
         text: String,
         /// What to do instead; may be empty.
         hint: String,

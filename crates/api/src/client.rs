@@ -39,13 +39,13 @@ use transport::{Request, Transport};
 
 /// How long a reply may take for which the member has to ask another daemon: longer than the member waits.
 const SLOW_REPLY_WITHIN: Duration = Duration::from_secs(40);
-/// How much longer than a write's timeout the client waits, so that the member can say what it waited for.
+/// How much longer than a write's timeout the client waits, so that the member's own timeout reply arrives.
 const WRITE_GRACE: Duration = Duration::from_secs(1);
 /// The default limit of a reply, in bytes: the status of 10 000 tickets is a tenth of this.
 const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The longest line of progress, in bytes: a sentence or two.
 const PROGRESS_BYTES_MAX: usize = 64 * 1024;
-/// What is escaped in a segment of a path.
+/// The characters that are escaped in a path segment.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// A client of one member. Every request opens a connection of its own, and needs a tokio runtime.
@@ -157,7 +157,8 @@ impl Client {
         self.call(Request::post("/v1/notify/test", &json!({})).within(SLOW_REPLY_WITHIN))
     }
 
-    /// `GET /v1/story/account`: what one member's journal contributes to a story. The format of the lines belongs to the members.
+    /// `GET /v1/story/account`: one member's contribution to a story, from its journal. The format of the
+    /// lines is internal to the members.
     pub async fn account<T: DeserializeOwned>(&self, query: &StoryQuery) -> Result<Lines<T>, Error> {
         self.0.stream(&Request::get("/v1/story/account").query(query), self.0.reply_bytes_max).await
     }
@@ -184,8 +185,8 @@ impl Client {
         self.call(Request::get(path).query(query))
     }
 
-    /// `POST /v1/commands` for one attribute, followed to its end. The write is sent once. [`Error`] tells after which errors it
-    /// may have taken effect.
+    /// `POST /v1/commands` for one attribute, followed to its end. The write is sent once. See [`Error`] for
+    /// the errors after which it may have taken effect.
     pub async fn write_attribute(&self, write: &AttributeWrite) -> Result<WriteOutcome, Error> {
         let unknown = |text: &str| WriteOutcome::Unknown { text: text.to_owned() };
         let outcome = async {

@@ -12,7 +12,7 @@ use crate::status::FreeReason;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CommandRequest {
-    /// What to do.
+    /// The command.
     pub command: Command,
     /// For `grant`, `revoke`, `move`, `pause`, `resume`; for `attest-dead` if only this ticket is meant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,7 +57,8 @@ pub struct CommandRequest {
     /// The reason, for the history. Required for `attest-dead`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Chosen by the caller: a command with the number of an earlier one is that command. 0 or null: a new one.
+    /// An id that the caller chooses, so that a repeated request counts as the same command. 0 or null starts
+    /// a new command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<u64>,
     /// How long to wait for the end; null: as long as the connection lasts.
@@ -99,7 +100,7 @@ impl CommandRequest {
 }
 
 open_enum! {
-    /// What an operator can ask for.
+    /// The commands of an operator.
     Command {
         /// Grant a ticket to a site, with automatic failover.
         Grant = "grant",
@@ -139,9 +140,9 @@ pub enum Progress {
     },
     /// A quorum has stored the command: it takes effect even if nobody waits.
     Recorded,
-    /// What the command waits for; sent again when that changes.
+    /// The command is waiting. The line is sent again when the reason changes.
     Waiting {
-        /// In a sentence.
+        /// The reason for the wait, for people.
         text: String,
     },
     /// One of several tickets was refused; the command continues for the others.
@@ -150,17 +151,17 @@ pub enum Progress {
         ticket: String,
         /// Why, for programs.
         code: RefusalCode,
-        /// In a sentence.
+        /// The reason, for people.
         text: String,
         /// What to do instead; may be empty.
         hint: String,
     },
     /// Advice, or a step. Only for dry runs, and for changes of the members or the configuration.
     Note {
-        /// In a sentence.
+        /// The note, for people.
         text: String,
     },
-    /// What the survivors of a recovery know of one ticket.
+    /// The state of one ticket, as the survivors of a recovery know it.
     Ticket {
         /// Its name.
         ticket: String,
@@ -175,11 +176,11 @@ pub enum Progress {
     },
     /// The command has taken effect. The last line.
     Done {
-        /// In a sentence.
+        /// The result, for people.
         text: String,
-        /// Who holds the ticket now, if it is about one.
+        /// The ticket's holder, if the command is about one ticket.
         holder: Option<String>,
-        /// With which token.
+        /// The holder's token.
         token: Option<u64>,
         /// Only for changes of the members or the configuration.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -195,14 +196,14 @@ pub enum Progress {
     Refused {
         /// Why, for programs.
         code: RefusalCode,
-        /// In a sentence.
+        /// The reason, for people.
         text: String,
         /// What to do instead; may be empty.
         hint: String,
     },
     /// The wait has timed out; a recorded request may still take effect. The last line.
     Timeout {
-        /// In a sentence.
+        /// What the command was waiting for, for people.
         text: String,
     },
     /// An event that this release does not know.

@@ -12,7 +12,7 @@ pub struct Event {
     pub id: String,
     /// When it happened.
     pub at: String,
-    /// What happened.
+    /// The kind of event.
     pub kind: EventKind,
     /// The ticket, if it is about one.
     pub ticket: Option<String>,
@@ -57,7 +57,7 @@ pub struct Transfer {
     pub to: Option<String>,
     /// The new holder's token, or else the previous holder's.
     pub token: u64,
-    /// Why, in a few words.
+    /// The cause, in a few words.
     pub cause: String,
     /// How long the ticket was not running; null if not known.
     pub down_ms: Option<u64>,

@@ -9,7 +9,7 @@ use crate::status::Role;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MembersRequest {
-    /// What to do.
+    /// The kind of change.
     pub change: MembersChange,
     /// The member to add, remove or replace.
     pub member: Option<String>,
@@ -24,7 +24,7 @@ pub struct MembersRequest {
     /// Check the change, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
-    /// Why; required for `recover`.
+    /// The reason, for the history. Required for `recover`.
     pub reason: Option<String>,
     /// As in [`CommandRequest`](crate::CommandRequest).
     pub request: Option<u64>,
@@ -78,7 +78,7 @@ pub struct ApplyRequest {
     pub force: bool,
     /// Check the text, and change nothing.
     pub dry_run: bool,
-    /// Why.
+    /// The reason, for the history.
     pub reason: Option<String>,
     /// As in [`CommandRequest`](crate::CommandRequest).
     pub request: Option<u64>,
@@ -118,7 +118,7 @@ pub struct ConfigHistory {
 /// One committed version of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigVersion {
-    /// Counts from 1.
+    /// The version's number, from 1.
     pub version: u64,
     /// When it was applied, by the clock of `via`.
     pub at: String,
@@ -126,7 +126,7 @@ pub struct ConfigVersion {
     pub by: String,
     /// The member that took the command.
     pub via: Option<String>,
-    /// Why; may be empty.
+    /// The reason that was given; may be empty.
     pub reason: String,
 }
 
@@ -143,7 +143,7 @@ pub struct CheckRequest {
 pub struct Verdict {
     /// Why the member cannot run with the text; null if it can.
     pub problem: Option<String>,
-    /// What the member would warn of.
+    /// The warnings that the member would raise with the text.
     pub warnings: Vec<String>,
 }
 
@@ -151,7 +151,7 @@ pub struct Verdict {
 #[cfg(feature = "client")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReloadAnswer {
-    /// What has changed.
+    /// The changes that the reload has made.
     #[serde(flatten)]
     pub reloaded: Reloaded,
     /// The warning that formation.toml differs from the configuration in force.
@@ -159,13 +159,13 @@ pub struct ReloadAnswer {
     pub outdated: Option<String>,
 }
 
-/// What a reload has changed.
+/// The changes that a reload has made.
 #[cfg(feature = "client")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reloaded {
-    /// What has changed, a phrase each; empty if nothing.
+    /// One phrase for each change.
     pub changed: Vec<String>,
-    /// The keys that changed, with their old and new values. Older members do not say.
+    /// The keys that changed, with their old and new values. Older members omit it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<sitegate_host::reload::Change>,
 }

@@ -21,11 +21,12 @@ pub const PORT: &str = "pg-port";
 pub const RESTART: &str = "pg-restart";
 /// The attribute that a site has while its standby streams and answers queries.
 pub const READABLE: &str = "pg-readable";
-/// The attribute with an operator's last [`Request`] to a site's agent, a space, and a word that tells it from earlier ones.
+/// The attribute with an operator's last [`Request`] to a site's agent, followed by a space and a unique
+/// word.
 pub const REQUEST: &str = "pg-request";
 /// The attribute in which the agent repeats the request that it has dealt with. If it has failed, a colon, a space and the reason follow.
 pub const REPLY: &str = "pg-reply";
-/// The attribute with what needs an operator at a site.
+/// The attribute with a site's problem that needs an operator.
 pub const PROBLEM: &str = "pg-problem";
 /// The attribute with the system identifier of the cluster that a site's [`InSync`] is about.
 pub const SYSTEM: &str = "pg-system";
@@ -110,11 +111,12 @@ pub struct Database {
 pub struct Server {
     /// The site.
     pub site: String,
-    /// What its agent last reported; null while the site is unreachable, and before the first report.
+    /// The role that its agent last reported; null while the site is unreachable, and before the first
+    /// report.
     pub role: Option<ServerRole>,
     /// Whether it may take over; null before the first grant.
     pub in_sync: Option<InSync>,
-    /// What needs an operator there.
+    /// The server's problem, if it needs an operator.
     pub problem: Option<String>,
     /// The settings that wait for a restart, with commas between them.
     #[serde(default)]
@@ -145,7 +147,7 @@ impl Server {
         })
     }
 
-    /// What follows its state in a text.
+    /// The note on a pending restart that follows the server's state in a text.
     #[must_use]
     pub fn restart_note(&self) -> String {
         self.pending_restart
@@ -201,14 +203,14 @@ impl Database {
         if self.recipe.is_some() { &Names::RECIPE } else { &Names::POSTGRES }
     }
 
-    /// The same with a replay lag, which the text names unless it is zero.
+    /// Sets the replay lag, and adds it to the text unless it is zero.
     #[must_use]
     pub fn with_replay_lag(self, replay_lag_bytes: Option<u64>) -> Self {
         Self { text: format!("{}{}", self.text, unreplayed(replay_lag_bytes)), replay_lag_bytes, ..self }
     }
 }
 
-/// What follows the lag in a text.
+/// The note on the replay lag that follows the lag in a text.
 #[must_use]
 pub fn unreplayed(bytes: Option<u64>) -> String {
     bytes
@@ -239,7 +241,7 @@ open_enum! {
 }
 
 open_enum! {
-    /// What a server does.
+    /// The role of a server.
     ServerRole {
         /// It accepts writes.
         Primary = "primary",
@@ -259,7 +261,7 @@ open_enum! {
 }
 
 open_enum! {
-    /// What an operator asks of an agent.
+    /// An operator's request to an agent.
     Request {
         /// Leave the server alone until the next request.
         Maintenance = "maintenance",
@@ -273,14 +275,14 @@ open_enum! {
 }
 
 impl Request {
-    /// From the value of the attribute.
+    /// Parses the value of the attribute [`REQUEST`].
     #[must_use]
     pub fn of(value: &str) -> Self {
         value.split(' ').next().unwrap_or_default().into()
     }
 }
 
-/// What `reply` says about `request`, if it is the reply to that one.
+/// The outcome of `request`, if `reply` answers that request.
 #[must_use]
 pub fn outcome<'a>(request: &str, reply: Option<&'a str>) -> Option<Result<(), &'a str>> {
     match reply?.strip_prefix(request)? {

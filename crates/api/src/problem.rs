@@ -19,7 +19,7 @@ pub struct Problem {
     pub started_at: String,
     /// One sentence.
     pub text: String,
-    /// The page and section of the manual that say what to do.
+    /// The page and section of the manual with the remedy.
     pub runbook: String,
     /// Identifies this occurrence. It is the same on all members that see it, and stays the same while the problem lasts.
     pub occurrence: String,
@@ -144,7 +144,8 @@ open_enum! {
         ConfigError = "config-error",
         /// The fence plan in force for a held ticket is an old one that can no longer run.
         PlanBroken = "plan-broken",
-        /// A site cannot stop a ticket's service, and keeps the ticket, because that has reset another host already.
+        /// A site cannot stop a ticket's service. It keeps the ticket, because the ticket has already reset
+        /// another host.
         StopFails = "stop-fails",
         /// A daemon has refused its last reload, so its files are not in force.
         ReloadRefused = "reload-refused",

@@ -18,7 +18,7 @@ pub struct DrillRequest {
     pub ticket: String,
     /// The token under which this site holds it, or held it when the drill began.
     pub token: u64,
-    /// What to do.
+    /// The step to take.
     pub step: DrillStep,
 }
 
@@ -48,7 +48,7 @@ pub struct DrillReply {
     pub drill: bool,
 }
 
-/// `GET /v1/site/identity`: what another node needs to run the site's member too.
+/// `GET /v1/site/identity`: the data that another node needs to run the site's member too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteIdentity {
     /// The random number that `init` chose, in hexadecimal.

@@ -11,7 +11,7 @@ use crate::problem::Problem;
 /// `GET /v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Status {
-    /// Who answers.
+    /// The name of the member that answers.
     pub member: String,
     /// The member's role.
     pub role: Role,
@@ -57,37 +57,38 @@ pub struct Status {
     pub problems: Option<Vec<Problem>>,
     /// All members, by number.
     pub members: Vec<MemberStatus>,
-    /// The nodes of this site's cluster; empty if it has but one.
+    /// The nodes of this site's cluster; empty if it has only one.
     #[serde(default)]
     pub nodes: Vec<NodeStatus>,
-    /// How many tickets stand how, whatever was asked for.
+    /// Counts of all tickets by state, regardless of the query.
     pub summary: Summary,
-    /// The first 100 pairs of PostgreSQL or of a recipe, whatever was asked for.
+    /// The first 100 pairs of PostgreSQL or of a recipe, regardless of the query.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub databases: Vec<Database>,
-    /// The tickets that were asked for, by name.
+    /// The tickets that the query selects, sorted by name.
     pub tickets: Vec<TicketStatus>,
-    /// The last of them, if there are more: to be given back as `after`.
+    /// Set if there is another page: the value to pass as `after`.
     pub more: Option<String>,
 }
 
-/// All tickets, counted.
+/// Counts of all tickets by state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// How many there are.
+    /// The number of tickets.
     pub tickets: usize,
     /// How many each site holds; sites that hold none are left out.
     pub held: BTreeMap<String, usize>,
-    /// How many this site holds with its fence daemon armed. Those that resume, stop or are being fenced may run here, too. Older
-    /// members do not say.
+    /// How many this site holds with its fence daemon armed. Those that resume, stop or are being fenced may
+    /// run here, too. Older members omit it.
     #[serde(default)]
     pub armed: usize,
-    /// How many run: their holder is reachable, and has started a service that is not known to be down. Older members do not say.
+    /// How many run: their holder is reachable, and has started a service that is not known to be down. Older
+    /// members omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<usize>,
     /// How many nobody holds.
     pub free: usize,
-    /// Of those, how many should be held.
+    /// How many of the free tickets should be held.
     pub unserved: usize,
     /// How many are paused.
     pub paused: usize,
@@ -98,11 +99,11 @@ pub struct Summary {
 /// A line of `GET /v1/watch`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Changes {
-    /// Where this leaves off: a later watch can begin here.
+    /// The position from which a later watch can resume.
     pub position: String,
-    /// Whether these are all tickets that were asked for, and not only those that have changed.
+    /// Whether the line has all selected tickets, and not only those that have changed.
     pub whole: bool,
-    /// As they stand now.
+    /// The current status of the tickets.
     pub tickets: Vec<TicketStatus>,
 }
 
@@ -120,9 +121,10 @@ pub struct MemberStatus {
     pub membership: Vote,
     /// Whether it can be reached, as far as that is known here.
     pub reachable: bool,
-    /// How long ago it was last heard; null if not since this process began, and for the one that answers.
+    /// The time since its last message; null if none has arrived since this process began, and for the member
+    /// that answers.
     pub heard_ago_ms: Option<u64>,
-    /// Whether it speaks with an identity that is not the formation's.
+    /// Whether it has an unknown identity, for instance after a reinstallation.
     pub quarantined: bool,
     /// Whether its clock drifts too much.
     pub clock_off: bool,
@@ -143,12 +145,13 @@ pub struct MemberStatus {
     /// Where it listens, as `HOST:PORT`.
     #[serde(default)]
     pub addresses: Vec<String>,
-    /// What it last reported about itself, which is stale while it is unreachable. Null if it has not, as an older member never does.
+    /// Its last report about itself, which is stale while it is unreachable. Null if it has sent none, as
+    /// with an older member.
     #[serde(default)]
     pub report: Option<MemberReport>,
 }
 
-/// What a member reports about itself to the others.
+/// A member's report about itself to the others.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberReport {
     /// Whether its fence daemon answers.
@@ -192,9 +195,10 @@ pub struct NodeStatus {
     pub seat: bool,
     /// Whether its fence daemon keeps the deadlines of this site's tickets.
     pub in_step: bool,
-    /// Whether its deputy is missed.
+    /// Whether its deputy has stopped polling.
     pub silent: bool,
-    /// How long ago its deputy asked for them; null if it never has, and where `sitegated` runs.
+    /// The time since its deputy last polled for deadlines; null if it never has, and on the node that runs
+    /// `sitegated`.
     pub asked_ago_ms: Option<u64>,
 }
 
@@ -203,7 +207,7 @@ pub struct NodeStatus {
 pub struct TicketStatus {
     /// Its name.
     pub ticket: String,
-    /// Whether this member's formation.toml has it. Older members do not say.
+    /// Whether this member's formation.toml has the ticket. Older members omit it.
     #[serde(default)]
     pub listed: bool,
     /// The desired state.
@@ -221,7 +225,7 @@ pub struct TicketStatus {
     pub intent_by: String,
     /// The reason given for that change.
     pub intent_reason: String,
-    /// Who holds it; the newest tenure if several do.
+    /// The holder. If several sites hold a manual ticket, the one that acquired it last.
     pub holder: Option<String>,
     /// The last holder, if a recovery has removed it and no site has taken the ticket since. `holder` is null then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -229,7 +233,7 @@ pub struct TicketStatus {
     /// All that hold a manual ticket.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<String>,
-    /// The fencing token of the tenure that runs, or ran last; 0 before the first.
+    /// The fencing token of the current or last lease; 0 before the first.
     pub token: u64,
     /// Why it is certain that nothing runs; null while there is a `holder` or a `lost_holder`.
     pub proof: Option<FreeReason>,
@@ -246,13 +250,13 @@ pub struct TicketStatus {
     pub acquire_after_ms: u64,
     /// Whether the answering member knows that a majority has agreed on this holder (or on nobody).
     pub chosen: bool,
-    /// How long this member guards somebody's lease yet; null if it guards none.
+    /// How much longer this member refuses to vote against the holder's lease; null if it protects no lease.
     pub guard_remaining_ms: Option<u64>,
-    /// Candidates that wait here for the end of that guard.
+    /// The candidates whose requests wait at this member for that lease to expire.
     pub parked: Vec<String>,
-    /// What this site does about it; null on an arbitrator.
+    /// The ticket's state at this site; null on an arbitrator.
     pub local: Option<LocalStatus>,
-    /// The round of votes that this member runs about it.
+    /// The round of votes on the ticket that this member is running.
     pub round: Option<RoundStatus>,
     /// The ticket's attributes at all sites.
     #[serde(default)]
@@ -323,20 +327,20 @@ pub struct AttributeStatus {
     pub name: String,
     /// The attribute's value.
     pub value: String,
-    /// When it was set last, by the clock of the member that was told.
+    /// When it was last set, by the clock of the member that took the command.
     pub set_at: String,
     /// How long ago that is.
     pub age_ms: u64,
 }
 
-/// What a site does about a ticket.
+/// A ticket's state at one site.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LocalStatus {
     /// The ticket's state at this site.
     pub state: LocalState,
-    /// The token of its tenure.
+    /// The token of this site's lease.
     pub token: Option<u64>,
-    /// Whether what the ticket gates has not started yet, or is ill.
+    /// Whether the ticket's resources have not started yet, or have failed.
     #[serde(default)]
     pub starting: bool,
     /// How long the fence daemon stays armed unless it is extended.
@@ -360,26 +364,26 @@ pub struct LocalStatus {
 /// A round of votes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RoundStatus {
-    /// What the round is for.
+    /// The purpose of the round.
     pub aim: Aim,
-    /// Its number and who made it, as in `7.2`.
+    /// The ballot's number and its proposer, as in `7.2`.
     pub ballot: String,
-    /// Whether it asks for votes already, or for promises yet.
+    /// Whether the round is in its accept phase. It is false in the prepare phase.
     pub accepting: bool,
-    /// Who has agreed.
+    /// The members that have agreed.
     pub agreed: Vec<String>,
-    /// Who guards whose lease against it.
+    /// The members that refuse the round because a lease has not expired.
     pub leased: Vec<LeasedStatus>,
 }
 
-/// A member that guards a lease against a round.
+/// A member that refuses a round because a lease has not expired.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LeasedStatus {
-    /// Who guards.
+    /// The member that refuses.
     pub by: String,
-    /// Whose lease.
+    /// The holder of the lease.
     pub holder: String,
-    /// For how long yet, unless it is renewed.
+    /// How long the refusal lasts, unless the lease is renewed.
     pub remaining_ms: u64,
 }
 
@@ -388,11 +392,11 @@ pub struct LeasedStatus {
 pub struct Explanation {
     /// The ticket.
     pub ticket: String,
-    /// How it stands, in one sentence.
+    /// The ticket's state, in one sentence.
     pub headline: String,
-    /// Why, a sentence each.
+    /// The reasons for that state, one sentence each.
     pub reasons: Vec<String>,
-    /// What happens next.
+    /// The expected next events.
     pub next: Vec<NextStep>,
     /// The tickets that must start before this one can, or some of those that must stop before it does.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -401,12 +405,12 @@ pub struct Explanation {
     pub status: TicketStatus,
 }
 
-/// Something that is going to happen.
+/// An expected event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NextStep {
-    /// What, in a sentence.
+    /// The event, in a sentence.
     pub what: String,
-    /// In how long; null if that depends on something else.
+    /// The time until the event; null if that depends on something else.
     pub in_ms: Option<u64>,
 }
 
@@ -432,7 +436,7 @@ pub struct RetiredMember {
 }
 
 open_enum! {
-    /// What a member does.
+    /// The role of a member.
     Role {
         /// Votes, and may hold tickets.
         Site = "site",
@@ -588,7 +592,7 @@ open_enum! {
 }
 
 open_enum! {
-    /// What a round of votes is for.
+    /// The purpose of a round of votes.
     Aim {
         /// To take the ticket.
         Acquire = "acquire",

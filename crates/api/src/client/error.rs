@@ -26,7 +26,7 @@ pub enum Error {
     Closed {
         /// Where the member is.
         member: String,
-        /// What HTTP reported.
+        /// The HTTP library's error.
         source: hyper::Error,
     },
     /// The reply broke off, or is longer than the limit.
@@ -34,7 +34,7 @@ pub enum Error {
     Incomplete {
         /// Where the member is.
         member: String,
-        /// Why.
+        /// The cause.
         source: BoxError,
     },
     /// The reply did not arrive in time, or a stream's keep-alive lines stopped.
@@ -45,7 +45,7 @@ pub enum Error {
         /// How long the client waited.
         after: Duration,
     },
-    /// The reply is not JSON, or lacks what every release sends.
+    /// The reply is not JSON, or lacks a field that every release sends.
     #[error("cannot parse the reply of the member at {member}")]
     Decode {
         /// Where the member is.

@@ -51,7 +51,8 @@ impl Request {
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
     pub(super) connector: Arc<dyn Connect>,
-    /// Whether to ask for keep-alive lines. A Unix socket needs none: the kernel reports the end of the peer.
+    /// Whether to request keep-alive lines. A Unix socket needs none: the kernel reports when the peer is
+    /// gone.
     pub(super) keep_alive: bool,
     pub(super) has_bundle: bool,
     pub(super) sudo_user: Option<String>,
