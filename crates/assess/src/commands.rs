@@ -1,4 +1,4 @@
-//! What a grant or a move would do, and which running tickets a change would stop.
+//! The effect of a grant or a move, and the running tickets that a change would stop.
 
 use sitegate_mutant::planted;
 use sitegate_protocol::{
@@ -54,8 +54,8 @@ impl Facts<'_> {
         tickets.filter_map(stop).collect()
     }
 
-    /// Tries a grant or a move, which is part of these facts from then on unless it fails. `is_starting` tells the tickets whose
-    /// services have not started yet.
+    /// Tries a grant or a move, and on success adds it to these facts. `is_starting` selects the tickets
+    /// whose services have not started yet.
     ///
     /// # Errors
     /// Why the site would not get the ticket.

@@ -8,7 +8,7 @@ use crate::prospects::Prospects;
 use crate::snapshot::Ticket;
 use crate::symptom::{Folded, Symptom};
 
-/// How many a status lists. Problems are found in all of them.
+/// The most databases in a status. Problems are found in all of them.
 const LISTED_MAX: usize = 100;
 
 /// Adds the ticket's database, if it has one, and its agents' problems.

@@ -9,7 +9,7 @@ use sitegate_protocol::{
 use crate::report::{Report, Runs};
 use crate::snapshot::{Snapshot, nothing_known};
 
-/// A site that is well.
+/// The status of a healthy site.
 pub fn member_status(name: &str) -> MemberStatus {
     MemberStatus {
         name: name.into(),
@@ -50,12 +50,12 @@ pub fn report() -> Report {
     }
 }
 
-/// That moment on both clocks, in seconds.
+/// The time `seconds` on both clocks.
 pub fn now(seconds: u64) -> Now {
     Now { boot: Boot(seconds * 1_000_000_000), raw: Raw(seconds * 1_000_000_000) }
 }
 
-/// Paris, which votes and has met nobody else in this process.
+/// The view of paris, which votes and has not yet connected to any other member.
 pub fn view() -> View {
     View {
         me: MemberId::new(1).unwrap(),
@@ -78,12 +78,12 @@ pub fn view() -> View {
     }
 }
 
-/// Of a ticket of the formation that nobody has heard of.
+/// The view of a configured ticket whose registers are empty.
 pub fn ticket_view() -> TicketView {
     TicketView { listed: true, ..nothing_known() }
 }
 
-/// Tickets that nobody has heard of.
+/// A snapshot with tickets whose registers are empty.
 pub fn snapshot(tickets: &[&str]) -> Snapshot {
     let mut snapshot = Snapshot::new(view(), now(0));
     for ticket in tickets {
@@ -92,7 +92,7 @@ pub fn snapshot(tickets: &[&str]) -> Snapshot {
     snapshot
 }
 
-/// A first tenure of paris.
+/// The first lease of paris.
 pub fn tenancy() -> Tenancy {
     Tenancy {
         site: MemberId::new(1).unwrap(),

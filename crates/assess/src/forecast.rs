@@ -14,8 +14,8 @@ impl Facts<'_> {
         Some((holder, self.clone().with(Change::Lost(holder)).settle(ticket)))
     }
 
-    /// Why `ticket` would not fail over, if that is a fault. It is none if the configuration or an operator has asked for it, or if
-    /// another problem says so.
+    /// Why `ticket` would not fail over, if that is a fault. It is no fault if the configuration or an
+    /// operator has asked for it, or if another problem already covers it.
     pub(crate) fn failover_fault(&self, ticket: &TicketName) -> Option<Obstacle> {
         let (_, Outcome::Nowhere(obstacle)) = self.failover(ticket)? else { return None };
         let is_fault = match &obstacle {
@@ -44,7 +44,7 @@ impl Facts<'_> {
         let (view, tenancy) = (&self.snapshot.view, ticket.view.ownership.held()?);
         let holder = self.prospects.member(holder)?;
         let holder_unreachable_ms = (!holder.is_reachable).then(|| {
-            // A member that has started since the holder went away has guarded its lease from that start.
+            // A member that has started since the holder was lost counts the lease from its own start.
             let heard = view.peers.get(&holder.id).and_then(|peer| peer.heard);
             let since = heard.or_else(|| Some(ticket.view.guard.as_ref()?.arrival.boot));
             since.map_or(0, |since| now.boot.since(since).as_millis())

@@ -30,7 +30,7 @@ pub struct Formation<'f> {
     pub settings: &'f Settings,
     /// The last pass over the tickets.
     pub survey: &'f Survey,
-    /// What a change of members waits for.
+    /// The reason why a change of members is waiting.
     pub change_waits_for: Option<&'f str>,
     /// The newest version of the wire that this build speaks.
     pub wire_newest: u16,
@@ -66,7 +66,8 @@ impl Formation<'_> {
         self.members.iter().filter(|member| !member.is_absent())
     }
 
-    /// The host of a joining member is often not set up yet, and the change of members says so.
+    /// A joining member is left out: its host is often not set up yet, and the change of members reports
+    /// that.
     fn absence(&self, member: &Seen<'_>) -> Option<Symptom> {
         let since_ms = member.absent_since_ms.filter(|_| member.status.membership != Vote::Joining)?;
         let (name, since) = (member.name(), time_of_day(since_ms));

@@ -1,4 +1,5 @@
-//! What the last assessment knows about single tickets beyond the snapshot: their services and their next failover.
+//! The last assessment's knowledge of single tickets beyond the snapshot: their services and their next
+//! failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,10 +27,10 @@ pub struct Outlook {
     pub elsewhere: BTreeMap<MemberId, ReportedServices>,
 }
 
-/// What this site has found out about its services.
+/// The state of this site's services.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct OwnServices {
-    /// Each with the reason.
+    /// The services that are down, each with the reason.
     down: BTreeMap<TicketName, String>,
     unknown: BTreeSet<TicketName>,
     /// The manual tickets that are starting. The protocol tracks that only for leased ones.
@@ -118,7 +119,7 @@ impl Outlook {
         Some(self.prospects.describe_hindrance(site, &why))
     }
 
-    /// Whether `member` has been back for long enough that its report is believed, and its vote cannot be had.
+    /// Whether `member` cannot vote, by a report that has had time to settle since its return.
     pub fn lacks_vote_of(&self, member: MemberId) -> bool {
         self.prospects.member(member).is_some_and(|it| it.reports && !it.votes)
     }

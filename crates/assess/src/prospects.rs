@@ -22,7 +22,7 @@ pub struct Prospects {
     pub today: Date,
 }
 
-/// The part of one member in failovers.
+/// One member's role in failovers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Participant {
     pub(crate) id: MemberId,
@@ -32,7 +32,7 @@ pub(crate) struct Participant {
     pub(crate) is_relayed: bool,
     /// Whether it cannot renew its leases.
     pub(crate) is_silent: bool,
-    /// Whether its vote can be had.
+    /// Whether its vote is available.
     pub(crate) votes: bool,
     /// Whether its report is current.
     pub(crate) reports: bool,

@@ -11,7 +11,7 @@ pub struct Voter<'a> {
     pub(crate) standing: Option<&'a Standing>,
 }
 
-/// Why a member's vote cannot be had.
+/// Why a member's vote is unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lack {
     Unreachable,
@@ -45,7 +45,7 @@ pub struct Quorum<'a> {
 }
 
 impl<'a> Quorum<'a> {
-    /// Members that are joining or leaving do not count.
+    /// Counts the votes of `members`. Those that are joining or leaving do not count.
     pub fn count(needed: usize, members: impl IntoIterator<Item = Voter<'a>>) -> Self {
         let voters: Vec<Voter<'a>> =
             members.into_iter().filter(|it| it.status.membership == Vote::Voter).collect();
@@ -58,7 +58,7 @@ impl<'a> Quorum<'a> {
         (self.voters - self.missing.len()).checked_sub(self.needed)
     }
 
-    /// Who is missing, if that is too many.
+    /// The missing voters as a clause, if the quorum is lost.
     pub fn why_lost(&self) -> Option<String> {
         let clause = |(lack, words): (Lack, &str)| {
             let missing = self.missing.iter().filter(|(_, own)| *own == lack);

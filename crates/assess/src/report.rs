@@ -1,4 +1,4 @@
-//! What a member reports about itself to the others. The protocol never sees it.
+//! A member's report about itself to the others. The protocol never sees it.
 
 use serde::{Deserialize, Serialize};
 use sitegate_api::{Bar, ProblemId, ServiceState, Severity, Standing};
@@ -14,7 +14,8 @@ const WORD_BYTES_MAX: usize = 40;
 /// The state of one member. Later versions may add fields at the end, which are ignored here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Changes whenever the member has been away, or has changed its configuration. It tells one outage from the next.
+    /// Changes whenever the member has been away, or has changed its configuration. It distinguishes one
+    /// outage from the next.
     pub presence: u64,
     /// The Unix time in ms at which the member's boot clock was zero.
     pub boot_began_ms: u64,

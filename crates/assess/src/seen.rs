@@ -41,7 +41,8 @@ impl Seen<'_> {
         self.absent_since_ms.is_some()
     }
 
-    /// Its tests of itself. They need no time to settle: an outage of the network does not change them.
+    /// The member's tests of itself. They need no time to settle, because a network outage does not change
+    /// them.
     pub(crate) fn readiness(&self) -> Option<&Readiness> {
         self.last_report.as_ref().filter(|_| self.is_reachable).map(|report| &report.readiness)
     }

@@ -75,7 +75,7 @@ pub enum Obstacle {
     TooFewVoters(MemberId),
     /// This holder is unreachable from here only.
     Relayed(MemberId),
-    /// This member has lost quorum, and cannot tell.
+    /// This member has lost quorum, so it cannot know.
     Isolated,
     /// Each site that is left is hindered.
     Hindered(Vec<(MemberId, Hindrance)>),
@@ -96,7 +96,7 @@ pub enum Obstacle {
     Waits(TicketName, Box<Obstacle>),
 }
 
-/// What becomes of a lease.
+/// The future of a lease.
 enum Fate {
     Kept,
     Lost,
@@ -222,11 +222,11 @@ impl Facts<'_> {
         self.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token))
     }
 
-    /// What becomes of the lease `tenancy`, given the outcome of the ticket's `leader`.
+    /// The future of the lease `tenancy`, given the outcome of the ticket's `leader`.
     fn fate(&self, ticket: &TicketName, tenancy: &Tenancy, leader: Option<&Outcome>) -> Fate {
         let (holder, state) = (tenancy.site, self.state(tenancy.site, ticket));
         let is_suspended = self.prospects.member(holder).is_some_and(|it| it.is_silent);
-        // A member without quorum cannot tell whether another has one.
+        // A member without quorum cannot know whether another member has one.
         let lacks_quorum =
             !self.has_quorum(holder) && (self.prospects.has_quorum || holder == self.settings.me);
         let is_unrenewed = tenancy.has_deadline && (is_suspended || state.cannot_commit || lacks_quorum);

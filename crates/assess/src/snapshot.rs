@@ -1,4 +1,5 @@
-//! How this member stands, for whoever reads. The loop publishes it; nobody who reads waits for the loop, nor it for them.
+//! The member's state for readers. The event loop publishes it, and neither readers nor the loop wait for
+//! each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,38 +10,40 @@ use sitegate_protocol::{
     View, Wanted,
 };
 
-/// One moment, all of it durable. A clone shares everything with what it is a clone of, so that the next one costs what has changed.
+/// The member's durable state at one moment. Clones share their memory, so a new snapshot costs only as much
+/// as has changed.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// When it was published.
     pub at: Now,
-    /// What the protocol says, tickets aside.
+    /// The protocol's state, apart from tickets.
     pub view: View,
-    /// All tickets that are configured here or were ever heard of.
+    /// All tickets that are configured here or have a register.
     pub tickets: Tickets,
-    /// How many of them stand how.
+    /// Counts of the tickets by state.
     pub counts: Counts,
-    /// Counts the publications that brought a change of some ticket: each ticket is at the position of its last.
+    /// Counts the publications that changed a ticket. Each ticket records the position of its last change.
     pub position: u64,
     /// How often leased tickets have changed sites since this process started.
     pub transfers: Transfers,
-    /// What was put in last. Tickets that change together mostly stand alike, and share their memory.
+    /// The ticket that was stored last. Tickets that change together are mostly equal, and then share this
+    /// allocation.
     last: Option<Arc<Ticket>>,
 }
 
-/// Tickets by name, in chunks: a change copies one of those.
+/// Tickets by name, in chunks. A change copies one chunk.
 pub type Tickets = Map<TicketName, Arc<Ticket>, 32>;
 
 /// One ticket.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ticket {
-    /// What the protocol says. The `request` of its intent is only kept along with an attestation.
+    /// The protocol's view of the ticket. The `request` of its intent is kept only with an attestation.
     pub view: TicketView,
     /// Whether fencing it fails here.
     pub failing: bool,
-    /// Of its last change.
+    /// The snapshot position of the ticket's last change.
     pub position: u64,
-    /// Of the last change of its holder or token.
+    /// The snapshot position of the last change of its holder or token.
     pub lease_position: u64,
     /// Why its last lease ended, while the ticket is free and granted.
     ended: Option<Transfer>,
@@ -62,27 +65,28 @@ pub struct Transfers {
     pub moves: u64,
 }
 
-/// How many tickets stand how: kept, so that whoever only wants to know this need not look at them.
+/// Counts of the tickets by state. They are updated with each change, so that readers need not visit every
+/// ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// By who holds them; nobody is `None`.
+    /// The number of tickets for each holder. Free tickets count under `None`.
     pub holders: BTreeMap<Option<MemberId>, usize>,
-    /// That may run here: armed, or not yet fenced.
+    /// The tickets that may run here: armed, or not yet fenced.
     pub here: usize,
-    /// Of those, the ones that this site holds with its fence daemon armed.
+    /// The tickets that this site holds with its fence daemon armed.
     pub armed: usize,
-    /// That should be held, and are not.
+    /// The tickets that should be held, and are not.
     pub unserved: usize,
-    /// For which new tenures are held off.
+    /// The paused tickets.
     pub paused: usize,
-    /// Whose fencing fails here.
+    /// The tickets whose fencing fails here.
     pub failing: usize,
-    /// Manual ones that several sites hold at once.
+    /// The manual tickets that several sites hold at once.
     pub twice: usize,
 }
 
 impl Snapshot {
-    /// Of a member with no tickets yet.
+    /// The snapshot of a member that has no tickets yet.
     #[must_use]
     pub fn new(view: View, at: Now) -> Self {
         Self {
@@ -96,7 +100,7 @@ impl Snapshot {
         }
     }
 
-    /// What is known of `ticket`.
+    /// The protocol's view of `ticket`.
     #[must_use]
     pub fn ticket(&self, ticket: &TicketName) -> Option<&TicketView> {
         self.tickets.get(ticket).map(|ticket| &ticket.view)
@@ -137,7 +141,7 @@ impl Snapshot {
             .count()
     }
 
-    /// Puts in how `name` stands now. False if it stood so before, but for deadlines.
+    /// Stores the current state of `name`. Returns whether anything other than deadlines has changed.
     pub fn put(&mut self, name: &TicketName, mut view: TicketView, failing: bool) -> bool {
         let before = self.tickets.get(name);
         let mut shown = before.into_iter().chain(&self.last).filter_map(|shown| shown.view.intent.as_ref());
@@ -171,7 +175,7 @@ impl Snapshot {
     }
 }
 
-/// The view of a ticket that nobody has heard of.
+/// The view of a ticket whose registers are empty.
 #[must_use]
 pub fn nothing_known() -> TicketView {
     TicketView {
@@ -188,7 +192,8 @@ pub fn nothing_known() -> TicketView {
     }
 }
 
-/// Whether readers can be shown one for the other, so that tickets share their memory even if each had its own command.
+/// Whether two desired states look the same to readers. Tickets can then share memory even if each had its
+/// own command.
 fn reads_alike(one: &Intent, other: &Intent) -> bool {
     let Intent { version, wanted, vacate, attested, paused, author, reason, request } = one;
     (*version, *wanted, *vacate, *attested, *paused)
@@ -204,7 +209,8 @@ impl Ticket {
         Self { view, failing: false, position: 0, lease_position: 0, ended: None }
     }
 
-    /// Carries over what is remembered of the ticket as it was `before`. Returns the transfer that this change completes, if any.
+    /// Carries over the history of the ticket from `before`. Returns the transfer that this change completes,
+    /// if any.
     fn follow(&mut self, before: &Self) -> Option<Transfer> {
         let (old, new) = (&before.view.ownership, &self.view.ownership);
         if old.token() == new.token() && old.held().is_some() == new.held().is_some() {
@@ -269,13 +275,13 @@ impl Ticket {
         claims.chain(lease).filter(move |it| it.may_outlast_silence(intent)).map(|it| it.site)
     }
 
-    /// Whether it has such a holder.
+    /// Whether a site may keep running the ticket without a quorum.
     #[must_use]
     pub fn has_no_deadline(&self) -> bool {
         self.holders_without_deadline().next().is_some()
     }
 
-    /// Whether new tenures are held off.
+    /// Whether acquisition of the ticket is paused.
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.view.intent.as_ref().is_some_and(|intent| intent.paused)
@@ -290,7 +296,7 @@ impl Ticket {
         })
     }
 
-    /// Whether it should be held and nobody does.
+    /// Whether the ticket should be held, and is not.
     #[must_use]
     pub fn is_unserved(&self) -> bool {
         self.is_wanted() && self.view.ownership.held().is_none()
@@ -316,21 +322,22 @@ impl Ticket {
         self.view.local.as_ref().is_some_and(|local| local.state == LocalState::Held)
     }
 
-    /// Whether nothing is left of it to look after: this member's formation.toml does not have it, nobody holds it, and nothing of
-    /// it runs here. Its registers stay, so that its tokens are never used again.
+    /// Whether the ticket needs no more attention: this member's formation.toml does not have it, nobody
+    /// holds it, and it does not run here. Its registers stay, so that its tokens are never used again.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {
         !self.view.listed && self.view.ownership.held().is_none() && !self.may_run_here()
     }
 
-    /// Whether an operator should look at it: unserved, paused, or on its way to be fenced.
+    /// Whether an operator should look at the ticket: it is not running anywhere, paused, or about to be
+    /// fenced.
     #[must_use]
     pub fn needs_attention(&self) -> bool {
         let fencing = self.view.local.as_ref().is_some_and(|local| local.state == LocalState::Fencing);
         self.is_unserved() || self.is_paused() || self.failing || fencing || self.is_held_twice()
     }
 
-    /// Whether `view` says the same, deadlines and guards aside, which move with every heartbeat.
+    /// Whether `view` equals this ticket's view, apart from the deadlines, which move with every heartbeat.
     fn stands_as(&self, view: &TicketView) -> bool {
         let still = |local: &LocalView| LocalView { deadline: None, cohort: None, ..local.clone() };
         let TicketView {
@@ -361,7 +368,7 @@ impl Ticket {
 }
 
 impl Counts {
-    /// Adds `ticket`, or takes it out.
+    /// Adds `ticket` to the counts, or subtracts it.
     fn count(&mut self, ticket: &Ticket, add: bool) {
         if ticket.is_forgotten() {
             return;

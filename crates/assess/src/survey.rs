@@ -1,4 +1,4 @@
-//! The one pass over all tickets: their symptoms, and what this site's report says about them.
+//! One pass over all tickets, which finds their symptoms and their part of this site's report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -20,7 +20,7 @@ use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
 use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 
-/// How long a granted ticket may be free: it is during every grant and every move.
+/// How long a granted ticket may be free without a problem. It is briefly free during every grant and move.
 const FREE_GRACE: Duration = Duration::from_secs(5);
 /// How long a granted ticket may be free if no site can start it. The service may have been down long before this member saw that.
 const STRANDED_GRACE: Duration = Duration::from_secs(1);
@@ -32,15 +32,15 @@ const TWICE_GRACE: Duration = Duration::from_secs(1);
 /// The result of one pass.
 #[derive(Debug, Default)]
 pub struct Survey {
-    /// What is wrong with tickets.
+    /// The symptoms of tickets.
     pub symptoms: Vec<Symptom>,
-    /// What each site holds.
+    /// The tickets that each site holds.
     pub held: BTreeMap<MemberId, Holdings>,
     /// The tickets that may run at this site.
     pub here: TicketSample,
-    /// Those of them that are not manual.
+    /// The leased tickets that may run at this site.
     pub leased: TicketSample,
-    /// Those leases that this site does not renew by itself.
+    /// The leased tickets that this site cannot renew without a quorum.
     pub needs_quorum: TicketSample,
     /// See [`Report::services`](crate::Report::services).
     pub services: Runs<ServiceState>,
@@ -70,7 +70,7 @@ pub struct Holdings {
     pub digest: u64,
 }
 
-/// What a pass reads.
+/// The inputs of a survey.
 pub struct Surveyor<'s> {
     /// This member's state.
     pub snapshot: &'s Snapshot,
@@ -242,7 +242,8 @@ impl Surveyor<'_> {
         }
     }
 
-    /// Why a ticket does not run that this site should run or pass on, and how long that may last. No other member can see this.
+    /// Why a ticket that this site should run or hand over is not running, and how long that may last. No
+    /// other member can see this.
     fn why_stopped_here(&self, name: &TicketName, ticket: &Ticket) -> Option<(String, Duration)> {
         let local = ticket.view.local.as_ref()?;
         let Some(tenancy) = ticket.view.ownership.held() else {
@@ -278,7 +279,8 @@ impl Surveyor<'_> {
         Some((format!("{why}; run `sitegate explain {name}`"), grace))
     }
 
-    /// Whether the lease has certainly ended. A member without quorum cannot tell: the holder may be renewing with the others.
+    /// Whether the lease has certainly ended. A member without quorum cannot know: the holder may be renewing
+    /// with the others.
     fn has_expired(&self, ticket: &Ticket, tenancy: &Tenancy, survey: &mut Survey) -> bool {
         let is_silent = self.prospects.member(tenancy.site).is_some_and(|holder| holder.is_silent);
         if !is_silent || !ticket.is_granted() || !self.prospects.has_quorum {
@@ -318,7 +320,8 @@ impl Surveyor<'_> {
 
     fn check_failover(&self, name: &TicketName, ticket: &Ticket, found: &mut Found) {
         let Some(holder) = ticket.view.ownership.held().map(|tenancy| tenancy.site) else { return };
-        // No fact that all members share tells one standby of a site from the next. So the holder raises the problem for all, if it can.
+        // The members share no fact that distinguishes one standby of a site from the next. So the holder
+        // raises the problem for all, if it can.
         let is_mine = holder == self.prospects.settings.me;
         if (is_mine || self.prospects.member(holder).is_some_and(|holder| !holder.reports))
             && let Some(obstacle) = self.facts().failover_fault(name)

@@ -1,4 +1,4 @@
-//! Symptoms: what is wrong at one moment. A symptom that outlasts its grace is a problem.
+//! Symptoms: faults as seen at one moment. A symptom that outlasts its grace period becomes a problem.
 
 use std::fmt::Display;
 use std::hash::Hasher;
@@ -23,7 +23,7 @@ pub struct Symptom {
     pub ticket: Option<TicketName>,
     /// The member, if it is about one.
     pub member: Option<MemberId>,
-    /// Tells apart symptoms that have the same id, ticket and member.
+    /// Distinguishes symptoms that have the same id, ticket and member.
     pub detail: String,
     /// Whether it stands for several that are not listed.
     pub is_summary: bool,
@@ -64,11 +64,12 @@ impl Finding {
 /// Which members see a symptom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Only this one, which reports it to the others.
+    /// Only this member sees the symptom, and reports it to the others.
     Reported,
-    /// Only this one, and it is not reported.
+    /// Only this member sees the symptom, and does not report it.
     Local,
-    /// All of them. The number is a digest of facts that they share, and that differ between two occurrences.
+    /// All members see the symptom. The number is a digest of facts that they share, and that differ between
+    /// two occurrences.
     Common(u64),
 }
 

@@ -5,7 +5,7 @@ use sitegate_protocol::{Hindrance, MemberId, NoReceipt};
 use crate::prospects::Prospects;
 use crate::settle::{Obstacle, Outcome, Route, Start};
 
-/// What follows the site's name.
+/// The hindrance as a clause that follows the site's name.
 fn hindered(why: &Hindrance) -> String {
     match why {
         Hindrance::NotASite => "is not a site",
