@@ -1,5 +1,5 @@
-//! The configuration that is in force, kept in the runtime directory: with a wrong `fenced.toml`, a restart must not lose the
-//! deadlines of what is armed.
+//! A copy of the configuration in force, in the runtime directory. With it, a restart keeps the deadlines of
+//! armed resources even if `fenced.toml` is invalid.
 
 use std::io;
 use std::path::{Path, PathBuf, absolute};
@@ -27,13 +27,14 @@ pub(crate) fn keep(runtime_dir: &Path, text: &str) -> Result<(), DurableError> {
     durable::replace_with_mode(&runtime_dir.join(FILE_NAME), text.as_bytes(), PRIVATE_FILE)
 }
 
-/// What was in force before the file `path` was edited, if something is armed or being fenced.
+/// The configuration that was in force before the file `path` was edited, if a resource is armed or being
+/// fenced.
 #[must_use]
 pub fn in_force(path: &Path, backends: &Registry) -> Option<Config> {
     if_needed(path, text_of_this_boot(path)?, backends)
 }
 
-/// The same, also after a reboot.
+/// Like [`in_force`], but also finds a configuration from before a reboot.
 pub(crate) fn last_good(path: &Path, backends: &Registry) -> Option<Config> {
     if_needed(path, last_text(path)?, backends)
 }
@@ -47,7 +48,7 @@ fn last_text(path: &Path) -> Option<String> {
 }
 
 fn if_needed(path: &Path, text: String, backends: &Registry) -> Option<Config> {
-    // Under the name of the file itself, whose directory relative paths are taken from.
+    // Parsed under the original file's name, because relative paths start at its directory.
     parse(&Source::new(path, text), backends).ok().filter(is_needed)
 }
 
@@ -57,7 +58,7 @@ fn is_needed(config: &Config) -> bool {
     });
     // A watchdog that nobody pets would reset the machine.
     let watched = boot_id().is_ok_and(|boot| !Record::read(&config.runtime_dir, &boot).running.is_empty());
-    // What is being fenced has no lease any more. A journal that cannot be read is no reason not to fence.
+    // A resource that is being fenced has no lease any more. An unreadable journal is no reason not to fence.
     armed
         || watched
         || journal::load(&config.state_dir)
@@ -73,10 +74,10 @@ struct Named {
 /// The directories that the daemon of a file has used last. They are kept beside that file, the one place that no edit can move.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct LastUsed {
-    /// A copy of the directory that the file is in belongs to another daemon.
+    /// The configuration file's path. A copy of its directory belongs to another daemon.
     file: PathBuf,
     runtime_dir: PathBuf,
-    /// 0.2.0 did not note it.
+    /// Missing in files that 0.2.0 wrote.
     #[serde(default)]
     state_dir: Option<PathBuf>,
 }
@@ -103,7 +104,7 @@ pub(crate) fn note_directories(path: &Path, config: &Config) -> io::Result<()> {
         .map_err(|error| io::Error::other(with_causes(&error)))
 }
 
-/// What was in force before, if `config` would leave behind the directories that tell what is armed or being fenced.
+/// The earlier configuration, if `config` names other directories than those that record the armed resources.
 pub(crate) fn left_behind(config: &Config, path: &Path) -> Option<Config> {
     let places =
         |config: &Config| [&config.state_dir, &config.runtime_dir].map(|dir| dir.canonicalize().ok());

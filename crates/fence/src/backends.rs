@@ -11,8 +11,8 @@ mod secret_file;
 pub mod systemd;
 mod watchdog;
 
-/// [`sitegate_backend::drivers::registry`], completed by the back ends of which it has only the settings. Each call makes new back ends, so a
-/// daemon calls it once.
+/// [`sitegate_backend::drivers::registry`], plus the back ends for which that has only the settings. Each
+/// call creates new back ends, so a daemon calls it once.
 #[must_use]
 pub fn registry() -> Registry {
     sitegate_backend::drivers::registry()

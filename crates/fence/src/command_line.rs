@@ -1,4 +1,4 @@
-//! The fence daemon: command line, logging, and what has to be done before the runtime starts.
+//! The fence daemon's command line, logging, and set-up before the runtime starts.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -31,9 +31,9 @@ invalid arguments; 3 invalid configuration while no ticket is armed.";
 const MOVED: &str = "error: state-dir or runtime-dir has changed, and only the old directories tell what runs here\n\
 hint: move or revoke this site's tickets, then restart sitegate-fenced";
 
-/// Could not start, or could not go on.
+/// The exit code if the daemon could not start, or could not go on.
 const FAILED: u8 = 1;
-/// The configuration is wrong.
+/// The exit code for an invalid configuration.
 const WRONG_CONFIGURATION: u8 = 3;
 
 /// The fence daemon: starts, monitors and stops resources, and fences them when their leases expire
@@ -59,7 +59,7 @@ enum Command {
     Prove(prove::Arguments),
 }
 
-/// Does what the command line says. `version` is for `--version`.
+/// Runs the program. `version` is for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     // The daemon runs these on the way to a fence. They read back exactly what it wrote, and build no parser.
@@ -161,7 +161,7 @@ fn serve(path: &Path) -> ExitCode {
 }
 
 fn serve_logging(config: Config, path: &Path, filter: LogFilter) -> ExitCode {
-    // What reading the configuration has left behind cannot be given back once it is locked.
+    // Frees the memory left over from parsing the configuration, which cannot be returned once it is locked.
     sitegate_sys::trim_heap();
     lock_memory();
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -181,8 +181,8 @@ fn serve_logging(config: Config, path: &Path, filter: LogFilter) -> ExitCode {
     }
 }
 
-/// Keeps this daemon in memory: on a machine that thrashes it has to fence in time. Under a limit, growing past it would fail
-/// instead; root's right to lock memory knows none.
+/// Locks this daemon's memory, so that it fences in time on a machine that thrashes. Not under a limit on
+/// locked memory, because allocations beyond it would fail. Root has no such limit.
 fn lock_memory() {
     let limited = getrlimit(Resource::Memlock).current.is_some();
     let may = capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::IPC_LOCK));

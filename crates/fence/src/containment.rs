@@ -1,8 +1,9 @@
-//! Where programs run so that all they started can be found and killed (docs/fencing.md, "What is killed"): a control group
-//! per run where possible, else a process tree; a mark in the environment in both cases, as a net below.
+//! Runs programs so that all their descendants can be found and killed (docs/fencing.md, "What is killed").
+//! Each run gets a control group where possible, and is tracked as a process tree otherwise. In both cases a
+//! mark in the environment is the fallback.
 //!
-//! Groups and marks are nested: `<state directory>/<resource>/<role>`. A fence kills all of a resource, programs of an earlier
-//! daemon included; a run that overran is killed alone.
+//! Groups and marks are nested: `<state directory>/<resource>/<role>`. A fence kills all processes of a
+//! resource, including those of an earlier daemon. A run that exceeds its limit is killed alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -36,20 +37,22 @@ pub use joined::{JoinError, ensure_killable};
 pub use starter::{Contained, StartError};
 use starter::{Job, Starter};
 
-/// The file that holds what tells this daemon's processes from another's; in the state directory, and in the runtime
-/// directory too, so that what runs is found again even if the state is lost.
+/// The file with the id that distinguishes this daemon's processes from another's. It is in the state
+/// directory, with a copy in the runtime directory, so that running processes are found even if the state is
+/// lost.
 const ID_FILE: &str = "containment-id";
-/// The file in the runtime directory that lists below which groups earlier daemons of this boot have put things.
+/// The file in the runtime directory that lists the parent control groups that earlier daemons of this boot
+/// have used.
 const PARENTS_FILE: &str = "cgroup-parents";
-/// How often to look at what a kill waits for, which is mostly over.
+/// The polling interval while a kill waits for processes to end. Most end at once.
 const KILL_POLL: Duration = Duration::from_millis(1);
-/// Which share of a kill's time a strike may take beyond it.
+/// A strike may exceed a kill's time limit by the limit divided by this number.
 const STRIKE_SHARE: u32 = 8;
 const STARTING: &str = "a program is still being started, and the kernel has not returned";
 const STRIKING: &str = "the kill at the deadline has not returned from the kernel";
-/// The role that joined processes play, beside `start` and the others.
+/// The role of joined processes, beside `start` and the others.
 const JOIN_ROLE: &str = "join";
-/// The role that adopted processes play.
+/// The role of adopted processes.
 const ADOPTED_ROLE: &str = "adopted";
 /// How often an adopted tree is searched for processes that were forked while others were moved. Two searches are usual.
 const ADOPTION_ROUNDS_MAX: usize = 100;
@@ -58,9 +61,9 @@ const ADOPTION_ROUNDS_MAX: usize = 100;
 #[derive(Clone, Debug)]
 pub struct Containment {
     id: String,
-    /// Where new groups are made; `None` without control groups.
+    /// The parent of new control groups; `None` without control groups.
     parent: Option<Cgroup>,
-    /// All places where groups may be, `parent` and those of earlier daemons.
+    /// All parents that may have groups: `parent`, and those of earlier daemons.
     parents: Vec<Cgroup>,
     joined: Joined,
     adopted: Joined,
@@ -72,15 +75,15 @@ pub struct Containment {
     keeper: PathBuf,
 }
 
-/// Why nothing can be contained.
+/// Why containment cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum ContainmentError {
     /// Control groups were asked for but cannot be used.
     #[error("cannot use control groups below {}: {why}; delegate the group to this daemon (Delegate=yes) or set containment = \"tree\"", parent.display())]
     Cgroup {
-        /// Where.
+        /// The parent control group.
         parent: PathBuf,
-        /// Why not.
+        /// The cause.
         why: ProbeError,
     },
     /// Control groups were asked for and there are none.
@@ -95,7 +98,7 @@ pub enum ContainmentError {
 }
 
 impl Containment {
-    /// Finds out what can be used here.
+    /// Detects the kind of containment that this host supports.
     ///
     /// # Errors
     /// [`ContainmentError`].
@@ -133,7 +136,7 @@ impl Containment {
         Ok(Self { id, parent, parents, joined, adopted, sweeper, of_plans, of_others, striker, keeper })
     }
 
-    /// Runs keepers from this program, where this process's own is none.
+    /// Uses this program as the keeper, for a process whose own executable is none.
     #[must_use]
     pub fn with_keeper(self, keeper: impl Into<PathBuf>) -> Self {
         Self { keeper: keeper.into(), ..self }
@@ -145,11 +148,13 @@ impl Containment {
         if self.parent.is_some() { "cgroup" } else { "tree" }
     }
 
-    /// Runs an invocation under a keeper, in the role `role` of its resource, unless `cancel` comes before its turn, or that does not
-    /// come `within` that time; tells whether `cancel` came while it was being started. The keeper passes `stdin` on if the invocation says so. Not to be dropped before it ends.
+    /// Runs an invocation under a keeper, in the role `role` of its resource. It is not started if `cancel`
+    /// comes first, or if its turn does not come `within` that time. Also returns whether `cancel` came
+    /// during the start. The keeper passes `stdin` on if the invocation asks for that. The future must be
+    /// awaited to its end.
     ///
     /// # Errors
-    /// [`StartError`]; what happens to the program, the keeper reports.
+    /// [`StartError`]. The keeper reports the result of the program itself.
     pub async fn run(
         &self,
         mut invocation: Invocation,
@@ -169,8 +174,9 @@ impl Containment {
         starter.run(Job { resource, role, within, keeper, arguments, group, env, stdin }, cancel).await
     }
 
-    /// Has the control groups of resources struck first of all at the deadlines that these leases have now, and at once where one is
-    /// withdrawn. Without control groups there is nothing that could be struck without a search.
+    /// Schedules a strike on each resource's control groups at its lease's deadline, and strikes at once if a
+    /// lease is withdrawn. Does nothing without control groups, since the processes would have to be searched
+    /// for.
     pub fn aim(&self, changes: &Changes) {
         if self.parents.is_empty() {
             return;
@@ -191,11 +197,11 @@ impl Containment {
 
     fn killers(&self, resource: &Name) -> Arc<[Killer]> {
         let groups = self.parents.iter().map(|parent| parent.child(&resource.file_name()));
-        // A path with a zero byte in it is no group's.
+        // A path with a zero byte cannot be a control group's.
         groups.filter_map(|group| group.killer().ok()).collect()
     }
 
-    /// What strikes first.
+    /// The thread that kills control groups at their deadlines.
     #[must_use]
     pub fn striker(&self) -> &Striker {
         &self.striker
@@ -210,10 +216,10 @@ impl Containment {
         path(resource, role).fold(self.id.clone(), |mark, part| mark + "/" + &part)
     }
 
-    /// Kills all that was run for a resource, in one role or in all, and waits until nothing is left.
+    /// Kills all processes of a resource, in one role or in all, and waits until none is left.
     ///
     /// # Errors
-    /// [`NotSwept`] with what is left after `within`.
+    /// [`NotSwept`], with the processes that are left after `within`.
     pub async fn kill(
         &self,
         resource: &Name,
@@ -230,7 +236,8 @@ impl Containment {
         }
         let until = Instant::now() + within;
         let swept = self.sweep(resource, &target, until).await;
-        // It is over by now, unless the kernel hangs in it: that gets a little longer. What has not begun is called off.
+        // The strike has ended by now unless the kernel hangs in it, and then gets a little more time. A
+        // strike that has not begun is cancelled.
         let left = left_until(until).max(within / STRIKE_SHARE);
         let struck = wait_until(left, || self.is_struck(resource)).await;
         let swept =
@@ -251,7 +258,7 @@ impl Containment {
         self.sweeper.kill(Target { mark: self.mark(resource, None), cgroups, processes }, within).await
     }
 
-    /// Kills what is there, and what was just being started then. What begins later finds no lease.
+    /// Kills the resource's processes, and those that were just being started. Later starts find no lease.
     async fn sweep(&self, resource: &Name, target: &Target, until: Instant) -> Result<Swept, NotSwept> {
         let being_started = self.being_started(resource);
         let kill = |within| self.sweeper.kill_before(Some(LEVEL_PREFIX), target.clone(), within);
@@ -265,7 +272,7 @@ impl Containment {
         };
         let started = wait_until(left_until(until), is_over).await;
         let left = left_until(until);
-        // Later, another kill would meet what the plan has begun meanwhile.
+        // Past the limit, a second kill could hit programs that the plan has started meanwhile.
         if started.is_err() || left.is_zero() {
             return Err(NotSwept(STARTING.to_owned()));
         }
@@ -277,29 +284,30 @@ impl Containment {
         [&self.of_plans, &self.of_others].map(|starter| starter.under_way(resource))
     }
 
-    /// Whether no strike can come any more, and hit what the next tenure starts.
+    /// Whether the resource's strike is over, so that it cannot hit processes of the next lease.
     fn is_struck(&self, resource: &Name) -> bool {
         match self.striker.settle(resource) {
             Ok(Some(late_ns @ 1..)) => {
                 tracing::info!(ticket = %resource, late_us = late_ns / 1000, "killed the ticket's processes at its deadline");
                 true
             }
-            // Nothing was, or that was ordered before the deadline.
+            // No strike was made, or it was ordered before the deadline.
             Ok(None | Some(0)) => true,
             Err(Striking) => false,
         }
     }
 
-    /// Registers a process as one that belongs to `resource`: every kill that begins from now on ends it, with what descends from
-    /// it. False if it belonged to it before. Waits for nothing; [`move_in`](Self::move_in) has to follow.
+    /// Registers a process as part of `resource`: every later kill ends it and its descendants. Returns false
+    /// if it was already registered. Does not block, and must be followed by [`move_in`](Self::move_in).
     ///
     /// # Errors
-    /// [`JoinError`]; then it does not belong to it.
+    /// [`JoinError`]. The process is then not registered.
     pub fn register(&self, resource: &Name, process: Process) -> Result<bool, JoinError> {
         self.joined.add(resource, process)
     }
 
-    /// The file name of another resource that a process belongs to, by its mark or its control group: what joins leaves both.
+    /// The file name of another resource that the process belongs to, by its mark or its control group.
+    /// Joining would take it out of both.
     fn of_another(&self, resource: &Name, process: Process) -> Option<String> {
         let mark = match process::environment(process.pid, MARK_VARIABLE) {
             Environment::Has(mark) => String::from_utf8_lossy(&mark).into_owned(),
@@ -316,16 +324,17 @@ impl Containment {
         owners.find(|owner| *owner != resource.file_name()).map(str::to_owned)
     }
 
-    /// It has not joined after all.
+    /// Undoes [`register`](Self::register) after a failed join.
     pub fn unregister(&self, resource: &Name, process: Process) {
         self.joined.forget(resource, &BTreeSet::from([process]));
     }
 
-    /// Lets a process that is [registered](Self::register) join: makes sure that it is no other resource's, writes it down, and moves
-    /// it to where what it starts stays with it. May take as long as its own memory and the runtime directory do.
+    /// Completes the join of a [registered](Self::register) process: checks that it belongs to no other
+    /// resource, records it, and moves it into the resource's control group. Blocks if the process's memory
+    /// or the runtime directory hangs.
     ///
     /// # Errors
-    /// [`JoinError`]; then it is to be [unregistered](Self::unregister).
+    /// [`JoinError`]. The process must then be [unregistered](Self::unregister).
     pub fn move_in(&self, resource: &Name, process: Process) -> Result<(), JoinError> {
         if let Some(other) = self.of_another(resource, process) {
             return Err(JoinError::Elsewhere(other));
@@ -337,8 +346,8 @@ impl Containment {
         moved.map_err(|source| JoinError::Cgroup { group: group.path().to_path_buf(), source })
     }
 
-    /// Takes `root` and all its descendants into `resource`, and returns their number: 0 if `root` has ended. Every kill that begins
-    /// afterwards ends them. May take as long as their memory and the runtime directory do.
+    /// Adds `root` and all its descendants to `resource`, and returns their number: 0 if `root` has ended.
+    /// Every later kill ends them. Blocks if their memory or the runtime directory hangs.
     ///
     /// # Errors
     /// [`JoinError`]; some of them may belong to the resource then.
@@ -359,7 +368,7 @@ impl Containment {
         let failed = |source| JoinError::Cgroup { group: group.path().to_path_buf(), source };
         group.create().map_err(failed)?;
         for _ in 0..ADOPTION_ROUNDS_MAX {
-            // Read after the look, so that a process that was born in the group counts as inside.
+            // Read after the tree, so that a process that was forked in the group counts as inside.
             let inside: BTreeSet<i32> = group.pids().into_iter().collect();
             let is_outside = |process: &&Process| {
                 !inside.contains(&process.pid)
@@ -382,13 +391,13 @@ impl Containment {
         Err(JoinError::Restless)
     }
 
-    /// Those that have joined and may still run.
+    /// The joined processes that may still run.
     #[must_use]
     pub fn joined(&self, resource: &Name) -> BTreeSet<Process> {
         self.joined.of(resource)
     }
 
-    /// What the descendants of such a process should bear in their environment.
+    /// The mark for the environment of a joined process's descendants.
     #[must_use]
     pub fn mark_of_joined(&self, resource: &Name) -> String {
         self.mark(resource, Some(JOIN_ROLE))
@@ -423,7 +432,7 @@ async fn wait_until(within: Duration, is_over: impl Fn() -> bool) -> Result<(), 
     timeout(within, over).await.map_err(|_elapsed| ())
 }
 
-/// Adds `parent` to the places where groups may be, and gives all of them.
+/// Records `parent` as a parent of control groups, and returns all recorded parents.
 fn remember_parent(file: &Path, parent: Option<&Cgroup>) -> Result<Vec<Cgroup>, DurableError> {
     let known = durable::read(file)?.unwrap_or_default();
     let known = String::from_utf8_lossy(&known).into_owned();

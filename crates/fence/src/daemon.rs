@@ -1,8 +1,9 @@
-//! The fence daemon: the pump around the deadman with a disk, a clock, programs, and clients.
+//! The fence daemon: connects the deadman's pump to a disk, a clock, programs and clients.
 //!
-//! One task owns the pump. Whatever comes in (requests, the alarm, the ends of programs and kills, finished writes) is given to it,
-//! and what it wants done is begun before the next turn. Programs run in tasks. Threads of their own start programs, kill
-//! processes, write the journal, publish leases, and read what clients send; none of them is waited for.
+//! One task owns the pump. It passes in all events (requests, the alarm, the ends of programs and kills,
+//! finished writes), and begins the pump's orders before the next turn. Programs run in tasks. Separate
+//! threads start programs, kill processes, write the journal, publish leases and read from clients. The loop
+//! waits for none of them.
 
 use std::mem::ManuallyDrop;
 use std::path::Path;
@@ -75,14 +76,14 @@ use signals::{ServiceCommand, Signals};
 
 use self::core::{Core, Writers};
 
-/// Runs the daemon until it is told to end by SIGTERM or SIGINT, which fences nothing: what is armed stays armed, what runs
-/// stays running, and the next start carries on. On SIGHUP it reads the file `path` again, and `filter` becomes that of the
-/// new file. Needs a tokio runtime with I/O and time.
+/// Runs the daemon until SIGTERM or SIGINT. Neither signal fences: resources stay armed and running, and the
+/// next start carries on. On SIGHUP the daemon reloads the file `path`, and sets `filter` from it. Needs a
+/// tokio runtime with I/O and time.
 ///
 /// # Errors
 /// [`DaemonError`].
 pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), DaemonError> {
-    // Where it has started itself again, as another role of its cluster, it would be listed as `exe`.
+    // After a re-execution for another role in its cluster, the process would be listed as `exe`.
     let _ = rustix::thread::set_name(c"sitegate-fenced");
     let (locks, mut core, mut writers, mut done) = setup::set_up(config, path)?;
     // Held until the process ends, since its threads may be in the middle of a kill.
@@ -120,7 +121,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
         tokio::select! {
             rang = alarm.ring() => {
                 rang.map_err(DaemonError::machine("wait for a timer"))?;
-                // What has ended in time counts, although it may be heard only now.
+                // Work that has ended in time counts, even if its result arrives only now.
                 take_completions(&mut core, &mut done);
                 while let Ok(outcome) = writers.publisher.outcomes.try_recv() {
                     core.published(outcome);
@@ -179,7 +180,7 @@ async fn until(due: Option<Instant>) {
     }
 }
 
-/// How often the service manager hears that the loop turns, if it does not say itself.
+/// The interval of watchdog notifications to the service manager, unless that sets one.
 const WATCHDOG_PERIOD: Duration = Duration::from_secs(10);
 
 fn watchdog_period(manager: &ServiceManager) -> Duration {
@@ -190,11 +191,12 @@ fn watchdog_period(manager: &ServiceManager) -> Duration {
 /// waits for long.
 const TURN_MAX: usize = 256;
 
-/// For how long requests are served before looking at what has ended meanwhile, ns: far below any limit, long enough to share the
-/// work that such a look may lead to.
+/// How long requests are served before completions are checked, in ns. It is far below any time limit, and
+/// long enough to batch the work that follows.
 const LOOK_EVERY_NS: u64 = 10_000_000;
 
-/// A turn of requests. However many there are and whatever they cost, nothing else waits for longer than one of them takes.
+/// Serves one turn of requests. However many are waiting, other events are delayed by at most one request's
+/// time.
 fn serve_clients(
     core: &mut Core,
     writers: &mut Writers,
@@ -222,15 +224,15 @@ fn serve_clients(
     }
 }
 
-/// All ends that have come meanwhile belong to one turn.
+/// Handles all pending completions in one turn.
 fn take_completions(core: &mut Core, done: &mut mpsc::Receiver<Completion>) {
     while let Ok(end) = done.try_recv() {
         core.done(end);
     }
 }
 
-/// Lets clients connect; gives what decides who may. A socket that cannot be made ends the start, but not if something is armed
-/// or being fenced: then fencing that, unheard, is better than not to be there.
+/// Opens the socket, and returns its access control. A failure ends the start, unless a resource is armed or
+/// being fenced: fencing it without clients is better than not running.
 async fn begin_to_listen(core: &Core, to: mpsc::Sender<FromClient>) -> Result<Access, DaemonError> {
     let (access, gate) = Access::new(&core.plans.config);
     let made = listen::start(core.plans.config.socket.clone(), gate, to)?;

@@ -1,5 +1,5 @@
-//! The hooks and plans in force, stored beside the journal. After a power cut, what was started must be fenced by the plan that it was
-//! started under, whatever `fenced.toml` says by then.
+//! The hooks and plans in force, stored beside the journal. After a power cut, a resource must be fenced by
+//! the plan that it was started under, whatever `fenced.toml` contains by then.
 //!
 //! Format 1 is a header line and a JSON object. Earlier releases ignore the file.
 
@@ -18,7 +18,7 @@ const FILE_NAME: &str = "in-force";
 const PREFIX: &str = "sitegate-in-force-";
 const FORMAT: u32 = 1;
 
-/// What is in force in place of parts of the accepted file.
+/// The ways in which the configuration in force differs from the accepted file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Deferred {
     /// The limits in force, if they are not the file's.
@@ -40,7 +40,7 @@ pub(crate) struct Definition {
 }
 
 impl Definition {
-    /// What a daemon has stored in `state_dir`, if one has.
+    /// The definition that is stored in `state_dir`, if there is one.
     pub(crate) fn read(state_dir: &Path) -> Result<Option<Self>, String> {
         let path = state_dir.join(FILE_NAME);
         let Some(bytes) = durable::read(&path).map_err(|error| with_causes(&error))? else { return Ok(None) };
@@ -58,7 +58,7 @@ impl Definition {
             .map_err(|error| with_causes(&error))
     }
 
-    /// Whether it was in force for what was armed in the boots `armed_in`.
+    /// Whether this definition was in force for resources that were armed in the boots `armed_in`.
     pub(crate) fn covers(&self, armed_in: &BTreeSet<String>) -> bool {
         armed_in.is_empty() || !self.boots.is_disjoint(armed_in)
     }

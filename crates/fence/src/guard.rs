@@ -31,7 +31,7 @@ const STAND_IN_VARIABLE: &str = "SITEGATE_STAND_IN";
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// How long a restart may take before a stand-in is started, unless a deadline is nearer.
 const RESTART_WITHIN: Duration = Duration::from_millis(400);
-/// Interval between checks of what is armed, which read every lease.
+/// The interval between checks for armed resources. Each check reads every lease.
 const READ_EVERY: Duration = Duration::from_secs(2);
 /// How long a stand-in may take to end.
 const RELIEVED_WITHIN: Duration = Duration::from_secs(5);

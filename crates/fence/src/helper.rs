@@ -8,7 +8,7 @@ use std::process::Command;
 
 use sitegate_host::process::{self, Environment};
 
-/// The position of an argument follows, from 0.
+/// The prefix of the variables. The argument's position follows, from 0.
 const PREFIX: &str = "SITEGATE_ARGUMENT_";
 
 /// The variables that carry `arguments`.
@@ -18,12 +18,12 @@ pub(crate) fn variables(
     names().zip(arguments)
 }
 
-/// The arguments that this process has got that way.
+/// The arguments that this process has received in its environment.
 pub(crate) fn own_arguments() -> impl Iterator<Item = OsString> {
     names().map_while(std::env::var_os)
 }
 
-/// The arguments that the process `pid` has got that way.
+/// The arguments that the process `pid` has received in its environment.
 pub(crate) fn arguments_of(pid: i32) -> impl Iterator<Item = OsString> {
     names().map_while(move |name| match process::environment(pid, &name) {
         Environment::Has(value) => Some(OsString::from_vec(value)),

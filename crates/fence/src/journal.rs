@@ -25,12 +25,13 @@ pub const FILE_NAME: &str = "journal";
 /// Begins the first line. The format follows, and then the boot of the machine in which the file was begun.
 const HEADER: &str = "sitegate-fenced journal ";
 const FORMAT: u32 = 2;
-/// When the file is longer than this, in bytes, and twice what it was after it was last rewritten, it is rewritten.
+/// The journal is compacted when it is longer than this, in bytes, and twice as long as after its last
+/// compaction.
 const REWRITE_BYTES: u64 = 1024 * 1024;
 /// How many receipts are kept beyond the last one of each resource, for `history`.
 pub const RECEIPTS_KEPT: usize = 200;
 
-/// The open journal. One failed write ends its use: what is on the disk is unknown from then on.
+/// The open journal. After one failed write it cannot be used, because the state on disk is unknown.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
@@ -39,31 +40,32 @@ pub struct Journal {
     rewritten_length: u64,
     records: Table<Name, Record>,
     receipts: VecDeque<Receipt>,
-    /// This boot of the machine.
+    /// The id of the current boot.
     boot: Arc<str>,
     boots: Boots,
 }
 
-/// In which boot of the machine each open token was first written down.
+/// For each open token, the boot in which it was first recorded.
 pub type Boots = Table<Name, (Token, Arc<str>)>;
 
-/// What was found in the state directory.
+/// The content of the journal in the state directory.
 #[derive(Debug)]
 pub struct Loaded {
     /// The newest record of each resource.
     pub records: BTreeMap<Name, Record>,
     /// The last receipts, oldest first.
     pub receipts: VecDeque<Receipt>,
-    /// Whether the machine has restarted since is read off this.
+    /// Shows whether the machine has rebooted since each token was armed.
     pub boots: Boots,
-    /// The boot in which the journal was last begun, if it can be read: since then only that boot has armed anything.
+    /// The boot in which the journal was last rewritten, if its header is readable. Only that boot has armed
+    /// anything since.
     pub begun: Option<String>,
     /// Whether there was no journal at all.
     pub missing: bool,
-    /// Whether an unacknowledged end was cut off.
+    /// Whether an unacknowledged last line was cut off.
     pub torn: bool,
-    /// What is damaged, if anything is. The records are those that could still be read; the damaged file was kept under
-    /// the name given here.
+    /// The damage, if there is any, with the name under which the damaged file was kept. `records` has those
+    /// that could still be read.
     pub corrupt: Option<String>,
 }
 
@@ -73,16 +75,17 @@ pub struct Loaded {
 struct Entry<N = Name, B = String, R = Receipt> {
     resource: N,
     open: Option<Token>,
-    /// The boot in which `open` was first written down.
+    /// The boot in which `open` was first recorded.
     #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
     boot: Option<B>,
     receipt: Option<R>,
 }
 
-/// Reads the journal in `dir`. A damaged one is kept under another name, for people to look at.
+/// Reads the journal in `dir`. A damaged one is kept under another name for inspection.
 ///
 /// # Errors
-/// If it is there but cannot be read, or has a later format, which is `InvalidData`. Such a file must not be replaced.
+/// If the file exists but cannot be read, or has a later format, which is `InvalidData`. Such a file must not
+/// be replaced.
 pub fn load(dir: &Path) -> Result<Loaded, DurableError> {
     let path = dir.join(FILE_NAME);
     let Some(bytes) = durable::read(&path)? else { return Ok(Loaded::empty()) };
@@ -99,8 +102,8 @@ pub fn load(dir: &Path) -> Result<Loaded, DurableError> {
 }
 
 impl Journal {
-    /// Begins a journal in `dir` with what was [`load`]ed (and perhaps amended), replacing the file as a whole. `boot` is the
-    /// present one.
+    /// Replaces the journal in `dir` with the state that was [`load`]ed and perhaps amended. `boot` is the
+    /// current boot.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -120,7 +123,7 @@ impl Journal {
         Ok(Self { path, file, length, rewritten_length: length, records, receipts, boot, boots })
     }
 
-    /// One on a disk that is always full.
+    /// A journal on a disk that is always full.
     #[cfg(test)]
     pub(crate) fn on_full_disk(dir: &Path) -> Self {
         let mut journal = Self::begin(dir, &Loaded::empty(), "this boot").unwrap();
@@ -128,7 +131,7 @@ impl Journal {
         journal
     }
 
-    /// One on a disk that takes nothing until the other end is read from.
+    /// A journal whose writes hang until the returned pipe is read.
     #[cfg(test)]
     pub(crate) fn on_hanging_disk(dir: &Path) -> (Self, io::PipeReader) {
         let mut journal = Self::begin(dir, &Loaded::empty(), "this boot").unwrap();
@@ -184,7 +187,7 @@ impl Journal {
 }
 
 impl Loaded {
-    /// What a journal that is not there tells.
+    /// The state without a journal.
     #[must_use]
     pub fn empty() -> Self {
         Self {
@@ -203,7 +206,7 @@ fn append_to(path: &Path) -> Result<File, DurableError> {
     File::options().append(true).open(path).map_err(DurableError::on("open", path))
 }
 
-/// What the bytes of a journal tell.
+/// Parses the bytes of a journal.
 #[must_use]
 pub fn parse(bytes: &[u8]) -> Loaded {
     let mut loaded = Loaded { missing: false, ..Loaded::empty() };
@@ -224,7 +227,7 @@ pub fn parse(bytes: &[u8]) -> Loaded {
                     if let Some(new) = receipt.as_ref().filter(|new| known != Some(new)) {
                         keep_receipt(&mut loaded.receipts, new);
                     }
-                    // Thousands were armed in the same boot.
+                    // Thousands of entries name the same boot, and share one string.
                     let boot = boot.map(|boot| {
                         last_boot.take_if(|last| **last != boot);
                         Arc::clone(last_boot.get_or_insert_with(|| boot.into()))
@@ -244,17 +247,18 @@ pub fn parse(bytes: &[u8]) -> Loaded {
     loaded
 }
 
-/// The boot in the first line, and what comes after that.
+/// The boot in the header line, and the rest of the file.
 fn parse_header(bytes: &[u8]) -> Option<(String, &[u8])> {
     let rest = bytes.strip_prefix(format!("{HEADER}{FORMAT} ").as_bytes())?;
     let (boot, batches) = rest.split_at(rest.iter().position(|b| *b == b'\n')?);
-    // No checksum covers this line: were its end to rot, the next one would be taken for a part of the boot's name.
+    // No checksum covers the header. If its newline were corrupted, the next line would be taken for part of
+    // the boot's id.
     let boot = str::from_utf8(boot).ok()?;
     let is_plain = boot.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == ' ');
     is_plain.then(|| (boot.to_owned(), &batches[1..]))
 }
 
-/// The first boot of an open token counts: it was armed then.
+/// Records the boot in which a token is first seen open, which is the boot that armed it.
 fn note_boot(boots: &mut Boots, resource: &Name, record: &Record, boot: &Arc<str>) {
     match record.open {
         Some(token) if boots.get(resource).is_some_and(|(known, _)| *known == token) => {}
@@ -315,7 +319,7 @@ impl<'a, R: Iterator<Item = (&'a Name, &'a Record)> + Clone> Serialize for Batch
     }
 }
 
-/// A journal with the same content: first the receipts that are history, then the newest records.
+/// A compacted journal: first the older receipts, then the newest records.
 fn whole(boot: &str, records: &Table<Name, Record>, receipts: &VecDeque<Receipt>, boots: &Boots) -> Vec<u8> {
     let past: Vec<(&Name, Record)> = receipts
         .iter()

@@ -40,18 +40,18 @@ pub use launch::SUBCOMMAND as LAUNCH;
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "keeper";
 
-/// What keepers are called in process lists.
+/// The keepers' name in process lists.
 pub(crate) const PROCESS_NAME: &CStr = c"fenced-keeper";
 /// The control group of the keepers that stay, beside those of the resources. No resource has such a file name.
 const GROUP: &str = "%keepers";
 /// How long the daemon may leave a full pipe unread before output is dropped. A program must not stall because
 /// somebody froze the daemon.
 const UNREAD_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
-/// How long the last output may take to be read once nobody is left to write any.
+/// How long the last output may take to be read after all processes have ended.
 const LAST_OUTPUT: Duration = Duration::from_millis(200);
 
-/// Runs an invocation given by `arguments`. Reports on stdout, one line, how the
-/// program went, and stays until nothing of it is left.
+/// Runs the invocation in `arguments`. Reports the program's fate in one line on stdout, and stays until all
+/// its processes have ended.
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     with_invocation(arguments, |invocation| {
@@ -100,7 +100,8 @@ fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Fate> {
     command.stdin(if invocation.input { Stdio::inherit() } else { Stdio::null() }).stderr(stderr);
     let child = command.spawn().map_err(|e| Fate::not_started("cannot start a process", &e))?;
     if invocation.stay {
-        // It can do its work in the daemon's group too, but systemd would report it as left over at each restart.
+        // The keeper also works in the daemon's group, but systemd would report it as left over at each
+        // restart.
         let _ = stand_aside(invocation, getpid().as_raw_pid());
     }
     Ok((child, output))
@@ -115,7 +116,7 @@ pub(crate) fn stand_aside(invocation: &Invocation, pid: i32) -> io::Result<()> {
     group.create().and_then(|()| group.take_in(pid))
 }
 
-/// Waits for the program, tells how it ended, and sees to what it left behind.
+/// Waits for the program, reports how it ended, and then keeps or kills the processes that it left.
 fn keep(mut child: Child, output: PipeReader, stay: bool) {
     let (copied, all_copied) = mpsc::channel::<()>();
     thread::spawn(move || {
@@ -123,7 +124,7 @@ fn keep(mut child: Child, output: PipeReader, stay: bool) {
         drop(copied);
     });
     if let Some(pid) = pid_of(&child) {
-        // Not reaped yet, so that neither its pid nor its group can be somebody else's when it is killed.
+        // The child is not reaped yet, so its pid and group id cannot be reused before the kill.
         let _ = retry_on_intr(|| waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT));
         if !stay {
             let _ = kill_process_group(pid, Signal::KILL);
@@ -137,14 +138,14 @@ fn keep(mut child: Child, output: PipeReader, stay: bool) {
         kill_children();
     }
     while reap_one() {}
-    // The end of the channel, that is; a timeout says that somebody who is no child holds the pipe.
+    // Waits for the channel to close. A timeout means that a process that is no child holds the pipe.
     let _ = all_copied.recv_timeout(LAST_OUTPUT);
 }
 
 /// Kills the children, then those that it inherits from them, until there are none.
 fn kill_children() {
     let own = getpid().as_raw_nonzero().get();
-    // Mostly there are none, and with thousands of processes on the machine it takes long to find that in the process table.
+    // Usually there are no children, and searching a process table with thousands of entries is slow.
     while has_children() {
         let all = process::all().unwrap_or_default();
         let children: Vec<Pid> =
@@ -153,7 +154,7 @@ fn kill_children() {
             return;
         }
         for child in children {
-            // Our own child, not reaped: the pid is its own.
+            // The child is not reaped, so its pid cannot have been reused.
             let _ = kill_process(child, Signal::KILL);
         }
         if !reap_one() {
@@ -173,7 +174,7 @@ fn reap_one() -> bool {
     retry_on_intr(|| wait(WaitOptions::empty())).is_ok()
 }
 
-/// Copies output to the daemon, as long as there is one and it reads.
+/// Copies the program's output to the daemon, as long as that exists and reads.
 fn copy(mut from: PipeReader) {
     let to = io::stderr();
     if let Ok(flags) = fcntl_getfl(&to) {
@@ -211,7 +212,7 @@ fn report_of(status: ExitStatus) -> Fate {
     }
 }
 
-/// A daemon that has gone away does not want to know.
+/// Reports the program's fate to the daemon. A daemon that has gone is no error.
 fn tell(report: &Fate) {
     let mut stdout = io::stdout().lock();
     let _ = writeln!(stdout, "{report}").and_then(|()| stdout.flush());

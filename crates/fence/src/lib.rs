@@ -1,6 +1,8 @@
-//! The fence daemon `sitegate-fenced`, which makes sure that a resource does not run at this site without its ticket.
+//! The fence daemon `sitegate-fenced`, which makes sure that a resource does not run at this site without its
+//! ticket.
 //!
-//! [`sitegate_deadman`] decides when to fence, [`sitegate_backend::config`] says by which plan, and [`backends`] carry the plan out.
+//! [`sitegate_deadman`] decides when to fence, [`sitegate_backend::config`] defines the plans, and
+//! [`backends`] carry them out.
 //!
 //! | Job | Modules |
 //! |---|---|

@@ -40,22 +40,22 @@ pub use accounts::Accounts;
 pub(crate) use inherited::follow_inherited;
 pub use places::Places;
 
-/// Runs programs, contained.
+/// Runs programs under containment.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    /// Where.
+    /// Tracks and kills the programs' processes.
     pub containment: Containment,
     /// The file with the leases.
     pub leases: PathBuf,
     /// How long killing may take.
     pub kill_within: Duration,
-    /// Where `start` and `stop` run.
+    /// Lets only one `start` and one `stop` of a resource run at a time.
     pub places: Places,
-    /// Whom they run as.
+    /// The accounts that programs run as.
     pub accounts: Accounts,
 }
 
-/// How long the last words of a `start` that failed may take to arrive, while what it left running holds the pipe.
+/// How long to wait for the last output of a failed `start` whose remaining processes hold the pipe.
 const LAST_OUTPUT: Duration = Duration::from_millis(100);
 /// How long a `start` waits for the name service before it takes the account as last known.
 const FRESH_ACCOUNT: Duration = Duration::from_secs(1);
@@ -84,13 +84,14 @@ impl Programs {
         let role = run.role.name();
         let mut _place = None;
         if run.role.of_tenure() {
-            // What an earlier run leaves is killed before this one begins, and not with it.
+            // The processes of an earlier run are killed before this run begins, so that the kill cannot hit
+            // this one.
             _place = tokio::select! {
                 place = self.places.take(&run.resource, &role) => Some(place),
                 _ = &mut cancel => return Err(ProgramError::NotContained(StartError::GivenUp.into())),
             };
-            // A program begins with an empty place: whatever an earlier run left there, its keeper's daemon perhaps gone,
-            // must not run beside this one.
+            // Processes that an earlier run has left in this role, perhaps under an earlier daemon, must not
+            // run beside this program.
             self.kill(&run.resource, &role).await.map_err(ProgramError::EarlierRun)?;
         }
         let began = Instant::now();
@@ -116,7 +117,7 @@ impl Programs {
             .await;
         let (contained, given_up) = started.map_err(|error| ProgramError::NotContained(error.into()))?;
         if given_up {
-            // It has told that once, and would not do so again.
+            // A finished oneshot receiver must not be polled again.
             cancel = oneshot::channel().1;
         }
         let (outcome, left_over) =
@@ -150,7 +151,8 @@ impl Programs {
         self.containment.kill(resource, Some(role), self.kill_within).await.map(drop)
     }
 
-    /// Sees a program to its end; tells how it went, and whether something that has to die may be left of it.
+    /// Waits for a program's end. Returns its result, and whether it may have left processes that must be
+    /// killed.
     async fn watch(
         &self,
         run: &Run,
@@ -176,8 +178,8 @@ impl Programs {
             tokio::spawn(keep_reading(keeper, collector, output));
             return (Ok(Exited { code: 0, tail: String::new() }), false);
         }
-        // A keeper that has nothing to stay for ends by itself, and when it has, nothing is left. One that stays for what a
-        // failed `start` left has at least the last output to deliver.
+        // A keeper without children ends by itself, which proves that nothing is left. One that stays for the
+        // processes of a failed `start` only has to deliver the last output.
         let wait = if run.role.stays() { LAST_OUTPUT } else { self.kill_within / 2 };
         let ended = matches!(ending, Ending::Reported(_)) && {
             let ended = async {
@@ -187,13 +189,13 @@ impl Programs {
             matches!(timeout(wait, ended).await, Ok(Ok(())))
         };
         let tail = collector.finish();
-        // Its report has told all there is to know.
+        // The report is complete, so the keeper's exit status is not needed.
         tokio::spawn(keeper.reap_when_ended());
         (ending.judge(tail), !ended)
     }
 }
 
-/// Reads on as long as something is left of what was started.
+/// Keeps reading the output while any started process is left.
 async fn keep_reading(keeper: Running, collector: Output, mut output: pipe::Receiver) {
     collector.follow(&mut output).await;
     keeper.reap_when_ended().await;

@@ -1,5 +1,5 @@
-//! The thread that publishes leases. A file in the runtime directory is written quickly, but what the loop waits for it must not be
-//! it: fencing goes on while that hangs.
+//! The thread that publishes leases. The runtime directory is usually fast, but fencing must go on if it
+//! hangs.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -12,19 +12,19 @@ use sitegate_host::causes::with_causes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::warn;
 
-/// Publishes leases, one publication after the other, and tells what became of them.
+/// Publishes leases, one publication at a time, and reports each outcome.
 ///
-/// Neither queue has a number of places, since the loop asks for one thing at a time.
+/// The queues need no bound, because the loop makes one request at a time.
 #[derive(Debug)]
 pub struct Publisher {
     jobs: mpsc::Sender<Job>,
-    /// One message for each thing that was asked for.
+    /// One outcome for each request.
     pub outcomes: UnboundedReceiver<Outcome>,
     /// Closed when the thread has ended.
     ended: mpsc::Receiver<()>,
 }
 
-/// How long the last publication may take at the end: as long as this daemon is there, no other can take its place.
+/// How long the last publication may delay the daemon's exit. No other daemon can start meanwhile.
 const FINISH_WITHIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
@@ -33,17 +33,17 @@ enum Job {
     WithdrawAll,
 }
 
-/// What became of it, with an error as a sentence.
+/// The outcome of a request, with any error as a sentence.
 #[derive(Debug)]
 pub enum Outcome {
-    /// The leases are those that were asked for, or what they were before.
+    /// The outcome of a publication. After an error the file is unchanged.
     Published(Result<(), String>),
-    /// There are none any more, or they are what they were before.
+    /// The outcome of withdrawing all leases. After an error the file is unchanged.
     Withdrawn(Result<(), String>),
 }
 
 impl Publisher {
-    /// Starts the thread. The first changes have to speak of all leases.
+    /// Starts the thread. The first changes must include all leases.
     ///
     /// # Errors
     /// If no thread can be started.
@@ -59,7 +59,7 @@ impl Publisher {
         Ok(Self { jobs, outcomes, ended })
     }
 
-    /// Publishes the leases with these changes. Changes that could not be published are not forgotten.
+    /// Publishes the leases with these changes. Changes that fail are included in the next publication.
     pub fn publish(&self, changes: Changes) {
         self.ask(Job::Publish(changes));
     }
@@ -69,7 +69,7 @@ impl Publisher {
         self.ask(Job::WithdrawAll);
     }
 
-    /// Finishes what was asked for, unless that hangs.
+    /// Finishes the pending request, unless it hangs.
     pub fn finish(self) {
         drop(self.jobs);
         if self.ended.recv_timeout(FINISH_WITHIN) == Err(RecvTimeoutError::Timeout) {
@@ -78,7 +78,7 @@ impl Publisher {
     }
 
     fn ask(&self, job: Job) {
-        // The thread ends only when this end is dropped, or by a panic, which the closed outcomes tell.
+        // This fails only after a panic of the thread, which the closed `outcomes` channel reveals.
         let _ = self.jobs.send(job);
     }
 }
@@ -129,7 +129,7 @@ mod tests {
         assert!(leases::read(&path, "boot").unwrap().is_empty());
     }
 
-    /// That one resource is armed.
+    /// The changes that arm one resource.
     fn armed() -> Changes {
         let (now, db) = (leases::now(), Name::new("db").unwrap());
         let deadline = Deadline { boot: Boot(u64::MAX), raw: Raw(u64::MAX) };

@@ -10,7 +10,8 @@ use sitegate_backend::RebootMethod;
 use sitegate_backend::drivers::reboot::{SYSRQ_TRIGGER, is_host, may_reboot};
 use tokio::sync::oneshot;
 
-/// The thread that restarts the machine. It is there from the start on: where it is needed, there may be no room for another.
+/// The thread that reboots the machine. It is started in advance, because the host may be unable to create a
+/// thread when a reboot is needed.
 #[derive(Clone, Debug)]
 pub struct Restarter {
     attempts: SyncSender<Attempt>,
@@ -23,18 +24,19 @@ struct Attempt {
 }
 
 impl Restarter {
-    /// Starts the thread. `restart` is [`restart_machine`], but in tests.
+    /// Starts the thread. `restart` is [`restart_machine`], except in tests.
     ///
     /// # Errors
     /// If no thread can be started.
     pub fn start(restart: impl Fn(RebootMethod) -> String + Send + 'static) -> io::Result<Self> {
-        // One is under way and one waits; where the kernel hangs in the first, more of them would change nothing.
+        // One attempt runs and one waits. If the kernel hangs in the first, more would change nothing.
         let (attempts, queue) = sync_channel(1);
         thread::Builder::new().name("restarter".to_owned()).spawn(move || serve(&queue, restart))?;
         Ok(Self { attempts })
     }
 
-    /// Restarts the machine. Returns only if that failed, with why. Dropped before its turn, it is not tried any more.
+    /// Reboots the machine. Returns only on failure, with the cause. If the future is dropped before its
+    /// turn, the reboot is not attempted.
     pub async fn restart(&self, method: RebootMethod) -> String {
         let (failed, why) = oneshot::channel();
         let gone = || "the thread that restarts the machine has ended".to_owned();
@@ -114,7 +116,7 @@ mod tests {
         let_go.send(()).unwrap();
         assert_eq!(first.await.unwrap(), "it failed");
         let_go.send(()).unwrap();
-        // There is room again as soon as the thread has looked at the one that was given up.
+        // The queue has room again once the thread has discarded the cancelled attempt.
         let until = Instant::now() + Duration::from_secs(30);
         while attempt().await.unwrap() != "it failed" {
             assert!(Instant::now() < until, "there is still no room");

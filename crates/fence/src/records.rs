@@ -1,4 +1,4 @@
-//! Which records are on their way to the disk.
+//! Tracks the records that are on their way to the disk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use tracing::error;
 
 #[derive(Debug)]
 pub(crate) struct Records {
-    /// The last record of each resource that was handed to the store, by its place in the order of all.
+    /// For each resource, the sequence number of its last record that was handed to the store.
     handed_over: BTreeMap<Name, u64>,
-    /// Up to which place records have an outcome; the last one if none will be written any more.
+    /// The sequence number up to which records have an outcome; the maximum once no more will be written.
     settled: watch::Sender<u64>,
 }
 
@@ -35,12 +35,13 @@ impl Records {
         });
     }
 
-    /// None will be written any more.
+    /// Records that the store has failed, and will write nothing more.
     pub(crate) fn failed(&self) {
         self.settled.send_replace(u64::MAX);
     }
 
-    /// Waits until what was handed over of `resource` has an outcome, with a bound: the disk may be what has failed.
+    /// Waits until the records of `resource` have an outcome. The wait is limited, because the disk may be
+    /// what has failed.
     pub(crate) fn recorded(
         &self,
         resource: &Name,
@@ -49,7 +50,7 @@ impl Records {
         let newest = self.handed_over.get(resource).copied().unwrap_or_default();
         let mut settled = self.settled.subscribe();
         async move {
-            // The other end goes only when the daemon ends.
+            // The sender is dropped only when the daemon ends.
             if timeout(within, settled.wait_for(|settled| *settled >= newest)).await.is_err() {
                 error!(
                     "the disk hangs: the fence may not be recorded, so it may reboot the machine a second time"

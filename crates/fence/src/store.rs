@@ -14,13 +14,13 @@ use tracing::warn;
 use crate::definition::Definition;
 use crate::journal::Journal;
 
-/// Takes saves in order and tells what became of them.
+/// Writes saves in order, and reports their outcomes.
 ///
-/// Neither queue has a number of places, since both are bounded by what is put in, however long the disk hangs: no resource
-/// has more than three records on their way (an arming; the order to fence a larger token that overtakes it; the receipt),
-/// because the next step of its fence or tenure waits for the last of them. That is a test of the deadman's
-/// (`at_most_three_records_of_a_resource_wait_for_the_disk`). A batch holds at least one record, and has one outcome. Places
-/// that could run out would have to be answered by losing a record, or by waiting for the disk.
+/// The queues have no fixed bound, because a full one would force the loop to lose a record or to wait for
+/// the disk. They stay small however long the disk hangs: each step of a lease or fence waits for its record,
+/// so a resource has at most three pending (an arming, an order to fence a larger token, and the receipt).
+/// The deadman's test `at_most_three_records_of_a_resource_wait_for_the_disk` checks that. A batch has at
+/// least one record, and one outcome.
 #[derive(Debug)]
 pub struct Store {
     saves: mpsc::Sender<Vec<Save>>,
@@ -34,18 +34,18 @@ pub struct Store {
 
 type Unwritten = Arc<Mutex<Option<Definition>>>;
 
-/// How long the last records may take at the end. As long as this daemon is there, no other can take its place, and nothing is
+/// How long the last records may delay the daemon's exit. Meanwhile no other daemon can start, and nothing is
 /// fenced.
 const FINISH_WITHIN: Duration = Duration::from_millis(500);
 
-/// What became of a batch.
+/// The outcome of a batch.
 #[derive(Debug)]
 pub enum Outcome {
-    /// It is durable.
+    /// The batch is durable.
     Saved(Vec<Saved>),
-    /// It is not, and nothing will be from now on.
+    /// The write failed, and all later ones will fail too.
     Failed {
-        /// Why, with the file's name.
+        /// The cause, with the file's name.
         why: String,
         /// The batch.
         unsaved: Vec<Unsaved>,
@@ -53,7 +53,7 @@ pub enum Outcome {
 }
 
 impl Store {
-    /// Starts the thread, with the journal or with why there is none that can be written.
+    /// Starts the thread. `journal` is the open journal, or why it cannot be written.
     ///
     /// # Errors
     /// If no thread can be started.
@@ -71,7 +71,7 @@ impl Store {
         Ok(Self { saves, definition, outcomes, ended })
     }
 
-    /// Has `definition` stored before any arming that is handed over later.
+    /// Stores `definition` before any arming that is handed over later.
     pub(crate) fn define(&self, definition: Definition) {
         if self.definition.lock().unwrap_or_else(PoisonError::into_inner).replace(definition).is_none() {
             // An empty batch wakes the thread.
@@ -79,15 +79,16 @@ impl Store {
         }
     }
 
-    /// Hands over what is to be written.
+    /// Queues `saves` for writing.
     pub fn write(&self, saves: Vec<Save>) {
         if !saves.is_empty() {
-            // The thread ends only when this end is dropped, or by a panic, which the closed outcomes tell.
+            // This fails only after a panic of the thread, which the closed `outcomes` channel reveals.
             let _ = self.saves.send(saves);
         }
     }
 
-    /// Writes what is still to be written, unless the disk hangs: then that is lost, as in a crash, and was told to nobody.
+    /// Writes the pending records. If the disk hangs they are lost, as in a crash, but none of them was
+    /// acknowledged.
     pub fn finish(self) {
         drop(self.saves);
         if self.ended.recv_timeout(FINISH_WITHIN) == Err(RecvTimeoutError::Timeout) {
@@ -104,7 +105,7 @@ fn serve(
 ) {
     let mut definition = None;
     while let Ok(mut saves) = queue.recv() {
-        // All that has come meanwhile costs one sync.
+        // All saves that have arrived meanwhile share one sync.
         saves.extend(queue.try_iter().flatten());
         definition = unwritten.lock().unwrap_or_else(PoisonError::into_inner).take().or(definition);
         let defined =
@@ -127,7 +128,7 @@ fn serve(
         let outcome = match written {
             Ok(saved) => Outcome::Saved(saved),
             Err((why, unsaved)) => {
-                // After a failed sync nobody knows what is on the disk; trying again could only pretend.
+                // After a failed sync the state on disk is unknown, and a retry could report a false success.
                 journal = Err(why.clone());
                 Outcome::Failed { why, unsaved }
             }
@@ -146,7 +147,7 @@ mod tests {
     use super::*;
     use crate::journal::{Loaded, load};
 
-    /// That a token is to be fenced.
+    /// The save of an order to fence a token.
     fn save(open: Token) -> Vec<Save> {
         let (now, db) = (Now { boot: Boot(0), raw: Raw(0) }, Name::new("db").unwrap());
         let schedules = [(db.clone(), Schedule { kill_within_ns: 1, level_within_ns: vec![] })].into();

@@ -1,13 +1,14 @@
-//! The first strike: at its deadline, or as soon as it is to be fenced, a thread that does nothing else kills what is in the control
-//! groups of a resource.
+//! The first strike: a dedicated thread kills a resource's control groups at its deadline, or as soon as a
+//! fence is ordered.
 //!
-//! It decides nothing, and nothing rests on it. The deadman fences, and kills until it is proven that nothing is left; but the loop
-//! that carries that out allocates memory, writes the leases and answers clients. Between a deadline and the strike there is none
-//! of that: a thread that sleeps, a lock under which numbers are compared and set, and three system calls. It strikes even while
-//! the loop hangs.
+//! The strike makes no decisions, and no proof depends on it. The deadman still fences, and kills until
+//! nothing is left, but its loop allocates memory, writes the leases and answers clients. Between a deadline
+//! and the strike there are only a wake-up, a short lock and three system calls. So the strike comes even
+//! while the loop hangs.
 //!
-//! A deadline that is being changed is held meanwhile: what was extended in time is not struck, however close it was. A strike is
-//! called off when all is dead before it has begun, and waited for when it has: none hits the next tenure.
+//! A deadline is held while it is being changed, so a lease that was extended in time is never struck. A
+//! strike that has not begun is cancelled once all processes are dead, and one that has begun is waited for.
+//! So no strike hits the next lease.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
@@ -24,7 +25,7 @@ mod aims;
 pub use aims::Striking;
 use aims::{AT_ONCE, Aims, Table};
 
-/// What to strike at which deadline. The thread ends with it.
+/// The schedule of strikes. Dropping it ends the thread.
 #[derive(Debug)]
 pub struct Striker {
     shared: Arc<Shared>,
@@ -41,7 +42,7 @@ impl Striker {
     /// Starts the thread.
     ///
     /// # Errors
-    /// If there can be none, or no timer for it.
+    /// If the thread or its timer cannot be created.
     pub fn start() -> io::Result<Self> {
         let shared = Arc::new(Shared::new()?);
         let strikes = Arc::clone(&shared);
@@ -49,8 +50,8 @@ impl Striker {
         Ok(Self { shared })
     }
 
-    /// Strikes with `killers` at the deadline, in place of what was said before of this resource; if that is in a cohort which is
-    /// aimed at, whenever its deadline is.
+    /// Schedules a strike with `killers` at the deadline, replacing any earlier one for this resource. If the
+    /// resource is in a scheduled cohort, the cohort's deadline counts.
     pub fn aim(
         &self,
         resource: &Name,
@@ -61,7 +62,7 @@ impl Striker {
         self.shared.aim(resource, deadline, cohort, killers);
     }
 
-    /// Sets the deadline at which all of a cohort are struck; none once nobody is in it any more.
+    /// Sets the deadline at which all resources of a cohort are struck; `None` once the cohort is empty.
     pub fn aim_cohort(&self, id: CohortId, deadline: Option<Deadline>) {
         match deadline {
             Some(deadline) => self.shared.aim_cohort(id, deadline),
@@ -69,29 +70,31 @@ impl Striker {
         }
     }
 
-    /// Does not strike until [`aim`](Self::aim) or [`release`](Self::release), since the deadline is about to be changed. A thread that looks at
-    /// the clock after this, and finds that the deadline has not passed, may change it.
+    /// Suspends the resource's strike until [`aim`](Self::aim) or [`release`](Self::release), because its
+    /// deadline is about to change. The caller may change the deadline if it reads the clock after this call,
+    /// and the deadline has not passed.
     pub fn hold(&self, resource: &Name) {
         self.shared.aims.hold(resource);
     }
 
-    /// The same for all of a cohort.
+    /// Like [`hold`](Self::hold), for all resources of a cohort.
     pub fn hold_cohort(&self, id: CohortId) {
         self.shared.aims.hold_cohort(id);
     }
 
-    /// Whatever is still held strikes at the deadline that it had.
+    /// Resumes all suspended strikes with their previous deadlines.
     pub fn release(&self) {
         self.shared.release();
     }
 
-    /// Strikes now, unless it has already.
+    /// Strikes the resource now, unless that has happened already.
     pub fn strike(&self, resource: &Name) {
         self.shared.strike(resource);
     }
 
-    /// Calls off a strike that has not begun, and forgets one that is over. If there was one, tells how long after the deadline it
-    /// began, ns. An aim at a deadline ahead stays: it is another tenure's.
+    /// Cancels a strike that has not begun, and forgets a finished one. If there was a strike, returns how
+    /// long after the deadline it began, in ns. A strike for a future deadline stays scheduled, because it
+    /// belongs to another lease.
     ///
     /// # Errors
     /// [`Striking`].
@@ -105,7 +108,7 @@ impl Drop for Striker {
         // The thread sets its alarm under the same lock.
         let _table = self.shared.aims.table();
         self.shared.ended.store(true, Ordering::Relaxed);
-        // An alarm that cannot be set leaves a thread asleep, no more.
+        // If the alarm cannot be set, the thread merely stays asleep.
         let _ = self.shared.alarm.set(Some((AT_ONCE.boot.0, AT_ONCE.raw.0)));
     }
 }
@@ -116,7 +119,7 @@ impl Shared {
     }
 
     fn serve(&self) {
-        // Most of the way, once, so that its pages are there, and locked, when it counts.
+        // A dry run loads and locks the pages of this code before a real strike needs them.
         let _ = Killer::of_nothing().kill();
         self.strike_all();
         loop {
@@ -132,7 +135,7 @@ impl Shared {
         }
     }
 
-    /// Strikes whatever is due, and sets the alarm for the next.
+    /// Strikes all resources that are due, and sets the alarm for the next.
     fn strike_all(&self) {
         let mut from = 0;
         loop {
@@ -140,10 +143,10 @@ impl Shared {
             let due = self.aims.table().take_due(from, leases::now());
             let Some((slot, killers)) = due else { break };
             for killer in &*killers {
-                // The loop kills as well, and tells what hinders it.
+                // The loop kills too, and reports any failure.
                 let _ = killer.kill();
             }
-            // While it counts as being struck this is not the last of them, and nothing is given back here.
+            // While the slot is being struck it holds another reference, so this frees no memory.
             drop(killers);
             self.aims.table().over(slot);
             from = slot + 1;
@@ -151,7 +154,8 @@ impl Shared {
         self.sleep_until_next();
     }
 
-    /// Sets the alarm again, whether or not it has rung: what was made due meanwhile may stand before what was just struck.
+    /// Sets the alarm again, whether or not it has rung: an earlier slot may have become due during the last
+    /// strike.
     fn sleep_until_next(&self) {
         let mut table = self.aims.table();
         table.look_ahead();

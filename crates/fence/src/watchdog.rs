@@ -24,7 +24,7 @@ use device::{WatchdogError, describe};
 use held::Held;
 use record::Record;
 
-/// How often it is petted within its time-out, so that one turn of the daemon may be late.
+/// How often the device is petted within its timeout, so that one turn of the daemon may be late.
 const PETS_PER_TIMEOUT: u32 = 4;
 /// How soon a change is acted on. Each review visits all resources, so changes within this time share one.
 const REVIEW_WITHIN: Duration = Duration::from_millis(50);
@@ -123,7 +123,7 @@ impl WatchdogControl {
     /// Starts the device, before anything is armed.
     ///
     /// # Errors
-    /// Why it cannot be relied on: then nothing may be armed.
+    /// Why the device cannot be relied on. Nothing may be armed then.
     pub fn ensure_running(&mut self) -> Result<(), Arc<WatchdogError>> {
         if self.abandoned {
             // The device is running, and opening it would postpone the reset.
@@ -145,14 +145,15 @@ impl WatchdogControl {
         self.armed = self.armed.min(cutoff);
     }
 
-    /// Leaves it to the watchdog to fence a resource: from now on it is not petted until that has happened in another way.
+    /// Fences a resource through the watchdog: petting stops until the resource has been fenced in another
+    /// way.
     pub fn trip(&mut self, resource: Name) {
         let cutoff = self.fences.entry(resource).or_insert(self.armed);
         *cutoff = boot_ns().min(*cutoff);
         self.guard();
     }
 
-    /// A resource is fenced.
+    /// Records that a resource is fenced, so it no longer limits the petting.
     pub fn spare(&mut self, resource: &Name) {
         self.fences.remove(resource);
     }
@@ -177,7 +178,8 @@ impl WatchdogControl {
         self.due = period.map(|period| Instant::now() + left.min(period / PETS_PER_TIMEOUT));
     }
 
-    /// The daemon ends. What is armed stays so, and the watchdog with it: somebody has to be back in time.
+    /// Prepares for the daemon's exit. If resources stay armed, the watchdog keeps running, and the next
+    /// daemon must start in time.
     pub fn leave(&mut self, needed: bool) {
         if !needed {
             self.stop();

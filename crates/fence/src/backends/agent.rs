@@ -1,9 +1,11 @@
 //! Fence agents of ClusterLabs (docs/fencing.md, "Fence agents").
 //!
-//! An agent is a program that reads options as `key=value` lines on stdin, one of them the `action`, and answers by its exit
-//! code: [FenceAgentAPI.md](https://github.com/ClusterLabs/fence-agents/blob/main/doc/FenceAgentAPI.md). [`off`] is the level:
-//! `off` of all plugs at once, believed only when `status` says so. [`trial`] asks the agent without fencing anything; `check.rs`
-//! compares a configuration with what agents say of themselves.
+//! An agent is a program that reads options as `key=value` lines on stdin, one of them the `action`, and
+//! answers with its exit code:
+//! [FenceAgentAPI.md](https://github.com/ClusterLabs/fence-agents/blob/main/doc/FenceAgentAPI.md). [`off`] is
+//! the fence level: it switches all plugs off at once, and succeeds only when `status` confirms that.
+//! [`trial`] tests the agent without fencing. `check.rs` validates a configuration against the agents'
+//! metadata.
 
 use std::sync::Arc;
 

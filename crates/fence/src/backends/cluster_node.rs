@@ -19,7 +19,7 @@ use crate::helper;
 pub const SUBCOMMAND: &str = "cluster-node";
 /// The hooks that 0.2.0 wrote into fenced.toml use the same file.
 const MARKER: &str = "/run/sitegate-node-ticket";
-/// It has an entry for each lockspace that this node has joined.
+/// This directory has an entry for each DLM lockspace that this node has joined.
 const LOCKSPACES: &str = "/sys/kernel/dlm";
 
 pub(super) struct ClusterNodeBackend;
@@ -84,7 +84,7 @@ fn stop(unit: &str) -> io::Result<String> {
     systemctl(&["stop", mode, "--", unit])?;
     let left = has_left(unit)?;
     if is_pacemaker {
-        // `status` counts what the unit has started, and would have the host reset for it.
+        // `status` counts Corosync as part of the service, so the host would be reset if it kept running.
         systemctl(&["stop", "corosync.service"])?;
     }
     match fs::remove_file(MARKER) {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 pub mod file;
 
-/// How often a condition is tested that can change without any report.
+/// The polling interval for conditions that can change without a report.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 const NO_NODE: &str = "no node is in contact with the seat";
 pub(crate) const LOST: &str = "the roll of enrolled nodes is missing or older than it was; once every node is either in contact or \
@@ -134,7 +134,7 @@ fn not_running(roll: &Roll, now: Now, ticket: &Name, token: Token, at_least: usi
     (started < at_least).then(|| format!("it runs on {started} nodes, and needs {at_least}"))
 }
 
-/// What is wrong if enrolled nodes are silent.
+/// The problem's text if any enrolled node is silent.
 pub(crate) fn silence(roll: &Roll, now: Now) -> Option<String> {
     let silent = roll.silent(now);
     (!silent.is_empty())

@@ -10,24 +10,24 @@ use rustix::process::geteuid;
 
 /// The largest file, in bytes: some dozens of options, one of them a key or a certificate perhaps.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
-/// Those of the mode's bits that let others than the owner at a file.
+/// The mode bits that give access to users other than the owner.
 const OTHERS: u32 = 0o077;
 
-/// Why a file with secrets is not used. Never quotes what is in it.
+/// Why a file with secrets is not used. The error never quotes the file.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecretFileError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("cannot read {}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// It is none.
+    /// The path is not a regular file.
     #[error("{} is not a regular file", .0.display())]
     NoFile(PathBuf),
-    /// Somebody else may read or write it.
+    /// Other users may read or write the file.
     #[error("{} is accessible to other users (mode {mode:04o}): run chmod 600 on it, and change the secrets in it", path.display())]
     Open {
         /// The file.
@@ -35,17 +35,17 @@ pub(super) enum SecretFileError {
         /// Its mode.
         mode: u32,
     },
-    /// It belongs to somebody else.
+    /// Another user owns the file.
     #[error("{} belongs to user {uid}: it must belong to root or to the user that sitegate-fenced runs as, {own}", path.display())]
     Owner {
         /// The file.
         path: PathBuf,
-        /// Whose it is.
+        /// The file's owner.
         uid: u32,
-        /// Who this is.
+        /// The daemon's user.
         own: u32,
     },
-    /// It is too large.
+    /// The file is too large.
     #[error("{} is larger than {FILE_BYTES_MAX} bytes: check that this is the right file", .0.display())]
     TooLarge(PathBuf),
 }
@@ -53,11 +53,11 @@ pub(super) enum SecretFileError {
 /// Reads a file that only root or the daemon's user can read. May hang where the file system does.
 pub(super) fn read(path: &Path) -> Result<String, SecretFileError> {
     let cannot = |source: io::Error| SecretFileError::Read { path: path.to_owned(), source };
-    // A named pipe is not waited for.
+    // `NONBLOCK` keeps the open from hanging on a named pipe.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let file = File::from(openat(CWD, path, flags, Mode::empty()).map_err(|e| cannot(e.into()))?);
     let metadata = file.metadata().map_err(cannot)?;
-    // What was opened is looked at, not what now bears the name.
+    // The check is on the opened file, since the path may name another by now.
     if !metadata.is_file() {
         return Err(SecretFileError::NoFile(path.to_owned()));
     }

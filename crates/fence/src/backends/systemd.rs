@@ -1,10 +1,11 @@
-//! Units of systemd that run only with a ticket (docs/fencing.md, "systemd units").
+//! The back end for systemd units that run only with a ticket (docs/fencing.md, "systemd units").
 //!
-//! Everything that speaks to systemd does so in a process of its own, `sitegate-fenced systemd …`, run and killed as any other
-//! program of a resource: no bus that hangs, and no library that speaks to it, comes near the loop that fences. `members.rs` says
-//! which units belong, `manager.rs` is the way to systemd, `stop.rs`, `start.rs` and `inspect.rs` are what is done with both.
-//! `teardown.rs`, `ledger.rs` and `defects.rs` decide whether units that are down are proven stopped, and `skipped.rs` runs the stop
-//! commands that systemd has left out.
+//! All calls to systemd run in a helper process, `sitegate-fenced systemd …`, which is started and killed
+//! like any hook. So neither a hanging bus nor the D-Bus library can affect the loop that fences.
+//!
+//! `members.rs` finds the units that belong to a ticket, and `manager.rs` is the D-Bus client. `stop.rs`,
+//! `start.rs` and `inspect.rs` are the operations. `teardown.rs`, `ledger.rs` and `defects.rs` decide whether
+//! units that are down are proven stopped, and `skipped.rs` runs the stop commands that systemd has skipped.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -98,7 +99,7 @@ impl Backend for SystemdBackend {
     }
 }
 
-/// Has a process of its own talk to systemd; that process calls [`run`].
+/// Runs the helper process that talks to systemd. That process calls [`run`].
 fn succeed(
     verb: Verb,
     settings: &Systemd,
@@ -111,7 +112,8 @@ fn succeed(
     attempt.succeed(call.command(), call.shown())
 }
 
-/// Does what the arguments (those after the subcommand) say, and prints one line: what was done, or why it was not.
+/// Carries out the [`Call`] in the arguments after the subcommand. Prints the result or the cause of the
+/// failure in one line.
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(call) = Call::from_arguments(arguments) else {

@@ -22,7 +22,7 @@ impl Backend for WatchdogBackend {
         machine.trip_watchdog(attempt.resource);
         let cancel = attempt.cancel;
         Box::pin(async move {
-            // The end of the level's time, unless the machine's comes first.
+            // Waits until the level times out, unless the watchdog resets the machine first.
             let _ = cancel.await;
             Err(BackendError::other("the watchdog has not reset the machine"))
         })
@@ -55,7 +55,7 @@ fn test(config: &WatchdogConfig, armed: bool) -> Found {
     }
 }
 
-/// What is wrong with the device, as far as that shows without starting it.
+/// The device's faults that can be found without starting it.
 fn findings(config: &WatchdogConfig, file: &Path) -> Findings {
     let finding = |cause: String| Diagnostic::of_file(file, format!("[watchdog]: {cause}"));
     let found = match describe(&config.device) {

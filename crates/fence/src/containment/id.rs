@@ -1,4 +1,4 @@
-//! What tells the processes of this daemon from another's.
+//! The id that distinguishes this daemon's processes from another daemon's.
 
 use std::fs;
 use std::path::Path;
@@ -6,9 +6,10 @@ use std::path::Path;
 use sitegate_host::causes::with_causes;
 use sitegate_host::durable::{self, DurableError};
 
-/// The id of this state directory, made up once.
+/// The id of this state directory. It is generated on first use.
 pub(super) fn own_id(durable_file: &Path, runtime_file: &Path) -> Result<String, DurableError> {
-    // This boot's id wins: what runs now bears it. Then it does not matter what is kept, nor whether it can be.
+    // This boot's id wins, because running processes carry it. The durable copy then does not matter, nor
+    // whether it can be written.
     if let Some(id) = read_id(runtime_file)? {
         if !matches!(read_id(durable_file), Ok(Some(kept)) if kept == id)
             && let Err(error) = durable::write(durable_file, id.as_bytes())
@@ -18,7 +19,8 @@ pub(super) fn own_id(durable_file: &Path, runtime_file: &Path) -> Result<String,
         return Ok(id);
     }
     let id = match read_id(durable_file)? {
-        // Not written again: a full disk after a reboot is no reason not to fence what was armed before it.
+        // Not rewritten: a full disk after a reboot must not prevent the fence of resources that were armed
+        // before it.
         Some(id) => id,
         None => {
             let id = new_id()?;
@@ -30,7 +32,8 @@ pub(super) fn own_id(durable_file: &Path, runtime_file: &Path) -> Result<String,
     Ok(id)
 }
 
-/// Writes what helps later daemons of this boot to find what runs. Without room for it there is still all the more to fence now.
+/// Writes a file that helps later daemons of this boot to find running processes. A failure must not keep
+/// this daemon from fencing.
 pub(super) fn publish(file: &Path, bytes: &[u8]) {
     if let Err(error) = durable::replace(file, bytes) {
         tracing::warn!(
@@ -70,11 +73,11 @@ mod tests {
             assert_eq!(own_id(&kept, &published).unwrap(), id);
             assert_eq!(read_id(lost).unwrap(), Some(id.clone()));
         }
-        // After a reboot, on a disk that takes nothing.
+        // After a reboot, with a disk that cannot be written.
         fs::remove_file(&published).unwrap();
         fs::create_dir(dir.path().join("state.new")).unwrap();
         assert_eq!(own_id(&kept, &published).unwrap(), id);
-        // And with a runtime directory that takes nothing either.
+        // The same with a runtime directory that cannot be written either.
         fs::remove_file(&published).unwrap();
         fs::create_dir(dir.path().join("run.new")).unwrap();
         assert_eq!(own_id(&kept, &published).unwrap(), id);

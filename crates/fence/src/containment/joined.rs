@@ -1,7 +1,8 @@
-//! Processes that were not started here and have joined a resource (docs/clients.md, "Joining"): a fence kills them like all else.
+//! Processes that were started elsewhere and have joined a resource (docs/clients.md, "Joining"). A fence
+//! kills them like all others.
 //!
-//! Which they are is remembered in memory and in the runtime directory, also where control groups hold them: nothing that was
-//! registered once is missed, wherever it had got to when a fence or a restart of the daemon came.
+//! They are recorded in memory and in the runtime directory, even if they are in a control group. So a fence
+//! or a restart of the daemon misses no registered process, however far its join had got.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,24 +18,26 @@ use sitegate_host::format;
 use sitegate_host::process::{self, Process};
 use tracing::{error, warn};
 
-/// The file in the runtime directory: a line `resource pid started` for each; the first line bears the boot id.
+/// The file in the runtime directory. Its first line is the boot id, and each further line is
+/// `resource pid started`.
 const FILE_NAME: &str = "joined";
-/// The same for the processes that `start` has adopted. They have a file of their own, because `stop` sends them no SIGTERM.
+/// The file for the processes that `start` has adopted. They are kept apart, because `stop` sends them no
+/// SIGTERM.
 const ADOPTED_FILE_NAME: &str = "adopted";
 const HEADER: &str = "sitegate-joined-1";
-/// How many processes may have joined one resource: each is looked at, and there is a program in each.
+/// How many processes may join one resource. Every kill has to check each of them.
 const JOINED_MAX: usize = 1024;
 
 /// Why a process cannot join.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Too many have.
+    /// Too many processes have joined.
     #[error("the limit of {JOINED_MAX} joined processes is reached")]
     Full,
-    /// It belongs to another resource, whose fence must not miss it.
+    /// The process belongs to another resource, whose fence must not miss it.
     #[error("it already belongs to {0}")]
     Elsewhere(String),
-    /// The daemon could not kill it.
+    /// The daemon would not be allowed to kill the process.
     #[error("sitegate-fenced may not kill it without running as root")]
     Unkillable,
     /// The daemon would kill itself.
@@ -43,18 +46,18 @@ pub enum JoinError {
     /// Its descendants cannot be listed.
     #[error("cannot read /proc")]
     Unlisted(#[source] io::Error),
-    /// Each look at its descendants has found more outside the control group.
+    /// Every search has found more descendants outside the control group.
     #[error("it starts new processes faster than they can be moved into the control group")]
     Restless,
-    /// It could not be registered.
+    /// The process could not be recorded.
     #[error("the list of joined processes cannot be saved")]
     File(#[source] DurableError),
-    /// It could not be moved.
+    /// The process could not be moved into the control group.
     #[error("it cannot be moved into the control group {}: sitegate-fenced must run as root", group.display())]
     Cgroup {
-        /// Where to.
+        /// The control group.
         group: PathBuf,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -73,20 +76,20 @@ pub fn ensure_killable(process: Process) -> Result<(), JoinError> {
     Ok(())
 }
 
-/// Who has joined what. Clones share it. Looking and changing wait for memory alone; [`Joined::save`] is for threads that may wait
-/// for a file.
+/// The joined processes of each resource. Clones share the state. Only [`Joined::save`] does I/O, so it must
+/// run on a thread that may block.
 #[derive(Clone, Debug)]
 pub(super) struct Joined {
     file: PathBuf,
     processes: Arc<Mutex<Processes>>,
-    /// Held while the file is written: whoever writes last writes the newest.
+    /// Held while the file is written, so that the last write has the newest state.
     writing: Arc<Mutex<()>>,
 }
 
 type Processes = BTreeMap<Name, BTreeSet<Process>>;
 
 impl Joined {
-    /// What earlier daemons of this boot have left.
+    /// Loads the joined processes that earlier daemons of this boot have recorded.
     pub(super) fn load(runtime_dir: &Path) -> Self {
         Self::from_file(runtime_dir.join(FILE_NAME))
     }
@@ -108,7 +111,7 @@ impl Joined {
         self.lock().get(resource).cloned().unwrap_or_default()
     }
 
-    /// Whether it is new. It has joined once that is [saved](Self::save).
+    /// Adds a process, and returns whether it is new. The join is complete once it is [saved](Self::save).
     pub(super) fn add(&self, resource: &Name, process: Process) -> Result<bool, JoinError> {
         let mut processes = self.lock();
         for joined in processes.values_mut() {
@@ -151,7 +154,7 @@ impl Joined {
         others.find(|(_, known)| !known.is_disjoint(&these)).map(|(name, _)| name.clone())
     }
 
-    /// These are dead, or have not joined after all.
+    /// Forgets processes that have ended, or whose join has failed.
     pub(super) fn forget(&self, resource: &Name, these: &BTreeSet<Process>) {
         if these.is_empty() {
             return;
@@ -162,7 +165,7 @@ impl Joined {
         let all = self.clone();
         let saving = on_thread("joined", move || {
             if let Err(error) = all.save() {
-                // Once dead, nobody is mistaken for them.
+                // A stale entry is harmless: it cannot match another process.
                 warn!("cannot save the list of joined processes: {}", with_causes(&error));
             }
         });
@@ -171,7 +174,7 @@ impl Joined {
         }
     }
 
-    /// Writes down who has joined, for the next daemon of this boot. The runtime directory may hang, and then this does.
+    /// Records the joined processes for the next daemon of this boot. Blocks if the runtime directory hangs.
     pub(super) fn save(&self) -> Result<(), DurableError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let processes = self.lock().clone();

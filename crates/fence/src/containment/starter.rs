@@ -1,8 +1,9 @@
-//! The threads that start programs: making a control group and forking wait for the kernel, on a busy machine some ten
-//! milliseconds, and the loop that fences must not.
+//! The threads that start programs. Creating a control group and forking can take ten milliseconds on a busy
+//! machine, and the loop that fences must not wait for that.
 //!
-//! One starts the programs of plans, the other all else, so that no plan waits for a thousand resources that are just being
-//! started. A kill of all of a resource may miss what is just being started of it: it waits for that, and kills again.
+//! One thread starts the programs of plans and the other starts all others, so that no plan waits behind a
+//! thousand starting resources. A kill of a resource may miss a program that is just being started, so it
+//! waits for that start and kills again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
@@ -29,22 +30,22 @@ use crate::{helper, keeper};
 pub struct Contained {
     /// The keeper.
     pub keeper: Running,
-    /// Where it reports.
+    /// The keeper's report.
     pub report: pipe::Receiver,
-    /// What the program writes.
+    /// The program's output.
     pub output: pipe::Receiver,
 }
 
 /// Why a program was not started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Nobody wants it any more.
+    /// The start was cancelled.
     #[error("was cancelled before it began")]
     GivenUp,
-    /// The keeper could not be started; what happens to the program, the keeper reports.
+    /// The keeper could not be started. A failure of the program itself is in the keeper's report.
     #[error(transparent)]
     Spawn(#[from] SpawnError),
-    /// The kernel hangs in another one, or there are too many.
+    /// The start did not get its turn in time: the kernel hangs in another start, or too many are queued.
     #[error("was not started in time: the thread that starts programs is busy, or hangs")]
     TooLate,
     /// A thread is gone, which is a bug.
@@ -57,18 +58,18 @@ pub enum StartError {
 pub(super) struct Job {
     pub(super) resource: Name,
     pub(super) role: Role,
-    /// How long it may take, which is how long it is waited for here too.
+    /// The program's time limit, which also limits its wait in the queue.
     pub(super) within: Duration,
     pub(super) keeper: PathBuf,
     /// The invocation's arguments.
     pub(super) arguments: Vec<OsString>,
-    /// Where it is to go, which may have to be made.
+    /// The control group to start in, which is created if needed.
     pub(super) group: Option<Cgroup>,
     pub(super) env: BTreeMap<String, String>,
     pub(super) stdin: Stdio,
 }
 
-/// One of the threads.
+/// A thread that starts programs.
 #[derive(Debug)]
 pub(super) struct Starter {
     shared: Arc<Shared>,
@@ -82,10 +83,10 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// A caller that gives up removes its own, so that these are no more than what runs at once, however long the kernel hangs.
+    /// A caller that gives up removes its entry, so the queue stays bounded however long the kernel hangs.
     waiting: VecDeque<Waiting>,
     last: u64,
-    /// Which is just being started.
+    /// The job that is being started, and its resource.
     under_way: Option<(u64, Name)>,
     ended: bool,
 }
@@ -99,7 +100,7 @@ struct Waiting {
 }
 
 impl Starter {
-    /// Starts the thread. It ends with this.
+    /// Starts the thread, which ends when the result is dropped.
     pub(super) fn start(name: &str) -> io::Result<Self> {
         let shared = Arc::new(Shared::default());
         let serves = Arc::clone(&shared);
@@ -107,8 +108,9 @@ impl Starter {
         Ok(Self { shared })
     }
 
-    /// Starts a keeper, unless `cancel` comes before its turn, or its turn does not. Once begun it is seen through; then it tells
-    /// whether `cancel` came meanwhile. Not to be dropped before it ends: nobody would look after what has been started.
+    /// Starts a keeper, unless `cancel` comes first or the job times out in the queue. A start that has begun
+    /// is completed, and the result shows whether `cancel` came meanwhile. The future must be awaited to its
+    /// end, or a started program would be left unattended.
     pub(super) async fn run(
         &self,
         job: Job,
@@ -138,14 +140,15 @@ impl Starter {
         answer.unwrap_or(Err(StartError::Gone)).map(|contained| (contained, given_up))
     }
 
-    /// One that hangs while it starts a program of the resource.
+    /// A starter that hangs while it starts a program of the resource.
     #[cfg(test)]
     pub(super) fn hanging(resource: &Name) -> Self {
         let queue = Queue { under_way: Some((1, resource.clone())), ..Queue::default() };
         Self { shared: Arc::new(Shared { queue: Mutex::new(queue), changed: Condvar::new() }) }
     }
 
-    /// Which program of the resource is just being started, if one is that belongs to a tenure or a plan.
+    /// The number of the resource's hook or level that is being started, if there is one. Tests and checks do
+    /// not count.
     pub(super) fn under_way(&self, resource: &Name) -> Option<u64> {
         let queue = self.shared.lock();
         queue.under_way.as_ref().filter(|(_, of)| of == resource).map(|(number, _)| *number)
@@ -177,7 +180,7 @@ impl Shared {
         Ok(number)
     }
 
-    /// Whether it had not begun.
+    /// Removes a job from the queue. Returns false if it has already begun.
     fn take_back(&self, number: u64) -> bool {
         let mut queue = self.lock();
         let before = queue.waiting.len();
@@ -191,7 +194,7 @@ impl Shared {
             let _runtime = runtime.enter();
             let outcome = job.start();
             self.lock().under_way = None;
-            // Who asks waits for the answer, whatever happens meanwhile.
+            // The caller always waits for this answer.
             let _ = started.send(outcome);
         }
     }
@@ -204,7 +207,7 @@ impl Shared {
             return None;
         }
         let waiting = queue.waiting.pop_front()?;
-        // A trial fences nothing, starts nothing that stays, and may hang in whatever it looks at.
+        // A test of a plan fences nothing, leaves nothing running, and may hang.
         let counts =
             !matches!(waiting.job.role, Role::Trial { .. } | Role::Monitor | Role::Announce | Role::Check(_));
         queue.under_way = counts.then(|| (waiting.number, waiting.job.resource.clone()));
@@ -216,7 +219,7 @@ impl Shared {
     }
 }
 
-/// Callers that wait for a thread that is gone get an error.
+/// Fails the waiting callers if the thread ends.
 struct Gone<'a>(&'a Shared);
 
 impl Drop for Gone<'_> {

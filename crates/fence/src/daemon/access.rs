@@ -1,5 +1,5 @@
-//! Who may connect, and what each may ask for: root, the daemon's own user and those of `allow-uid` may do everything, those whom
-//! a resource lets join may do that, and look. A reload can change both.
+//! Access control of the socket. Root, the daemon's own user and those in `allow-uid` may make any request.
+//! Users whom a resource lets join may join it and read the state. A reload can change both lists.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -13,7 +13,7 @@ use tokio::net::unix::UCred;
 use tokio::sync::watch;
 use tracing::warn;
 
-/// Decides for those who accept clients.
+/// The loop's handle on the access rules.
 #[derive(Debug)]
 pub(super) struct Access(watch::Sender<Allowed>);
 
@@ -24,24 +24,24 @@ pub(super) struct Allowed {
     join: Vec<u32>,
 }
 
-/// What those who accept clients see of it.
+/// The listener's view of the access rules.
 #[derive(Clone, Debug)]
 pub(super) struct Gate(watch::Receiver<Allowed>);
 
-/// What a client may ask for.
+/// The requests that a client may make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rights {
-    /// Everything.
+    /// All requests.
     Everything,
-    /// To look, to watch, and to join what lists its user.
+    /// Reading, watching, and joining the resources that list the client's user.
     Join,
 }
 
-/// Who has connected.
+/// A connected client's identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Peer {
     pub(super) uid: u32,
-    /// The process, as it was found when it had just connected; none if it cannot be seen from here.
+    /// The client's process at the time of connecting; `None` if it is not visible from here.
     pub(super) process: Option<Process>,
     pub(super) rights: Rights,
 }
@@ -52,7 +52,7 @@ impl Access {
         (Self(access), Gate(allowed))
     }
 
-    /// From now on it is as `config` says. Who is connected stays so.
+    /// Applies the rules of `config` to new connections. Connected clients stay connected.
     pub(super) fn change(&self, config: &Config) {
         let allowed = Allowed::of(config);
         if *self.0.borrow() == allowed {
@@ -82,7 +82,7 @@ impl Gate {
         self.0.borrow().open()
     }
 
-    /// Who it is, if it may connect.
+    /// The client's identity, if it may connect.
     pub(super) fn admits(&self, peer: UCred) -> Option<Peer> {
         let uid = peer.uid();
         let allowed = self.0.borrow();
@@ -94,14 +94,14 @@ impl Gate {
         } else {
             return None;
         };
-        // Looked at right away. Should it have ended, and its pid be in use again already, a join looks at the user once more.
+        // Read at once. In case the process has ended and its pid was reused, a join checks the user again.
         let process = peer.pid().and_then(process::stat).map(|stat| stat.process);
         Some(Peer { uid, process, rights })
     }
 }
 
 impl Rights {
-    /// Whether `request` may be asked at all; which resources may be joined is decided by each of them.
+    /// Whether these rights permit `request`. Each resource decides separately who may join it.
     pub(super) fn permit(self, request: &Request) -> bool {
         match self {
             Self::Everything => true,
@@ -117,7 +117,8 @@ impl Rights {
     }
 }
 
-/// The socket is `open` to every user, who are then told apart by their credentials, or to root and our own user.
+/// Sets the socket's mode: `open` to all users, whose credentials are then checked, or only to root and the
+/// daemon's user.
 pub(super) fn admit_users(path: &Path, open: bool) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(if open { 0o666 } else { 0o600 }))
 }

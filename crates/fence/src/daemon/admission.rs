@@ -1,4 +1,5 @@
-//! Letting clients in. Each user has its own limits, so that none can shut out a site daemon or another user, or make it wait.
+//! Admits clients. Each user has separate limits, so that none can lock out or delay a site daemon or another
+//! user.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,17 +16,17 @@ use tracing::{debug, warn};
 use super::access::{Gate, Peer, Rights};
 use super::connection::{Connection, FromClient, OUT_BYTES_MAX, WRITE_WITHIN};
 
-/// How many clients of one user may be connected: a site daemon, its successor, some status queries; more is a mistake. Of those
-/// who join, as many as a site has programs that watch their ticket.
+/// The most connections of one user: enough for a site daemon, its successor and some status queries. Users
+/// who join get more, for each program that watches its ticket.
 const CLIENTS_MAX: usize = 64;
-/// How many bytes one user's requests that are under way may have had as lines, those that are being understood among them. A client that
-/// sends more waits until those before are done, so that the memory they take stays small: four of the longest lines.
+/// The most bytes in one user's pending requests, including those being parsed. A client that sends more
+/// waits until earlier requests are done, which bounds the daemon's memory.
 const REQUEST_BYTES_MAX: usize = 4 * LINE_BYTES_MAX;
-/// How many bytes may wait for all clients of one user: that of four that read nothing. It bounds the daemon's memory; more than a
-/// site daemon and some status queries have to be told is a mistake.
+/// The most bytes queued for all clients of one user: as much as for four clients that read nothing. It
+/// bounds the daemon's memory.
 const OUT_BYTES_OF_ALL_MAX: usize = 4 * OUT_BYTES_MAX;
 
-/// Room for the clients of one user.
+/// The remaining quota of one user's clients.
 #[derive(Debug)]
 struct Room {
     places: Arc<Semaphore>,
@@ -46,7 +47,7 @@ impl Room {
     }
 }
 
-/// Room for all clients. Only users that fenced.toml has named get here.
+/// The quotas of all users. Only users that fenced.toml names get an entry.
 #[derive(Debug, Default)]
 struct Rooms(BTreeMap<(u32, Rights), Room>);
 
@@ -79,14 +80,14 @@ pub(super) async fn accept(listener: UnixListener, gate: Gate, to: mpsc::Sender<
             }
             Err(error) => {
                 warn!("cannot accept a client: {error}");
-                // Out of descriptors, most likely: until one is free there is nothing to do but to try again.
+                // Most likely the descriptors have run out, and only a later attempt can succeed.
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
     }
 }
 
-/// Who has connected, and a place for it; or why it is turned away.
+/// The client's identity and its share of the quota, or why it is refused.
 fn admit(
     stream: &UnixStream,
     gate: &Gate,
@@ -109,7 +110,7 @@ fn admit(
 
 async fn turn_away(mut stream: UnixStream, why: String) {
     if let Ok(line) = reply_line(None, &Reply::Error { why }) {
-        // Whether it still wants to know is its own affair.
+        // The client may have gone already.
         let _ = timeout(WRITE_WITHIN, stream.write_all(line.as_bytes())).await;
     }
 }

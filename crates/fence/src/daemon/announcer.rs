@@ -1,4 +1,4 @@
-//! Tells clients where started resources run, and keeps doing so (docs/clients.md, "DNS").
+//! Runs and repeats the announcements that direct clients to started resources (docs/clients.md, "DNS").
 //!
 //! The announcer only reports failures. No start, stop or fence waits for it.
 

@@ -1,5 +1,5 @@
-//! How long fencing everything at once takes: the other sites count with that as long as anything is armed here, since each fence
-//! waits for its turn among all others (docs/fencing.md, "Plans").
+//! The time to fence all resources at once. Other sites rely on it while anything is armed here, because each
+//! fence waits for its turn among all others (docs/fencing.md, "Plans").
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use super::pump::{Pump, is_idle};
 /// How long fencing may take, for the armed resources whose lease `sitegated` has described.
 pub(super) type Allowed = BTreeMap<Name, Duration>;
 
-/// What a reload may not raise while anything is armed or being fenced.
+/// The fencing time that a reload must not raise while a resource is armed or being fenced.
 #[derive(Debug)]
 pub(super) struct Bound {
-    /// Nobody counts with it.
+    /// Nothing is armed or being fenced, so no site relies on the bound.
     idle: bool,
     /// Whether the leases of all armed resources are known.
     known: bool,
@@ -51,7 +51,7 @@ impl Bound {
         self.idle || none_waits || config.all_within(longest, self.count + more) <= self.within
     }
 
-    /// A plan whose levels take `levels` is in force now, and `more` resources were added.
+    /// Records that a plan whose levels take `levels` is in force now, and that `more` resources were added.
     pub(super) fn add(&mut self, levels: Duration, more: usize) {
         self.longest = self.longest.max(levels);
         self.count += more;

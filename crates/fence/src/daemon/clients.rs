@@ -16,17 +16,17 @@ pub(super) struct Client {
     outbox: Outbox,
     cut: oneshot::Sender<()>,
     pub(super) watches: bool,
-    /// Whether it is spared armings, starts and stops, though it watches everything.
+    /// Whether the client watches all resources, but without the events for arming, starting and stopping.
     pub(super) quiet: bool,
     /// Whether it has subscribed to the findings.
     pub(super) follows_findings: bool,
-    /// What it is told each new deadline of, too.
+    /// The resources whose new deadlines the client also receives.
     pub(super) watched: BTreeSet<Name>,
-    /// Whether its process is on its way into a resource.
+    /// Whether the client's process is joining a resource.
     pub(super) joining: bool,
     /// Whether the test that it has asked for is under way.
     pub(super) testing: bool,
-    /// How many questions about how everything stands are not answered yet.
+    /// How many of its status and history queries are pending.
     pub(super) reading: usize,
     /// Whether it waits for the end of a reload.
     pub(super) reloading: bool,
@@ -79,31 +79,31 @@ impl Clients {
         self.0.remove(&client);
     }
 
-    /// It asks no more.
+    /// Records that the client will send no more requests.
     pub(super) fn finished(&mut self, client: ClientId) {
         if let Some(connected) = self.0.get_mut(&client) {
             connected.finished = true;
         }
     }
 
-    /// Whether it asks no more, and nothing of its runs.
+    /// Whether the client will send no more requests, and has none pending.
     pub(super) fn is_finished(&self, client: ClientId) -> bool {
         self.0
             .get(&client)
             .is_some_and(|c| c.finished && !c.joining && !c.testing && !c.reloading && c.reading == 0)
     }
 
-    /// Whatever somebody is told each new deadline of.
+    /// The resources whose new deadlines any client receives.
     pub(super) fn all_watched(&self) -> BTreeSet<Name> {
         self.0.values().flat_map(|connected| &connected.watched).cloned().collect()
     }
 
-    /// Who wants to know this.
+    /// The clients that `wants` selects.
     pub(super) fn who(&self, wants: impl Fn(&Client) -> bool) -> Vec<ClientId> {
         self.0.iter().filter(|(_, connected)| wants(connected)).map(|(client, _)| *client).collect()
     }
 
-    /// Sends a line. False if the client does not read: then it is cut off.
+    /// Sends a line. Returns false, and disconnects the client, if the client does not read.
     pub(super) fn send(&mut self, client: ClientId, line: String) -> bool {
         let Some(connected) = self.0.get(&client) else { return true };
         if connected.outbox.push(line) {

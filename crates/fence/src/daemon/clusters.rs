@@ -29,7 +29,7 @@ impl Clusters {
         self.0.values().for_each(|cluster| cluster.set_site(site.cloned()));
     }
 
-    /// Every cluster is told, because a reload may give the resource a ticket in any of them.
+    /// Sets the token in every cluster, because a reload may give the resource a ticket in any of them.
     pub(super) fn set_token(&self, resource: &Name, token: Option<Token>) {
         self.0.values().for_each(|cluster| cluster.set_token(resource, token));
     }

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use super::joined::NotJoined;
 use super::requester::Requester;
 
-/// How many ends of programs and kills may wait for the loop, which takes all that wait in one turn. Whoever comes to a full
-/// queue waits for that turn.
+/// How many completions may wait for the loop, which takes them all in one turn. A sender that finds the
+/// queue full waits for that turn.
 pub(super) const COMPLETIONS_MAX: usize = 1024;
 
 /// The result of work outside the loop.
@@ -34,7 +34,7 @@ pub(super) enum Completion {
     Announced { resource: Name, run: u64, failure: Option<String> },
     /// Something was observed in a cluster.
     Cluster(ClusterEvent),
-    /// The end of moving a process in.
+    /// The result of moving a joining process into its resource.
     Joined(Joining, Result<(), NotJoined>),
     /// The roll is durable, so this client can have its reply.
     Roll(ClientId, roll::Reply),
@@ -48,7 +48,7 @@ pub(super) enum Completion {
     Tried(Requester, Tried),
     /// The end of a test.
     Tested(Requester, Vec<TestedResource>),
-    /// Answers to these readers are written down.
+    /// The serialized replies for these queries.
     Read(Vec<Requester>, Vec<String>),
 }
 
@@ -57,12 +57,12 @@ pub(super) enum Completion {
 pub(super) struct Tried {
     pub(super) resource: Name,
     pub(super) run: u64,
-    /// Why the host is not to be reset.
+    /// Why the host must not be reset.
     pub(super) why: String,
     pub(super) failure: Option<String>,
 }
 
-/// What a review has found.
+/// The result of a review.
 #[derive(Debug, Default)]
 pub(super) struct Reviewed {
     /// The first error for which a reload would refuse the file.
@@ -71,19 +71,19 @@ pub(super) struct Reviewed {
     pub(super) broken: Vec<(Name, String)>,
 }
 
-/// A process on its way into a resource.
+/// A process that is joining a resource.
 #[derive(Clone, Debug)]
 pub(super) struct Joining {
     pub(super) requester: Requester,
     pub(super) resource: Name,
     pub(super) process: Process,
-    /// Whether it did not belong to it before.
+    /// Whether the process was not part of the resource before.
     pub(super) new: bool,
     pub(super) token: Token,
 }
 
-/// Waits for a place, if all are taken, until the loop has looked: nothing that ended is forgotten.
+/// Sends a completion to the loop. Waits if the queue is full, so that none is lost.
 pub(super) async fn tell(done: &mpsc::Sender<Completion>, end: Completion) {
-    // The other end goes only when the daemon ends.
+    // The receiver is dropped only when the daemon ends.
     let _ = done.send(end).await;
 }

@@ -1,4 +1,4 @@
-//! One client's connection: lines in, lines out, and nothing of its own to decide.
+//! One client's connection. It reads and writes lines, and makes no decisions.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -21,34 +21,35 @@ use super::access::Peer;
 
 /// How many requests of all clients may wait for the daemon to take them.
 pub(super) const REQUESTS_MAX: usize = 1024;
-/// How many resources one line may extend: two for each of ten thousand. It is handled at one go.
+/// How many extensions one request may have: two for each of 10 000 resources. A request is handled in one
+/// go.
 const EXTENSIONS_MAX: usize = 20_000;
-/// How many lines may wait for a client that does not read, before it is disconnected: all that ten thousand resources
-/// have to say at once.
+/// How many lines may be queued for a client before it is disconnected: enough for simultaneous events of 10
+/// 000 resources.
 const LINES_MAX: usize = 32 * 1024;
-/// How many bytes these may have: two of the longest.
+/// How many bytes may be queued for a client: two of the longest replies.
 pub(super) const OUT_BYTES_MAX: usize = 2 * REPLY_BYTES_MAX;
 /// How many lines are written at a time.
 const WRITE_LINES_MAX: usize = 64;
 
-/// How long a client may take to read those before it is disconnected.
+/// How long a client may take to read one batch of lines before it is disconnected.
 pub(super) const WRITE_WITHIN: Duration = Duration::from_secs(10);
 
-/// How often to look whether a client that has said its last still waits for an answer. One that closed for good must not
-/// keep its place while a fence that it ordered takes its time.
+/// How often to check whether a client that has closed its sending side still reads. A client that is gone
+/// must not keep its slot while a fence that it ordered is running.
 const LOOK_FOR_READER: Duration = Duration::from_secs(1);
 
 /// Lines on their way to a client, bounded in number and bytes.
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
     lines: mpsc::Sender<Line>,
-    /// Of this client.
+    /// This client's quota of bytes.
     room: Arc<Semaphore>,
-    /// Of all clients of its kind.
+    /// The quota of bytes that all clients of this user share.
     room_of_all: Arc<Semaphore>,
 }
 
-/// A line, with its shares of [`OUT_BYTES_MAX`] and of what all clients of its kind have, until it is written.
+/// A queued line. It holds its shares of the client's and the user's quota until it is written.
 pub(super) type Line = (String, [OwnedSemaphorePermit; 2]);
 
 impl Outbox {
@@ -57,7 +58,7 @@ impl Outbox {
         (Self { lines, room: Arc::new(Semaphore::new(OUT_BYTES_MAX)), room_of_all }, queue)
     }
 
-    /// Adds a line; false if there is no room for it, or nobody who reads.
+    /// Queues a line. Returns false if the quota is used up, or the client is gone.
     pub(super) fn push(&self, line: String) -> bool {
         let share = share(line.len());
         let Ok(own) = Arc::clone(&self.room).try_acquire_many_owned(share) else { return false };
@@ -65,7 +66,7 @@ impl Outbox {
         self.lines.try_send((line, [own, of_all])).is_ok()
     }
 
-    /// Adds a line, as soon as there is room for it.
+    /// Queues a line as soon as the quota allows.
     async fn add(&self, line: String) {
         let share = share(line.len());
         let Ok(own) = Arc::clone(&self.room).acquire_many_owned(share).await else { return };
@@ -75,7 +76,7 @@ impl Outbox {
     }
 }
 
-/// Lengths as semaphores take them; what is longer than they can count finds no room.
+/// A length as a number of permits. One that is too large to count never gets its permits.
 fn share(bytes: usize) -> u32 {
     u32::try_from(bytes).unwrap_or(u32::MAX)
 }
@@ -93,7 +94,7 @@ pub(super) enum FromClient {
         client: ClientId,
         id: Option<u64>,
         request: Request,
-        /// Its share of what all clients of its kind may ask at once, until it is done.
+        /// The request's share of its user's quota, held until it is answered.
         room: OwnedSemaphorePermit,
     },
     /// A request of `sitegate reload`, with its share like any other request.
@@ -104,21 +105,21 @@ pub(super) enum FromClient {
     Site { client: ClientId, line: site::Line },
     /// A subscription to the findings.
     Findings { client: ClientId, _room: OwnedSemaphorePermit },
-    /// It will not ask any more, but may still wait for answers.
+    /// The client will send no more requests, but may still wait for replies.
     Finished { client: ClientId },
-    /// It is gone, or was cut off.
+    /// The client has gone, or was disconnected.
     Gone { client: ClientId },
 }
 
-/// What a connection needs.
+/// The state of one connection.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) client: ClientId,
     pub(super) peer: Peer,
     pub(super) to: mpsc::Sender<FromClient>,
-    /// For what all clients of its kind send.
+    /// The user's quota for pending requests.
     pub(super) room_in: Arc<Semaphore>,
-    /// For what all clients of its kind are told.
+    /// The user's quota for queued replies and events.
     pub(super) room_out: Arc<Semaphore>,
 }
 
@@ -134,14 +135,14 @@ impl Connection {
         }
         let reader = async {
             self.read_lines(read, outbox).await;
-            // The daemon lets go of the other end of `queue` when the last answer is given; then the writer ends.
+            // The daemon drops the sender of `queue` after the last reply, which ends the writer.
             let _ = to.send(FromClient::Finished { client }).await;
             pending::<()>().await;
         };
         tokio::select! {
             () = reader => {}
             () = write_lines(write, queue) => {}
-            // Letting go of its end is no cut.
+            // Only a sent value disconnects the client. A dropped sender does not.
             Ok(()) = is_cut => {}
         }
         let _ = to.send(FromClient::Gone { client }).await;
@@ -163,7 +164,7 @@ impl Connection {
                         format!("the request is longer than {LINE_BYTES_MAX} bytes; closing the connection");
                     answer(&outbox, None, &Reply::Error { why }).await;
                 }
-                // Else the client went away in the middle of a line, which is none then.
+                // Otherwise the client went away in the middle of a line, which is discarded.
                 return;
             }
             if !self.hand_over(&line, &outbox).await {
@@ -172,7 +173,7 @@ impl Connection {
         }
     }
 
-    /// Hands a line to the daemon, as soon as there is room; false if that is gone.
+    /// Passes a line to the loop as soon as the quota allows. Returns false if the loop has ended.
     async fn hand_over(&self, line: &[u8], outbox: &Outbox) -> bool {
         let client = self.client;
         let Ok(room) = Arc::clone(&self.room_in).acquire_many_owned(share(line.len())).await else {
@@ -212,7 +213,7 @@ impl Connection {
     }
 }
 
-/// Ends when there is nothing more to write, or nobody who reads.
+/// Writes the queued lines until the queue ends or the client stops reading.
 async fn write_lines(to: OwnedWriteHalf, mut queue: mpsc::Receiver<Line>) {
     let mut to = BufWriter::new(to);
     let mut lines = Vec::new();

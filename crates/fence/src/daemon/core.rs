@@ -1,4 +1,4 @@
-//! The loop's state: the pump, the parts around it, and what each event does to them.
+//! The loop's state: the pump, the parts around it, and the handlers of all events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -94,7 +94,7 @@ pub(super) struct Core {
     pub(super) site: SiteName,
 }
 
-/// The threads that write what the pump wants written.
+/// The threads that write the pump's journal records and leases.
 #[derive(Debug)]
 pub(super) struct Writers {
     pub(super) store: Store,
@@ -102,7 +102,7 @@ pub(super) struct Writers {
 }
 
 impl Writers {
-    /// Finishes what is on its way, unless that hangs.
+    /// Finishes the pending writes, unless they hang.
     pub(super) fn finish(self) {
         self.store.finish();
         self.publisher.finish();
@@ -115,7 +115,7 @@ impl Core {
         pump::is_idle(&self.pump)
     }
 
-    /// Whether it is to take its other role now, in the next process.
+    /// Whether the daemon must re-execute itself now, to take its other role.
     pub(super) fn must_reexec(&self) -> bool {
         self.machine.role.next.is_some() && self.pump.is_settled()
     }
@@ -209,7 +209,7 @@ impl Core {
         }
     }
 
-    /// Does all that is to be done, and waits for none of it.
+    /// Begins all of the pump's pending orders, and waits for none.
     pub(super) fn carry_out(&mut self, writers: &Writers) {
         self.store_definition(writers);
         while let Some(action) = self.pump.next() {
@@ -315,7 +315,7 @@ impl Core {
         }
     }
 
-    /// Tests the plan of one resource or of all. One test at a time: it is for people.
+    /// Tests the plan of one resource or of all. Only one test runs at a time.
     pub(super) fn test(&mut self, requester: Requester, resource: Option<&Name>) {
         if resource.is_some_and(|name| !self.plans.config.resources.contains_key(name)) {
             return self.reply(requester, &Reply::refused(Refusal::UnknownResource));
@@ -347,9 +347,10 @@ impl Core {
         self.reply(requester, &Reply::Tested { resources });
     }
 
-    /// Another node has taken the tickets away, and nothing runs by them any more: these tenures are over, and whoever holds them learns that.
+    /// Another node has revoked these tickets, and their resources have stopped. Ends the leases, and
+    /// notifies their clients.
     fn revoked(&mut self, mut tenures: Vec<(Name, Token)>) {
-        // A stop takes it away as well.
+        // A regular stop revokes the cluster's ticket too.
         let stops = |activity: &Activity| matches!(activity, Activity::Stopping | Activity::Stopped);
         tenures.retain(|(resource, token)| {
             let state = self.pump.view(resource).map(|view| view.state);
@@ -411,7 +412,8 @@ impl Core {
         self.tell(notice, news);
     }
 
-    /// Leaves things as the next process needs them. Unless that begins at once, tells the log what stays behind, and until when.
+    /// Prepares for the next process. Unless that starts at once, logs the resources that stay armed and
+    /// their deadlines.
     pub(super) fn leave(&mut self, back_at_once: bool) {
         self.runs.programs.containment.tidy();
         self.watchdog.leave(!self.is_idle());
@@ -427,7 +429,7 @@ impl Core {
         }
         let first = armed.values().map(|lease| lease.deadline.remaining(now).as_nanos()).min();
         match first {
-            // As for manual tickets.
+            // Manual tickets have such deadlines.
             Some(ns) if ns > YEAR_NS => {
                 warn!("exiting; {} resources stay armed and keep running", armed.len());
             }
@@ -496,7 +498,7 @@ impl Core {
         self.send(client, findings::line(self.findings.all()));
     }
 
-    /// Updates the findings about this host, and shows subscribers that the loop still turns.
+    /// Updates the findings about this host, and shows subscribers that the loop is alive.
     pub(super) fn heartbeat(&mut self) {
         let watchdog = self.watchdog.failure().map(|why| with_causes(why));
         let log = sitegate_host::log::is_blocked().then(|| "nothing reads its standard error".to_owned());
@@ -525,7 +527,7 @@ impl Core {
 
 /// Requests of clients.
 impl Core {
-    /// `room` is its share of what all clients of its kind may ask at once, until it is done with.
+    /// Handles a request. `room` is its share of the user's quota, held until it is answered.
     pub(super) fn request(&mut self, requester: Requester, request: Request, room: OwnedSemaphorePermit) {
         if let Request::Fence { resource, .. } = &request {
             self.status_checks.forget(resource);
@@ -658,15 +660,16 @@ impl Core {
         reply.iter().for_each(|reply| self.reply(requester, reply));
     }
 
-    /// After a `stop` there is: nobody can join until `start` has been asked for.
+    /// Whether `start` would do nothing. After a `stop` it is needed even without a hook, because no process
+    /// can join until then.
     fn has_nothing_to_start(&self, name: &Name) -> bool {
         let state = self.pump.view(name).map(|view| view.state);
         matches!(state, Some(State::Unarmed | State::Armed { activity: Activity::Started, .. }))
             && self.plans.config.resources.get(name).is_some_and(|resource| resource.start.is_none())
     }
 
-    /// Whether `requester` may do everything and watches, as a site daemon does: it is shown how everything stands at once, and what it is
-    /// told from then on follows from that.
+    /// Whether `requester` has all rights and watches, as a site daemon does. Such a client gets the status
+    /// at once, so that later events apply to it.
     fn is_site_daemon(&self, requester: Requester) -> bool {
         let is_site_daemon =
             |connected: &Client| connected.watches && connected.peer.rights == Rights::Everything;
@@ -695,7 +698,7 @@ impl Core {
         self.show(requester);
     }
 
-    /// `sitegated` runs here, or somewhere else.
+    /// Sets whether `sitegated` runs on this node.
     pub(super) fn seat(&mut self, requester: Requester, here: bool) {
         let roster = &self.plans.config.roster;
         if roster.is_shared() && self.machine.role.is_seat != here {
@@ -725,7 +728,7 @@ impl Core {
                 Whose::Cohort(id) => self.runs.programs.containment.striker().hold_cohort(*id),
             }
         }
-        // Read after all strikes are held: what has passed by now is not extended.
+        // The clock is read after all strikes are held, so a deadline that has passed by now is not extended.
         self.pump.extend(leases::now(), requester, incarnation, set);
     }
 
@@ -750,7 +753,8 @@ impl Core {
                     Some(Peer { uid, .. }) => {
                         self.reply(requester, &Reply::refused(Refusal::NotAllowed { uid }));
                     }
-                    // It was cut off with requests on their way, and nobody knows any more what it may ask for.
+                    // The client was disconnected with requests in the queue, and its rights are no longer
+                    // known.
                     None => {}
                 }
             }
@@ -777,7 +781,7 @@ impl Core {
         }
     }
 
-    /// From now on `requester` is told all of one resource.
+    /// Subscribes `requester` to all events of one resource.
     pub(super) fn watch(&mut self, requester: Requester, resource: Name) {
         let Some(watched) = self.status_source().watched(&resource) else {
             return self.reply(requester, &Reply::refused(Refusal::UnknownResource));
@@ -788,7 +792,8 @@ impl Core {
         self.reply(requester, &Reply::Watched(Box::new(watched)));
     }
 
-    /// Tells what happened to a resource to those who want to know; `news` to those who watch all.
+    /// Sends an event to the clients that watch its resource. If it is `news`, also to those that watch all
+    /// resources.
     pub(super) fn tell(&mut self, notice: &Notice, news: bool) {
         let resource = notice.resource();
         let routine =
@@ -805,7 +810,7 @@ impl Core {
         }
     }
 
-    /// Tells those who watch a resource of these cohorts its new deadline.
+    /// Sends the new deadlines to the clients that watch a resource of these cohorts.
     pub(super) fn tell_extended(&mut self, cohorts: &[CohortId]) {
         for resource in self.clients.all_watched() {
             let deadman = self.pump.deadman();
@@ -835,7 +840,7 @@ impl Core {
         }
     }
 
-    /// A client that asks no more is let go once nothing is left to tell it.
+    /// Closes the connection of a client that has finished sending and is owed no more replies.
     pub(super) fn close_if_finished(&mut self, client: ClientId) {
         if self.clients.is_finished(client) && !self.pump.owes(client) {
             self.clients.remove(client);
@@ -846,7 +851,7 @@ impl Core {
 /// Queries for status and history. The loop takes one snapshot for several, and a thread of its own serializes the answers, so that no
 /// deadline waits for more than one snapshot.
 impl Core {
-    /// Has `requester` answered soon.
+    /// Queues a query of `requester`.
     pub(super) fn read(&mut self, requester: Requester, question: Question, room: OwnedSemaphorePermit) {
         let Some(connected) = self.clients.get_mut(requester.client) else { return };
         if connected.reading >= EACH_MAX {
@@ -858,7 +863,7 @@ impl Core {
         self.queries.add(requester, question, room);
     }
 
-    /// Begins to answer some of those who wait, unless others are being answered.
+    /// Begins to answer the next waiting queries, unless others are being answered.
     pub(super) fn answer_queries(&mut self) {
         let clients = &self.clients;
         let asked = self.queries.next(|client| clients.get(client).is_some());
@@ -887,7 +892,7 @@ impl Core {
         }
     }
 
-    /// Their answers are written down.
+    /// Sends the serialized replies.
     pub(super) fn queries_answered(&mut self, requesters: &[Requester], lines: Vec<String>) {
         self.queries.writing = false;
         for (requester, line) in requesters.iter().zip(lines) {
@@ -924,13 +929,13 @@ impl Core {
         });
     }
 
-    /// Makes sure that a fence that begins from now on kills whoever asks.
+    /// Registers the client's process, so that any later fence kills it.
     fn register(&self, requester: Requester, resource: Name) -> Result<Joining, NotJoined> {
-        // Gone: nobody hears the answer.
+        // The client is gone, so nobody gets this error.
         let connected = self.clients.get(requester.client).ok_or(Refusal::NotArmed)?;
         let Peer { uid, process, .. } = connected.peer;
         if connected.joining {
-            // There is one process to a connection; a flood of these makes no flood of threads.
+            // A connection has only one process, and repeated requests must not start a thread each.
             return Err(NotJoined::Busy);
         }
         let configured = self.plans.config.resources.get(&resource).ok_or(Refusal::UnknownResource)?;
@@ -961,21 +966,21 @@ impl Core {
                 info!(ticket = %resource, token = token.0, pid = process.pid, "a process has joined the ticket");
                 Reply::Joined(self.terms(&resource, token, deadline))
             }
-            // The fence that has ended the tenure it was registered for kills it, or has.
+            // The lease that the process joined has ended, and its fence kills the process.
             Ok((armed, _)) => Reply::refused(Refusal::ArmedOtherwise { armed }),
             Err(refusal) => Reply::refused(refusal),
         };
         self.reply(requester, &reply);
     }
 
-    /// Token and deadline under which something may be started now.
+    /// The token and deadline of the resource's lease, if that is still valid.
     fn valid_lease(&self, resource: &Name) -> Result<(Token, Deadline), Refusal> {
         let view = self.pump.view(resource).ok_or(Refusal::UnknownResource)?;
         match view.state {
             ResourceState::Armed { activity: Activity::Stopping | Activity::Stopped, .. } => {
                 Err(Refusal::Stopping)
             }
-            // The loop has not got to it yet.
+            // The deadline has passed, but the loop has not handled it yet.
             ResourceState::Armed { token, deadline, .. } if deadline.has_passed(leases::now()) => {
                 Err(Refusal::BeingFenced { fencing: token })
             }
@@ -996,10 +1001,10 @@ impl Core {
         Joined { token, deadline, environment }
     }
 
-    /// What `stop` has to do beside its program: those that have joined, and how long they may take to end.
+    /// The joined processes that `stop` must end after its hook, with their time limit.
     pub(super) fn joined_processes(&self, resource: &Name) -> JoinedProcesses {
         let join = self.plans.config.resources.get(resource).and_then(|configured| configured.join.as_ref());
-        // Who may join may have been taken out of the file since.
+        // `join` may have been removed from the file since.
         let within = join.map_or(Duration::ZERO, |join| join.within);
         JoinedProcesses { processes: self.runs.programs.containment.joined(resource), within }
     }
@@ -1056,7 +1061,7 @@ impl Core {
         self.clusters.set_tickets(&self.plans.config);
     }
 
-    /// Those who watch learn what can be armed now, and how long fencing it takes.
+    /// Sends watchers the new status, with the resources that can be armed and their fencing times.
     fn tell_of_reload(&mut self) {
         match reloaded_line(&self.status_source().status()) {
             Ok(line) => self.tell_watchers(&line),

@@ -20,7 +20,7 @@ pub enum DaemonError {
     /// A directory or file cannot be used.
     #[error(transparent)]
     File(#[from] DurableError),
-    /// Nothing can be contained.
+    /// Containment cannot be set up.
     #[error(transparent)]
     Containment(#[from] ContainmentError),
     /// The kernel lacks what running and killing programs needs.
@@ -34,15 +34,15 @@ pub enum DaemonError {
     Socket {
         /// The socket.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The machine refused something else.
+    /// Another system call has failed.
     #[error("cannot {what}")]
     Machine {
-        /// What.
+        /// The operation.
         what: &'static str,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// A part of the daemon is gone, which is a bug.

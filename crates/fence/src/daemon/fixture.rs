@@ -1,4 +1,4 @@
-//! A core for tests: with nothing in its directory, and whatever configuration.
+//! A core for tests, with an empty directory and any configuration.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -110,7 +110,7 @@ pub(super) fn writers(dir: &Path, journal: Journal) -> Writers {
     Writers { store: Store::start(Ok(journal), dir.into()).unwrap(), publisher }
 }
 
-/// Somebody connects who may do everything; gives what he is told.
+/// Connects a client with all rights, and returns the lines that it is sent.
 pub(super) fn connect(core: &mut Core, client: ClientId) -> mpsc::Receiver<Line> {
     let (outbox, told) = Outbox::new(Arc::new(Semaphore::new(OUT_BYTES_MAX)));
     let peer = Peer { uid: 0, process: None, rights: Rights::Everything };
@@ -118,13 +118,13 @@ pub(super) fn connect(core: &mut Core, client: ClientId) -> mpsc::Receiver<Line>
     told
 }
 
-/// Somebody orders a fence.
+/// Orders a fence as an anonymous client.
 pub(super) fn fence(core: &mut Core, resource: &Name, token: Token) {
     let nobody = Requester::new(ClientId(0), None);
     core.pump.fence(leases::now(), nobody, resource.clone(), token, Reason::not_receipted());
 }
 
-/// Does what is to be done, with what waits for the leases.
+/// Carries out the pending orders, including those that wait for the leases to be published.
 pub(super) async fn publish(core: &mut Core, writers: &mut Writers) {
     core.carry_out(writers);
     core.published(writers.publisher.outcomes.recv().await.unwrap());

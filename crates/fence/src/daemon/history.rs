@@ -1,4 +1,4 @@
-//! What happened lately: for `history`, for watching clients, and for the log.
+//! Recent events, for `history`, watching clients and the log.
 
 use std::collections::VecDeque;
 use std::mem::{discriminant, take};
@@ -15,7 +15,7 @@ const EVENTS_MAX: usize = 1000;
 #[derive(Clone, Debug)]
 pub(super) struct History {
     entries: VecDeque<HistoryEntry>,
-    /// What the log does not say yet.
+    /// The events that have not been logged yet.
     unlogged: Vec<Notice>,
 }
 
@@ -37,14 +37,14 @@ impl History {
         }
     }
 
-    /// Writes what was noted to the log: the same about many resources is one line.
+    /// Logs the pending events. The same event for many resources takes one line.
     pub(super) fn log(&mut self) {
         for (notice, others) in lines(&take(&mut self.unlogged)) {
             log(notice, &others);
         }
     }
 
-    /// The newest `limit` of a resource, or of all, oldest first.
+    /// The newest `limit` events of one resource or of all, oldest first.
     pub(super) fn of(&self, resource: Option<&Name>, limit: Option<usize>) -> Vec<HistoryEntry> {
         let wanted = |entry: &&HistoryEntry| resource.is_none_or(|name| entry.event.resource() == name);
         let mut newest: Vec<HistoryEntry> =
@@ -59,7 +59,7 @@ pub(super) fn is_news(notice: &Notice) -> bool {
     !matches!(notice, Notice::Extended { .. })
 }
 
-/// Each with what it says of others that it stands for: neighbours to which the very same happened.
+/// Groups consecutive equal events. Yields the first of each group, with a note about the others.
 fn lines(notices: &[Notice]) -> impl Iterator<Item = (&Notice, String)> {
     notices.chunk_by(is_same).flat_map(|same| {
         let stands_for_all = same.len() > ONE_BY_ONE_MAX;
@@ -71,7 +71,7 @@ fn lines(notices: &[Notice]) -> impl Iterator<Item = (&Notice, String)> {
     })
 }
 
-/// Whether what the log says of one holds for the other, but for ticket and token.
+/// Whether two events have the same log line, apart from ticket and token.
 fn is_same(one: &Notice, other: &Notice) -> bool {
     match (one, other) {
         (Notice::Started { failed: one, .. }, Notice::Started { failed: other, .. })

@@ -1,4 +1,4 @@
-//! Processes that join a resource: which may, and how they are ended when the resource is stopped.
+//! Decides which processes may join a resource, and ends them when the resource is stopped.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -50,7 +50,7 @@ impl From<NotJoined> for Reply {
 
 /// The process, if it is still the one that connected and can be killed from here.
 pub(super) fn killable(process: Process, uid: u32) -> Result<Process, NotJoined> {
-    // Held, so that nobody else can get its pid while it is checked.
+    // Held, so that the pid cannot be reused during the check.
     let _held = process::hold(process).map_err(NotJoined::Hold)?.ok_or(NotJoined::Ended)?;
     if process::user(process.pid) != Some(uid) {
         return Err(NotJoined::OtherUser);
@@ -59,10 +59,10 @@ pub(super) fn killable(process: Process, uid: u32) -> Result<Process, NotJoined>
     Ok(process)
 }
 
-/// Interval between checks whether they have ended.
+/// The polling interval while joined processes are ending.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Asking what has joined to end.
+/// The joined processes that a stop must end.
 #[derive(Debug)]
 pub(super) struct JoinedProcesses {
     pub(super) processes: BTreeSet<Process>,
@@ -70,10 +70,10 @@ pub(super) struct JoinedProcesses {
 }
 
 impl JoinedProcesses {
-    /// Asks all, and waits until they have ended.
+    /// Sends SIGTERM to all, and waits until they have ended.
     ///
     /// # Errors
-    /// Which have not in time, as a sentence.
+    /// A sentence that names the processes that did not end in time.
     pub(super) async fn terminate(mut self) -> Result<(), String> {
         for process in &self.processes {
             if let Err(error) = process::ask_to_end(*process) {

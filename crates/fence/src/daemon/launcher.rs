@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::programs::limit_from;
 
-/// What all attempts have in common.
+/// The data that all attempts share.
 #[derive(Clone, Debug)]
 pub(super) struct Launcher {
     pub(super) programs: Arc<dyn Runner>,

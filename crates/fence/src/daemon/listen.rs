@@ -1,4 +1,5 @@
-//! The socket: made at the start, or, where that fails while something is armed, as soon as it can be made.
+//! The daemon's socket. It is created at the start. If that fails while a resource is armed, the daemon keeps
+//! trying.
 
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -19,9 +20,9 @@ use super::error::DaemonError;
 /// How long to wait before trying again to make a socket.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
 
-/// Serves clients from now on, on a thread and in a runtime of their own: whatever they send, and however much of it, is read and
-/// understood there, and the loop that fences gets what was understood. Tells whether the socket could be made; if not, it is
-/// tried again for ever.
+/// Serves clients on a separate thread and runtime. Their requests are read and parsed there, so that no
+/// input can delay the loop that fences. Returns whether the socket could be created, and keeps trying if
+/// not.
 pub(super) fn start(
     path: PathBuf,
     gate: Gate,
@@ -44,7 +45,7 @@ async fn serve(
     to: mpsc::Sender<FromClient>,
     made: oneshot::Sender<Result<(), DaemonError>>,
 ) {
-    // Whoever has asked has given up the start meanwhile, or wants to know.
+    // The caller waits for the result, unless it has given up the start.
     let listener = match listen(&path, gate.open()).await {
         Ok(listener) => {
             let _ = made.send(Ok(()));
@@ -69,7 +70,7 @@ async fn listen_at_last(path: &Path, gate: &Gate) -> UnixListener {
     }
 }
 
-/// Makes the socket, or says why not.
+/// Creates the socket.
 async fn listen(path: &Path, open: bool) -> Result<UnixListener, DaemonError> {
     let failed = |source| DaemonError::Socket { path: path.to_path_buf(), source };
     remove_left_over(path).await.map_err(failed)?;
@@ -78,8 +79,8 @@ async fn listen(path: &Path, open: bool) -> Result<UnixListener, DaemonError> {
     Ok(listener)
 }
 
-/// Removes the socket of an earlier daemon. Nothing else, and none where somebody listens: the directories are locked, but
-/// `socket` may name any path.
+/// Removes the socket of an earlier daemon. Other files and sockets with a listener are left alone: the
+/// directories are locked, but `socket` may name any path.
 async fn remove_left_over(path: &Path) -> io::Result<()> {
     let found = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -92,7 +93,7 @@ async fn remove_left_over(path: &Path) -> io::Result<()> {
     }
     match UnixStream::connect(path).await {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path),
-        // Its queue may be full.
+        // A listener whose queue is full also counts.
         Ok(_) => {
             Err(io::Error::other("another program listens there: change `socket`, or stop that program"))
         }

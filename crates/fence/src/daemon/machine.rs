@@ -1,4 +1,4 @@
-//! The machine as a whole: its part in the cluster, restarting it, and whether that has happened.
+//! The state of the whole machine: its role in the cluster, and its reboots.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,18 +26,19 @@ impl Machine {
         self.restarted.get(resource) == Some(&token)
     }
 
-    /// It may have been started in this boot: a restart before that proves nothing any more.
+    /// Records a start in this boot, after which an earlier reboot proves nothing.
     pub(super) fn started(&mut self, resource: &Name) {
         self.restarted.remove(resource);
     }
 
-    /// What is found running under the same token from now on was started after the machine had restarted.
+    /// Records a receipt. Anything found running under the same token from now on was started after the
+    /// reboot.
     pub(super) fn receipted(&mut self, receipt: &Receipt) {
         self.restarted.retain(|resource, token| *resource != receipt.resource || *token > receipt.token);
     }
 }
 
-/// What a level that ends the machine is given.
+/// The means that a level has to reset the machine.
 pub(super) struct Switches<'a> {
     pub(super) records: &'a Records,
     pub(super) restarter: &'a Restarter,

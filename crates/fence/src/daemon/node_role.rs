@@ -1,7 +1,8 @@
-//! Which role this node has in a cluster of several: it is the *seat* if `sitegated` runs on it, and then speaks for the whole cluster; or a
-//! deputy, whose receipts hold for this node alone.
+//! This node's role in a cluster of several. It is the *seat* if `sitegated` runs on it, and its receipts
+//! then cover the whole cluster. Otherwise it is a deputy, whose receipts cover only this node.
 //!
-//! It takes the other role by executing itself again, as after any restart. Receipts that it gave as a deputy are void from then on.
+//! The daemon changes its role by re-executing itself, which is like any restart. Receipts that it gave as a
+//! deputy are void from then on.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,14 +21,14 @@ use tracing::{error, info, warn};
 
 use crate::journal::{Boots, Loaded};
 
-/// The file in the runtime directory that says that this node is the seat: no reboot survives it.
+/// The file in the runtime directory that marks this node as the seat. It does not survive a reboot.
 const SEAT_FILE: &str = "seat";
-/// The file in the state directory that says that a deputy may have given receipts.
+/// The file in the state directory that marks the stored receipts as possibly a deputy's.
 const DEPUTY_FILE: &str = "deputy";
 /// The file in the runtime directory with the tokens that were armed before this machine restarted.
 const RESTARTED_FILE: &str = "restarted";
 
-/// What this node is, in this process.
+/// This node's role in the current process.
 #[derive(Debug)]
 pub(super) struct NodeRole {
     runtime_dir: PathBuf,
@@ -35,12 +36,12 @@ pub(super) struct NodeRole {
     pub(super) is_seat: bool,
     /// Tokens that were armed before this machine restarted, and not since.
     pub(super) restarted: BTreeMap<Name, Token>,
-    /// What it is to be in the next one, which is begun as soon as that costs nothing.
+    /// The role for the next process, which starts as soon as no work is pending.
     pub(super) next: Option<bool>,
 }
 
 impl NodeRole {
-    /// As it was left. Who is alone is the seat.
+    /// Reads the role that the last process left. The only node of a site is its seat.
     pub(super) fn read(runtime_dir: &Path, state_dir: &Path, roster: &Roster) -> Result<Self, DurableError> {
         let restarted = durable::read(&runtime_dir.join(RESTARTED_FILE))?.unwrap_or_default();
         let restarted = String::from_utf8_lossy(&restarted).lines().filter_map(parse).collect();
@@ -49,14 +50,14 @@ impl NodeRole {
         Ok(Self { runtime_dir, state_dir, is_seat, restarted, next: None })
     }
 
-    /// What a deputy has proven was proven for its node alone: a seat drops that.
+    /// On a seat, drops the receipts that it gave as a deputy, because they cover only one node.
     pub(super) fn amend(&self, loaded: &mut Loaded) {
         if self.is_seat && self.state_dir.join(DEPUTY_FILE).exists() && !planted!(NodeSpeaksForCluster) {
             loaded.records.values_mut().for_each(|record| record.receipt = None);
         }
     }
 
-    /// What was amended is on the disk.
+    /// Records that the result of [`amend`](Self::amend) is durable.
     pub(super) fn amended(&self) -> Result<(), DurableError> {
         let file = self.state_dir.join(DEPUTY_FILE);
         match (self.is_seat, file.exists()) {
@@ -66,9 +67,9 @@ impl NodeRole {
         }
     }
 
-    /// A node of a cluster that has restarted has nothing left to fence: nothing runs here, and the tenure may well go on elsewhere in the
-    /// cluster. It is armed for that again, under the same token, as soon as the seat has answered; and the seat has it fenced if it is over,
-    /// for which this machine need not restart once more.
+    /// After a reboot, a cluster node has nothing to fence: nothing runs here, and the lease may continue on
+    /// other nodes. Once the seat answers, the node is armed again under the same token. If the lease is
+    /// over, the seat orders a fence, which needs no second reboot.
     pub(super) fn rejoin(&mut self, loaded: &mut Loaded, leases: &Leases, boot_id: &str) {
         for (name, token) in restarted(&loaded.boots, boot_id) {
             if leases.contains_key(&name) {
@@ -91,7 +92,7 @@ impl NodeRole {
         }
     }
 
-    /// Starts again with the other role. Comes back only if that fails.
+    /// Re-executes the daemon in its other role. Returns only if that fails.
     pub(super) fn change(&self) {
         let Some(seat) = self.next else { return };
         let file = self.runtime_dir.join(SEAT_FILE);
@@ -108,13 +109,14 @@ fn remove(file: &Path) -> Result<(), DurableError> {
     fs::remove_file(file).map_err(DurableError::on("remove", file))
 }
 
-/// A line of the file with what was armed before.
+/// Parses a line of [`RESTARTED_FILE`].
 fn parse(line: &str) -> Option<(Name, Token)> {
     let (name, token) = line.split_once(' ')?;
     Some((Name::new(name).ok()?, token.parse().ok()?))
 }
 
-/// The open tokens of earlier boots: for them the machine has restarted, which is all that the driver `reboot` can do.
+/// The open tokens of earlier boots. The machine has rebooted since, which is all that the driver `reboot`
+/// could do for them.
 pub(super) fn restarted(boots: &Boots, boot_id: &str) -> BTreeMap<Name, Token> {
     let earlier = boots.iter().filter(|(_, (_, boot))| **boot != *boot_id);
     earlier.map(|(name, (token, _))| (name.clone(), *token)).collect()
@@ -134,7 +136,7 @@ mod tests {
         Name::new("db").unwrap()
     }
 
-    /// Armed in the last boot, and fenced once before.
+    /// The state of a resource that was armed in the last boot, and fenced once before.
     fn loaded() -> Loaded {
         let proof = Proof { what: "done".to_owned(), unix_ms: 0 };
         let (reason, then) = (Reason::new("release").unwrap(), Now { boot: Boot(1), raw: Raw(1) });
@@ -176,7 +178,7 @@ mod tests {
         assert!(!deputy.is_seat);
         deputy.amended().unwrap();
         durable::write(&dir.path().join(SEAT_FILE), b"").unwrap();
-        // Where it is alone now, too.
+        // The same holds if the node is now the only one.
         let alone = NodeRole::read(dir.path(), dir.path(), &Roster::default()).unwrap();
         for (seat, dropped) in [(alone, true), (role(dir.path()), false)] {
             let mut state = loaded();

@@ -6,12 +6,12 @@ use tracing::warn;
 
 /// Descriptors that each started step of a resource costs: two pipes and the process.
 const FILES_PER_RESOURCE: u64 = 3;
-/// Descriptors that a program of a plan costs while it runs: the same, and what it reads.
+/// Descriptors that a program of a plan costs while it runs: two pipes, the process, and its input.
 const FILES_PER_PROGRAM: u64 = 4;
 /// Descriptors for everything else: clients, hooks, checks, files.
 const FILES_BESIDE: u64 = 768;
 
-/// Sees to enough descriptors, as far as the hard limit allows.
+/// Raises the limit of open files to what the configuration needs, as far as the hard limit allows.
 pub(super) fn raise_open_files(config: &Config) {
     let plans = config.concurrency.get().min(config.resources.len());
     let programs = config.resources.values().map(|r| r.plan.programs_at_once()).max().unwrap_or_default();

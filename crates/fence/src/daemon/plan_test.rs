@@ -56,7 +56,7 @@ pub(super) fn test_plans(
         let mut resources = Vec::new();
         for (mut tested, tests) in begun {
             for test in tests {
-                // A test is not cancelled, and has no bug that ends it.
+                // A test is never cancelled, so only a panic could lose its result.
                 tested.levels.extend(test.await);
             }
             resources.push(tested);
@@ -69,7 +69,7 @@ struct LevelTest {
     launcher: Launcher,
     room: Arc<Semaphore>,
     resource: Name,
-    /// Counted from 0.
+    /// The level's number, from 0.
     number: u32,
     level: Level,
     is_armed: bool,

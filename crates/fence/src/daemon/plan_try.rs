@@ -72,7 +72,7 @@ impl PlanTries {
         }
     }
 
-    /// The resource is started or fenced, or its try has succeeded.
+    /// Cancels the resource's try, because the resource is started or fenced, or the try has succeeded.
     pub(super) fn cancel(&mut self, resource: &Name, findings: &mut Findings) {
         self.0.remove(resource);
         findings.end(&[Kind::StopFails], Some(resource));

@@ -31,7 +31,7 @@ use crate::definition::{Deferred, Definition};
 #[derive(Debug)]
 pub(super) struct Plans {
     pub(super) config: Config,
-    /// What a reload has brought that cannot be in force yet.
+    /// The changes of a reload that cannot be in force yet.
     pub(super) deferred: BTreeMap<Name, Pending>,
     /// The last receipts of resources that are not in `fenced.toml`, should they come back.
     pub(super) forgotten: BTreeMap<Name, Arc<Receipt>>,
@@ -43,9 +43,9 @@ pub(super) struct Plans {
     pub(super) reloads_asked: Vec<(ClientId, Vec<Name>)>,
     /// The boots in which the open resources were armed, and this one.
     pub(super) boots: BTreeSet<String>,
-    /// The resources whose new steps need not wait for a fence, by the operator's word.
+    /// The resources whose new steps need not wait for a fence, because the operator has overridden that.
     replacing: BTreeSet<Name>,
-    /// Whether the store has been given what is in force.
+    /// Whether the configuration in force has been passed to the store.
     is_stored: bool,
     /// The number of the last call of `keep`, and a lock for the thread that writes.
     kept: Arc<(AtomicU64, Mutex<()>)>,
@@ -67,10 +67,11 @@ impl Plans {
         }
     }
 
-    /// Takes another configuration, and reports the differences. The new steps of `replacing` also cover what the old ones have started.
+    /// Applies a new configuration, and reports the differences. The new steps of `replacing` also cover
+    /// whatever the old ones have started.
     ///
     /// # Errors
-    /// What a running daemon cannot change; then nothing has changed.
+    /// Names the settings that a running daemon cannot change. Nothing has changed then.
     pub(super) fn replace(
         &mut self,
         pump: &mut Pump,
@@ -108,7 +109,7 @@ impl Plans {
 
     fn take_resources(&mut self, pump: &Pump, new: BTreeMap<Name, Resource>, changes: &mut Changes) {
         let kill_within = self.config.kill_within;
-        // What an earlier reload has deferred is no longer wanted, unless this one says so too.
+        // This reload replaces the changes that an earlier one has deferred.
         self.deferred.clear();
         for (name, resource) in self.config.resources.iter().filter(|(name, _)| !new.contains_key(*name)) {
             let note = (!is_unarmed(pump, name)).then_some("keeps its fence plan until it has been fenced");
@@ -148,7 +149,7 @@ impl Plans {
         }
     }
 
-    /// Gives `deferred` back if it has to wait.
+    /// Puts one change in force, or returns it if it has to wait.
     fn take_up_one(
         &mut self,
         pump: &mut Pump,
@@ -203,14 +204,14 @@ impl Plans {
         Ok(())
     }
 
-    /// Whether the steps `new` have to wait until what runs of `name` has been fenced.
+    /// Whether the steps `new` have to wait until the running resource `name` has been fenced.
     fn waits_for_fence(&self, name: &Name, new: &Resource) -> bool {
         let waits =
             if self.replacing.contains(name) { Resource::binds_nodes } else { Resource::must_outlast };
         self.config.resources.get(name).is_some_and(|old| waits(old, new))
     }
 
-    /// `changes`, and all that is deferred.
+    /// The report of a reload: `changes`, and all deferred changes.
     pub(super) fn report(&self, pump: &Pump, changes: Changes) -> Accepted {
         const OWN_LEASE: &str =
             "waits until the running lease ends, or its acquire-after is known to cover the longer plan";
@@ -282,7 +283,8 @@ impl Plans {
         });
     }
 
-    /// Records what is in force for the next start. The runtime directory may hang, so a thread of its own writes.
+    /// Records the configuration in force for the next start. A separate thread writes it, because the
+    /// runtime directory may hang.
     fn keep(&mut self) {
         self.is_stored = false;
         if let Err(error) = on_thread("accepted", self.keeper()) {
@@ -290,7 +292,7 @@ impl Plans {
         }
     }
 
-    /// What is in force, for the store, if that has changed since the last call.
+    /// The configuration in force, for the store, if it has changed since the last call.
     pub(super) fn take_definition(&mut self) -> Option<Definition> {
         (!mem::replace(&mut self.is_stored, true)).then(|| Definition {
             text: self.config.text.clone(),
@@ -326,11 +328,11 @@ impl Plans {
     }
 }
 
-/// What a resource will be once that is possible.
+/// A deferred change of a resource.
 #[derive(Debug)]
 pub(super) enum Pending {
     New(Box<Resource>),
-    /// Its hooks and its plan.
+    /// New hooks and a new plan.
     Steps(Box<Resource>),
     Gone,
 }
@@ -376,7 +378,8 @@ fn show_hook(hook: &Hook) -> String {
     format!("{} within {}", hook.driver.subject(), period(&hook.within))
 }
 
-/// Refuses what a running daemon cannot change, or what would make every fence at once take longer than was counted with.
+/// Refuses settings that a running daemon cannot change, or that would make fencing all resources take longer
+/// than the other sites rely on.
 fn needs_restart(old: &Config, new: &Config, limits_are_deferred: bool) -> Result<(), NeedsRestart> {
     let mut what = FENCED.needing_restart(old, new);
     what.extend((old.watchdog != new.watchdog).then_some("watchdog"));

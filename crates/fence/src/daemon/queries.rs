@@ -10,19 +10,19 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::history::History;
 use super::requester::Requester;
 
-/// Answers that are written down at a time. They are in memory together.
+/// How many replies are serialized at a time. They are in memory together.
 pub(super) const AT_ONCE: usize = 4;
-/// Questions of one client that wait: whoever asks more has not read the answers.
+/// How many queries of one client may wait. A client with more is not reading its replies.
 pub(super) const EACH_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Queries {
     pub(super) waiting: VecDeque<Query>,
-    /// Whether answers are being written down.
+    /// Whether replies are being serialized.
     pub(super) writing: bool,
 }
 
-/// Somebody who waits for an answer.
+/// A query that waits for its reply.
 #[derive(Debug)]
 pub(super) struct Query {
     pub(super) requester: Requester,
@@ -30,22 +30,22 @@ pub(super) struct Query {
     _room: OwnedSemaphorePermit,
 }
 
-/// What somebody wants to know.
+/// The subject of a query.
 #[derive(Debug)]
 pub(super) enum Question {
-    /// How everything stands.
+    /// The daemon's status.
     Status,
     /// The newest events, of one resource or of all.
     History { resource: Option<Name>, limit: Option<usize> },
 }
 
 impl Queries {
-    /// `room` is its share of what all clients of its kind may ask at once, until it is answered.
+    /// Queues a query. `room` is its share of the user's quota, held until it is answered.
     pub(super) fn add(&mut self, requester: Requester, question: Question, room: OwnedSemaphorePermit) {
         self.waiting.push_back(Query { requester, question, _room: room });
     }
 
-    /// Those who come next and are `there` still, unless others are being answered.
+    /// The next queries of clients that are still `there`; none while others are being answered.
     pub(super) fn next(&mut self, there: impl Fn(ClientId) -> bool) -> Vec<Query> {
         self.waiting.retain(|query| there(query.requester.client));
         let some = if self.writing { 0 } else { self.waiting.len().min(AT_ONCE) };

@@ -1,4 +1,5 @@
-//! Another `fenced.toml` while the daemon works: all of it or nothing (docs/configuration.md, "Reloading").
+//! Reloads `fenced.toml` in the running daemon, completely or not at all
+//! (docs/configuration.md, "Reloading").
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -27,7 +28,7 @@ pub(super) struct Reread {
     path: PathBuf,
     backends: Registry,
     reading: Option<oneshot::Receiver<Result<Config, ReloadError>>>,
-    /// Asked for while it was being read: what is read then may be older than that.
+    /// Whether another reload was requested during the read, whose result may then be stale.
     again: bool,
 }
 
@@ -44,14 +45,15 @@ impl Reread {
         let (path, backends) = (self.path.clone(), self.backends.clone());
         let reading = on_thread("reload", move || read(&path, &backends)).unwrap_or_else(|error| {
             let (tell, told) = oneshot::channel();
-            // The other end is here.
+            // The receiver is still in scope, so this cannot fail.
             let _ = tell.send(Err(ReloadError::Thread(error)));
             told
         });
         self.reading = Some(reading);
     }
 
-    /// What was read, or everything that is wrong with it; waits for ever while nothing is being read. Safe to cancel.
+    /// The configuration that was read, or its errors. Never returns while no read is under way. Safe to
+    /// cancel.
     pub(super) async fn done(&mut self) -> Result<Config, ReloadError> {
         let Some(reading) = &mut self.reading else { return pending().await };
         let read = reading.await;
@@ -79,7 +81,7 @@ pub(super) enum ReloadError {
     ThreadEnded,
 }
 
-/// What carries a reload out.
+/// Carries out reloads.
 #[derive(Debug)]
 pub(super) struct Reloader {
     pub(super) reread: Reread,
@@ -106,7 +108,7 @@ impl Reloader {
         }
     }
 
-    /// Takes what was read, if it is right and can be taken; else all stays as it was.
+    /// Applies the configuration that was read if it is valid and acceptable. Otherwise nothing changes.
     pub(super) fn reload(&mut self, core: &mut Core, read: Result<Config, ReloadError>) {
         let replacing: BTreeSet<Name> = self.waiting.iter().flat_map(|(_, names)| names).cloned().collect();
         let outcome = match read.and_then(|new| Ok(core.reload(new, replacing.clone())?)) {
@@ -148,7 +150,7 @@ pub(super) fn log_pending(report: &Accepted) {
     }
 }
 
-/// A file is taken only if `--check` finds nothing wrong with it. Its warnings are only told.
+/// Reads the file, and accepts it only if `--check` would. Warnings are only logged.
 fn read(path: &Path, backends: &Registry) -> Result<Config, ReloadError> {
     let config = sitegate_backend::config::load(path, backends)
         .map_err(|error| ReloadError::Invalid(error.without_text()))?;

@@ -1,5 +1,5 @@
-//! The plan of a resource that was armed or being fenced when it vanished from `fenced.toml`. Nobody knows any more how to fence it, so
-//! the plan fails and says so until the resource is put back.
+//! The plan of a resource that was armed or being fenced when it vanished from `fenced.toml`. Its real plan
+//! is unknown, so this one fails with an explanation until the resource is put back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use sitegate_fence_client::status::Found;
 /// How long reporting the failure may take.
 const WITHIN: Duration = Duration::from_secs(1);
 
-/// A resource with that plan and nothing else.
+/// A resource that has only the failing plan.
 pub(super) fn resource() -> Resource {
     let level = Level { driver: Driver::new(Arc::new(Removed), Removed), within: WITHIN };
     Resource {
@@ -27,7 +27,7 @@ pub(super) fn resource() -> Resource {
     }
 }
 
-/// Whether `plan` is that plan. Any other is better.
+/// Whether `plan` is the failing plan of a removed resource. Any other plan is better.
 pub(super) fn is_removed(plan: &Plan) -> bool {
     plan.drivers().any(|driver| driver.settings::<Removed>().is_some())
 }

@@ -2,12 +2,12 @@
 
 use sitegate_sans_io::fence::{self, ClientId};
 
-/// A request: whose, and the number that the client has given it.
+/// Identifies a request by its client and the client's id for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Requester {
     pub(super) client: ClientId,
     pub(super) id: Option<u64>,
-    /// What the reply to an `arm` is to say.
+    /// The value of `nothing_to_start` in the reply to an `arm`.
     pub(super) nothing_to_start: bool,
 }
 

@@ -1,7 +1,8 @@
-//! Why this daemon has reset its host. After the boot every level succeeds, so nothing else would tell.
+//! Records why this daemon has reset its host. After the boot every level succeeds, so the cause would
+//! otherwise be lost.
 //!
-//! A stop that has failed while the lease was safe will fail again, so such a reset also bars the ticket here until an operator has
-//! tested its plan. The file is ignored by earlier releases.
+//! A stop that has failed while the lease was valid will fail again, so such a reset also blocks the ticket
+//! here until an operator has tested its plan. Earlier releases ignore the file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ const FILE_NAME: &str = "resets.json";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Reset {
-    /// The boot that it has ended, or is about to end.
+    /// The boot that the reset has ended, or is about to end.
     boot_id: String,
     token: Token,
     why: String,
@@ -40,7 +41,7 @@ pub(super) struct Resets {
     failures: BTreeMap<Name, String>,
     /// The one resource whose plan is being tested.
     tested: Option<Name>,
-    /// What the next write takes, and a lock that keeps writes in order.
+    /// The content of the next write, and a lock that keeps writes in order.
     unwritten: Arc<(Mutex<Vec<u8>>, Mutex<()>)>,
 }
 
@@ -79,7 +80,7 @@ impl Resets {
         self.past(resource).is_some_and(|reset| reset.bars)
     }
 
-    /// What a receipt for `token` has to say beside its proof.
+    /// The remark on a reset that a receipt for `token` carries beside its proof.
     pub(super) fn remark(&self, resource: &Name, token: Token) -> Option<String> {
         let reset = self.past(resource).filter(|reset| reset.token == token)?;
         Some(format!("sitegate reset this host, because {}", reset.why))
@@ -127,12 +128,13 @@ impl Resets {
         }
     }
 
-    /// A test of plans begins. Only one that names a resource counts as an operator's word: tests of all run from timers.
+    /// A test of plans begins. Only a test that names a resource counts as an operator's action, because
+    /// timers run tests of all.
     pub(super) fn test_begins(&mut self, resource: Option<&Name>) {
         self.tested = resource.cloned();
     }
 
-    /// Lifts the bar of the resource that was tested, unless its plan `has_failed`.
+    /// Unblocks the resource that was tested, unless its plan `has_failed`.
     pub(super) fn test_ends(&mut self, has_failed: impl Fn(&Name) -> bool, findings: &mut Findings) {
         if let Some(resource) = self.tested.take().filter(|name| self.bars(name) && !has_failed(name)) {
             self.resets.remove(&resource);
@@ -157,7 +159,7 @@ impl Resets {
         });
         async {
             if let Ok(written) = writing {
-                // Its failure is logged, and must not hold a reset up.
+                // A failed write is logged, and must not delay a reset.
                 let _ = written.await;
             }
         }

@@ -19,7 +19,7 @@ use super::findings::Findings;
 use super::plans::Plans;
 use super::pump::{Pump, is_unarmed};
 
-/// How often to look again while something is wrong, or an old plan is in force.
+/// The interval between reviews while there is an error, or an old plan is in force.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]

@@ -25,7 +25,7 @@ use crate::backends::nodes::{self, NodesBackend};
 
 /// How long an answer waits for the disk.
 const DURABLE_WITHIN: Duration = Duration::from_secs(2);
-/// The pause after a failed write, and between two looks at whether the proof is due.
+/// The pause after a failed write, and between two checks whether the proof is due.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl SeatRoll {
         }
     }
 
-    /// Shows the roll the tenure of `name`, if that is armed or being fenced, and runs on nodes.
+    /// Records the lease of `name` on the roll, if the resource runs on nodes and is armed or being fenced.
     pub(super) fn witness(&self, name: &Name, config: &Config, pump: &Pump) {
         if !config.resources.get(name).is_some_and(|it| it.plan.waits_for_nodes()) {
             return;
@@ -138,7 +138,7 @@ impl SeatRoll {
         }
     }
 
-    /// Reports what would keep the site from giving a receipt.
+    /// Reports the obstacles to a receipt of the site.
     pub(super) fn review(&self, config: &Config, pump: &Pump, findings: &mut Findings) {
         self.trust_silence(config);
         let roll = self.roll.borrow();

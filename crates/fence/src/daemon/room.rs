@@ -14,7 +14,7 @@ use super::readiness::EVERY;
 
 const PROBE_FILE: &str = "probe";
 
-/// An idle daemon publishes nothing, so only a probe can tell whether it could.
+/// Probes the runtime directory. An idle daemon publishes nothing, so only a probe shows whether it could.
 #[derive(Debug, Default)]
 pub(super) struct Room {
     /// `None` while there is no room: then each review begins a probe.

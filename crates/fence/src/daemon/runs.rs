@@ -21,14 +21,15 @@ use super::joined::JoinedProcesses;
 use super::launcher::Launcher;
 use crate::programs::Programs;
 
-/// Which part of a level's limit `status` may take after it.
+/// The `status` check after a level may take the level's limit divided by this number.
 const STATUS_SHARE: u32 = 4;
-/// Which part of its limit a level that resets the host may wait until the cause is on disk.
+/// A level that resets the host waits for the cause to be on disk for at most its limit divided by this
+/// number.
 const RECORD_SHARE: u32 = 4;
 /// How many `start` and `stop` programs run at once; more would only get in each other's way. Plans have their own bound.
 const PROGRAMS_AT_ONCE: usize = 64;
 
-/// What a hook or level is run for.
+/// The resource and lease for which a hook or level runs.
 pub(super) struct Job<'a> {
     pub(super) run: RunId,
     pub(super) name: Name,
@@ -37,13 +38,13 @@ pub(super) struct Job<'a> {
     pub(super) site: Option<Name>,
 }
 
-/// What a level means for the boot in which the token was armed.
+/// A level's effect on the boot in which the token was armed.
 pub(super) enum Boot {
     /// The level does not reset the host.
     Irrelevant,
-    /// It resets the host, once the cause is recorded.
+    /// The level resets the host, once the cause is recorded.
     Ends(BoxFuture<()>),
-    /// It would, but the host has restarted since.
+    /// The level would reset the host, but the host has rebooted since the arming.
     HasEnded,
 }
 
@@ -51,7 +52,7 @@ pub(super) enum Boot {
 pub(super) struct Runs {
     pub(super) programs: Programs,
     cancels: HashMap<RunId, oneshot::Sender<()>>,
-    /// Where to tell of the end.
+    /// The channel for completions.
     pub(super) done: mpsc::Sender<Completion>,
     room: Arc<Semaphore>,
     /// The previous holder of each resource, with the token of the lease that follows it.
@@ -137,12 +138,13 @@ impl Runs {
     ) {
         let Job { run, name, resource, token, site } = job;
         let (Level { driver, within }, launcher) = (&resource.plan.levels[number], self.launcher(site));
-        // What `status` has found running is checked again, to catch a level that reports success and stops nothing.
+        // A resource that `status` has found running is checked again, to catch a level that reports success
+        // and stops nothing.
         let status = (reason == Reason::stray())
             .then(boot_ns)
             .map(|run| launcher.status(&name, resource, (run, Role::trial(run, 0)), *within / STATUS_SHARE));
         let fence = if matches!(boot, Boot::HasEnded) {
-            // Another restart would prove no more, and the next start would ask for one again, without end.
+            // A second reboot would prove no more, and would lead to a reboot loop.
             Box::pin(std::future::ready(restarted(&resource.plan)))
         } else {
             let (mut attempt, cancel) =
@@ -158,7 +160,7 @@ impl Runs {
                 let _ = timeout(record_within, recorded).await;
             }
             let mut fenced = fence.await.map_err(|error| error.to_string());
-            // A status that fails or is late counts for the level.
+            // If `status` fails or times out, the level's success stands.
             if let (Ok(_), Some(Some(status))) = (&fenced, status)
                 && matches!(status.await, Ok(Presence::Running))
             {
@@ -171,7 +173,7 @@ impl Runs {
     }
 
     pub(super) fn give_up(&mut self, run: RunId) {
-        // Dropping the sender tells as well; a run that has ended does not care.
+        // The run may have ended already.
         let _ = self.cancels.remove(&run).map(|cancel| cancel.send(()));
     }
 
@@ -180,8 +182,8 @@ impl Runs {
     }
 }
 
-/// The deadman gives up on a kill after its limit; the one that kills stops a little earlier, so that it has let go before
-/// the next step begins.
+/// The sweeper's time limit. It is a little shorter than the deadman's limit for a kill, so that the sweeper
+/// has stopped before the next step begins.
 pub(super) fn for_sweeper(kill_within: Duration) -> Duration {
     kill_within * 4 / 5
 }
@@ -198,7 +200,8 @@ fn proof(what: String) -> Proof {
     Proof { what, unix_ms: unix_ms() }
 }
 
-/// After its program, what has joined has to end. Who gives that up fences, which ends it as well.
+/// Ends the joined processes after the `stop` hook. A stop is cancelled only by a fence, which kills them
+/// too.
 async fn and_end(
     result: Result<(), String>,
     joined_processes: Option<JoinedProcesses>,
@@ -238,9 +241,9 @@ mod tests {
     use crate::journal::{Journal, Loaded};
     use crate::reboot::Restarter;
 
-    /// How long a busy machine may take.
+    /// A time limit that is generous even on a busy machine.
     const SOON: Duration = Duration::from_secs(30);
-    /// How long what must not happen is given to happen.
+    /// How long a test waits to see that something does not happen.
     const A_WHILE: Duration = Duration::from_millis(100);
 
     const RESTARTS: &str = "[resource.db]\nfence = [{ driver = \"reboot\", within = \"1h\" }]\n";
@@ -258,7 +261,7 @@ mod tests {
         let mut writers = writers(dir.path(), journal);
         fence(&mut core, &Name::new("db").unwrap(), Token(7));
         publish(&mut core, &mut writers).await;
-        // The kill that every plan begins with; then comes the level.
+        // Every plan begins with a kill. The level follows.
         core.done(ends.recv().await.unwrap());
         core.carry_out(&writers);
         tokio::task::yield_now().await;
@@ -295,7 +298,7 @@ mod tests {
         assert!(tries.try_recv().is_err(), "it has restarted since that was armed");
     }
 
-    /// Waits for the next thing that happens, and does what it leads to.
+    /// Waits for the next completion, and carries out its consequences.
     async fn turn(core: &mut Core, writers: &mut Writers, ends: &mut Receiver<Completion>) {
         core.carry_out(writers);
         tokio::select! {

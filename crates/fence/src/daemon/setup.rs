@@ -1,4 +1,4 @@
-//! The start: directories, locks, and what was left of the last time.
+//! The daemon's start: directories, locks, and the state that the last process left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -116,7 +116,7 @@ pub(super) fn set_up(
     let (done, ends) = mpsc::channel(COMPLETIONS_MAX);
     let told = done.clone();
     let notify: Notify = Arc::new(move |event| {
-        // The queue is full of ends: it is told again at the next look.
+        // If the queue is full, the cluster's next poll reports the event again.
         let _ = told.try_send(Completion::Cluster(event));
     });
     let setup = ClusterSetup {
@@ -174,7 +174,7 @@ fn resume(core: &mut Core, leases: &Leases) {
     }
 }
 
-/// Under which token it is armed or being fenced, if it is.
+/// The token under which a resource is armed or being fenced.
 const fn token_of(state: &State) -> Option<Token> {
     match state {
         State::Unarmed => None,
@@ -184,10 +184,10 @@ const fn token_of(state: &State) -> Option<Token> {
     }
 }
 
-/// Held for the daemon's life.
+/// The locks that the daemon holds while it runs.
 #[derive(Debug)]
 pub(super) struct Locks {
-    /// None if the state directory cannot be used, and what is armed has to be fenced all the same.
+    /// `None` if the state directory cannot be used, but armed resources must still be fenced.
     _state: Option<LockFile>,
     _runtime: LockFile,
 }
@@ -200,8 +200,8 @@ struct Opened {
     journal: Result<Journal, String>,
 }
 
-/// Opens the state. A disk that cannot be used ends the start, but not if something is armed or being fenced: then fencing
-/// that, without receipts, is better than not to be there.
+/// Opens the stored state. An unusable disk ends the start, unless a resource is armed or being fenced:
+/// fencing it without receipts is better than not running.
 fn open_state(
     config: &Config,
     leases: &Leases,
@@ -247,9 +247,9 @@ fn open_state(
     Ok(Opened { lock, loaded, journal })
 }
 
-/// Control groups that cannot be used although they were asked for end the start, but not if something is armed or being fenced:
-/// what earlier daemons have put into theirs is found there all the same.
-/// A kernel that cannot run programs is treated alike: the levels `reboot` and `watchdog` still work on it.
+/// Sets up containment. If control groups are required and unusable, the start ends, unless a resource is
+/// armed or being fenced: the groups of earlier daemons are still searched. The same holds for a kernel that
+/// cannot run programs, on which the levels `reboot` and `watchdog` still work.
 fn contain(config: &Config, open: bool) -> Result<Containment, DaemonError> {
     match check_kernel() {
         Err(error) if open => error!("ONLY `reboot` AND `watchdog` CAN FENCE THE ARMED TICKETS: {error}"),
@@ -286,8 +286,8 @@ fn after_later_version(config: &Config, leases: &Leases) -> Loaded {
     loaded
 }
 
-/// Makes up for what the journal does not know. What may have been armed counts as armed: it is fenced, or carried on if
-/// its lease still stands.
+/// Fills the gaps of a missing or damaged journal. A resource that may have been armed counts as armed: it is
+/// fenced, or continues if its lease is still valid.
 fn amend(loaded: &mut Loaded, config: &Config, leases: &Leases) {
     if loaded.missing {
         info!("creating a new journal in {}", config.state_dir.display());
@@ -309,8 +309,9 @@ fn amend(loaded: &mut Loaded, config: &Config, leases: &Leases) {
         for resource in config.resources.keys() {
             let record = loaded.records.entry(resource.clone()).or_default();
             let token = *record.open.get_or_insert(receipted(record));
-            // What is missing may have been armed in the boot that began the journal, and in none after that. If that is not
-            // this one, the machine has restarted since; else every start would restart it, were the disk to take no write.
+            // A lost record can only be from the boot in which the journal was begun. If that was an earlier
+            // boot, the machine has rebooted since. Without this rule, a disk that takes no writes would
+            // cause a reboot at every start.
             let armed_here = leases.get(resource).is_some_and(|lease| lease.token == token);
             if let Some(begun) = loaded.begun.as_deref().filter(|_| !armed_here) {
                 loaded.boots.insert(resource.clone(), (token, begun.into()));
@@ -323,8 +324,8 @@ fn receipted(record: &Record) -> Token {
     record.receipt.as_ref().map_or(Token(0), |receipt| receipt.token)
 }
 
-/// The records of configured resources, and the receipts of others. One that is open but no longer configured gets a plan that
-/// fails and says why: with the plan gone nobody knows how to fence it, and to forget it would be worse.
+/// The records of configured resources, and the receipts of others. A resource that is open but no longer
+/// configured must not be forgotten, so it gets a plan that fails with an explanation.
 fn known_records(
     records: BTreeMap<Name, Record>,
     resources: &mut BTreeMap<Name, Resource>,
@@ -404,7 +405,7 @@ mod tests {
         let path = dir.path().join(journal::FILE_NAME);
         let text = fs::read_to_string(&path).unwrap();
         fs::write(&path, text.replace("\"open\":5", "\"open\":6") + "\n").unwrap();
-        // Where the new journal would be written first.
+        // Blocks the path of the new journal's temporary file.
         fs::create_dir(path.with_extension("new")).unwrap();
         for (boot, has_restarted) in [("the first boot", false), ("the second", true), ("the third", true)] {
             let mut role = NodeRole::read(dir.path(), dir.path(), &config.roster).unwrap();

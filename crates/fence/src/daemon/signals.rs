@@ -1,4 +1,4 @@
-//! What a service manager or an administrator says by signals.
+//! The signals that a service manager or an administrator sends.
 
 use std::io;
 
@@ -11,7 +11,7 @@ pub(super) struct Signals {
     hang_up: Signal,
 }
 
-/// What a signal asks for, in the words of a service manager.
+/// The meaning of a signal, in a service manager's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServiceCommand {
     Reload,
@@ -27,7 +27,7 @@ impl Signals {
         })
     }
 
-    /// Safe to cancel.
+    /// Waits for the next signal. Safe to cancel.
     pub(super) async fn next(&mut self) -> ServiceCommand {
         tokio::select! {
             _ = self.hang_up.recv() => ServiceCommand::Reload,

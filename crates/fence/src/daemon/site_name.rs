@@ -1,4 +1,4 @@
-//! The site's name, which programs are told.
+//! The site's name, which hooks get in their environment.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,19 +10,19 @@ use sitegate_host::durable;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
-/// The file in the state directory with the site's name, as the last client told it: what is fenced before one connects
-/// is told it too.
+/// The file in the state directory with the site's name from the last client. It serves fences that run
+/// before a client has connected.
 const FILE_NAME: &str = "site";
 
 #[derive(Debug)]
 pub(super) struct SiteName {
     name: Option<Name>,
-    /// One place: for whoever writes it down.
+    /// One permit, for the thread that writes the file.
     remembering: Arc<Semaphore>,
 }
 
 impl SiteName {
-    /// That of the configuration, or else the one that was told last.
+    /// The configured name, or else the one that a client sent last.
     pub(super) fn new(configured: Option<Name>, state_dir: &Path) -> Self {
         let name = configured.or_else(|| remembered(state_dir));
         Self { name, remembering: Arc::new(Semaphore::new(1)) }
@@ -36,8 +36,8 @@ impl SiteName {
         self.name = Some(name);
     }
 
-    /// Writes it down. Not waited for: only what is fenced after a restart and before the next hello would miss it. Nor done
-    /// while an earlier write hangs.
+    /// Stores the name in the background. Only a fence between a restart and the next `hello` would miss it.
+    /// Does nothing while an earlier write hangs.
     pub(super) fn remember(&self, state_dir: &Path) {
         let Some(name) = &self.name else { return };
         let Ok(place) = Arc::clone(&self.remembering).try_acquire_owned() else { return };
@@ -55,7 +55,7 @@ impl SiteName {
     }
 }
 
-/// A name that cannot be read is not worth more than one that was never told.
+/// The stored name. An unreadable file counts as no name.
 fn remembered(state_dir: &Path) -> Option<Name> {
     let bytes = durable::read(&state_dir.join(FILE_NAME)).ok()??;
     Name::new(String::from_utf8(bytes).ok()?.trim()).ok()

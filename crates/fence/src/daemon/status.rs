@@ -48,7 +48,7 @@ impl StatusSource<'_> {
         }
     }
 
-    /// What the other nodes of a cluster ask for several times a second.
+    /// The deadlines, which the other nodes of a cluster poll several times a second.
     pub(super) fn deadlines(&self) -> Deadlines {
         const SHARED: Deadline = Deadline { boot: Boot(0), raw: Raw(0) };
         let (mut hasher, mut cohorts) = (DefaultHasher::new(), BTreeMap::new());
@@ -66,7 +66,7 @@ impl StatusSource<'_> {
         Deadlines { boot_id, now, revision, cohorts: cohorts.into_iter().collect() }
     }
 
-    /// One resource, if there is such.
+    /// The state of one resource, if it exists.
     pub(super) fn watched(&self, name: &Name) -> Option<Watched> {
         let resource = self.resource(name, self.pump.view(name)?, self.config.all_fenced_within(None));
         let join = self.config.resources[name].join.as_ref();

@@ -22,7 +22,7 @@ use super::pump::{Pump, is_unarmed};
 
 /// How many `status` hooks run at once.
 const AT_ONCE: usize = 8;
-/// The same for all checks of a resource, which would otherwise leave a control group behind each.
+/// All checks of a resource share one role, or each would leave a control group behind.
 const ROLE: Role = Role::Trial { run: 0, part: 0 };
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl StatusChecks {
             if self.under_way.contains_key(name) || !is_unarmed(pump, name) {
                 continue;
             }
-            // Far from the numbers that the deadman counts.
+            // This id cannot collide with those of the deadman, which counts from zero.
             let run = RunId(boot_ns());
             let Some(status) = launcher.status(name, resource, (run.0, ROLE), Duration::MAX) else {
                 continue;

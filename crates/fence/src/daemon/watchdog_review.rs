@@ -12,7 +12,8 @@ use super::machine::Machine;
 use super::pump::{Pump, is_idle};
 use crate::watchdog::WatchdogControl;
 
-/// Before the first review after a start: a fence counts from its deadline, even if no daemon was running then.
+/// Prepares the first review after a start. A fence counts from its deadline, even if no daemon was running
+/// then.
 pub(super) fn resume(watchdog: &mut WatchdogControl, config: &Config, leases: &Leases) {
     let (now, petted_ns) = (leases::now(), duration_ns(config.petted_for()));
     for lease in leases.values().filter(|lease| lease.deadline.has_passed(now)) {

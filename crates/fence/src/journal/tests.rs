@@ -136,7 +136,7 @@ fn keeps_the_boot_in_which_a_token_was_first_open() {
     assert_eq!(boot_of("b"), None);
 }
 
-/// CRC-32 of IEEE 802.3, whoever computes it: journals of earlier versions bear it.
+/// The checksum must stay the CRC-32 of IEEE 802.3, which the journals of earlier versions use.
 #[test]
 fn the_sum_of_a_line_is_what_it_always_was() {
     assert_eq!(crc32fast::hash(b"123456789"), 0xcbf4_3926);

@@ -1,17 +1,17 @@
-//! What a keeper tells the daemon about the program: one line.
+//! A keeper's one-line report to the daemon on how the program ended.
 
 use std::fmt;
 
-/// How a program went.
+/// How a program ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It was not started because the lease does not stand; why.
+    /// The program was not started, because the lease is not valid for this reason.
     Refused(String),
-    /// It could not be started; why.
+    /// The program could not be started, for this reason.
     NotStarted(String),
-    /// It exited with this code.
+    /// The program exited with this code.
     Exited(i32),
-    /// It was killed by this signal.
+    /// The program was killed by this signal.
     Signalled(i32),
 }
 
@@ -20,7 +20,7 @@ impl Fate {
         Self::NotStarted(format!("{what}: {error}"))
     }
 
-    /// From the line that `Display` writes.
+    /// Parses the line that `Display` writes.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
         let (word, rest) = line.trim_end().split_once(' ')?;
@@ -35,7 +35,7 @@ impl Fate {
 }
 
 impl fmt::Display for Fate {
-    /// One line, whatever the texts hold, without its end.
+    /// Always one line, without its newline, whatever the texts contain.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Refused(why) => write!(f, "refused {}", one_line(why)),

@@ -1,4 +1,4 @@
-//! What a keeper is to do, as its arguments.
+//! A keeper's task, encoded as its arguments.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -10,15 +10,16 @@ use sitegate_fence_client::wire::{Name, Token};
 pub struct Invocation {
     /// The resource that the program runs for.
     pub resource: Name,
-    /// The lease that has to stand when the program is started, if it needs one.
+    /// The lease that must be valid when the program is started, if it needs one.
     pub lease: Option<Lease>,
     /// The control group that the program runs in.
     pub cgroup: Option<PathBuf>,
-    /// Whether what the program leaves running is kept (`start`) rather than killed (everything else).
+    /// Whether the processes that the program leaves running are kept, as for `start`. Otherwise they are
+    /// killed.
     pub stay: bool,
     /// Whether the program keeps the daemon's priority and its protection from the OOM killer.
     pub is_urgent: bool,
-    /// Whether the program reads what the keeper was given on stdin; else it finds nothing there.
+    /// Whether the program gets the keeper's stdin. Otherwise its stdin is empty.
     pub input: bool,
     /// The user that the program runs as, unless that is the keeper's own: the account as JSON. Keepers of 0.2.0 have a name here.
     pub user: Option<String>,
@@ -26,19 +27,19 @@ pub struct Invocation {
     pub argv: Vec<OsString>,
 }
 
-/// Where to look whether a resource may be started.
+/// The lease that a keeper checks before it starts a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// The file with the leases.
     pub leases: PathBuf,
     /// The resource.
     pub resource: Name,
-    /// The token it has to be armed with.
+    /// The token that the resource must be armed with.
     pub token: Token,
 }
 
 impl Invocation {
-    /// As arguments, without the subcommand.
+    /// The invocation as arguments, without the subcommand.
     #[must_use]
     pub fn arguments(&self) -> Vec<OsString> {
         let mut arguments: Vec<OsString> = vec![self.resource.as_str().into()];
@@ -66,7 +67,7 @@ impl Invocation {
         arguments
     }
 
-    /// From what [`arguments`](Self::arguments) gives.
+    /// Parses the result of [`arguments`](Self::arguments).
     #[must_use]
     pub fn from_arguments(mut arguments: impl Iterator<Item = OsString>) -> Option<Self> {
         let resource = Name::new(arguments.next()?.to_str()?).ok()?;
@@ -89,7 +90,7 @@ impl Invocation {
         let lease = match (token, leases) {
             (Some(token), Some(leases)) => Some(Lease { leases, resource: resource.clone(), token }),
             (None, None) => None,
-            // Half a lease is not taken for none.
+            // An incomplete lease is an error. It must not count as "no lease needed".
             _ => return None,
         };
         let argv: Vec<OsString> = arguments.collect();

@@ -1,7 +1,7 @@
-//! The keeper's child, which goes where the program belongs and then becomes it.
+//! The keeper's child, which enters the program's control group and then executes the program.
 //!
-//! It checks the lease after it has joined the control group: a child that was frozen before that check finds the lease withdrawn, and
-//! one that was frozen after it is killed by the fence.
+//! It checks the lease after it has joined the control group: a child that was frozen before that check finds
+//! the lease withdrawn, and one that was frozen after it is killed by the fence.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -31,7 +31,7 @@ pub(super) fn launch(invocation: &Invocation) -> ExitCode {
         let Err(fate) = exec(invocation);
         let _ = File::from(report).write_all(format!("{fate}\n").as_bytes());
     }
-    // What a shell exits with if it cannot run a program.
+    // The exit code of a shell that cannot run a program.
     ExitCode::from(126)
 }
 

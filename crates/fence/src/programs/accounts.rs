@@ -28,10 +28,10 @@ pub struct Accounts {
     find: fn(&str) -> Result<User, UserError>,
 }
 
-/// By the names in `fenced.toml`.
+/// The accounts, by their names in `fenced.toml`.
 #[derive(Debug, Default)]
 struct State {
-    /// A failed lookup removes nobody, because an absent server cannot be told from an absent user.
+    /// A failed lookup removes no account, because an absent server looks like an absent user.
     known: BTreeMap<String, User>,
     failed: BTreeMap<String, UserError>,
     wanted: BTreeSet<String>,
@@ -49,7 +49,7 @@ pub(super) enum NoAccount {
 }
 
 impl Accounts {
-    /// What earlier daemons have looked up.
+    /// Loads the accounts that earlier daemons have looked up.
     #[must_use]
     pub fn load(state_dir: &Path) -> Self {
         let file = state_dir.join(FILE_NAME);

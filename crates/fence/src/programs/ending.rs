@@ -1,4 +1,4 @@
-//! How the daemon's watch over a program ends.
+//! The ways in which the daemon's wait for a program ends.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use sitegate_backend::program::{Abort, Exited, ProgramError};
 
 use crate::keeper::Fate;
 
-/// How a watch ended.
+/// How the wait for a program ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Ending {
     Reported(Fate),

@@ -1,7 +1,7 @@
-//! The output of what an earlier daemon started, and that is still running.
+//! The output of programs that an earlier daemon started, and that still run.
 //!
-//! A keeper outlives its daemon, and keeps writing to a pipe that nobody reads. Opening that pipe through /proc makes this daemon its
-//! reader, with no help from the keeper, which may be of an earlier release.
+//! A keeper outlives its daemon, and keeps writing to a pipe that nobody reads. Opening that pipe through
+//! /proc makes this daemon its reader, with no help from the keeper, which may be of an earlier release.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -25,7 +25,7 @@ use crate::containment::Containment;
 use crate::helper;
 use crate::keeper::{Invocation, PROCESS_NAME, stand_aside};
 
-/// Logs that output from now on. Searches on a thread, because reading /proc can hang.
+/// Logs the output of inherited programs from now on. Searches on a thread, because reading /proc can hang.
 pub(crate) fn follow_inherited(containment: Containment) {
     let search = on_thread("keepers", move || inherited(&containment));
     tokio::spawn(async move {
@@ -65,7 +65,8 @@ fn inherited(containment: &Containment) -> io::Result<Vec<(Invocation, io::Resul
     let nonblocking = OFlags::NONBLOCK.bits().cast_signed();
     let open = |pid| File::options().read(true).custom_flags(nonblocking).open(format!("/proc/{pid}/fd/2"));
     let keepers: Vec<(Invocation, i32)> = keepers.collect();
-    // Those of 0.2.0 are in their resource's control group, and would be killed before what has left it is found.
+    // Keepers of 0.2.0 are in their resource's control group, and would be killed before the processes that
+    // have left it are found.
     for (invocation, pid) in keepers.iter().filter(|(invocation, pid)| is_inside(invocation, *pid)) {
         if let Err(error) = stand_aside(invocation, *pid) {
             warn!(ticket = %invocation.resource, "a fence would miss processes that have left their control group: {error}");

@@ -6,18 +6,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use sitegate_fence_client::wire::Name;
 use tokio::sync::{Mutex as Place, OwnedMutexGuard};
 
-/// Whose turn it is, by resource and role. Clones share it.
+/// One lock for each resource and role. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Places(Arc<Mutex<ByRole>>);
 
 type ByRole = BTreeMap<(Name, String), Arc<Place<()>>>;
 
 impl Places {
-    /// Waits until the place is free. The caller has the place until the guard is dropped.
+    /// Waits for the lock of the resource's role, which is held until the guard is dropped.
     pub(super) async fn take(&self, resource: &Name, role: &str) -> OwnedMutexGuard<()> {
         let place = {
             let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            // Of those nobody has or waits for, none is kept.
+            // Locks that nobody holds or waits for are dropped.
             places.retain(|_, place| Arc::strong_count(place) > 1);
             Arc::clone(places.entry((resource.clone(), role.to_owned())).or_default())
         };

@@ -1,7 +1,6 @@
-//! What is to be struck, and by when.
+//! The table of scheduled strikes.
 //!
-//! The thread that strikes reads the table, and nothing else: whatever takes memory, or gives it back, is done before or after its
-//! lock is held.
+//! The strike thread reads only this table. Memory is never allocated or freed while its lock is held.
 
 use std::collections::HashMap;
 use std::mem;
@@ -10,11 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use sitegate_fence_client::wire::{Boot, CohortId, Deadline, Name, Now, Raw};
 use sitegate_host::cgroup::Killer;
 
-/// It is in the middle of a strike, which could still hit what is started from now on.
+/// A strike is under way, and could still hit a process that is started now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Striking;
 
-/// The first nanosecond of the boot is long past.
+/// A deadline that has long passed: the first nanosecond of the boot.
 pub(super) const AT_ONCE: Deadline = Deadline { boot: Boot(1), raw: Raw(1) };
 
 #[derive(Debug, Default)]
@@ -46,7 +45,7 @@ pub(super) struct Table {
 struct Slot {
     state: State,
     aim: Aim,
-    /// When the strike began, if it has: so long after the deadline.
+    /// How long after the deadline the strike began, if it has.
     late_ns: u64,
     killers: Option<Arc<[Killer]>>,
 }
@@ -54,15 +53,15 @@ struct Slot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Aim {
     At(Deadline),
-    /// At the deadline of the cohort in this place.
+    /// The slot uses the deadline of the cohort at this index.
     With(usize),
 }
 
-/// The deadline of many slots.
+/// A deadline that many slots share.
 #[derive(Debug)]
 struct Cohort {
     deadline: Deadline,
-    /// It is about to be changed.
+    /// Whether the deadline is about to be changed.
     is_held: bool,
 }
 
@@ -72,14 +71,14 @@ enum State {
     Aimed,
     /// The deadline is about to be changed.
     Held,
-    /// To be struck whatever the deadline.
+    /// The slot is to be struck now, whatever its deadline.
     Due,
     Striking,
     Struck,
 }
 
 impl Aims {
-    /// The table, in which the resource is aimed at: with its cohort, if it has one.
+    /// Schedules the resource, with its cohort if it has one, and returns the locked table.
     pub(super) fn aim(
         &self,
         resource: &Name,
@@ -93,7 +92,7 @@ impl Aims {
         if let Some(known) = index.of.get(resource) {
             let mut table = self.table();
             let slot = &mut table.slots[*known];
-            // Told once more of a deadline that it has struck at, it need not do so again.
+            // A deadline that was already struck is not struck again.
             if slot.aim != aim || slot.state == State::Held {
                 (slot.aim, slot.state) = (aim, State::Aimed);
             }
@@ -108,7 +107,7 @@ impl Aims {
         table
     }
 
-    /// The table, in which all of a cohort are aimed at.
+    /// Sets a cohort's deadline, and returns the locked table.
     pub(super) fn aim_cohort(&self, id: CohortId, deadline: Deadline) -> MutexGuard<'_, Table> {
         let mut index = self.index();
         let Index { cohorts, free_cohorts: free, .. } = &mut *index;
@@ -121,7 +120,7 @@ impl Aims {
         table
     }
 
-    /// A cohort is over: nothing is aimed at with it any more.
+    /// Removes a cohort that has no resources left.
     pub(super) fn forget_cohort(&self, id: CohortId) {
         let mut index = self.index();
         if let Some(place) = index.cohorts.remove(&id) {
@@ -149,7 +148,7 @@ impl Aims {
         }
     }
 
-    /// The table, in which nothing is held any more, and the earliest deadline of what was.
+    /// Resumes all suspended strikes. Returns the locked table, and the earliest of their deadlines.
     pub(super) fn release(&self) -> Option<(MutexGuard<'_, Table>, Deadline)> {
         let mut index = self.index();
         if index.held.is_empty() && index.held_cohorts.is_empty() {
@@ -175,7 +174,7 @@ impl Aims {
         earliest.map(|earliest| (table, earliest))
     }
 
-    /// The table, if the resource has become due in it.
+    /// Makes the resource due. Returns the locked table if that is a change.
     pub(super) fn strike(&self, resource: &Name) -> Option<MutexGuard<'_, Table>> {
         let index = self.index();
         let known = *index.of.get(resource)?;
@@ -184,13 +183,13 @@ impl Aims {
         if !matches!(state, State::Aimed | State::Held) {
             return None;
         }
-        // Its cohort goes on without it.
+        // The resource leaves its cohort, which keeps its deadline.
         let aim = Aim::At(table.deadline(aim));
         (table.slots[known].aim, table.slots[known].state) = (aim, State::Due);
         Some(table)
     }
 
-    /// [`super::Striker::settle`].
+    /// See [`super::Striker::settle`].
     pub(super) fn settle(&self, resource: &Name) -> Result<Option<u64>, Striking> {
         let mut index = self.index();
         let Some(&known) = index.of.get(resource) else { return Ok(None) };
@@ -219,7 +218,7 @@ impl Aims {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place in a part of the table in which so many are used. Makes room outside of the table's lock, if there is none.
+    /// A free index in one of the table's lists. If the list is full, it is grown outside the table's lock.
     fn free_place<T>(
         &self,
         free: &mut Vec<usize>,
@@ -248,7 +247,7 @@ impl Table {
         self.rings
     }
 
-    /// The first that is due from slot `from` on. Now it is being struck.
+    /// Marks the first due slot from `from` on as being struck, and returns it.
     pub(super) fn take_due(&mut self, from: usize, now: Now) -> Option<(usize, Arc<[Killer]>)> {
         let number = (from..self.slots.len()).find(|number| self.is_due(&self.slots[*number], now))?;
         let late_ns = self.deadline(self.slots[number].aim).passed_since(now).as_nanos();
@@ -265,13 +264,13 @@ impl Table {
         }
     }
 
-    /// Finds out when the alarm has to ring next.
+    /// Computes when the alarm has to ring next.
     pub(super) fn look_ahead(&mut self) {
         self.rings = self.slots.iter().filter_map(|slot| self.rings_for(slot)).reduce(Deadline::earlier);
     }
 
-    /// Sees to it that the alarm rings no later than at `deadline`, which does no harm too early; tells whether it has to be set for
-    /// that.
+    /// Makes the alarm ring by `deadline`; ringing early is harmless. Returns whether the alarm must be set
+    /// again.
     pub(super) fn ring_by(&mut self, deadline: Deadline) -> bool {
         let before = self.rings;
         self.rings = Some(before.map_or(deadline, |rings| rings.earlier(deadline)));
@@ -285,7 +284,7 @@ impl Table {
         }
     }
 
-    /// Whether its deadline is about to be changed for all of its cohort.
+    /// Whether `aim` follows a cohort whose deadline is about to be changed.
     fn is_held(&self, aim: Aim) -> bool {
         matches!(aim, Aim::With(place) if self.cohorts[place].is_held)
     }

@@ -8,7 +8,7 @@ use sitegate_fence_client::wire::Span;
 
 use super::*;
 
-/// How long a busy machine may take.
+/// A time limit that is generous even on a busy machine.
 const SOON: Duration = Duration::from_secs(30);
 const FAR_NS: u64 = 3600 * 1_000_000_000;
 
@@ -16,7 +16,7 @@ fn name(i: usize) -> Name {
     Name::new(&format!("r{i}")).unwrap()
 }
 
-/// An ordinary file plays the kernel's: what was struck is written into it.
+/// An ordinary file stands in for `cgroup.kill`, so a strike shows as its content.
 fn killers(dir: &Path, i: usize) -> Arc<[Killer]> {
     let group = dir.join(name(i).as_str());
     fs::create_dir_all(&group).unwrap();
@@ -66,7 +66,7 @@ fn what_is_extended_in_time_is_not_struck() {
     assert_eq!(struck(), [false, false, true]);
     shared.aim(&name(0), leases::now().after(Span::from_nanos(FAR_NS)), None, || unreachable!("it is known"));
     assert_eq!(struck(), [false, false, true]);
-    // The second was refused.
+    // The second extension was refused.
     shared.release();
     assert_eq!(struck(), [false, true, true]);
 }
@@ -84,12 +84,12 @@ fn the_thread_strikes_at_the_deadline_and_once() {
         thread::yield_now();
     }
     assert!(soon.has_passed(leases::now()) && !is_struck(dir.path(), 0));
-    // The loop tells of the lease once more before it notices.
+    // The loop schedules the same deadline again before it notices the expiry.
     fs::write(dir.path().join("r1/cgroup.kill"), "").unwrap();
     striker.aim(&name(1), soon, None, || unreachable!("it is known"));
     striker.shared.strike_all();
     assert!(!is_struck(dir.path(), 1));
-    // Its thread may have written and not said so yet.
+    // The thread may have written the file without having updated the table yet.
     let late = loop {
         match striker.settle(&name(1)) {
             Ok(late) => break late,
@@ -127,7 +127,7 @@ fn a_strike_is_called_off_or_waited_for() {
     assert_eq!(shared.aims.settle(&name(1)), Ok(Some(0)));
 }
 
-/// Fences come in any order, also while the thread is in the middle of striking at what comes after.
+/// Fences come in any order, also while the thread is striking a later slot.
 #[test]
 fn what_becomes_due_during_a_strike_is_not_forgotten() {
     let dir = tempfile::tempdir().unwrap();
@@ -178,7 +178,7 @@ fn a_cohort_is_struck_at_its_deadline_but_for_those_that_have_left() {
     };
     let soon = leases::now().after(Span::from_nanos(1_000_000));
     shared.aim_cohort(cohort, soon);
-    // Its client extends it in the last moment, and is refused.
+    // The client tries to extend the cohort at the last moment, and is refused.
     shared.aims.hold_cohort(cohort);
     while !soon.has_passed(leases::now()) {
         thread::yield_now();

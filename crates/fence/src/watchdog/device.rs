@@ -23,12 +23,12 @@ const IPMI_ACTION: &str = "/sys/module/ipmi_watchdog/parameters/action";
 /// The device number of `/dev/watchdog`: an alias of `watchdog0`, or the only node of a legacy driver.
 const LEGACY_NUMBER: (u32, u32) = (10, 130);
 
-/// What is written to stop it before it is closed: the "magic close".
+/// The byte that lets a close stop the device: the "magic close".
 const MAGIC: &[u8] = b"V";
-/// What is written to pet it: anything else.
+/// The byte that pets the device. Any but the magic one would do.
 const PET: &[u8] = b"\0";
 
-/// A watchdog that counts.
+/// An open watchdog device, which is counting down.
 #[derive(Debug)]
 pub struct Watchdog {
     device: File,
@@ -36,7 +36,7 @@ pub struct Watchdog {
     description: Description,
 }
 
-/// What sysfs reports about a device. Legacy drivers, and kernels without `CONFIG_WATCHDOG_SYSFS`, report nothing.
+/// A device's properties in sysfs. Legacy drivers, and kernels without `CONFIG_WATCHDOG_SYSFS`, report none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Description {
     /// Equal for all paths that lead to one device.
@@ -54,34 +54,34 @@ pub struct Description {
 /// Why a watchdog cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchdogError {
-    /// There is none.
+    /// The path does not exist.
     #[error("there is no watchdog at {}: load the driver of the machine's watchdog, or softdog, which is only as good as the kernel", path.display())]
     Missing {
-        /// Where.
+        /// The device's path.
         path: PathBuf,
     },
-    /// What is there is none.
+    /// The path is not a watchdog device.
     #[error("{} is not a watchdog: set `device` to a watchdog device, such as /dev/watchdog", path.display())]
     NoDevice {
-        /// Where.
+        /// The device's path.
         path: PathBuf,
     },
-    /// Somebody else has it.
+    /// Another process has the device open.
     #[error("{} is held by {holder}: only one program can use a watchdog. Use another device, or turn the watchdog off in that program (SBD_WATCHDOG_DEV of sbd, RuntimeWatchdogSec= of systemd)", path.display())]
     Busy {
-        /// Where.
+        /// The device's path.
         path: PathBuf,
-        /// Who, as far as it can be seen.
+        /// That process, as far as it is visible.
         holder: String,
     },
-    /// The device takes other times only.
+    /// The device does not support a timeout this short.
     #[error("{} uses a timeout of {takes} s instead of {asked} s, so the machine would be reset later than the other sites expect. Set `timeout = \"{takes}s\"`", path.display())]
     Slower {
-        /// Where.
+        /// The device's path.
         path: PathBuf,
-        /// Asked for, s.
+        /// The requested timeout, in seconds.
         asked: u64,
-        /// What it took, s.
+        /// The timeout that the device chose, in seconds.
         takes: u64,
     },
     /// The device cannot be relied on to reset the machine.
@@ -92,14 +92,14 @@ pub enum WatchdogError {
         /// The cause and the remedy.
         why: &'static str,
     },
-    /// The machine refused something.
+    /// A system call has failed.
     #[error("cannot {what} {}", path.display())]
     Machine {
-        /// What.
+        /// The operation.
         what: &'static str,
-        /// Where.
+        /// The device's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -225,7 +225,7 @@ pub fn describe(path: &Path) -> Result<Description, WatchdogError> {
     })
 }
 
-/// Who has opened the device, as far as this process may see.
+/// The process that has the device open, if it is visible to this one.
 #[must_use]
 pub fn holder(path: &Path) -> Option<String> {
     let device = fs::metadata(path).ok()?.rdev();

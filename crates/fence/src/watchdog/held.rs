@@ -11,12 +11,13 @@ use crate::watchdog::device::{Watchdog, WatchdogError, describe};
 /// The shortest timeout that any device has.
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Dropping it closes the device, which pets it once more or stops it.
+/// An open device. Dropping it closes the device, which pets it once more or stops it.
 #[derive(Debug)]
 pub(super) struct Held {
     device: Watchdog,
     pub(super) config: WatchdogConfig,
-    /// Why nothing may be armed with this device. It stays open all the same: it may protect what is armed already, or be unstoppable.
+    /// Why nothing may be armed with this device. It stays open anyway: it may protect armed resources, or be
+    /// unstoppable.
     pub(super) flaw: Option<Arc<WatchdogError>>,
     /// The timeout that was last requested.
     asked: Duration,

@@ -1,4 +1,4 @@
-//! What the next daemon of this boot must know about the watchdog. It is kept in the runtime directory.
+//! The watchdog's state for the next daemon of this boot. It is kept in the runtime directory.
 
 use std::path::Path;
 

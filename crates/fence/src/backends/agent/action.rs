@@ -1,4 +1,4 @@
-//! What a fence agent is asked to do, and the input that tells it so.
+//! The actions of a fence agent, and the input that requests them.
 
 use std::fmt;
 
@@ -6,24 +6,25 @@ use sitegate_backend::drivers::agent::Agent;
 
 use super::options::Options;
 
-/// What an agent is asked to do.
+/// An action of a fence agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// Switch it off.
+    /// Switches the plug off.
     Off,
-    /// Tell whether it is on: exit code [`Action::IS_ON`] or [`Action::IS_OFF`].
+    /// Reports whether the plug is on, with the exit code [`Action::IS_ON`] or [`Action::IS_OFF`].
     Status,
-    /// Describe itself.
+    /// Prints the agent's metadata.
     Metadata,
 }
 
 impl Action {
-    /// The exit code of `status` that says on; that of success for the others.
+    /// The exit code of `status` for a plug that is on. For the other actions it means success.
     pub(super) const IS_ON: i32 = 0;
-    /// The exit code of `status` that says off. Agents also exit with it for bad arguments, whatever the action.
+    /// The exit code of `status` for a plug that is off. Agents also use it for bad arguments, whatever the
+    /// action.
     pub(super) const IS_OFF: i32 = 2;
 
-    /// As it is written on stdin.
+    /// The action's name in the agent's input.
     #[must_use]
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -40,12 +41,12 @@ impl fmt::Display for Action {
     }
 }
 
-/// What is switched off one by one: the plugs, or the one thing that the options name.
+/// The targets to switch off: each plug, or else the single device that the options name.
 pub(super) fn targets(agent: &Agent) -> Vec<Option<String>> {
     if agent.plugs.is_empty() { vec![None] } else { agent.plugs.iter().cloned().map(Some).collect() }
 }
 
-/// What it reads on stdin. Of an option that stands twice, agents take the last.
+/// The agent's input. If an option occurs twice, agents use the last value.
 pub(super) fn input(agent: &Agent, secrets: &Options, action: Action, plug: Option<&str>) -> Vec<u8> {
     let mut lines = String::new();
     let options =

@@ -1,7 +1,8 @@
-//! Whether agents can do what `fenced.toml` asks of them, by what they say of themselves.
+//! Validates the agent levels of `fenced.toml` against each agent's metadata.
 //!
-//! What an agent says is wrong is an error. An agent that says nothing (it hangs, or lacks something just now) is a warning: its
-//! options are unchecked then, which is no reason to keep a daemon from a configuration that is right in everything else.
+//! A conflict with the metadata is an error. An agent that gives no metadata, because it hangs or lacks
+//! something at the moment, causes only a warning: unchecked options are no reason to refuse a configuration
+//! that is otherwise valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -20,8 +21,9 @@ use super::options::Options;
 
 mod options;
 
-/// Checks all levels with agents: runs each agent once for its metadata, all at once, and reads options files. Blocks, at most some
-/// ten seconds where no file system hangs. An agent that is not there has been found already, and is left out.
+/// Checks all levels that use agents. Runs each agent once for its metadata, all in parallel, and reads the
+/// options files. Blocks for about ten seconds at most, unless a file system hangs. Missing agents are
+/// skipped, because they have already been reported.
 pub(crate) fn check(levels: &[(&LevelSpans, &Agent)], source: &Source) -> Findings {
     check_on(levels, source, &Here::look(), metadata::WITHIN)
 }
@@ -60,7 +62,7 @@ fn ask_all(programs: BTreeSet<PathBuf>, within: Duration) -> Described {
     })
 }
 
-/// One level while it is checked.
+/// The check of one level.
 struct OfLevel<'a> {
     spans: &'a LevelSpans,
     agent: &'a Agent,
@@ -91,8 +93,8 @@ impl OfLevel<'_> {
         self.aimed_here(here, secrets.as_ref());
     }
 
-    /// With this option an agent reports a plug that does not exist as off. Agents only look whether the option is there, so
-    /// `missing_as_off=0` turns it on too.
+    /// With this option an agent reports a plug that does not exist as off. Agents only test whether the
+    /// option is present, so `missing_as_off=0` turns it on too.
     fn missing_as_off(&mut self, metadata: Option<&Metadata>, secrets: Option<&Options>) {
         const OPTION: &str = "missing_as_off";
         let in_file = secrets.into_iter().flat_map(Options::iter).any(|(name, _)| name == OPTION);
@@ -134,7 +136,8 @@ impl OfLevel<'_> {
         }
     }
 
-    /// The content of the file that `key` names, or nothing if it cannot be used, which is an error.
+    /// The content of the file that `key` names. If the file cannot be used, records an error and returns
+    /// `None`.
     fn read(&mut self, key: &str, path: Option<&Path>) -> Option<Options> {
         let Some(path) = path else { return Some(Options::default()) };
         match Options::read(path) {
@@ -160,7 +163,7 @@ impl OfLevel<'_> {
             |names: &'static [&str]| options.iter().copied().filter(move |(name, _)| names.contains(name));
         let mut targets: Vec<_> = plugs.chain(named(&["plug", "port", "nodename"])).collect();
         if targets.is_empty() {
-            // Without a plug the device switches itself, or what it is a part of.
+            // Without a plug, the device switches itself or the machine that it is built into.
             targets.extend(named(&["ip", "ipaddr"]));
         }
         let Some((name, value)) = targets.into_iter().find(|(_, value)| here.is(value)) else { return };
@@ -192,7 +195,7 @@ impl OfLevel<'_> {
         if self.credentials().is_empty() { diagnostic } else { diagnostic.without_text() }
     }
 
-    /// Where a key of the level stands.
+    /// The position of one of the level's keys in the file.
     fn at(&self, key: &str) -> Range<usize> {
         self.spans.key(key).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! Agents for tests: shell scripts that do what a test wants.
+//! Shell scripts that act as fence agents in tests.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use sitegate_backend::drivers::agent::Agent;
 use sitegate_test_support::programs;
 
-/// An agent without options that never retries in vain for long.
+/// An agent without options, and with a short pause between retries.
 pub(crate) fn agent(name: &str, plugs: &[&str]) -> Agent {
     Agent {
         name: name.to_owned(),

@@ -1,4 +1,4 @@
-//! This very host: the names and addresses by which a fence agent may be aimed at it.
+//! The names and addresses of this host, to detect a fence agent that is aimed at it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use sitegate_backend::cluster::host_name;
 
-/// What this host is called.
+/// The names and addresses of this host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Here {
     name: String,
@@ -14,7 +14,7 @@ pub(super) struct Here {
 }
 
 impl Here {
-    /// As things stand; what cannot be read is missing.
+    /// Reads the current names and addresses, and skips any that cannot be read.
     pub(super) fn look() -> Self {
         let v4 = fs::read_to_string("/proc/net/fib_trie").unwrap_or_default();
         let v6 = fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
@@ -27,7 +27,7 @@ impl Here {
         Self { name: name.to_ascii_lowercase(), addresses: v4.chain(v6).collect() }
     }
 
-    /// Whether `text` is its name, with or without the domain, or one of its addresses.
+    /// Whether `text` is this host's name, with or without the domain, or one of its addresses.
     pub(super) fn is(&self, text: &str) -> bool {
         let text = text.trim().to_ascii_lowercase();
         let bare = text.trim_start_matches('[').trim_end_matches(']');
@@ -38,12 +38,12 @@ impl Here {
     }
 }
 
-/// Of two names with a domain all must agree; of others the first part.
+/// Compares whole names if both have a domain, and otherwise only their first labels.
 fn same_host(a: &str, b: &str) -> bool {
     if a.contains('.') && b.contains('.') { a == b } else { a.split('.').next() == b.split('.').next() }
 }
 
-/// The own addresses in `/proc/net/fib_trie`: leaves whose next line says `/32 host LOCAL`.
+/// The local addresses in `/proc/net/fib_trie`: the leaves whose next line is `/32 host LOCAL`.
 fn local_v4(fib_trie: &str) -> BTreeSet<Ipv4Addr> {
     let mut leaf: Option<Ipv4Addr> = None;
     let mut found = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! What an agent says of itself: `action=metadata`, an XML document.
+//! An agent's description of itself: the XML document that `action=metadata` prints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, PipeReader, Read};
@@ -19,16 +19,17 @@ use sitegate_pacemaker::xml;
 
 use super::action::Action;
 
-/// How long an agent may take to describe itself: most are Python, and a busy machine reads a lot from its disk for that.
+/// How long an agent may take to print its metadata. Most are written in Python, which starts slowly on a
+/// busy machine.
 pub(super) const WITHIN: Duration = Duration::from_secs(10);
-/// The most that one may say, in bytes; the longest of version 4.12 says 35 000.
+/// The largest metadata, in bytes. The largest in version 4.12 has 35 000.
 const BYTES_MAX: usize = 1024 * 1024;
-/// The most elements, attributes and texts.
+/// The most XML elements, attributes and texts in the metadata.
 const NODES_MAX: u32 = 50_000;
-/// How much of what it writes on stderr is kept for the error, in bytes.
+/// How much of the agent's stderr is kept for the error, in bytes.
 const STDERR_BYTES_MAX: usize = 300;
 
-/// What matters of it here.
+/// The parts of an agent's metadata that sitegate uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Metadata {
     pub(super) parameters: BTreeMap<String, Parameter>,
@@ -38,19 +39,19 @@ pub(super) struct Metadata {
 /// An option that an agent knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Parameter {
-    /// It has to be given: required, not deprecated, and without a default.
+    /// Whether the option must be given: it is required, not deprecated, and has no default.
     pub(super) required: bool,
-    /// Its value where it is not given.
+    /// The value if the option is not given.
     pub(super) default: Option<String>,
-    /// The older name for the same.
+    /// The deprecated name of this option.
     pub(super) obsoletes: Option<String>,
 }
 
 impl Metadata {
-    /// Asks `program`. Blocks, at most for [`WITHIN`] and the death of what it has started.
+    /// Runs `program` for its metadata. Blocks for at most [`WITHIN`], plus the time to kill its processes.
     ///
     /// # Errors
-    /// Why there is none, as a sentence that goes on from the agent's name.
+    /// Why there is no metadata, as a clause that follows the agent's name.
     pub(super) fn ask(program: &Path, within: Duration) -> Result<Self, String> {
         let said = output(program, within)?;
         let said = String::from_utf8(said).map_err(|_| "returned metadata that is not UTF-8".to_owned())?;
@@ -93,7 +94,7 @@ fn parameter(node: Node<'_, '_>) -> Parameter {
     }
 }
 
-/// What `program` writes on stdout when it is asked.
+/// The stdout of `program` for the action `metadata`.
 fn output(program: &Path, within: Duration) -> Result<Vec<u8>, String> {
     let until = Instant::now() + within;
     let machine = |error: io::Error| format!("cannot be queried: {error}");
@@ -104,7 +105,7 @@ fn output(program: &Path, within: Duration) -> Result<Vec<u8>, String> {
     let asked = format!("action={}\n", Action::Metadata);
     command.stdin(input(asked.as_bytes()).map_err(machine)?).stdout(for_stdout).stderr(for_stderr);
     let mut child = command.spawn().map_err(|error| with_causes(&why_not_started(program, error)))?;
-    // It holds the pipes' other ends, which have no end otherwise.
+    // The command holds the pipes' write ends, which would keep reads from ever ending.
     drop(command);
     let said = listen(&child, &mut stdout, &mut stderr, until);
     let status = end(&mut child).map_err(machine)?;
@@ -120,7 +121,8 @@ fn how(status: ExitStatus, wrong: &[u8]) -> String {
     if wrong.trim().is_empty() { end } else { format!("{end}; output: {}", wrong.trim()) }
 }
 
-/// Reads until it has ended, even if another process still holds its pipes; gives what came on stdout, and the last of stderr.
+/// Reads until the agent has exited, even if another process still holds its pipes. Returns its stdout and
+/// the end of its stderr.
 fn listen(
     child: &Child,
     stdout: &mut PipeReader,
@@ -154,12 +156,12 @@ fn listen(
         let left =
             Timespec::try_from(left).map_err(|_| "has a time limit that is out of range".to_owned())?;
         retry_on_intr(|| poll(&mut fds, Some(&left))).map_err(|error| machine(error.into()))?;
-        // What it wrote before is read in the next round, which is the last.
+        // After the exit, one more round reads the remaining output.
         is_over = !fds[0].revents().is_empty();
     }
 }
 
-/// Reads what is there, a bounded piece of it; false at the end.
+/// Reads a bounded piece of the available output. Returns false at the end of the pipe.
 fn take(pipe: &mut PipeReader, to: &mut Vec<u8>) -> io::Result<bool> {
     let mut buffer = [0_u8; 8192];
     for _ in 0..16 {
@@ -183,9 +185,9 @@ fn pidfd(child: &Child) -> io::Result<OwnedFd> {
     Ok(pidfd_open(pid(child)?, PidfdFlags::empty())?)
 }
 
-/// Kills it and what it has left in its group, and takes note of its end.
+/// Kills the agent and the rest of its process group, and reaps it.
 fn end(child: &mut Child) -> io::Result<ExitStatus> {
-    // Not reaped yet: the group is its own. One without members is what is wanted.
+    // The child is not reaped yet, so the group's id is still its own. An empty group is no error.
     let _ = kill_process_group(pid(child)?, Signal::KILL);
     child.wait()
 }

@@ -1,4 +1,4 @@
-//! The level: each plug is switched off, and is off when the agent's `status` says so.
+//! The fence level of an agent: switches each plug off, and confirms that with the agent's `status`.
 
 use std::path::Path;
 use std::pin::pin;
@@ -20,25 +20,28 @@ use tracing::warn;
 use super::action::{self, Action};
 use super::options::Options;
 
-/// On whose behalf agents are run.
+/// The fence or test for which an agent is run.
 #[derive(Clone, Debug)]
 pub struct Case {
     /// The resource.
     pub resource: Name,
     /// The token that is fenced.
     pub token: Token,
-    /// The run of the level, or of the trial; one that was there before must not come again.
+    /// The number of this run of the level or test. Numbers must not be reused.
     pub run: u64,
-    /// What programs find in their environment.
+    /// The environment of the agent's processes.
     pub environment: Environment,
 }
 
-/// Switches all plugs off at once and gives, as soon as the agent's `status` has said off for each, a sentence that says so. What
-/// fails is done again after a pause, until `within` is over; nothing is left running then, nor when `cancel` is sent or dropped.
-/// Has to be run to its end: dropped half way, programs are left to the kill that follows a level.
+/// Switches all plugs off in parallel, and returns the proof as a sentence once `status` reports each as off.
+/// Failures are retried after a pause until `within` has passed. No process is left running then, nor after
+/// `cancel` is sent or dropped.
+///
+/// Await the future to its end. If it is dropped early, its programs run until the kill that follows the
+/// level.
 ///
 /// # Errors
-/// What failed last, for each plug that is not known to be off.
+/// The last failure of each plug that is not known to be off.
 pub async fn switch_off(
     agent: Arc<Agent>,
     case: Case,
@@ -64,11 +67,11 @@ fn proof(agent: &Agent) -> String {
     }
 }
 
-/// Does something for all plugs at once, each in a task, until all have come to an end; and gives what all have given, in the
-/// order of the plugs.
+/// Runs one task for each plug in parallel, waits for all, and returns their results in the order of the
+/// plugs.
 ///
 /// # Errors
-/// The failures, if any failed.
+/// The failures, if there are any.
 pub(super) async fn all_plugs<T, F>(
     runs: AgentRuns,
     mut cancel: oneshot::Receiver<()>,
@@ -95,7 +98,7 @@ where
     let mut all = pin!(async move {
         let mut ends = Vec::new();
         while let Some(end) = tasks.join_next().await {
-            // One that panicked has proved nothing.
+            // A task that panicked has proved nothing.
             ends.push(end.unwrap_or_else(|error| (usize::MAX, Err(error.to_string()))));
         }
         ends.sort_by_key(|(number, _)| *number);
@@ -115,7 +118,7 @@ where
     Err(bad.into_iter().filter_map(Result::err).collect::<Vec<_>>().join("; "))
 }
 
-/// All runs of an agent that belong together.
+/// All runs of an agent for one level or test.
 #[derive(Debug)]
 pub(super) struct AgentRuns {
     pub(super) agent: Arc<Agent>,
@@ -127,7 +130,7 @@ pub(super) struct AgentRuns {
     /// How many programs were run.
     parts: AtomicU32,
     until: Instant,
-    /// Its other end goes when all of this is given up.
+    /// Its sender is dropped when the level or test is cancelled.
     cancelled: watch::Receiver<()>,
 }
 
@@ -139,7 +142,7 @@ impl AgentRuns {
         programs: Arc<dyn Runner>,
         role: fn(u64, u32) -> Role,
     ) -> Self {
-        // The other end comes with the work; see all_plugs.
+        // A placeholder: `all_plugs` sets the real channel.
         let (_, cancelled) = watch::channel(());
         let (secrets, parts, until) = (Options::default(), AtomicU32::new(0), Instant::now() + within);
         Self { agent, case, programs, secrets, variables: Options::default(), role, parts, until, cancelled }
@@ -182,7 +185,7 @@ impl AgentRuns {
                 (action, Err(why)) => format!("{action} {why}"),
             };
             let why = format!("{}: {why}", self.shown(plug));
-            // What the level's end has cut short says less than what failed before.
+            // A timeout at the end of the level is less informative than the failure before it.
             let why = earlier.take().filter(|_| self.left().is_zero()).unwrap_or(why);
             if self.cancelled.has_changed().is_err() || self.left() <= self.agent.retry_after {
                 return Err(format!("{why}; gave up after {attempt} attempts"));
@@ -229,7 +232,7 @@ impl AgentRuns {
         let mut cancelled = self.cancelled.clone();
         tokio::select! {
             ended = &mut ended => ended,
-            // Not dropped: it has to kill what it has started.
+            // The run is not dropped, because it must kill the processes that it has started.
             _ = cancelled.changed() => {
                 drop(go_on);
                 ended.await

@@ -1,4 +1,4 @@
-//! Options of agents: what may be one, and the file that holds those that are secret.
+//! Valid options of agents, and the file that holds the secret ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,14 +8,14 @@ use sitegate_backend::drivers::agent::{usable_name, usable_value};
 
 use crate::backends::secret_file::{self, SecretFileError};
 
-/// Options out of a file. They may be secret: nothing shows their values.
+/// Options from a file. They may be secret, so their values are never shown.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Options(BTreeMap<String, String>);
 
-/// Why an options file is not used. Never quotes what is in it.
+/// Why an options file is not used. The error never quotes the file.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OptionsError {
-    /// It cannot be read, or others can read it.
+    /// The file cannot be read, or other users can read it.
     #[error(transparent)]
     File(#[from] SecretFileError),
     /// A line is wrong.
@@ -23,15 +23,16 @@ pub(super) enum OptionsError {
     Line {
         /// The file.
         path: PathBuf,
-        /// Which line, from 1.
+        /// The line's number, from 1.
         line: usize,
-        /// What is wrong.
+        /// The cause.
         why: String,
     },
 }
 
 impl Options {
-    /// Reads a file of `key=value` lines, with empty ones and comments (`#`) between. May hang where the file system does.
+    /// Reads a file of `key=value` lines, which may have empty lines and `#` comments. Hangs if the file
+    /// system does.
     ///
     /// # Errors
     /// [`OptionsError`].
@@ -40,10 +41,10 @@ impl Options {
         Self::parse(&text).map_err(|(line, why)| OptionsError::Line { path: path.to_owned(), line, why })
     }
 
-    /// From the text of such a file.
+    /// Parses the text of an options file.
     ///
     /// # Errors
-    /// The line that is wrong, from 1, and why.
+    /// The number of the invalid line, from 1, and the cause.
     pub(super) fn parse(text: &str) -> Result<Self, (usize, String)> {
         let mut options = BTreeMap::new();
         for (number, line) in (1..).zip(text.lines()) {

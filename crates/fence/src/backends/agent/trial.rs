@@ -1,4 +1,4 @@
-//! Whether a level would work, as far as can be told without fencing anything.
+//! Tests an agent level as far as that is possible without fencing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use tokio::sync::oneshot;
 use super::action::Action;
 use super::off::{AgentRuns, Case, all_plugs};
 
-/// Asks the agent once for the `status` of each plug, all at once, and switches nothing. Only "on" shows that the agent reaches the
-/// plug, and "off" is wrong while the ticket is `armed` here.
-/// Takes at most `within` and the time of a kill; nothing is left running then, nor when `cancel` is sent or dropped. Like
-/// [`switch_off`](super::off::switch_off) it has to be run to its end.
+/// Runs the agent's `status` once for each plug, in parallel, and switches nothing. Only "on" shows that the
+/// agent reaches the plug, and "off" is wrong while the ticket is `armed` here. Takes at most `within`, plus
+/// the time of a kill. No process is left running then, nor after `cancel` is sent or dropped. Like
+/// [`switch_off`](super::off::switch_off), the future must be awaited to its end.
 ///
 /// # Errors
-/// If nothing could be asked: the options file cannot be used, say.
+/// If the agent could not be run, for instance because the options file cannot be used.
 pub async fn try_out(
     agent: Arc<Agent>,
     case: Case,

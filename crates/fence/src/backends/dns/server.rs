@@ -21,7 +21,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 
 /// An absolute domain name.
 pub(super) type DomainName = Name<Array<255>>;
-/// Room for an update with the most addresses and the longest name.
+/// A buffer that fits an update with the most addresses and the longest name.
 type Buffer = Array<8192>;
 /// A record as the library takes it: name, class, TTL and data.
 type Parts<'a> = (&'a DomainName, Class, u32, UnknownRecordData<&'a [u8]>);
@@ -33,7 +33,7 @@ pub(super) struct Record {
     pub(super) class: Class,
     pub(super) rtype: Rtype,
     pub(super) ttl: u32,
-    /// In wire format.
+    /// The record's data in wire format.
     pub(super) data: Vec<u8>,
 }
 

@@ -18,7 +18,7 @@ use super::server::{DomainName, Record, Server};
 const ATTEMPTS_MAX: usize = 4;
 const ADDRESS_TYPES: [Rtype; 2] = [Rtype::A, Rtype::AAAA];
 
-/// Who has set a name: the content of the TXT record.
+/// The content of the TXT record, which identifies the lease that last set the name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Claim {
     pub(super) ticket: String,

@@ -15,7 +15,7 @@ const HEADER: &str = "sitegate roll ";
 /// Format 2 has the newest tokens. A roll without any is written in format 1, which 0.2.0 reads.
 const FORMAT: u32 = 2;
 
-/// Where they are.
+/// The paths of the roll and its proof.
 #[derive(Clone, Debug)]
 pub struct RollFiles {
     roll: PathBuf,
@@ -23,13 +23,14 @@ pub struct RollFiles {
 }
 
 impl RollFiles {
-    /// Of the fence daemon with this configuration.
+    /// The paths for the fence daemon with this configuration.
     #[must_use]
     pub fn of(config: &Config) -> Self {
         Self { roll: config.state_dir.join("roll"), proof: config.runtime_dir.join("roll-version") }
     }
 
-    /// Writes the empty roll of a new member, unless there is a roll. No daemon does that: it could not tell a new roll from a lost one.
+    /// Writes the empty roll of a new member, unless there is a roll. The daemon never does this, because it
+    /// could not distinguish a new roll from a lost one.
     ///
     /// # Errors
     /// The state directory cannot be written.
@@ -37,12 +38,12 @@ impl RollFiles {
         let Some(directory) = self.roll.parent().filter(|_| !self.roll.exists()) else { return Ok(()) };
         modes::prepare_directory(directory, PRIVATE_DIRECTORY)
             .map_err(DurableError::on("create", directory))?;
-        // Mostly there is none.
+        // Usually there is no proof to remove.
         let _ = std::fs::remove_file(&self.proof);
         self.write(&StoredRoll::default())
     }
 
-    /// `None` if there is no roll.
+    /// Reads the roll; `None` if there is none.
     ///
     /// # Errors
     /// The file cannot be read, is corrupt, or has a later format.

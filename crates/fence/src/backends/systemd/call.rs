@@ -1,4 +1,4 @@
-//! What is asked of systemd, as the command line of the process that asks it.
+//! An operation on units, encoded as the command line of the helper process.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -10,25 +10,26 @@ use sitegate_fence_client::wire::Name;
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "systemd";
-/// No unit has this name.
+/// The flag for a partial stop. No unit can have this name.
 const PARTIAL: &str = "--partial";
-/// How long to wait before looking again at what is on its way.
+/// The polling interval while a unit is starting or stopping.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
-/// Something to do with a unit, as the command line of the process that does it.
+/// An operation on a unit, for the helper process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Call {
-    /// What.
+    /// The operation.
     pub(super) verb: Verb,
-    /// On whose behalf.
+    /// The resource that the unit belongs to.
     pub(super) resource: Name,
-    /// With which unit.
+    /// The unit.
     pub(super) unit: UnitName,
-    /// How long it may take.
+    /// The time limit.
     pub(super) within: Duration,
     /// The units whose stop commands do not matter.
     pub(super) kill_is_enough: Vec<UnitName>,
-    /// Another unit of the ticket is stopped after this one. That call sees to the ticket's file and to all else that it has started.
+    /// Whether another unit of the ticket is stopped after this one. The last call removes the ticket's file
+    /// and stops everything else that the ticket has started.
     pub(super) is_partial: bool,
 }
 
@@ -54,13 +55,13 @@ impl Call {
             .collect()
     }
 
-    /// What the log calls it.
+    /// The call's name in the log.
     #[must_use]
     pub(super) fn shown(&self) -> String {
         format!("systemd {} {}", self.verb, self.unit)
     }
 
-    /// From the arguments after the subcommand.
+    /// Parses the arguments after the subcommand.
     pub(super) fn from_arguments(mut arguments: impl Iterator<Item = OsString>) -> Option<Self> {
         let mut next = || arguments.next()?.into_string().ok();
         let verb = next()?;

@@ -1,4 +1,4 @@
-//! Whether systemd's version is supported, and whether the units that a configuration names are there, and run only with their tickets.
+//! Checks systemd's version, and that the configured units exist and run only with their tickets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,13 +15,13 @@ use super::call::Call;
 use super::inspect::forecast;
 use super::{manager, ticket, version};
 
-/// How long systemd may take to answer all of it.
+/// The time limit for all queries of one check.
 const WITHIN: Duration = Duration::from_secs(3);
 /// Exists if systemd is this host's init (`sd_booted(3)`).
 const BOOTED: &str = "/run/systemd/system";
 
-/// Asks systemd about all units of a configuration; blocks, for at most some three seconds. Without units and without a
-/// running systemd, nobody is asked.
+/// Queries systemd about all units of a configuration, and blocks for about three seconds at most. Does
+/// nothing if there are no units and systemd is not running.
 pub(super) fn warnings(usages: &[Usage<'_, Systemd>]) -> Vec<String> {
     let calls = calls(usages);
     if calls.is_empty() && !Path::new(BOOTED).exists() {

@@ -1,4 +1,4 @@
-//! What is wrong with the units of a ticket: what makes the level fail, and what deserves a warning.
+//! The defects of a ticket's units: errors that make the level fail, and warnings.
 
 use sitegate_backend::drivers::systemd::{is_special, kind};
 
@@ -44,7 +44,7 @@ fn joined<'a>(
     units.filter(move |unit| kind(name) == "target" && root.pulls.contains(&unit.id))
 }
 
-/// Says that a unit is tied to the ticket, and that the level does not stop it.
+/// The message that a unit is tied to the ticket, but that the level does not stop it.
 pub(super) fn skipped(unit: &Unit) -> String {
     let by: Vec<&str> = unit.pulled_by.iter().map(String::as_str).collect();
     format!(
@@ -67,7 +67,7 @@ pub(super) fn errors(snapshot @ Snapshot { found, table, .. }: &Snapshot) -> Vec
     unknown(snapshot, false).into_iter().chain(skipped).chain(lazy).collect()
 }
 
-/// What may let a unit run without its ticket, or keep it from starting.
+/// Warnings about settings that may let a unit run without its ticket, or keep it from starting.
 pub(super) fn of_starts(Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
     let otherwise = found.started_otherwise(table).into_iter().map(|(unit, by)| {
         let by = by.join(", ");
@@ -79,7 +79,7 @@ pub(super) fn of_starts(Snapshot { root, found, table }: &Snapshot) -> Vec<Strin
     otherwise.chain(masked).collect()
 }
 
-/// The same, and what may make the level fail in some cases.
+/// The warnings of [`of_starts`], and those about settings that may make the level fail.
 pub(super) fn warnings(snapshot @ Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
     let mounts = own_mounts(snapshot).filter(|mount| !mount.teardown.kill_is_enough).map(|Unit { id, .. }| {
         format!(
@@ -91,10 +91,10 @@ pub(super) fn warnings(snapshot @ Snapshot { root, found, table }: &Snapshot) ->
     of_starts(snapshot).into_iter().chain(mounts).chain(of_services).collect()
 }
 
-/// The mounts that only the ticket's units ask for, and that do not belong.
+/// The mounts that only the ticket's units require, but that are not members of the ticket.
 pub(super) fn own_mounts(Snapshot { found, table, .. }: &Snapshot) -> impl Iterator<Item = &Unit> {
     let is_own = |unit: &&Unit| {
-        // Not by its `pulled_by`, which lacks the members that systemd has unloaded since.
+        // The mount's own `pulled_by` is not enough: it lacks the members that systemd has unloaded since.
         found.all.iter().any(|name| table[name].pulls.contains(&unit.id))
             && unit.pulled_by.iter().all(|by| found.all.contains(by) || kind(by) == "mount")
     };

@@ -13,7 +13,7 @@ pub(super) enum SystemdError {
         "cannot reach systemd over the system's message bus: {0}; is dbus.service (or dbus-broker.service) up?"
     )]
     Connect(Arc<zbus::Error>),
-    /// A limit is over, and nothing was answered.
+    /// systemd did not answer in time.
     #[error("systemd does not answer: it hangs or is busy; see its log (journalctl _PID=1)")]
     Silent,
     /// A call has failed, or its answer is not understood. `about` is the method or the unit.
@@ -32,7 +32,7 @@ pub(super) enum SystemdError {
     /// The ticket's file or the ledger cannot be written.
     #[error("{}", with_causes(&**.0))]
     File(Arc<DurableError>),
-    /// systemd answers, and the units are not as they have to be: each finding is a sentence.
+    /// systemd answers, but the units are not in the required state. Each finding is a sentence.
     #[error("{}", .0.join("; "))]
     Units(Vec<String>),
     /// systemd has stopped answering after this error.

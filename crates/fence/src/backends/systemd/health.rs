@@ -12,7 +12,7 @@ use super::members::{Snapshot, Unit};
 /// The exit code of the helper process for [`Health::Changing`].
 pub(super) const CHANGING: u8 = 4;
 
-/// Asks systemd, and changes nothing.
+/// Queries the units' health, and changes nothing.
 pub(super) async fn health(call: &Call, until: Instant) -> Result<Health, SystemdError> {
     let snapshot = async { Manager::connect(call).await?.snapshot(&[]).await };
     Ok(judge(&timeout_at(until, snapshot).await.unwrap_or(Err(SystemdError::Silent))?))
@@ -42,7 +42,7 @@ fn of_unit(unit: &Unit, is_root: bool) -> Health {
         // Newer versions pass through `failed-before-auto-restart`.
         "failed" if unit.sub == "failed" => Health::Ended(state),
         "failed" => Health::Down(state),
-        // It has crashed, and waits for RestartSec= or runs its stop commands.
+        // The service has crashed, and waits for RestartSec= or runs its stop commands.
         "activating" if unit.sub.starts_with("auto-restart") => Health::Down(state),
         "deactivating" if unit.teardown.failure.is_some() => Health::Down(state),
         _ if !is_root && (unit.may_be_inactive || !unit.is_loaded()) => Health::Up,

@@ -1,4 +1,4 @@
-//! Looking at a unit and what belongs to it, without changing anything.
+//! Inspects a unit and its members without changing anything.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,10 +14,10 @@ use super::manager::Manager;
 use super::members::{Snapshot, Unit};
 use super::{defects, skipped};
 
-/// What of it runs or is about to, if anything does.
+/// Describes the units that run or are about to, if there are any.
 ///
 /// # Errors
-/// Why that is not known.
+/// If the units' state cannot be determined.
 pub(super) async fn running(
     call: &Call,
     tickets: &Path,
@@ -38,8 +38,8 @@ pub(super) async fn running(
     if unknown.is_empty() { Ok(None) } else { Err(SystemdError::Units(unknown)) }
 }
 
-/// Waits up to three quarters of the limit while all that runs is on its way down. A shutdown stops units by itself, and one that ends
-/// just after the receipt must not cost a reset.
+/// Waits for up to three quarters of the limit while all running units are stopping. A shutdown stops units
+/// by itself, and one that ends just after the receipt must not cause a reset.
 async fn settled(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, SystemdError> {
     let patience = Instant::now() + call.within * 3 / 4;
     loop {
@@ -71,11 +71,11 @@ fn unproven(Snapshot { found, table, .. }: &Snapshot, ledger: &mut Ledger, in_a_
     down.into_iter().filter_map(|name| ledger.settle(name, &table[name]).err()).collect()
 }
 
-/// What a fence would do as things stand.
+/// The predicted result of a fence in the current state.
 #[derive(Debug)]
 pub(super) struct Forecast {
     snapshot: Snapshot,
-    /// Why it would fail.
+    /// Why the fence would fail.
     pub(super) errors: Vec<String>,
     pub(super) warnings: Vec<String>,
     /// The units whose crash may make it fail, each with its warning.
@@ -89,8 +89,10 @@ impl Forecast {
     }
 }
 
+/// Predicts the result of a fence.
+///
 /// # Errors
-/// Why systemd or the ledger cannot be read.
+/// If systemd or the ledger cannot be read.
 pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Result<Forecast, SystemdError> {
     let mut ledger = Ledger::load(tickets, &call.resource)?;
     let snapshot = snapshot(call, &ledger, until).await?;
@@ -140,10 +142,10 @@ async fn irreproducible<'a>(
     Ok(all)
 }
 
-/// What a fence would stop and kill.
+/// Describes the units that a fence would stop and kill.
 ///
 /// # Errors
-/// Why it would fail.
+/// Why the fence would fail.
 pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings, .. } =
         forecast(call, tickets, until).await?;

@@ -17,16 +17,16 @@ use super::error::SystemdError;
 use super::members::Unit;
 use super::ticket;
 
-/// What is known of one unit.
+/// The recorded state of one unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Entry {
-    /// It was started, and ending its processes stops it.
+    /// The unit was started, and ending its processes stops it.
     Started,
-    /// It was started, and only its teardown stops it.
+    /// The unit was started, and only its teardown stops it.
     OwesTeardown,
-    /// It is proven stopped.
+    /// The unit is proven stopped.
     Stopped,
-    /// It went down without proof, and why.
+    /// The unit went down without proof, for this reason.
     Unproven(String),
 }
 
@@ -68,7 +68,7 @@ impl Ledger {
         Ok(Self { directory, saved: entries.clone(), entries })
     }
 
-    /// Writes what has changed.
+    /// Writes the entries that have changed.
     ///
     /// # Errors
     /// A file cannot be written; the next call tries again.
@@ -115,7 +115,7 @@ impl Ledger {
         self.entries.values().any(|entry| *entry == Entry::OwesTeardown)
     }
 
-    /// These units are about to be started.
+    /// Records that these units are about to be started.
     pub(super) fn begin<'a>(&mut self, units: impl Iterator<Item = &'a Unit>) {
         self.entries.retain(|_, entry| *entry != Entry::Stopped);
         for unit in units.filter(|unit| unit.is_loaded()) {
@@ -137,7 +137,7 @@ impl Ledger {
         let owes = match self.entries.get(&unit.id) {
             Some(Entry::OwesTeardown) if !unit.is_inactive() => true,
             Some(Entry::Started) => unit.teardown.is_needed(),
-            // Without its unit file, nobody knows which stop commands it had.
+            // Without the unit file, the unit's stop commands are unknown.
             _ => {
                 unit.teardown.is_needed()
                     || !unit.is_loaded() && matches!(kind(&unit.id), "service" | "socket")

@@ -1,7 +1,7 @@
-//! The way to systemd: its D-Bus interface, by the system's message bus.
+//! The client of systemd's D-Bus interface, over the system bus.
 //!
-//! `systemctl` of root has another way, straight to PID 1 (`/run/systemd/private`), which does not need the bus. It is not for
-//! others to use, and PID 1 signs what it answers there with a name that zbus, to the letter of the specification, refuses.
+//! `systemctl` as root connects directly to PID 1 (`/run/systemd/private`) and needs no bus. That socket is
+//! private to systemd, and PID 1 puts a sender name into its replies there that zbus rejects as invalid.
 
 use std::collections::BTreeSet;
 
@@ -20,12 +20,12 @@ const PATH: &str = "/org/freedesktop/systemd1";
 const INTERFACE: &str = "org.freedesktop.systemd1.Manager";
 const SERVICE: &str = "org.freedesktop.systemd1.Service";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
-/// A job that is queued gives way to this one.
+/// The job mode in which a new job replaces a queued one.
 const REPLACE: &str = "replace";
 /// The number of SIGKILL, as systemd takes it.
 const SIGKILL: i32 = 9;
 
-/// A connection to systemd, for one call. What it is asked takes as long as systemd takes: the caller limits that.
+/// A connection to systemd, for one call. Its methods have no time limit: the caller sets one.
 #[derive(Debug)]
 pub(super) struct Manager<'a> {
     connection: Connection,
@@ -50,7 +50,6 @@ pub(super) async fn version() -> Option<Result<String, String>> {
 }
 
 impl<'a> Manager<'a> {
-    /// Connects.
     pub(super) async fn connect(call: &'a Call) -> Result<Self, SystemdError> {
         Ok(Self { connection: connect(Builder::system()).await?, call, kept: BTreeSet::new() })
     }
@@ -66,7 +65,8 @@ impl<'a> Manager<'a> {
 
     /// The properties of a unit, also of one that does not exist.
     pub(super) async fn properties(&self, name: &str) -> Result<Properties, SystemdError> {
-        // Of all its interfaces: the control group is a service's or a mount's.
+        // The properties of all interfaces: the control group is a property of the service or mount
+        // interface.
         let answer = self.read(name, "GetAll", &("",)).await?;
         Ok(Properties(answer.body().deserialize().map_err(|error| SystemdError::call(name, error))?))
     }
@@ -91,7 +91,7 @@ impl<'a> Manager<'a> {
         answer.map_err(|error| SystemdError::call(name, in_words(&error)))
     }
 
-    /// What systemd says of a unit, also of one that does not exist.
+    /// The state of a unit, also of one that does not exist.
     pub(super) async fn unit(&self, name: &str) -> Result<Unit, SystemdError> {
         let mut unit = self
             .properties(name)
@@ -111,8 +111,8 @@ impl<'a> Manager<'a> {
         seen.then_some(()).ok_or(SystemdError::CgroupsInvisible)
     }
 
-    /// What belongs to the call's unit, and what systemd says of each; the root has its own name where it was an alias. `started`
-    /// are the units that the ticket has started earlier.
+    /// The members of the call's unit, each with its state. If the root was named by an alias, it gets its
+    /// real name. `started` are the units that the ticket has started earlier.
     pub(super) async fn snapshot(&self, started: &[String]) -> Result<Snapshot, SystemdError> {
         let unit = self.unit(self.call.unit.as_str()).await?;
         let root = unit.id.clone();
@@ -129,7 +129,7 @@ impl<'a> Manager<'a> {
         }
     }
 
-    /// Queues its start.
+    /// Queues a start of the unit.
     pub(super) async fn start(&self, name: &str) -> Result<(), SystemdError> {
         self.ask("StartUnit", &(name, REPLACE)).await.map(drop)
     }
@@ -144,22 +144,22 @@ impl<'a> Manager<'a> {
         self.ask("StartTransientUnit", &(name, REPLACE, settings, others)).await.map(drop)
     }
 
-    /// Queues its stop, and takes what else is queued for it out of the queue.
+    /// Queues a stop of the unit, which cancels its other queued jobs.
     pub(super) async fn stop(&self, name: &str) -> Result<(), SystemdError> {
         self.ask("StopUnit", &(name, REPLACE)).await.map(drop)
     }
 
-    /// Forgets that it has failed, and how often it was started.
+    /// Clears the unit's failed state and its start counter.
     pub(super) async fn reset(&self, name: &str) -> Result<(), SystemdError> {
         self.ask("ResetFailedUnit", &(name,)).await.map(drop)
     }
 
-    /// Kills its `main` process, or `all` its processes that systemd knows of.
+    /// Kills the unit's `main` process, or `all` its processes that systemd knows of.
     pub(super) async fn kill(&self, name: &str, whom: &str) -> Result<(), SystemdError> {
         self.ask("KillUnit", &(name, whom, SIGKILL)).await.map(drop)
     }
 
-    /// Keeps systemd from unloading it once it is down, and from forgetting how it stopped, while this connection lasts.
+    /// Keeps the unit loaded while this connection lasts, so that systemd does not forget how it stopped.
     pub(super) async fn keep_loaded(&mut self, name: &str) {
         // A refusal must not keep the unit from being stopped; the next round asks again.
         if !self.kept.contains(name) && self.ask("RefUnit", &(name,)).await.is_ok() {

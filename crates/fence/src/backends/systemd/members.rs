@@ -1,4 +1,5 @@
-//! Which units belong to one that a ticket gates: they are stopped and killed with it (docs/fencing.md, "Which units belong").
+//! Finds the members of a gated unit: the units that are stopped and killed with it
+//! (docs/fencing.md, "Which units belong").
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +7,10 @@ use sitegate_backend::drivers::systemd::{is_special, is_systemds, kind};
 
 use super::teardown::Teardown;
 
-/// What systemd says of a unit, as far as it matters here.
+/// The properties of a unit that sitegate uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Unit {
-    /// Its name; others are aliases.
+    /// The unit's main name. Its other names are aliases.
     pub(super) id: String,
     /// `LoadState`.
     pub(super) load: String,
@@ -23,13 +24,13 @@ pub(super) struct Unit {
     pub(super) cgroup: String,
     /// The command that systemd is running for it, beside its main process, or 0.
     pub(super) control_pid: u32,
-    /// What it starts: `Wants=` and the like, and what it activates.
+    /// The units that this one starts: `Wants=` and the like, and those that it activates.
     pub(super) pulls: BTreeSet<String>,
-    /// What it activates, as a socket, timer, path or automount.
+    /// The units that this socket, timer, path or automount activates.
     pub(super) triggers: BTreeSet<String>,
-    /// What starts it.
+    /// The units that start this one.
     pub(super) pulled_by: BTreeSet<String>,
-    /// What systemd stops when it is stopped.
+    /// The units that systemd stops together with this one.
     pub(super) stops: BTreeSet<String>,
     /// Whether being inactive is normal: it is a one-off job, starts on demand, or was skipped by a condition.
     pub(super) may_be_inactive: bool,
@@ -56,7 +57,7 @@ impl Unit {
 /// Units by name.
 pub(super) type Table = BTreeMap<String, Unit>;
 
-/// What was found at a look.
+/// The units and their states at one moment.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     pub(super) root: String,
@@ -64,30 +65,30 @@ pub(super) struct Snapshot {
     pub(super) table: Table,
 }
 
-/// What belongs, as far as the table tells.
+/// The members of a gated unit, as far as the table shows them.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Members {
-    /// The units, each behind one that it belongs for.
+    /// The units, each after the one that makes it a member.
     pub(super) all: Vec<String>,
     /// Units that were tied to the ticket, and do not belong because the rest of the machine uses them too.
     pub(super) skipped: BTreeSet<String>,
-    /// Those of whom the table has to tell more.
+    /// The units that must be added to the table before the result is complete.
     pub(super) unread: BTreeSet<String>,
     /// The targets that units join: the root, and the targets that have joined one of these.
     gates: BTreeSet<String>,
 }
 
-/// What belongs to `root`:
+/// Finds the members of `root`:
 ///
-/// 1. `root` itself;
-/// 2. what systemd stops with a unit that belongs (`BindsTo=`, `Requires=`, `PartOf=` and the like on it), and what such a unit
-///    activates;
-/// 3. what `root` starts, if it is a target, and what the targets among those start: how units join it (`WantedBy=`); not slices;
-/// 4. services, sockets, timers, paths and targets that a unit that belongs starts, if nothing that does not belong starts them too;
-/// 5. what was `started` with the ticket, and has lost its dependency on it since.
+/// - `root` itself;
+/// - units that systemd stops with a member (`BindsTo=`, `Requires=`, `PartOf=` and the like), and those that
+///   such a unit activates;
+/// - if `root` is a target, the units that it or a target below it starts (`WantedBy=`), except slices;
+/// - services, sockets, timers, paths and targets that only members start;
+/// - units that were `started` with the ticket, and have since lost their dependency on it.
 ///
-/// Never those of [`is_special`]. A target under 3, and a unit of [`is_systemds`] under 2 or 3, is skipped if something that does
-/// not belong starts it too.
+/// Units of [`is_special`] are never members. A target below `root`, and a unit of [`is_systemds`] under the
+/// second or third rule, is skipped if a unit that is no member starts it too.
 pub(super) fn members(root: &str, started: &[String], table: &Table) -> Members {
     let gates = BTreeSet::from_iter((kind(root) == "target").then(|| root.to_owned()));
     let mut found = Members { all: vec![root.to_owned()], gates, ..Members::default() };
@@ -96,7 +97,7 @@ pub(super) fn members(root: &str, started: &[String], table: &Table) -> Members 
         let mut more: BTreeSet<String> =
             found.all.clone().iter().flat_map(|name| found.more(name, table)).collect();
         if more.is_empty() && gates == found.gates.len() {
-            // What a member still starts has become shared, and stays so.
+            // A unit that a member still starts, and that is no member itself, has become shared.
             let is_pulled = |name: &String| {
                 found.all.iter().filter_map(|by| table.get(by)).any(|by| by.pulls.contains(name))
             };
@@ -111,7 +112,7 @@ pub(super) fn members(root: &str, started: &[String], table: &Table) -> Members 
 }
 
 impl Members {
-    /// What belongs for `name`, and is not known to.
+    /// The further units that `name` makes members.
     fn more(&mut self, name: &str, table: &Table) -> Vec<String> {
         let Some(unit) = self.read(name, table) else { return Vec::new() };
         let is_gate = self.gates.contains(name);
@@ -131,7 +132,7 @@ impl Members {
             }
             let is_bound = unit.stops.contains(other) || unit.triggers.contains(other);
             let belongs = if !is_bound && !joins {
-                // Not mounts: whatever uses a path starts those below it. They are read for a warning.
+                // Mounts are no members, because any user of a path starts them. They are read for a warning.
                 if kind(other) == "mount" {
                     self.read(other, table);
                 }
@@ -163,12 +164,12 @@ impl Members {
         !is_special(name) && !self.all.iter().any(|known| known == name)
     }
 
-    /// Whether it is started by what belongs and by nothing else.
+    /// Whether only members start this unit.
     fn is_its_own(&mut self, name: &str, table: &Table) -> bool {
         self.read(name, table).is_some_and(|unit| unit.pulled_by.iter().all(|by| self.all.contains(by)))
     }
 
-    /// The units that something else would start, without the ticket, with what that is.
+    /// The members that other units would start without the ticket, each with those units.
     pub(super) fn started_otherwise(&self, table: &Table) -> Vec<(String, Vec<String>)> {
         let others = |name: &String| {
             let by = table.get(name).into_iter().flat_map(|unit| &unit.pulled_by);

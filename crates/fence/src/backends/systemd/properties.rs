@@ -9,8 +9,9 @@ use super::members::Unit;
 use super::signals::Service;
 use super::teardown::{Outcome, StopCommand, Teardown};
 
-/// Properties that name what a unit starts, what starts it, and what systemd stops with it; see `unit_atoms` in systemd's
-/// `unit-dependency-atom.c`. Older versions lack some, and have nothing in their place.
+/// The properties that list the units that a unit starts; see `unit_atoms` in systemd's
+/// `unit-dependency-atom.c`, also for the next lists. Older versions lack some, and have nothing in their
+/// place.
 const PULLS: [&str; 5] = ["Requires", "Wants", "BindsTo", "Upholds", "Triggers"];
 const PULLED_BY: [&str; 5] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy", "TriggeredBy"];
 const STOPS: [&str; 5] = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
@@ -111,7 +112,8 @@ impl Properties {
         })
     }
 
-    /// systemd erases the records of commands at each automatic restart, so they tell nothing about the attempts before.
+    /// systemd erases the records of commands at each automatic restart, so they show nothing about earlier
+    /// attempts.
     fn has_failed_at_once(&self) -> bool {
         let [before, main] =
             ["ExecStartPre", "ExecStart"].map(|setting| self.commands(setting).unwrap_or_default());
@@ -150,7 +152,8 @@ impl Properties {
         elements(self.get(&format!("{setting}Ex")).or_else(|| self.get(setting))?)?.map(read).collect()
     }
 
-    /// Whether a setting has an effect; `None` if it has no property, or one whose default cannot be told from its type.
+    /// Whether a setting has an effect; `None` if it has no property, or one whose default does not follow
+    /// from its type.
     pub(super) fn is_on(&self, name: &str) -> Option<bool> {
         match self.get(name)? {
             Variant::Bool(is_set) => Some(*is_set),
@@ -212,9 +215,9 @@ struct Command {
     program: String,
     /// The program, and then its arguments.
     words: Vec<String>,
-    /// It has the prefix `-`.
+    /// Whether the command has the prefix `-`.
     may_fail: bool,
-    /// On the monotonic clock; 0 if systemd has no record.
+    /// When the command began, on the monotonic clock; 0 if systemd has no record.
     began_us: u64,
     ended_us: u64,
     /// `si_code` and `si_status` of waitid(2).

@@ -6,7 +6,7 @@ const CLIENTS: &str = "crictl ctr docker docker-compose incus kubectl lxc machin
 /// Servers that hold nothing but their own processes.
 const PLAIN_SERVERS: &str =
     "apache2 apache2ctl apachectl haproxy httpd memcached nginx redis-server valkey-server";
-/// Programs that only tell such a server to exit. They also fail if its configuration has a mistake.
+/// Programs that only ask such a server to exit. They also fail if its configuration has a mistake.
 const TELL_TO_EXIT: &str = "apache2 apache2ctl apachectl httpd kill nginx start-stop-daemon";
 const SHELLS: &str = "sh bash dash";
 

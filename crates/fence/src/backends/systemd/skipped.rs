@@ -24,7 +24,7 @@ const LESS_PRIVILEGED: [&str; 2] = ["no-setuid", "ambient"];
 pub(super) enum Progress {
     Running,
     Succeeded,
-    /// Which one has failed and how, or why none can run.
+    /// The command that has failed and how, or why none can run.
     Failed(String),
 }
 
@@ -103,9 +103,9 @@ fn settings(
         ("Type", "oneshot".into()),
         // Otherwise systemd would forget a success at once.
         ("RemainAfterExit", true.into()),
-        // It must also run during a shutdown.
+        // The transient unit must also run during a shutdown.
         ("DefaultDependencies", false.into()),
-        // A new start waits for it.
+        // A new start of the service waits for the transient unit.
         ("Before", vec![unit.id.clone()].into()),
         ("TimeoutStartUSec", original.get("TimeoutStopUSec")?.try_clone().ok()?),
     ];

@@ -1,4 +1,4 @@
-//! Starting what a ticket gates.
+//! Starts the units of a ticket.
 
 use std::path::Path;
 
@@ -12,10 +12,10 @@ use super::members::{Snapshot, Unit};
 use super::skipped::{Progress, Skipped};
 use super::ticket;
 
-/// Says that the ticket is held, has systemd start the unit, and waits until all that was started with it has come up.
+/// Writes the ticket's file, starts the unit, and waits until all units that start with it are up.
 ///
 /// # Errors
-/// What has failed, or is not up at the end of the limit.
+/// Names the units that have failed, or are not up at the time limit.
 pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let told = |name: &str| std::env::var(name).unwrap_or_default();
     let held = ticket::hold(tickets, &call.resource, &told("SITEGATE_TOKEN"), &told("SITEGATE_SITE"));
@@ -29,9 +29,10 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
         unclean.extend(found.all.iter().filter(is_unclean).cloned());
         ledger.begin(found.all.iter().map(|name| &table[name]));
         ledger.save()?;
-        // What was tried without the ticket, or has failed here in an earlier tenure, counts for nothing (StartLimitBurst=).
+        // Starts that were tried without the ticket, or failed under an earlier lease, must not count against
+        // StartLimitBurst=.
         for name in found.all {
-            // A unit that nobody has loaded has nothing to forget.
+            // This fails for a unit that is not loaded, which has no state to clear.
             let _ = manager.reset(&name).await;
         }
         manager.start(call.unit.as_str()).await.map(|()| manager)
@@ -84,7 +85,8 @@ enum Start {
     Failed(String),
 }
 
-/// The unit has to be up, and what it starts must be neither failed nor on its way; a service that has done its work is up too.
+/// The root must be up, and the units that it starts must be neither failed nor starting. A service that has
+/// finished its work counts as up.
 fn judge(Snapshot { root, found, table }: &Snapshot) -> Start {
     let mut units = Vec::new();
     for name in &found.all {

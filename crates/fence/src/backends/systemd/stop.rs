@@ -1,10 +1,13 @@
-//! Stopping a unit and all that belongs to it, gracefully or not.
+//! Stops a unit and its members, gracefully or by force.
 //!
-//! A fence goes in rounds, each of which can follow on any other: what belongs is looked up again, its stop queued (which takes a
-//! queued start out of the queue, and ends automatic restarts), and what is left in the control groups killed, except for stop
-//! commands. A control group that was seen once stays in view, as systemd no longer tells it when the unit is down. Only when
-//! nothing is left in two rounds running it is over: PID 1 takes what waits on its connections in turn, so whatever a `start` that
-//! was killed had still sent, it has seen before it answered the second. It has succeeded if the ledger then has proof for each unit.
+//! A fence runs in idempotent rounds. Each round looks the members up again, queues their stops, and kills
+//! what is left in their control groups, except for stop commands. A queued stop cancels a queued start and
+//! ends automatic restarts. Control groups are remembered across rounds, because systemd no longer reports
+//! the group of a unit that is down.
+//!
+//! The fence ends when two consecutive rounds find nothing. PID 1 serves its connections in turn, so before
+//! it answers the second round, it has seen every request of a `start` that was killed. The fence has
+//! succeeded if the ledger then has proof for each unit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -29,25 +32,27 @@ use kill::{Kill, Phase};
 
 /// How many rounds in a row have to find nothing.
 const QUIET_ROUNDS: u32 = 2;
-/// How long systemd may give no answer: longer than it takes to re-execute itself, or the bus to be restarted; short enough that
-/// what may take minutes to stop does not wait for nothing.
+/// How long systemd may fail to answer. This is longer than a re-execution of systemd or a restart of the
+/// bus, and far shorter than the limit of a slow stop.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// Stops it as its units say, and kills nothing. The ticket's file goes last: `ExecStop=` may want the token.
+/// Stops the units gracefully, and kills nothing. The ticket's file is removed last, because `ExecStop=` may
+/// need the token.
 ///
 /// # Errors
-/// What still runs at the end of the limit, or why that is not known.
+/// Names the units that still run at the time limit, or why that is unknown.
 pub(super) async fn stop(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let members = Stopping::new(call, tickets).carry_through(until).await?;
     release(call, tickets)?;
     Ok(format!("stopped {members}"))
 }
 
-/// Makes certain that nothing of it runs, or is about to. Without the ticket's file nothing starts again, but systemd cannot run
-/// a stop command either if the file is the unit's `EnvironmentFile=`: so the file is there only while such commands are due.
+/// Ensures that no member runs or is about to. Without the ticket's file nothing starts again, but a stop
+/// command cannot run either if that file is the unit's `EnvironmentFile=`. So the file exists only while
+/// such commands are due.
 ///
 /// # Errors
-/// What still runs at the end of the limit, or why that is not known.
+/// Names the units that still run at the time limit, or why that is unknown.
 pub(super) async fn fence(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let mut stopping = Stopping::new(call, tickets);
     if !stopping.ledger.owes_teardown() {
@@ -69,28 +74,28 @@ fn release(call: &Call, tickets: &Path) -> Result<(), SystemdError> {
     if call.is_partial { Ok(()) } else { Ok(ticket::release(tickets, &call.resource)?) }
 }
 
-/// A unit on its way down.
+/// The state of a stop or fence across its rounds.
 #[derive(Debug)]
 struct Stopping<'a> {
     call: &'a Call,
     tickets: &'a Path,
     began: Instant,
     ledger: Ledger,
-    /// Why the ledger could not be read. What systemd knows of is stopped all the same.
+    /// Why the ledger could not be read. The units that systemd knows of are still stopped.
     ledger_error: Option<SystemdError>,
     skipped: Skipped,
-    /// All that was found to belong, in any round.
+    /// The members that any round has found.
     seen: Vec<String>,
-    /// All control groups that any of it had.
+    /// Every control group that a member has had, by unit.
     groups: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// What a round has found.
+/// The findings of one round.
 #[derive(Debug, Default)]
 struct Round {
-    /// What may still go away.
+    /// The units and processes that are still up.
     left: Vec<String>,
-    /// Why there will be no proof even then.
+    /// Why there will be no proof even once everything is down.
     unproven: Vec<String>,
 }
 
@@ -112,7 +117,7 @@ impl<'a> Stopping<'a> {
         }
     }
 
-    /// Rounds until nothing is left; gives what is stopped then.
+    /// Runs rounds until nothing is left, and returns the stopped units.
     async fn carry_through(&mut self, until: Instant) -> Result<String, SystemdError> {
         let (mut manager, mut quiet, mut why) = (None, 0, None);
         let mut answered = Instant::now();
@@ -157,7 +162,7 @@ impl<'a> Stopping<'a> {
         Err(why.unwrap_or(SystemdError::Silent))
     }
 
-    /// Looks, queues stops, kills, and tells what is left.
+    /// One round: takes a snapshot, queues stops, kills, and reports what is left.
     async fn round(&mut self, manager: &mut Manager<'_>) -> Result<Round, SystemdError> {
         let snapshot = self.snapshot(manager).await?;
         let table = &snapshot.table;
@@ -201,7 +206,7 @@ impl<'a> Stopping<'a> {
         Ok(round)
     }
 
-    /// What is seen now, and what was seen before.
+    /// The current members, and those that earlier rounds have seen.
     async fn snapshot(&mut self, manager: &Manager<'_>) -> Result<Snapshot, SystemdError> {
         let started = if self.call.is_partial { Vec::new() } else { self.ledger.open() };
         let mut snapshot = manager.snapshot(&started).await?;
@@ -222,8 +227,8 @@ impl<'a> Stopping<'a> {
         Ok(snapshot)
     }
 
-    /// By systemd, which knows a main process wherever it is, and by the kernel, which lets nobody get away by forking. Whether
-    /// it has helped is seen in the control groups.
+    /// Kills through systemd, which finds a main process in any group, and through the kernel, which no
+    /// process escapes by forking. The control groups then show the result.
     async fn kill(&self, manager: &Manager<'_>, name: &str, kill: Kill) -> Result<(), SystemdError> {
         let full: Vec<&String> =
             self.groups[name].iter().filter(|group| !matches!(populated(group), Ok(false))).collect();
@@ -314,7 +319,7 @@ fn waiting_for_starts(up: &[&Unit]) -> BTreeSet<String> {
     }
 }
 
-/// Says that a unit is not down, or that one of its control groups is not known to be empty.
+/// Describes a unit that is not down, or a control group of it that is not known to be empty.
 fn left(
     name: &str,
     table: &Table,

@@ -45,7 +45,8 @@ fn is_in(list: &str, key: &str) -> bool {
     list.split(' ').any(|entry| entry.strip_suffix('*').map_or(entry == key, |start| key.starts_with(start)))
 }
 
-/// The keys of the `[Service]` sections of a unit file (systemd.syntax(7)). The properties do not tell a setting from a default.
+/// The keys of the `[Service]` sections of a unit file (systemd.syntax(7)). The properties do not show
+/// whether a value was set or is the default.
 pub(super) fn keys(file: &str) -> BTreeSet<String> {
     let (mut keys, mut in_service, mut continues) = (BTreeSet::new(), false, false);
     let lines = file.trim_start_matches('\u{feff}').lines().map(str::trim_start);

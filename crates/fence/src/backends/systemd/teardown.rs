@@ -1,8 +1,10 @@
-//! What stopping a unit involves besides ending its processes, and whether that has happened.
+//! The teardown of a unit: the work of stopping it beyond ending its processes, and whether that work was
+//! done.
 //!
-//! A service address, a DRBD role or a container outlives the unit's processes, and only the unit's stop commands undo it.
-//! `inactive` and `failed` do not show that these commands ran: systemd skips `ExecStop=` when the main process fails, when the
-//! start fails, and when the stop arrives during a start or a reload (`service_enter_running` and `service_stop` in its service.c).
+//! A service address, a DRBD role or a container outlives the unit's processes, and only the unit's stop
+//! commands undo it. `inactive` and `failed` do not show that these commands ran: systemd skips `ExecStop=`
+//! when the main process fails, when the start fails, and when the stop arrives during a start or a reload
+//! (`service_enter_running` and `service_stop` in its service.c).
 
 /// The settings of a unit that decide how it stops, and how its stop commands went since it was last started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,7 +13,7 @@ pub(super) struct Teardown {
     pub(super) commands: Vec<StopCommand>,
     /// Whether a start or reload command is on record. `daemon-reload` erases the records of all commands.
     pub(super) has_started: bool,
-    /// Its only attempt to start ended in the first `ExecStartPre=`.
+    /// Whether the unit's only attempt to start ended in the first `ExecStartPre=`.
     pub(super) failed_at_once: bool,
     /// `Result`, unless it is a success.
     pub(super) failure: Option<String>,
@@ -21,9 +23,10 @@ pub(super) struct Teardown {
     pub(super) remains: bool,
     /// `KillMode=`, if it leaves processes running.
     pub(super) weak_kill_mode: Option<String>,
-    /// It is unmounted lazily, so whoever uses the file system can go on writing: `LazyUnmount=yes`, and every automount.
+    /// Whether the unit is unmounted lazily, so that its users can go on writing: `LazyUnmount=yes`, and
+    /// every automount.
     pub(super) detaches: bool,
-    /// It is listed in `kill-is-enough`; all other fields are empty then.
+    /// Whether the unit is listed in `kill-is-enough`. All other fields are empty then.
     pub(super) kill_is_enough: bool,
 }
 
@@ -41,11 +44,11 @@ pub(super) struct StopCommand {
 pub(super) enum Outcome {
     /// systemd has no record that it ended.
     Unrecorded,
-    /// It exited in time, with a code that the unit accepts.
+    /// The command exited in time, with a code that the unit accepts.
     Succeeded,
-    /// It does not matter, because the command only signals the unit's own processes.
+    /// The outcome does not matter, because the command only signals the unit's own processes.
     Irrelevant,
-    /// How it failed.
+    /// The command failed in this way.
     Failed(String),
 }
 

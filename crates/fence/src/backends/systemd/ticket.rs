@@ -1,5 +1,6 @@
-//! The file that says that a ticket is held here, and with which token: an environment file for units, and what lets its target
-//! be started at all (`AssertPathExists=` in conf/systemd/sitegate-ticket@.target).
+//! The ticket's file, which exists while this site holds the ticket and contains the token. Units can use it
+//! as an environment file, and the ticket's target cannot start without it (`AssertPathExists=` in
+//! conf/systemd/sitegate-ticket@.target).
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -8,11 +9,11 @@ use sitegate_fence_client::wire::Name;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 
-/// Where the files are. On a file system in memory: no ticket is held after a reboot.
+/// The directory of the tickets' files. It is in memory, because no ticket is held after a reboot.
 pub(super) const DIRECTORY: &str = "/run/sitegate/tickets";
 
-/// The instance of `sitegate-ticket@.target` that is the ticket's, and the stem of its file. Names of units hold no `/`, names of
-/// tickets no `:`.
+/// The ticket's instance of `sitegate-ticket@.target`, which is also the stem of its file. Unit names cannot
+/// contain `/`, and ticket names cannot contain `:`.
 pub(super) fn instance(ticket: &Name) -> String {
     ticket.as_str().replace('/', ":")
 }
@@ -21,7 +22,7 @@ pub(super) fn file(directory: &Path, ticket: &Name) -> PathBuf {
     directory.join(format!("{}.env", instance(ticket)))
 }
 
-/// Says that it is held.
+/// Writes the ticket's file.
 pub(super) fn hold(directory: &Path, ticket: &Name, token: &str, site: &str) -> Result<(), DurableError> {
     ensure_directory(directory, PUBLIC_DIRECTORY)
         .map_err(DurableError::on("create the directory", directory))?;
@@ -48,7 +49,7 @@ pub(super) fn restore(directory: &Path, ticket: &Name) -> Result<(), DurableErro
         .map_err(DurableError::on("restore", &file))
 }
 
-/// Says that it is held no more.
+/// Removes the ticket's file for good.
 pub(super) fn release(directory: &Path, ticket: &Name) -> Result<(), DurableError> {
     remove(&file(directory, ticket)).and_then(|()| remove(&withdrawn(directory, ticket)))
 }

@@ -21,7 +21,7 @@ async fn starts_one_after_the_other() {
     assert!(!given_up && starter.under_way(&db()).is_none());
 }
 
-/// A thread that hangs is played by one that was not started.
+/// A thread that was never started stands in for one that hangs.
 #[tokio::test]
 async fn what_was_given_up_before_its_turn_is_not_started_and_leaves_nothing() {
     let starter = Starter { shared: Arc::default() };

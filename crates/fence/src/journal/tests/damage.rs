@@ -1,18 +1,19 @@
-//! A journal on disks that tear, lose and rot (docs/dev/testing.md, "Disks").
+//! Tests of the journal with torn writes, lost sectors and flipped bits (docs/dev/testing.md, "Disks").
 
 use super::*;
 
-/// Of a disk, in bytes: what it writes at once, if it writes it.
+/// The unit that a disk writes atomically, in bytes.
 const SECTOR: usize = 512;
 
-/// What the journal was after each batch, and what it had to know then.
+/// The journal's bytes after a batch, and the records that it must yield.
 struct Moment {
     bytes: Vec<u8>,
     records: BTreeMap<Name, Record>,
     receipts: VecDeque<Receipt>,
 }
 
-/// Tenures of one resource, and of all of them at once: lines shorter and longer than a sector.
+/// A history of leases of one resource and of all at once, so that lines are both shorter and longer than a
+/// sector.
 fn history() -> Vec<Moment> {
     let dir = tempfile::tempdir().unwrap();
     let (mut journal, _) = open(dir.path()).unwrap();
@@ -77,9 +78,10 @@ fn sectors_of_a_batch_that_are_missing_cost_no_other() {
 mod slow {
     use super::*;
 
-    /// In the newest batch, or at the end of the one before, it cannot be told from a crash while that was written: it counts as
-    /// torn, and what the leases in the runtime directory know of is armed all the same. Everywhere else it is corrupt, and
-    /// everything is fenced; or harmless, as a digit of a checksum in capitals is.
+    /// A flipped bit in the newest batch, or at the end of the one before, looks like a crash during the
+    /// write. It counts as torn, and the leases in the runtime directory still show which resources are
+    /// armed. Anywhere else the journal is corrupt and everything is fenced, or the flip is harmless, like a
+    /// capital digit in a checksum.
     #[test]
     fn a_bit_that_rots_is_noticed_wherever_it_is() {
         let history = history();

@@ -1,4 +1,4 @@
-//! The options of a level against those that its agent knows.
+//! Validates a level's options against those that its agent knows.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::backends::agent::metadata::Metadata;
 use crate::backends::agent::options::Options;
 
 impl OfLevel<'_> {
-    /// `secrets` is nothing if the file that holds them cannot be used: then nothing is known to be missing.
+    /// `secrets` is `None` if their file cannot be used. No option is then reported as missing.
     pub(super) fn options(&mut self, metadata: &Metadata, secrets: Option<&Options>) {
         self.actions(metadata);
         self.plug(metadata);
@@ -75,7 +75,7 @@ impl OfLevel<'_> {
     }
 
     fn missing(&mut self, metadata: &Metadata, given: &BTreeSet<&str>) {
-        // The level says it.
+        // The level supplies `action` itself.
         let required = metadata.parameters.iter().filter(|(name, p)| p.required && *name != "action");
         let missing: Vec<&str> = required
             .map(|(name, _)| name.as_str())

@@ -7,7 +7,7 @@ use sitegate_backend::config::Level;
 use super::*;
 use crate::backends::agent::fixture::script;
 
-/// How long a busy machine may take.
+/// A time limit that is generous even on a busy machine.
 const SOON: Duration = Duration::from_secs(30);
 
 const PDU: &str = "cat <<'X'\n<resource-agent><parameters>\
@@ -18,7 +18,7 @@ const PDU: &str = "cat <<'X'\n<resource-agent><parameters>\
 const OLD: &str = "echo \"<resource-agent><parameters><parameter name='port'/></parameters>\
     <actions><action name='off'/></actions></resource-agent>\"";
 
-/// What is found in a level with this agent and these keys, each without the text of the line.
+/// The errors and warnings for a level with this agent and these keys, without the quoted lines.
 fn found(dir: &Path, body: &str, keys: &str) -> (Vec<String>, Vec<String>) {
     let agent = script(dir, "fence_x", body);
     let file = dir.join("fenced.toml");

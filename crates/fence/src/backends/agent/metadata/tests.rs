@@ -1,12 +1,12 @@
 use super::*;
 use crate::backends::agent::fixture::script;
 
-/// How long a busy machine may take.
+/// A time limit that is generous even on a busy machine.
 const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn reads_what_agents_say() {
-    // As fence_apc of version 4.12 says it, shortened.
+    // Shortened from the shape that fence_apc 4.12 prints.
     let text = r#"<?xml version="1.0" ?>
 <resource-agent name="fence_apc" shortdesc="Fence agent for APC over telnet/ssh" >
 <longdesc>a &lt; b</longdesc>
@@ -77,7 +77,7 @@ fn says_why_there_is_none() {
 #[test]
 fn does_not_wait_for_what_an_agent_leaves() {
     let dir = tempfile::tempdir().unwrap();
-    // It holds the pipes, and is killed with the group.
+    // The background process holds the pipes, and is killed with the group.
     let body = "read -r asked; sleep 3600 & echo \"<resource-agent name='$asked'><actions><action name='off'/></actions></resource-agent>\"";
     let program = script(dir.path(), "fence_x", body);
     let began = Instant::now();

@@ -2,7 +2,8 @@ use super::*;
 
 pub(in crate::backends::systemd) const ROOT: &str = "sitegate-ticket@db.target";
 
-/// A table from lines `unit: relation other other`, both directions of which are put in.
+/// Builds a table from lines of the form `unit: relation other other`. Each relation is entered in both
+/// directions.
 pub(in crate::backends::systemd) fn table(lines: &str) -> Table {
     let mut table = Table::new();
     for line in lines.trim().lines() {
@@ -78,7 +79,8 @@ fn what_a_member_wants_belongs_if_nobody_else_wants_it() {
     assert_eq!(belong(ROOT, lines), ["exporter.service", "helper.service", "mydb.service", "mydb.socket"]);
 }
 
-/// Somebody outside that needs what a member wants too makes it shared, and is not drawn in through it.
+/// A unit is shared if a member wants it and an outside unit needs it. The outside unit does not become a
+/// member.
 #[test]
 fn what_is_shared_draws_nobody_in() {
     let lines = "sitegate-ticket@db.target: wants mydb.service
@@ -97,7 +99,7 @@ fn the_machine_itself_never_belongs() {
     assert_eq!(belong(ROOT, lines), ["mydb.service"]);
 }
 
-/// `PrivateTmp=` and `RequiresMountsFor=` are dependencies on mounts that nobody has written.
+/// `PrivateTmp=` and `RequiresMountsFor=` add implicit dependencies on mounts.
 #[test]
 fn mounts_belong_only_if_they_joined() {
     let lines = "sitegate-ticket@db.target: wants mydb.service

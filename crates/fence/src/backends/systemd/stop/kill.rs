@@ -1,4 +1,4 @@
-//! What a fence may kill of a unit without ruining its stop commands.
+//! Decides which processes of a unit a fence may kill without breaking its stop commands.
 
 use std::time::Duration;
 

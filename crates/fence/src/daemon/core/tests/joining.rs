@@ -41,7 +41,7 @@ fn armed(dir: &std::path::Path) -> (Core, tokio::sync::mpsc::Receiver<Completion
     (core, ends)
 }
 
-/// A process for which `client` asks.
+/// Starts a process, and connects `client` on its behalf.
 fn connected(core: &mut Core, client: ClientId) -> (Child, impl FnMut() -> String + use<>) {
     let child = Command::new("/bin/sleep").arg("600").env_clear().spawn().unwrap();
     let process = process::stat(i32::try_from(child.id()).unwrap()).map(|stat| stat.process);
@@ -61,7 +61,7 @@ async fn what_was_on_its_way_in_when_a_fence_began_is_killed_by_it_and_refused()
     let client = ClientId(1);
     let (mut child, mut said) = connected(&mut core, client);
     core.join(Requester::new(client, None), db());
-    // The move is under way, and what comes of it is not heard before the fence has killed.
+    // The move is under way, and its result reaches the loop only after the fence has killed.
     fixture::fence(&mut core, &db(), Token(5));
     fixture::publish(&mut core, &mut writers).await;
     let (mut killed, mut moved) = (None, None);
@@ -87,7 +87,7 @@ async fn whoever_may_only_join_may_do_no_more_once_it_was_cut_off() {
     let (mut core, _ends) = armed(dir.path());
     let client = ClientId(1);
     let (mut child, _said) = connected(&mut core, client);
-    // It did not read what it was told, and more of its requests are on their way.
+    // The client is disconnected for not reading, while more of its requests are queued.
     core.clients.remove(client);
     let room = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
     let request = Request::Fence { resource: db(), token: Token(5), reason: Reason::not_receipted() };

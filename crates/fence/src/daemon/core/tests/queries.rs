@@ -34,7 +34,7 @@ async fn a_few_readers_at_a_time_share_one_look() {
     assert!(lines[0].starts_with("{\"id\":0,\"reply\":\"history\""), "{}", lines[0]);
     assert!(lines[1].starts_with("{\"id\":1,\"reply\":\"status\""), "{}", lines[1]);
     assert_eq!(room.available_permits(), AT_ONCE, "their room is free again");
-    // Whoever is gone is not waited for, and nobody asks without end.
+    // Clients that are gone are skipped, and each client's queries are bounded.
     (5..20).for_each(|number| core.clients.remove(ClientId(number)));
     let requester = Requester::new(ClientId(4), None);
     for _ in 0..2 * EACH_MAX {
