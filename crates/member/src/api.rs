@@ -100,7 +100,7 @@ impl Api {
     }
 }
 
-/// Counts a request, and turns away who may only look, or looks too often.
+/// Counts a request, and refuses writes from read-only callers and requests beyond the rate limit.
 async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     api.shared.metrics.requests.add(1);
     let who = request.extensions().get::<Who>();

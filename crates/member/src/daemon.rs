@@ -1,4 +1,4 @@
-//! A daemon from its command line to its end: what `sitegated` and `sitegate-arbitrator` share.
+//! The life cycle that `sitegated` and `sitegate-arbitrator` share, from the command line to the exit.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -29,14 +29,14 @@ use failure::Failure;
 use load::{load, load_checked};
 pub use program::{Program, nothing_to_check};
 
-/// Does what the command line of this process asks for.
+/// Runs the program with this process's command line.
 #[must_use]
 pub fn main(program: &Program) -> ExitCode {
     sitegate_sys::defer_hangup();
     start(program, std::env::args_os().skip(1)).into()
 }
 
-/// Does what `words` ask for; as a daemon, until it ends.
+/// Runs the command in `words`. Without one, runs the daemon until it ends.
 #[must_use]
 pub fn start(program: &Program, words: impl IntoIterator<Item = OsString>) -> Exit {
     let command = arguments::command(program.name, program.what).version(program.version);

@@ -1,7 +1,8 @@
-//! The loop around the member's state machine ([`MemberPump`]): it waits for whatever comes next, hands it over, and does what the
-//! pump wants done. Turns, commits, the order of events and the bounds of all queues are the pump's.
+//! The loop around the member's state machine ([`MemberPump`]). It waits for the next event, passes it to the
+//! pump, and carries out the pump's orders. The pump decides on turns, commits, the order of events and the
+//! bounds of all queues.
 //!
-//! Clocks are read after an event was received and before its effects are done, and never kept.
+//! Clocks are read after an event was received and before its effects are carried out, and never cached.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,27 +45,27 @@ pub use handle::{Gone, Handle, Request};
 use log::{log_commands, log_notes};
 use publisher::Publisher;
 
-/// How often the loop looks at what has no event of its own: the wall clock, the watchdog.
+/// The interval of the periodic work that has no event: checking the wall clock and notifying the watchdog.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// What the loop works with.
+/// The parts from which the loop is built.
 #[derive(Debug)]
 pub struct Parts {
-    /// What the store held.
+    /// The state that was read from the store.
     pub durable: Durable,
     /// The store.
     pub store: Store,
-    /// Its proof.
+    /// The proof of the store's last commit.
     pub proof: CommitProof,
     /// How this process begins.
     pub start: Start,
-    /// What connections share.
+    /// The state that connections share.
     pub shared: Arc<Shared>,
     /// The other members.
     pub peers: Arc<Peers>,
-    /// What they say.
+    /// The frames from the other members.
     pub frames: Frames,
-    /// Where to write down what happens.
+    /// The journal.
     pub journal: Journal,
     /// The fence daemon and the hooks; none on an arbitrator.
     pub site: Option<SiteEnd>,
@@ -72,7 +73,7 @@ pub struct Parts {
     pub service: Service,
 }
 
-/// The loop. See the module.
+/// The event loop; see the module's documentation.
 #[derive(Debug)]
 pub struct EventLoop {
     pump: MemberPump,
@@ -90,15 +91,15 @@ pub struct EventLoop {
     committing: Option<Running>,
     commands: BTreeMap<CommandId, mpsc::Sender<Reply>>,
     batch: Batch,
-    /// Those of this turn, to be written down.
+    /// The commands of this turn, for the journal.
     commanded: Vec<Draft>,
     publisher: Publisher,
     /// Callers that wait until the loop is idle.
     flushes: Vec<oneshot::Sender<()>>,
     attribute_writes: AttributeWrites,
-    /// What time of day it was when the boot clock began, in ms, as the member was told last.
+    /// The time of day at which the boot clock began, in ms, as last passed to the member.
     boot_began: Option<u64>,
-    /// When the newest heartbeat left that a majority has answered.
+    /// When the newest heartbeat that a quorum has answered was sent.
     last_quorum: Option<Boot>,
     /// The commit that has failed, while this member stays up for the tickets that need none.
     failed: Option<CommitError>,
@@ -116,7 +117,7 @@ impl EventLoop {
     /// Starts the member; [`EventLoop::run`] does the rest. Needs the runtime that it will run in.
     ///
     /// # Errors
-    /// If the machine gives no timer or thread.
+    /// If a timer or thread cannot be created.
     pub fn start(parts: Parts) -> std::io::Result<(Self, Handle)> {
         let (settings, stored) = (parts.shared.settings.get(), parts.durable.membership.clone());
         let (mut pump, first) = MemberPump::start(Arc::clone(&settings), parts.durable, parts.start, now());
@@ -162,7 +163,7 @@ impl EventLoop {
         self.pump.member().life()
     }
 
-    /// Runs until something ends it.
+    /// Runs until the daemon is stopped or fails.
     pub async fn run(mut self) -> Ended {
         loop {
             if let Err(ended) = self.once().await {
@@ -221,7 +222,7 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Hands over what else has come from peers and the site, as far as there is room for it.
+    /// Passes further queued events from peers and the site to the pump, as far as it has room.
     fn take_queued(&mut self) {
         while self.pump.has_room(Lane::Prompt)
             && let Ok(frame) = self.frames.prompt.try_recv()
@@ -248,12 +249,13 @@ impl EventLoop {
         }
     }
 
-    /// Whether there is room for whatever is asked next: an arbitrator's new settings wait where those of a site do.
+    /// Whether the pump has room for any kind of request. An arbitrator's new settings use the same queue as
+    /// a site's.
     fn requests_have_room(&self) -> bool {
         self.pump.has_room(Lane::Requests) && self.pump.has_room(Lane::Site)
     }
 
-    /// Only where there is room: nothing is offered that would be refused.
+    /// Passes an event to the pump. The caller must have checked that there is room.
     fn offer(&mut self, event: Event) {
         if matches!(event, Event::Fence(FenceEvent::Down)) && self.publisher.was_fence_up() {
             self.shared.metrics.fence_losses.add(1);
@@ -290,7 +292,7 @@ impl EventLoop {
         }
     }
 
-    /// Works off what there is to do, reading the clocks again at each step.
+    /// Carries out the pump's pending work, and reads the clocks again at each step.
     async fn work(&mut self) -> Result<(), Ended> {
         loop {
             match self.pump.next(now()) {
@@ -326,11 +328,11 @@ impl EventLoop {
         Ok(())
     }
 
-    /// The running commit has ended.
+    /// Handles the end of the running commit.
     fn committed(&mut self, done: Option<Result<Committing, CommitError>>) -> Result<(), Ended> {
         let committed = match done.ok_or(Ended::DiskGone)? {
             Ok(committed) => committed,
-            // To the pump, the commit hangs: nothing that rests on it is ever done.
+            // The pump treats the commit as hanging, so nothing that depends on it is ever done.
             Err(failed) if self.pump.member().runs_alone() => {
                 error!(
                     "{}; staying up for the tickets that run alone, and voting no more",
@@ -354,7 +356,7 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Shows readers what has needed no commit.
+    /// Publishes changes that needed no commit.
     fn publish_if_settled(&mut self) {
         if self.pump.is_settled() {
             self.publisher.freeze(self.pump.member());
@@ -362,7 +364,7 @@ impl EventLoop {
         }
     }
 
-    /// What was frozen last is durable.
+    /// Publishes the last frozen state, which is durable now.
     fn publish(&mut self) {
         self.publisher.publish(now());
         let said = self.publisher.take_said();
@@ -428,7 +430,7 @@ impl EventLoop {
         self.batch.ended(&ended, self.requests.len(), Instant::now());
     }
 
-    /// Looks at what has no event of its own.
+    /// Does the periodic work that has no event of its own.
     fn look_around(&mut self) {
         self.service.alive();
         self.shared.suspicion.look_at_wall();
@@ -446,11 +448,12 @@ impl EventLoop {
             Content::ClockLeap(Leap { leap_ns: duration_ns(leap) }),
         );
         self.write_down(vec![draft], now());
-        // If there is no room for it now, it is found again at the next look.
+        // If the pump has no room now, the next check finds the same again.
         let _ = self.pump.offer(Event::Suspect);
     }
 
-    /// Writes down how long this site has lacked a quorum, for `sitegate tune`. One lost heartbeat is not worth it.
+    /// Records how long this site has lacked a quorum, for `sitegate tune`. A single lost heartbeat is
+    /// ignored.
     fn note_gap(&mut self) {
         let Some((at, period)) = self.pump.member().last_quorum() else { return };
         let gap = self.last_quorum.replace(at).map(|before| at.since(before));
@@ -460,9 +463,9 @@ impl EventLoop {
         }
     }
 
-    /// Tells the member the time of day, at the start and once somebody has set it.
+    /// Passes the time of day to the member, at the start and after the clock has been set.
     fn tell_date(&mut self) {
-        /// Steps that matter to the age of attributes, in ms.
+        /// The smallest step of the clock that matters to the age of attributes, in ms.
         const STEP_MIN: u64 = 1000;
         let boot_began = unix_ms().saturating_sub(boot_ns() / 1_000_000);
         let news = self.boot_began.is_none_or(|told| told.abs_diff(boot_began) >= STEP_MIN);
@@ -492,7 +495,8 @@ impl EventLoop {
         self.write_down(drafts, now);
     }
 
-    /// The deadline that is in force when a ticket is given up: until then it is held, whenever that is read.
+    /// The deadline in force when a ticket is given up. The journal records it as the latest end of the
+    /// lease.
     fn held_until(&self, note: &Note) -> Option<Until> {
         let Note::Relinquishing(ticket, ..) = note else { return None };
         self.pump.member().ticket_view(ticket).local?.deadline.map(Until::from)
@@ -502,7 +506,7 @@ impl EventLoop {
         self.shared.metrics.journal_lost.add(self.journal.write(drafts, Moment::new(now)));
     }
 
-    /// Questions and dry runs are not worth an entry.
+    /// Queues a command for the journal. Reads and dry runs get no entry.
     fn note_command(&mut self, command: &Command, caller: &Caller) {
         if command.is_read() || matches!(command, Command::Members(request) if request.dry_run) {
             return;
@@ -510,7 +514,7 @@ impl EventLoop {
         self.commanded.push(describe_command(command, caller, &self.shared.names));
     }
 
-    /// Before anything that they lead to.
+    /// Writes the queued commands to the journal, ahead of their effects.
     fn note_commands(&mut self) {
         if !self.commanded.is_empty() {
             let commanded = std::mem::take(&mut self.commanded);

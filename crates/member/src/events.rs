@@ -45,7 +45,7 @@ pub struct Events {
     pub(crate) testing: Mutex<()>,
     /// Why deliveries fail, for the command and for the webhook.
     pub(crate) failures: std::sync::Mutex<[Option<String>; 2]>,
-    /// Tells the senders of notifications that the configuration was reloaded, or that a receiver has passed a test.
+    /// Wakes the senders of notifications after a reload, or after a receiver has passed a test.
     pub(crate) retry: Notify,
 }
 
@@ -77,7 +77,7 @@ impl Events {
         events
     }
 
-    /// Where a reader begins that has got to `cursor`, or is new, and whether it has missed events.
+    /// The starting point for a reader at `cursor`, or for a new one, and whether it has missed events.
     pub(crate) async fn resume(&self, cursor: Option<Cursor>) -> (Cursor, bool) {
         self.wait_for(|log| match cursor.map(|cursor| (cursor, log.after(cursor))) {
             None => Some((log.end(), false)),
@@ -87,7 +87,7 @@ impl Events {
         .await
     }
 
-    /// Waits for what follows `cursor`.
+    /// Waits for the event after `cursor`.
     pub(crate) async fn after(&self, cursor: Cursor) -> Next {
         self.wait_for(|log| log.after(cursor)).await
     }

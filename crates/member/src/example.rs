@@ -17,12 +17,12 @@ order = ["lyon", "paris"]
 [ticket.web]
 "#;
 
-/// A formation file, which must be good.
+/// Parses a formation file that must be valid.
 pub(crate) fn formation(text: &str) -> Formation {
     Formation::parse(&Source::new("formation.toml", text)).unwrap()
 }
 
-/// Of member `me`, with tickets db and web, and `hooks` at the end of its member.toml.
+/// The configuration of member `me`, with tickets db and web, and `hooks` at the end of its member.toml.
 pub(crate) fn configuration(me: &str, hooks: &str) -> Configuration {
     let formation = formation(&format!("{MEMBERS}{TICKETS}"));
     let local = format!("name = \"{me}\"\n[tls]\nca = \"ca\"\ncert = \"cert\"\nkey = \"key\"\n{hooks}");
@@ -30,7 +30,7 @@ pub(crate) fn configuration(me: &str, hooks: &str) -> Configuration {
     Configuration::new(formation, local)
 }
 
-/// As lyon sees it: paris holds it.
+/// The status at lyon of a ticket that paris holds.
 pub(crate) fn ticket_status(name: &str) -> TicketStatus {
     let local = LocalStatus {
         state: LocalState::Idle,

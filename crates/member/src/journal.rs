@@ -1,4 +1,4 @@
-//! What the protocol did, as sentences for the journal. The journal itself is `sitegate-journal`.
+//! Turns the protocol's actions into journal entries. The journal itself is `sitegate-journal`.
 
 mod commands;
 pub(crate) mod formation;

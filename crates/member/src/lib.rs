@@ -1,7 +1,8 @@
 //! The daemon around the sitegate protocol that sites and arbitrators share.
 //!
-//! `event_loop` is the loop around the protocol; `store` what it must not forget; `peers` the network; `problems` what is
-//! wrong; `api` what people and programs see; `journal` what happened. `daemon` puts them together.
+//! `event_loop` drives the protocol, `store` keeps its durable state, and `peers` is the network. `problems`
+//! assesses the formation, `api` serves people and programs, and `journal` records events. `daemon` assembles
+//! them.
 
 pub mod api;
 pub mod daemon;

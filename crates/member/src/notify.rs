@@ -50,7 +50,7 @@ enum SendError {
     Webhook(#[from] webhook::WebhookError),
 }
 
-/// What a receiver gets.
+/// The JSON body that a receiver gets.
 #[derive(Serialize)]
 struct Body<'e> {
     #[serde(flatten)]
@@ -59,7 +59,7 @@ struct Body<'e> {
     sender: &'e str,
 }
 
-/// What is wrong with the programs and files of `notify` on this host. Blocks while it reads them.
+/// Warnings about the programs and files of `notify` on this host. Blocks while it reads them.
 #[must_use]
 pub fn warnings(notify: &Notify) -> Vec<String> {
     let command =
@@ -220,7 +220,7 @@ impl Slot {
 }
 
 impl Receiver {
-    /// Without arguments, paths of URLs and other secrets.
+    /// The receiver's name, without arguments, paths of URLs and other secrets.
     fn name(&self) -> String {
         match self {
             Self::Command(command) => format!("command {}", command[0]),

@@ -1,12 +1,13 @@
 //! Connections with the other members.
 //!
-//! Every member calls every other one twice: on the *pulse* lane it sends what must never wait (heartbeats, pings and
-//! their answers), on the *bulk* lane everything else. Messages flow from the caller to the called, which only echoes
-//! probes; the other direction has connections of its own. So a cut in one direction cuts one direction. While one lane is down the
-//! other carries what it can for it, and heartbeats that get no answer take both.
+//! Every member opens two connections to every other one. The *pulse* lane carries messages that must never
+//! wait: heartbeats, pings and their answers. The *bulk* lane carries all others. Messages flow only from the
+//! side that connected, and the other side only echoes probes, so a cut in one direction affects only that
+//! direction. While one lane is down the other carries as much of its traffic as it can, and unanswered
+//! heartbeats take both.
 //!
-//! Nothing here is reliable, and nothing needs to be: what is lost the protocol says again. Queues are bounded and drop
-//! the oldest, which is worth the least.
+//! Delivery is not reliable, because the protocol repeats whatever is lost. Queues are bounded, and drop
+//! their oldest messages.
 
 mod call;
 pub mod complaints;

@@ -1,12 +1,15 @@
-//! The one list of problems, and the forecasts of failovers. Status, metrics, events and the dashboard all show what is computed here.
+//! The one list of problems, and the forecasts of failovers. Status, metrics, events and the dashboard all
+//! show these results.
 //!
-//! A [`Monitor`] runs on the API's thread, so it neither delays the loop nor stops with it. Each assessment has these steps:
+//! A [`Monitor`] runs on the API's thread, so it neither delays the loop nor stops with it. Each assessment
+//! has these steps:
 //!
-//! 1. `members` turns what this member sees of the others into debounced facts.
+//! 1. `members` turns this member's view of the others into debounced facts.
 //! 2. [`sitegate_assess`] surveys all tickets, but only if they or the members have changed.
-//! 3. That package and `own` name *symptoms*: what is wrong at this moment.
+//! 3. That package and `own` find *symptoms*: the faults at this moment.
 //! 4. `tracker` turns symptoms that outlast their grace into problems, with a start time and an occurrence.
-//! 5. What only this member can see goes into its report, and the reports of the others are merged into the list.
+//! 5. Problems that only this member can see go into its report, and the reports of the others are merged
+//!    into the list.
 
 mod disk_probe;
 mod members;

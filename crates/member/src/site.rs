@@ -1,5 +1,5 @@
-//! What a site has and an arbitrator does not, as the loop sees it: orders to the fence daemon and checks go out, and
-//! their results come back. What is behind it is in `sitegated`.
+//! The event loop's interface to a site: orders for the fence daemon and checks go out, and their results
+//! come back. `sitegated` implements the other end, and an arbitrator has none.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ pub(crate) mod facts;
 pub use facts::{SiteFacts, SiteNodes};
 pub use sitegate_assess::Finding;
 
-/// Events of a site that wait for the loop.
+/// How many events of the site may wait for the loop.
 const EVENTS_WAITING_MAX: usize = 256;
 /// How long a reload waits for the site to compare it with the fence plans in force.
 const RELOAD_WITHIN: Duration = Duration::from_secs(5);
 
-/// Something for the site to do.
+/// A task for the site.
 #[derive(Debug)]
 pub enum SiteTask {
-    /// For the fence daemon.
+    /// An order for the fence daemon.
     Order(Order),
     /// The ticket's next lease at this site follows the lease with this token, which has ended with this proof.
     Predecessor(TicketName, Token, FreeReason),
@@ -35,8 +35,8 @@ pub enum SiteTask {
     Check(TicketName, CheckId),
     /// The ticket's attributes at this site have changed.
     Attributes(TicketName, Arc<Attributes>),
-    /// The configuration has changed: the site renews the settings, and tells the protocol if they are others.
-    /// It drops the sender when that is done.
+    /// The configuration has changed. The site derives its settings again, passes them to the protocol if
+    /// they differ, and then drops the sender.
     Reload(oneshot::Sender<()>),
 }
 
@@ -48,34 +48,34 @@ impl SiteTask {
     }
 }
 
-/// The loop's end.
+/// The event loop's end of the interface.
 #[derive(Debug)]
 pub struct SiteEnd {
-    /// What the site has to say.
+    /// The site's events.
     pub events: mpsc::Receiver<Event>,
-    /// Unbounded, as nothing may be lost and the loop may not wait; the other end empties it at once into tables with an
-    /// entry for each ticket.
+    /// Unbounded, because no task may be lost and the loop must not wait. The site moves tasks at once into
+    /// tables with one entry per ticket.
     work: mpsc::UnboundedSender<SiteTask>,
 }
 
-/// The site's end.
+/// The site's end of the interface.
 #[derive(Debug)]
 pub struct SitePort {
-    /// What to do, in this order.
+    /// The site's tasks, in order.
     pub work: mpsc::UnboundedReceiver<SiteTask>,
-    /// The result.
+    /// The site's events for the loop.
     pub events: mpsc::Sender<Event>,
-    /// What the whole process shares.
+    /// The state that the whole process shares.
     pub shared: Arc<Shared>,
-    /// Where to write down what happens.
+    /// The journal.
     pub journal: Journal,
-    /// Which start of this member it is.
+    /// The number of this start of the member.
     pub incarnation: Incarnation,
-    /// What `init` made up for it.
+    /// The member's identity, which `init` generated.
     pub identity: Identity,
-    /// The way to see how the member stands.
+    /// The handle for reading the member's snapshots.
     pub handle: Handle,
-    /// The way to have the settings renewed.
+    /// The handle for requesting new settings.
     pub reload: SiteReload,
     /// The directory with the configuration.
     pub directory: PathBuf,
@@ -89,7 +89,7 @@ pub struct Lookout {
 }
 
 impl Lookout {
-    /// For the site at `port`.
+    /// A lookout for the site at `port`.
     #[must_use]
     pub fn new(port: &SitePort) -> Self {
         Self { shared: Arc::clone(&port.shared), handle: port.handle.clone() }
@@ -118,12 +118,13 @@ impl Lookout {
     }
 }
 
-/// The way to tell a site that the configuration has changed.
+/// Notifies a site that the configuration has changed.
 #[derive(Clone, Debug)]
 pub struct SiteReload(mpsc::UnboundedSender<SiteTask>);
 
 impl SiteReload {
-    /// Tells it, and waits until the protocol has the new settings, unless the fence daemon hangs. False if the site has ended.
+    /// Notifies the site, and waits until the protocol has the new settings, unless the fence daemon hangs.
+    /// False if the site has ended.
     pub async fn tell(&self) -> bool {
         let (done, is_done) = oneshot::channel();
         let told = self.0.send(SiteTask::Reload(done)).is_ok();
@@ -133,10 +134,10 @@ impl SiteReload {
     }
 }
 
-/// What both ends are made of.
+/// The channels between the event loop and a site.
 #[derive(Debug)]
 pub struct SiteWires {
-    /// For the loop.
+    /// The event loop's end.
     pub end: SiteEnd,
     /// For [`SitePort::work`].
     pub work: mpsc::UnboundedReceiver<SiteTask>,
@@ -147,7 +148,7 @@ pub struct SiteWires {
 }
 
 impl SiteWires {
-    /// Both ends.
+    /// Creates the channels.
     #[must_use]
     pub fn new() -> Self {
         let (events, event_queue) = mpsc::channel(EVENTS_WAITING_MAX);
@@ -166,7 +167,7 @@ impl Default for SiteWires {
 impl SiteEnd {
     pub(crate) fn give(&self, work: impl Iterator<Item = SiteTask>) {
         for one in work {
-            // A site that has ended can do nothing more; the fence daemon knows its deadlines.
+            // If the site has ended, the task is lost, and the fence daemon still enforces its deadlines.
             let _ = self.work.send(one);
         }
     }

@@ -1,4 +1,4 @@
-//! What the parts of one process share.
+//! The state that the parts of one process share.
 
 pub mod live;
 pub mod metrics;

@@ -1,12 +1,12 @@
-//! Mutual TLS 1.3: who members, operators and viewers are, by certificate.
+//! Mutual TLS 1.3, which identifies members, operators and viewers by certificate.
 //!
-//! One port serves members (the peers' protocol) and API clients; ALPN says which. Everybody shows a certificate that the
-//! formation's CA signed and whose subjectAltName has one URI `sitegate://FORMATION/KIND/NAME`, and is that [`Principal`].
-//! DNS names and addresses play no part, so a member may move. Sessions are never resumed and no data is sent early, and
-//! open connections are checked again, so a revoked certificate gives no access.
+//! One port serves members and API clients, and ALPN selects the protocol. Every party presents a certificate
+//! from the formation's CA whose subjectAltName has one URI `sitegate://FORMATION/KIND/NAME`. That URI is its
+//! [`Principal`]. DNS names and addresses play no part, so a member may move. Sessions are never resumed, no
+//! early data is sent, and open connections are checked again, so a revoked certificate gives no access.
 //!
-//! [`Credentials`] are what one loading of the files gives, for a daemon or for a client. A daemon makes [`MemberTls`] of
-//! them, and keeps it in a [`LiveTls`] to swap it while it runs.
+//! [`Credentials`] are the loaded files of a daemon or a client. A daemon builds [`MemberTls`] from them, and
+//! keeps that in a [`LiveTls`] to replace it while it runs.
 
 use rustls::pki_types::CertificateDer;
 use sitegate_host::diagnostic::Rejected;
@@ -41,7 +41,7 @@ pub use refused::with_refusal;
 pub use service::Service;
 pub use trust::{Peer, Refusal, Role};
 
-/// Who is at the other end of a connection that [`Credentials`] let through.
+/// The identity at the other end of a connection that [`Credentials`] have accepted.
 pub fn principal_of(chain: &[CertificateDer<'_>]) -> Result<Peer, Rejected> {
     let certificate = chain.first().ok_or_else(|| {
         Rejected::new("the peer presented no certificate", "connect with a client certificate")

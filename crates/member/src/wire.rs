@@ -1,8 +1,10 @@
-//! What goes over a peer connection, as bytes: a length of four bytes, big endian, then that many bytes of postcard.
+//! The bytes on a peer connection. Each message is a length of four bytes, big endian, and then that many
+//! bytes of postcard.
 //!
-//! The caller sends a [`Hello`], the other side answers with an [`HelloReply`], then the caller sends [`Packet`]s and reports for as long
-//! as the connection lasts and the other side only answers a [`probe()`]. If the ranks of their [`Sender`]s differ,
-//! the side with the newer membership sends it right after the answer. `tests/golden` holds the bytes of every version.
+//! The caller sends a [`Hello`], and the other side answers with a [`HelloReply`]. Then the caller sends
+//! [`Packet`]s and reports for as long as the connection lasts, and the other side only answers a
+//! [`probe()`]. If the ranks of their [`Sender`]s differ, the side with the newer membership sends it right
+//! after the answer. `tests/golden` holds the bytes of every version.
 
 use serde::{Deserialize, Serialize};
 use sitegate_protocol::{Body, Boot, Frame, Header};
@@ -24,20 +26,22 @@ pub use report::{
 
 use message::with_length;
 
-/// The longest packet, in bytes. The longest single body is a page of a recovery (500 registers of at most some 1400
-/// bytes), two thirds of this; frames with more bodies than fit are sent in parts. It bounds what a peer can make us keep.
+/// The longest packet, in bytes, which bounds the memory that a peer can claim. The longest single body is a
+/// page of a recovery (500 registers of at most about 1400 bytes), two thirds of this. Larger frames are sent
+/// in parts.
 pub const PACKET_BYTES_MAX: usize = 1024 * 1024;
 /// The longest hello or answer, in bytes: names, two digests and room for what later versions add.
 pub const HELLO_BYTES_MAX: usize = 1024;
 /// The longest membership in a handshake, in bytes: it has also travelled in a packet.
 pub const MEMBERSHIP_BYTES_MAX: usize = PACKET_BYTES_MAX;
 
-/// A frame on its way.
+/// A frame with its time of sending.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Packet {
-    /// The sender's boot clock when it was made: shows a receiver whose own clock stood still (`suspicion.rs`).
+    /// The sender's boot clock when the packet was made. It lets a receiver detect that its own clock stood
+    /// still (`suspicion.rs`).
     pub sent: Boot,
-    /// What it is about.
+    /// The protocol's frame.
     pub frame: Frame,
 }
 

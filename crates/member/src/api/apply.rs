@@ -33,13 +33,13 @@ mod plan;
 
 use plan::Plan;
 
-/// The reason of the version that the first apply makes of the file.
+/// The reason recorded for version 1, which the first apply creates from the file.
 const FILE_BEFORE: &str = "formation.toml before the first apply";
 
 /// How long members may take to exchange their digests after a change of members.
 const DIGESTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// A valid text, and what to do with it.
+/// A valid configuration text, and the request to apply it.
 struct Candidate {
     text: String,
     formation: Formation,
@@ -149,7 +149,7 @@ impl Candidate {
             }
         }
         if !added.is_empty() {
-            // They have not seen the text yet.
+            // The added members have not checked the text yet.
             others::check(series, &self.text, &added).await.map_err(after_member_changes)?;
         }
         Ok(())
@@ -173,7 +173,8 @@ impl Candidate {
         revision.is_some_and(|revision| revision.text == self.text || configuration.text() == self.text)
     }
 
-    /// The version to replace. Refuses if somebody else has applied a text since the client looked.
+    /// The version to replace. Refuses if another text has been applied since the client read the
+    /// configuration.
     fn base(&self, series: &Series) -> Result<u64, Stop> {
         let configuration = series.api.shared.configuration.get();
         let revision = configuration.committed().revision.as_ref();

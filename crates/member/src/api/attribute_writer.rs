@@ -1,4 +1,5 @@
-//! What an `[[attribute-writer]]` may do: read its ticket's status, and read, set and delete that ticket's attributes.
+//! The rights of an `[[attribute-writer]]`: it may read its ticket's status, and read, set and delete that
+//! ticket's attributes.
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Query, Request};

@@ -49,14 +49,15 @@ pub(super) use messages::{APPLIED_POLL, LOOK_EVERY};
 use repeated::already_holds;
 use request_id::random;
 
-/// Where a site is asked for its part of a dry run. Other members may POST to it.
+/// The route on which a site answers its part of a dry run. Other members may POST to it.
 pub(super) const CHECK_PATH: &str = "/v1/commands/check";
 
 /// How long a question to a quorum may take.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
-/// The longest reason, in bytes; registers keep [`sitegate_protocol::Author::LENGTH_MAX`] of it, the journal all.
+/// The longest reason, in bytes. Registers keep [`sitegate_protocol::Author::LENGTH_MAX`] of it, and the
+/// journal keeps all.
 const REASON_BYTES_MAX: usize = 1000;
-/// As long as anybody waits.
+/// The timeout of a command that has none.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(super) async fn give(
@@ -86,7 +87,7 @@ pub(super) async fn give(
         };
         let many = api.choose(&asked).await?.into_iter().map(of_each);
         let mut many: Vec<(TicketName, Command)> = many.collect::<Result<_, ApiError>>()?;
-        // Only so many are under way at once, and none of them may wait for one that is not.
+        // Only a limited number of commands run at once, so none may wait for one that has not begun.
         let settings = api.shared.settings.get();
         many.sort_by_cached_key(|(ticket, _)| settings.dependencies.depth(ticket));
         (many[0].1.clone(), many)
@@ -150,7 +151,7 @@ pub(super) async fn check(
     verdict::verdict(&api, &asked).await.map(Json)
 }
 
-/// Who gives a command, as it is recorded.
+/// The caller of a command, as it is recorded.
 pub(super) fn caller(
     who: &Who,
     headers: &HeaderMap,
@@ -173,7 +174,7 @@ pub(super) fn deadline(timeout_ms: Option<u64>) -> Instant {
 
 const SEE_MANUAL: &str = "docs/api.md describes the request";
 
-/// `at` is the date of a change of attributes.
+/// Turns a request into a command of the protocol. `at` is the date for a change of attributes.
 fn parse(asked: &CommandRequest, names: &Names, at: Date) -> Result<Command, ApiError> {
     let ticket = || {
         let name = asked.ticket.as_deref().ok_or_else(|| missing(&asked.command, "ticket"))?;
@@ -228,7 +229,7 @@ fn parse(asked: &CommandRequest, names: &Names, at: Date) -> Result<Command, Api
     }
 }
 
-/// The site that a command about attributes means: the one that is asked, unless it says otherwise.
+/// The site of a command about attributes: the one that it names, or else this member's.
 fn site_or_own(asked: &CommandRequest, names: &Names) -> Result<MemberId, ApiError> {
     match &asked.site {
         Some(name) => site(name, names),
@@ -286,7 +287,8 @@ pub(super) fn no_such_member(name: &str, known: &[String]) -> ApiError {
 }
 
 impl Api {
-    /// The time of day for an attribute. By a clock that runs ahead, it would look fresh again when the others have caught up.
+    /// The time of day for an attribute. If this clock ran ahead, the attribute would look fresh again once
+    /// the others caught up.
     async fn today(&self) -> Result<Date, ApiError> {
         let members = self.members(&self.look().await?);
         let ahead_ms =
@@ -319,8 +321,8 @@ impl Api {
             .map_err(|error| ApiError::unprocessable(error.to_string(), outdated::ADVICE))
     }
 
-    /// Whether all of these are in no file any more, as far as this member knows: who holds a ticket that its files do not have gives it
-    /// up by itself.
+    /// Refuses unless, as far as this member knows, no configuration file has any of these tickets. A holder
+    /// gives up a ticket that its files lack by itself.
     async fn may_forget(&self, tickets: impl Iterator<Item = TicketName>) -> Result<(), ApiError> {
         let observed = self.look().await?;
         for name in tickets {
@@ -374,7 +376,7 @@ impl Api {
         Ok((id, replies))
     }
 
-    /// Gives a command that nobody follows, and waits for its only reply; `None` if it takes too long.
+    /// Submits a command without progress reports, and waits for its only reply; `None` after a timeout.
     pub(super) async fn ask_once(&self, command: Command) -> Result<Option<Reply>, ApiError> {
         let caller = Caller { who: String::new(), reason: String::new(), request: 0 };
         let (id, mut replies) = self.begin(command, caller).await?;
@@ -385,7 +387,7 @@ impl Api {
     }
 
     pub(super) async fn abandon(&self, id: CommandId) {
-        // A member that is ending has forgotten it anyway.
+        // A member that is shutting down has dropped the command anyway.
         let _ = self.handle.ask(Request::Abandon(id)).await;
     }
 }
@@ -401,21 +403,21 @@ impl Drop for Unanswered {
     }
 }
 
-/// A command on its way.
+/// A pending command whose progress is reported to the caller.
 struct Watched {
     api: Arc<Api>,
     lines: Lines,
     id: CommandId,
     command: Command,
     request: u64,
-    /// They follow the first line.
+    /// Notes to send after the first line.
     notes: Vec<Progress>,
     until: Instant,
 }
 
 impl Watched {
     async fn follow(self, mut replies: mpsc::Receiver<Reply>) {
-        // Most commands are done before anybody could read what they wait for.
+        // The first report is delayed, because most commands finish before anybody could read it.
         let mut look = interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut accepted, mut recorded, mut waiting) = (false, false, String::new());

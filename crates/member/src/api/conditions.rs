@@ -66,7 +66,7 @@ pub(super) fn kept_away(ticket: &TicketName, rules: Rules<'_>, names: &Names) ->
     rules.registers.settings().sites().filter_map(why).collect()
 }
 
-/// What an attribute is, and what it has to be.
+/// Describes an attribute's value, and the value that the prerequisite needs.
 pub(super) fn lack(unmet: &Prerequisite, said: Option<&Attribute>) -> String {
     let Prerequisite { name, comparison, value, max_age, .. } = unmet;
     let is = match said {

@@ -13,7 +13,8 @@ use super::http::serve_connection;
 use super::permits::Permits;
 use super::who::Who;
 
-/// Connections that are being told that there are too many. Further ones are just closed.
+/// How many connections may be receiving the refusal "too many connections" at once. Further ones are just
+/// closed.
 const REFUSALS_MAX: usize = 16;
 /// How long a refused client has to send its request and read the answer.
 const REFUSAL_WITHIN: Duration = Duration::from_secs(2);
@@ -50,7 +51,7 @@ impl Connections {
     /// Serves one connection of `who` until it ends.
     ///
     /// # Errors
-    /// [`TooMany`], after the client has been told so.
+    /// [`TooMany`], after the refusal has been sent to the client.
     pub async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,

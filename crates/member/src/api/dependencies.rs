@@ -1,4 +1,4 @@
-//! What a ticket depends on and what it waits for, for explanations and dry runs.
+//! A ticket's dependencies and the tickets that it waits for, for explanations and dry runs.
 
 use sitegate_api::ServiceState;
 use sitegate_assess::{Outlook, Snapshot, Ticket};
@@ -11,18 +11,18 @@ use crate::state::settings::Names;
 /// The most followers that an explanation names as still running.
 const FOLLOWERS_SHOWN_MAX: usize = 3;
 
-/// All that this member knows about related tickets.
+/// This member's knowledge of related tickets.
 pub(super) struct Relations<'r> {
     snapshot: &'r Snapshot,
     names: &'r Names,
     outlook: &'r Outlook,
 }
 
-/// Another ticket that one waits for.
+/// Another ticket that a ticket waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Wait {
     pub(super) ticket: TicketName,
-    /// A sentence that names both.
+    /// A sentence that names both tickets.
     pub(super) text: String,
 }
 
@@ -43,7 +43,7 @@ impl<'r> Relations<'r> {
         with.chain(after).chain(led).collect()
     }
 
-    /// What keeps `name` from starting, or from stopping.
+    /// The tickets that keep `name` from starting, or from stopping.
     pub(super) fn waits(&self, name: &TicketName) -> Vec<Wait> {
         let Some(ticket) = self.snapshot.tickets.get(name) else { return Vec::new() };
         if self.is_ending(name, ticket) {

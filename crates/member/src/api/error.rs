@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use sitegate_api::ErrorBody;
 use sitegate_host::text::{one_line, shortened};
 
-/// An error with its status and what to do about it.
+/// An error with its HTTP status and a hint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
     status: StatusCode,
@@ -24,32 +24,32 @@ impl ApiError {
         Self { status, error: error.into(), hint: hint.into(), retry_after: None }
     }
 
-    /// 400: the request makes no sense.
+    /// 400: the request is malformed.
     pub fn bad_request(error: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, quoting(error), hint)
     }
 
-    /// 403: the caller may not.
+    /// 403: the caller lacks the right.
     pub fn forbidden(error: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, error, hint)
     }
 
-    /// 404: there is no such thing.
+    /// 404: the route or object does not exist.
     pub fn not_found(error: String, hint: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, quoting(error), hint)
     }
 
-    /// 405: not with this method.
+    /// 405: the route does not support this method.
     pub fn method_not_allowed(error: String, hint: impl Into<String>) -> Self {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, error, hint)
     }
 
-    /// 422: understood, and wrong.
+    /// 422: the request is well-formed, but invalid.
     pub fn unprocessable(error: String, hint: impl Into<String>) -> Self {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, error, hint)
     }
 
-    /// 429: the caller has asked too often, and may again after `wait`.
+    /// 429: the caller has exceeded the rate limit, and may retry after `wait`.
     pub fn too_many(wait: Duration) -> Self {
         let text = "too many requests: this caller has exceeded the rate limit";
         let error = Self::new(
@@ -60,12 +60,12 @@ impl ApiError {
         Self { retry_after: Some(wait.as_secs() + 1), ..error }
     }
 
-    /// 500: this member's or its machine's fault.
+    /// 500: a fault of this member or its host.
     pub fn internal(error: String, hint: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, error, hint)
     }
 
-    /// 503: not now.
+    /// 503: the member cannot answer now.
     pub fn unavailable(error: String, hint: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error, hint)
     }

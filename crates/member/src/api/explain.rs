@@ -60,13 +60,13 @@ fn affects(problem: &Problem, status: &TicketStatus) -> bool {
     }
 }
 
-/// What a command about `ticket` waits for, in one sentence; `None` if the ticket is unknown.
+/// The obstacle of a command about `ticket`, in one sentence; `None` if the ticket is unknown.
 pub(super) fn obstacle(api: &Api, ticket: &TicketName, observed: &Observed) -> Option<String> {
     let explainer = Explainer::of(api, ticket, observed)?;
     Some(explainer.obstacle().unwrap_or_else(|| explainer.headline()))
 }
 
-/// All that an explanation is made from.
+/// The facts that an explanation is made from.
 struct Explainer {
     status: TicketStatus,
     /// The member that explains.
@@ -94,7 +94,7 @@ struct Explainer {
 }
 
 impl Explainer {
-    /// Without problems; `None` if `ticket` is unknown.
+    /// An explainer without problems; `None` if `ticket` is unknown.
     fn of(api: &Api, ticket: &TicketName, observed: &Observed) -> Option<Self> {
         let known = observed.snapshot.tickets.get(ticket)?;
         let settings = api.shared.settings.get();
@@ -209,7 +209,7 @@ impl Explainer {
         }
     }
 
-    /// What keeps the service at `holder` from simply running, as the end of a sentence.
+    /// The caveat on the service's state at `holder`, as the end of a sentence.
     fn caveat(&self, holder: &str) -> &'static str {
         match self.status.service {
             _ if !self.is_reachable(holder) => ", but is UNREACHABLE",

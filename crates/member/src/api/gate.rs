@@ -16,8 +16,8 @@ pub(super) const REPORTS_TRAIL: Duration = Duration::from_secs(2);
 /// How many tickets one site is asked about. It would not run more checks anyway.
 const ASKED_MAX: usize = 64;
 
-/// The stops among `tickets` that lead from the facts `before` to those `after`. Each site that would get one of them runs its
-/// `before-acquire` check now, unless `is_asked` says that the caller takes care of that.
+/// The stops among `tickets` that lead from the facts `before` to those `after`. Each site that would get one
+/// of them runs its `before-acquire` check now, unless `is_asked` shows that the caller does that.
 pub(super) async fn stops(
     api: &Api,
     (before, after): (&Facts<'_>, &Facts<'_>),
@@ -50,8 +50,8 @@ pub(super) async fn stops(
     }
 }
 
-/// `stops`, once each holder has confirmed that it could give a receipt. Its report trails a reload, and that of an older release does
-/// not say.
+/// Updates `stops` by asking each holder whether it could give a receipt. Its report lags behind a reload,
+/// and that of an older release lacks this fact.
 async fn confirmed(api: &Api, mut stops: Vec<Stop>) -> Vec<Stop> {
     let gives_receipt =
         |stop: &Stop| matches!(stop.then, Outcome::Starts(Start { route: Route::Receipt(_), .. }));
@@ -78,7 +78,7 @@ async fn refused_by(api: &Api, site: MemberId, request: &CommandRequest) -> BTre
     refusals.into_iter().filter_map(ticket).collect()
 }
 
-/// The first few of `stops`, each with what becomes of it.
+/// Lists the first few of `stops`, each with its outcome.
 pub(super) fn describe<'s>(api: &Api, outlook: &Outlook, stops: impl Iterator<Item = &'s Stop>) -> String {
     few(stops.map(|stop| {
         format!(
@@ -90,7 +90,7 @@ pub(super) fn describe<'s>(api: &Api, outlook: &Outlook, stops: impl Iterator<It
     }))
 }
 
-/// How to clear what keeps the ticket of `stop` from starting again.
+/// The advice for clearing the obstacle that keeps the ticket of `stop` from starting again.
 pub(super) fn remedy(api: &Api, stop: &Stop) -> String {
     let (ticket, holder) = (&stop.ticket, api.shared.names.name(stop.holder));
     let why = match stop.then {

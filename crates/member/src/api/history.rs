@@ -1,4 +1,4 @@
-//! What happened: the journals, the story, and live events.
+//! The routes for the past: the journals, the story, and live events.
 
 use std::sync::Arc;
 

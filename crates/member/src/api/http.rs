@@ -25,7 +25,8 @@ const BUFFER_BYTES_MAX: usize = 16 * 1024;
 const HEADERS_MAX: usize = 32;
 /// The longest body of a request, in bytes: a command with a long reason is far shorter.
 const BODY_BYTES_MAX: usize = 64 * 1024;
-/// The same for a request with a formation.toml, whose quotes and line feeds take two bytes each in JSON.
+/// The longest body of a request with a formation.toml, whose quotes and line feeds take two bytes each in
+/// JSON.
 const TEXT_BODY_BYTES_MAX: usize = 2 * Revision::TEXT_BYTES_MAX + BODY_BYTES_MAX;
 /// How long a client may take to send a request's body.
 const BODY_WITHIN: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! How often one caller may ask, and how many may watch: no dashboard must keep an operator from an answer.
+//! Limits on each caller's requests and watches, so that no dashboard can keep an operator from an answer.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -14,20 +14,20 @@ use super::error::ApiError;
 use super::permits::{Permit, Permits};
 use super::who::Who;
 
-/// Requests a second of one caller, in the long run.
+/// The sustained requests per second of one caller.
 const RATE: NonZeroU32 = NonZeroU32::new(200).unwrap();
-/// Requests at once of one that has been quiet.
+/// The burst of requests that an idle caller may make.
 const BURST: NonZeroU32 = NonZeroU32::new(1000).unwrap();
-/// Callers that are remembered; more come only from a certificate for each.
+/// How many callers are tracked. Each needs its own user or certificate.
 const CALLERS_MAX: usize = 1000;
-/// Watches of one caller. Each keeps one of the caller's connections.
+/// The most watches of one caller. Each uses one of the caller's connections.
 const WATCHES_MAX: usize = 16;
-/// Those of them that do not depend on other callers.
+/// How many of a caller's watches are reserved for it, whatever others do.
 const WATCHES_RESERVED: usize = 2;
 
-/// A longer reply is large. The status of 10 000 tickets has 5 MiB.
+/// Replies longer than this count as large. The status of 10 000 tickets has 5 MiB.
 const LARGE_BYTES: u64 = 256 * 1024;
-/// Large replies that one caller has not read yet.
+/// How many large replies one caller may have unread.
 const LARGE_REPLIES_MAX: usize = 4;
 
 /// A reply that keeps its permit until the connection has sent the last byte.

@@ -36,7 +36,7 @@ enum Change {
     Add(Profile),
     /// The newest member of the name, which may be retired already.
     Remove(MemberId),
-    /// Likewise, and its successor.
+    /// The member to replace, found as for `Remove`, and its successor.
     Replace(MemberId, Profile),
     Recover(BTreeSet<MemberId>),
 }
@@ -245,7 +245,8 @@ async fn warn_of_holders_without_deadline(series: &Series, observed: &Observed, 
     }
 }
 
-/// What the survivors know of each ticket. Only the state from `before` the recovery has the lost sites' manual tickets.
+/// Reports each ticket's state as the survivors know it. Only the state from `before` the recovery has the
+/// lost sites' manual tickets.
 async fn report_tickets(series: &Series, before: &Observed, membership: &Membership) -> Result<(), Stop> {
     let observed = series.api.look().await?;
     for (name, ticket) in observed.snapshot.tickets.into_iter().filter(|(_, ticket)| !ticket.is_forgotten()) {

@@ -1,4 +1,4 @@
-//! Sharing out something scarce, such as connections, so that no caller can take what another needs.
+//! Fair shares of a scarce resource, such as connections, so that no caller can starve another.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};

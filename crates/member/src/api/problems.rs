@@ -1,4 +1,4 @@
-//! Feeds the monitor with all that this member knows, and publishes what it finds.
+//! Feeds the monitor with this member's state, and publishes the problems that it finds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl Api {
 
     fn assess(&self, observed: &Observed) {
         let (view, mut links) = (&observed.snapshot.view, self.peers.states());
-        // A retired member is not among the members, and has to say so.
+        // A retired member is not among the members, but must still report its own state.
         let ids: BTreeSet<_> = self.shared.names.all().map(|(id, _)| id).chain([view.me]).collect();
         let sighting = |id| {
             let link = links.remove(&id);

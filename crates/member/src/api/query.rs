@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use super::error::ApiError;
 
-/// The query of a request's URI. Unknown parameters are reported as every error is.
+/// The query of a request's URI. Unknown parameters are reported in the API's usual error format.
 #[derive(Clone, Copy, Debug)]
 pub struct ApiQuery<T>(pub T);
 

@@ -1,4 +1,4 @@
-//! Which tickets somebody wants to see, and how many at a time.
+//! Selects tickets for a reply, and splits them into pages.
 
 use std::sync::Arc;
 
@@ -10,19 +10,19 @@ use wildmatch::WildMatch;
 use super::error::ApiError;
 use crate::state::settings::Names;
 
-/// A choice of tickets. Without any condition it is all of them.
+/// A filter for tickets. Without a condition it selects all.
 #[derive(Debug, Default)]
 pub(super) struct Selection {
-    /// Any of them; empty for all.
+    /// Patterns of which a name must match one; empty for all names.
     names: Vec<WildMatch>,
-    /// Held by this site, or by nobody.
+    /// The required holder. `Some(None)` selects free tickets.
     holder: Option<Option<MemberId>>,
     state: Option<TicketFilter>,
-    /// Tells which further tickets need attention.
+    /// Finds the tickets that need attention for reasons beyond the snapshot.
     outlook: Option<Arc<Outlook>>,
 }
 
-/// A part of what was chosen.
+/// One page of the selected tickets.
 pub(super) struct Page<'s> {
     pub(super) tickets: Vec<(&'s TicketName, &'s Ticket)>,
     /// The last name of this page, if there is another.
@@ -30,7 +30,7 @@ pub(super) struct Page<'s> {
 }
 
 impl Selection {
-    /// From a query: `ticket` has patterns between commas, with `*` and `?`.
+    /// Parses a query. `ticket` has comma-separated patterns, with `*` and `?`.
     pub(super) fn parse(
         ticket: Option<&str>,
         holder: Option<&str>,

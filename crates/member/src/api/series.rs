@@ -18,7 +18,7 @@ use super::stream::{Lines, lines};
 /// How long this member may take to act on what it has just committed.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
 
-/// What a series waits for if nothing more is known.
+/// The text for a wait whose cause is not known.
 const WAITING: &str = "waiting for the other members";
 
 /// Why a series ends early.
@@ -52,7 +52,7 @@ pub(super) struct Series {
     reported: Mutex<Reported>,
 }
 
-/// What the client has been told.
+/// The progress that the client has been sent.
 #[derive(Default)]
 struct Reported {
     accepted: bool,
@@ -109,7 +109,7 @@ impl Series {
         self.lines.write(progress).await;
     }
 
-    /// Tells the operator something that stays true.
+    /// Sends the operator a note.
     pub(super) async fn note(&self, text: impl Into<String>) {
         self.report(&Progress::Note { text: text.into() }).await;
     }
@@ -125,7 +125,7 @@ impl Series {
     /// Reports that the formation finishes the rest by itself.
     pub(super) async fn recorded(&self) {
         if !std::mem::replace(&mut self.reported().recorded, true) {
-            // The client shows something else now, so the next wait is news.
+            // The client shows another line now, so the next wait must be reported again.
             self.reported().waiting.clear();
             self.report(&Progress::Recorded).await;
         }
@@ -150,7 +150,7 @@ impl Series {
         }
     }
 
-    /// What to report while this member has no quorum.
+    /// The progress text while this member has no quorum.
     pub(super) fn lacks_quorum(&self, observed: &Observed) -> Option<String> {
         self.api.lacks_majority(observed).map(|who| format!("waiting for the quorum: {who}"))
     }
@@ -183,14 +183,15 @@ impl Series {
         }
     }
 
-    /// Gives one command to the protocol.
+    /// Submits one command to the protocol.
     pub(super) async fn give(&self, command: Command, caller: Caller) -> Result<Given, Stop> {
         self.reported().waiting.clear();
         let (id, replies) = self.api.begin(command, caller).await?;
         Ok(Given { api: Arc::clone(&self.api), id, replies })
     }
 
-    /// The next reply to a command. Meanwhile it reports what `obstacle` finds; between two obstacles the last one stays.
+    /// The next reply to a command. Meanwhile the results of `obstacle` are reported, and the last one stays
+    /// until there is another.
     pub(super) async fn reply(
         &self,
         given: &mut Given,

@@ -17,25 +17,26 @@ use super::connections::Connections;
 use super::thread::ApiThread;
 use super::who::Who;
 
-/// How long to rest when the machine has no descriptors left.
+/// The pause after a failed accept, for instance when the descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Everybody in the group may talk to the daemon; nobody else.
+/// Only the daemon's user and group may connect.
 const SOCKET_MODE: u32 = 0o660;
 /// Anybody may connect. Each request is checked against the user that the kernel reports.
 const ATTRIBUTE_SOCKET_MODE: u32 = 0o666;
 
-/// What serves the Unix socket.
+/// The server of a Unix socket.
 #[derive(Debug)]
 pub struct Server {
     listener: UnixListener,
     router: Router,
     connections: Connections,
-    /// Who a user is that connects here.
+    /// Maps the user id of a connection to a caller.
     who: fn(u32) -> Who,
 }
 
 impl Server {
-    /// Listens on `path`, in place of whatever an earlier process left there. Who may, has locked the state directory.
+    /// Listens on `path`, replacing any socket of an earlier process. The caller must hold the lock on the
+    /// state directory.
     ///
     /// # Errors
     /// Those of `bind(2)` and `chmod(2)`, with the path.
@@ -118,7 +119,8 @@ pub async fn serve_socket(server: Server) {
 }
 
 async fn serve_local(server: Arc<Server>, stream: UnixStream) {
-    // Of a client in an outer PID namespace (this daemon is in a container) the kernel tells the user, but no process.
+    // For a client in an outer PID namespace, as when this daemon is in a container, the kernel reports the
+    // user but no process.
     let uid = match stream.peer_cred() {
         Ok(peer) => peer.uid(),
         Err(error) => return warn!(%error, "cannot get the credentials of a client of the API socket"),

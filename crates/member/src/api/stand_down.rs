@@ -1,5 +1,5 @@
-//! The way to leave a site that cannot commit. It learns of no command, and may renew its leases by itself, so `attest-dead` has it
-//! fence its tickets and exit first.
+//! Lets operators leave a site that cannot commit. Such a site learns of no command, and may renew its leases
+//! by itself, so `attest-dead` makes it fence its tickets and exit first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +16,13 @@ use super::error::ApiError;
 use super::state::Api;
 use super::who::Who;
 
-/// Other members may POST to it.
+/// The route of the request. Other members may POST to it.
 pub(super) const PATH: &str = "/v1/site/stand-down";
 /// The time for the reply to leave before the daemon exits.
 const REPLY_TAKES: Duration = Duration::from_millis(200);
 
-/// Fences all that is armed here, and then ends this daemon. Replies with why there are no receipts, or with null.
+/// Fences all tickets that are armed here, and then ends this daemon. Replies with why there are no receipts,
+/// or with null.
 pub(super) async fn stand_down(
     State(api): State<Arc<Api>>,
     Extension(who): Extension<Who>,
@@ -46,7 +47,8 @@ pub(super) async fn stand_down(
     Ok(Json(fencing.await.unwrap_or_else(|error| Some(error.to_string()))))
 }
 
-/// Has `site` stand down if it answers but cannot commit. Returns a note that it has, or the refusal of the attestation.
+/// Makes `site` stand down if it answers but cannot commit. Returns a note on that, or the refusal of the
+/// attestation.
 pub(super) async fn before_attestation(
     api: &Api,
     site: MemberId,

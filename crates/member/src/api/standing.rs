@@ -54,7 +54,8 @@ impl Api {
         }
     }
 
-    /// What a change of the members waits for, if one is under way. Only the member that drives it may know the exact obstacle.
+    /// The obstacle of a pending change of the members. Only the member that drives the change may know it
+    /// exactly.
     pub(super) fn change_waits_for(&self, observed: &Observed) -> Option<String> {
         let view = &observed.snapshot.view;
         let text = |obstacle: &Obstacle| Blocked::new(self, observed, obstacle).waiting();

@@ -1,6 +1,7 @@
 //! `GET /v1/starts`: whether a site has started the services of its tickets.
 //!
-//! Only the site itself can tell. Its reports to the other members lag, so a member that is asked about another site forwards the request.
+//! Only the site itself knows. Its reports to the other members lag, so a member that is asked about another
+//! site forwards the request.
 
 use std::sync::Arc;
 
@@ -82,7 +83,7 @@ enum Stage {
     Down(String),
     /// The site still holds the ticket. It starts the service again, or hands the ticket over.
     Failed(String),
-    /// With the error, if the last start has failed.
+    /// The site has given the ticket up. The text is the error, if the last start has failed.
     GivenUp(Option<String>),
 }
 

@@ -1,4 +1,4 @@
-//! What requests are answered from.
+//! The state that the API's handlers share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,44 +22,45 @@ use crate::state::shared::Shared;
 /// How long the first commit of a process may take: a disk that takes longer hangs.
 const LOOK_WITHIN: Duration = Duration::from_secs(2);
 
-/// The loop says how it stands at least once a second, but not while a commit runs.
+/// A snapshot older than this means that a commit is stuck. The loop publishes one at least once a second,
+/// except during a commit.
 const STUCK_AFTER: Span = Span::from_secs(3);
 
-/// Asks for a reload; what has changed comes back, or why nothing did.
+/// A request for a reload. The reply lists the changes, or why there were none.
 pub type Reload = oneshot::Sender<Result<sitegate_api::Reloaded, String>>;
 
-/// Everything that requests are answered from.
+/// The state that the API's handlers share.
 #[derive(Debug)]
 pub struct Api {
-    /// What the whole process shares.
+    /// The state that the whole process shares.
     pub shared: Arc<Shared>,
     /// The other members.
     pub peers: Arc<Peers>,
-    /// The loop.
+    /// The handle on the event loop.
     pub handle: Handle,
     /// The journal.
     pub journal: Journal,
-    /// Who reloads.
+    /// The queue of the task that reloads.
     pub reloads: mpsc::Sender<Reload>,
-    /// Numbers commands.
+    /// The counter for command ids.
     pub commands: AtomicU64,
-    /// How often each caller has asked.
+    /// The rate limits of the callers.
     pub limits: Limits,
     /// Finds the problems.
     pub monitor: Monitor,
 }
 
-/// What one answer is made from.
+/// The snapshot and the time from which one reply is made.
 #[derive(Clone, Debug)]
 pub struct Observed {
-    /// How the member stood when the loop last said so.
+    /// The state that the loop published last.
     pub snapshot: Arc<Snapshot>,
-    /// When that is looked at: what is left of leases counts from here.
+    /// The time of the request. Remaining lease times count from here.
     pub now: Now,
 }
 
 impl Observed {
-    /// For how long the loop has said nothing, if that is longer than a member that is well leaves it: a commit does not end.
+    /// The age of the snapshot, if it is so old that a commit must be stuck.
     pub(super) fn stuck_for(&self) -> Option<Span> {
         let age = self.now.since_at_most(self.snapshot.at);
         (age > STUCK_AFTER).then_some(age)
@@ -67,7 +68,7 @@ impl Observed {
 }
 
 impl Api {
-    /// How it all stands. The loop is not asked: it publishes that as it goes.
+    /// The member's current state, from the last snapshot. This does not wait for the loop.
     pub(super) async fn look(&self) -> Result<Observed, ApiError> {
         observe(&self.handle).await
     }

@@ -1,4 +1,4 @@
-//! The status of this member and all that it knows.
+//! The status of this member, the other members and the tickets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,9 +29,9 @@ use crate::state::settings::Names;
 use crate::tls::Validity;
 use crate::wire::{Extras, VERSION_NEWEST};
 
-/// Heartbeats that may be missed until a member counts as out of reach.
+/// How many heartbeats a member may miss before it counts as unreachable.
 const MISSED_MAX: u64 = 3;
-/// However short the heartbeat: a member that was heard so lately can be reached.
+/// A member whose last message is this recent counts as reachable, however short the heartbeat.
 const HEARD_LATELY_MS: u64 = 2000;
 /// The loop publishes a snapshot at least once a second, except during a commit.
 const SNAPSHOT_AGE_MS_MAX: u64 = 1200;
@@ -71,7 +71,7 @@ pub(super) async fn members(State(api): State<Arc<Api>>) -> Result<Json<Members>
     Ok(Json(Members { members: api.members(&observed), retired: retired.collect() }))
 }
 
-/// Whether this member does its part: for load balancers and monitoring.
+/// Whether this member votes and renews, for load balancers and monitoring.
 pub(super) async fn healthz(State(api): State<Arc<Api>>) -> Result<&'static str, ApiError> {
     let observed = api.look().await?;
     if let Some(age) = observed.stuck_for() {
@@ -92,7 +92,8 @@ pub(super) async fn healthz(State(api): State<Arc<Api>>) -> Result<&'static str,
 }
 
 impl Api {
-    /// All but single tickets. Costs the same however many there are, unless something is wrong with some.
+    /// The status without single tickets. Its cost does not depend on their number, unless some have
+    /// problems.
     pub(super) fn status(&self, observed: &Observed) -> Status {
         let configuration = self.shared.configuration.get();
         let names = &self.shared.names;
@@ -139,7 +140,7 @@ impl Api {
         self.shared.names.all().map(|(id, _)| self.member(id, links.get(&id), observed)).collect()
     }
 
-    /// Who is missing, if that is too many for a quorum.
+    /// The missing voters, if the quorum is lost.
     pub(super) fn lacks_majority(&self, observed: &Observed) -> Option<String> {
         let members = self.members_as_believed(observed);
         Quorum::count(self.shared.settings.get().majority(), members.iter().map(Voter::of)).why_lost()
@@ -179,7 +180,7 @@ impl Api {
                 heard_ago_ms.zip(arrived).map(|(handled, arrived)| handled.min(arrived)).or(heard_ago_ms);
         }
         let lately = heard_ago_ms.is_some_and(|ago| Duration::from_millis(ago) <= self.reachable_for());
-        // Two arbitrators have nothing to say to each other for hours: their connections have to tell.
+        // Two arbitrators may exchange no message for hours, so the state of their connection decides.
         let silent = [id, names.me()].iter().all(|id| names.role(*id) == Some(Role::Arbitrator));
         let connected = link.is_some_and(LinkState::is_connected);
         let own = id == names.me();
@@ -227,7 +228,8 @@ impl Api {
             None => (self.monitor.report().filter(|_| id == names.me())?, Some(0)),
             Some(link) => {
                 let report = link.report.clone()?;
-                // Both boot clocks are compared by the member's packets, and its report says what time of day its boot clock began.
+                // The member's packets relate its boot clock to this one, and its report has the time of day
+                // at which that clock began.
                 let boot_began_ms = i128::from(unix_ms()) - i128::from(boot_ns() / 1_000_000);
                 let ahead_ns = self.shared.suspicion.ahead(id, link.report_source.1);
                 let ahead_ms =
@@ -280,7 +282,7 @@ impl Api {
         self.monitor.outlook()?.why_service_down(ticket, observed.snapshot.tickets.get(ticket)?)
     }
 
-    /// The status with what a majority knows of one ticket.
+    /// The status of one ticket, from a quorum read.
     async fn consistent(&self, name: TicketName) -> Result<Status, ApiError> {
         let (ownership, intent) = self.inspect(name.clone()).await?;
         let observed = self.look().await?;
@@ -295,7 +297,7 @@ impl Api {
         Ok(Status { tickets: vec![self.ticket(&name, &ticket, &observed)], ..status })
     }
 
-    /// What a majority knows of `ticket`.
+    /// Reads the holder and the desired state of `ticket` from a quorum.
     async fn inspect(&self, ticket: TicketName) -> Result<(Ownership, sitegate_protocol::Intent), ApiError> {
         match self.ask_once(sitegate_protocol::Command::Inspect(ticket)).await? {
             Some(Reply::Done(Done::Inspected { ownership, intent })) => Ok((ownership, intent)),

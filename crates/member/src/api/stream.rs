@@ -1,4 +1,4 @@
-//! A body that grows while it is read: lines of JSON, each sent at once.
+//! A streamed response: lines of JSON, each sent at once.
 
 use std::io;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 /// How often an empty line is sent.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(2);
-/// Lines that wait until the reader has taken them.
+/// How many lines may be queued for the reader.
 const LINES_WAITING_MAX: usize = 16;
 
 /// The writing end.
@@ -51,7 +51,8 @@ impl Lines {
         let _ = self.0.send(Err(io::ErrorKind::UnexpectedEof.into())).await;
     }
 
-    /// If the request has [`KEEP_ALIVE_HEADER`], writes an empty line now and again and again until the response ends.
+    /// If the request has [`KEEP_ALIVE_HEADER`], writes an empty line now and at intervals until the response
+    /// ends.
     pub(super) fn keep_alive_if_asked(&self, headers: &HeaderMap) {
         if !headers.contains_key(KEEP_ALIVE_HEADER) {
             return;
@@ -67,7 +68,7 @@ impl Lines {
         });
     }
 
-    /// Writes a line that is one already, from outside of the loop's thread. False once nobody reads any more.
+    /// Writes a serialized line from a thread that may block. False once nobody reads any more.
     pub(super) fn write_blocking(&self, mut line: String) -> bool {
         line.push('\n');
         self.0.blocking_send(Ok(line.into())).is_ok()

@@ -1,4 +1,4 @@
-//! A thread for everybody who asks: whatever their answers cost, the loop does not wait for them.
+//! The API's own thread, so that the event loop never waits for a costly reply.
 
 use std::future::pending;
 use std::io;
@@ -9,23 +9,23 @@ use tokio::runtime::{Builder, EnterGuard, Handle};
 use tokio::task::AbortHandle;
 use tracing::warn;
 
-/// How far it gives way to the loop where both want a processor, as nice(1) counts.
+/// The thread's nice(1) value, which lets the event loop go first.
 const NICE: i32 = 5;
 
-/// Where the API is served. Clones share it.
+/// The handle on the API's thread. Clones share it.
 #[derive(Clone, Debug)]
 pub struct ApiThread(Handle);
 
 impl ApiThread {
-    /// Starts it. It ends with the process.
+    /// Starts the thread, which ends with the process.
     ///
     /// # Errors
-    /// If the machine gives no thread or timer.
+    /// If the thread or its timer cannot be created.
     pub fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         thread::Builder::new().name("api".into()).spawn(move || {
-            // To Linux a thread is a process here: the loop keeps its priority.
+            // On Linux this affects only the calling thread, so the loop keeps its priority.
             if let Err(error) = setpriority_process(None, NICE) {
                 warn!(%error, "cannot lower the priority of the API thread");
             }
@@ -34,7 +34,7 @@ impl ApiThread {
         Ok(Self(handle))
     }
 
-    /// Runs `task` there.
+    /// Runs `task` on the API's thread.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         self.0.spawn(task).abort_handle()
     }

@@ -14,13 +14,13 @@ use super::refusal::unwilling;
 use super::state::Observed;
 use crate::state::settings::Names;
 
-/// What a ticket's status is made with.
+/// The context from which a ticket's status is made.
 pub(super) struct Context<'c> {
     pub(super) names: &'c Names,
     pub(super) settings: &'c Settings,
     /// Tickets that nothing fences here.
     pub(super) unfenced: &'c BTreeSet<TicketName>,
-    /// What its check before acquiring said that failed last.
+    /// The output of the ticket's last failed `before-acquire` check.
     pub(super) failed_check: Option<String>,
     pub(super) outlook: Option<Arc<Outlook>>,
     pub(super) observed: &'c Observed,

@@ -40,7 +40,7 @@ fn selection(api: &Api, asked: &CommandRequest) -> Result<Selection, ApiError> {
     Selection::parse(Some(&patterns.join(",")), None, None, &api.shared.names)
 }
 
-/// What this site knows about `asked`, a grant or a move.
+/// This site's verdict on `asked`, a grant or a move.
 pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVerdict, ApiError> {
     let (names, settings, facts) = (&api.shared.names, api.shared.settings.get(), api.shared.site());
     let selection = selection(api, asked)?;

@@ -1,4 +1,4 @@
-//! Tickets as they change: first all of them, then what is different, a line of JSON each time.
+//! `GET /v1/watch`: first all selected tickets, then their changes, as lines of JSON.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use super::stream::{Lines, lines};
 use super::who::Who;
 use crate::event_loop::now;
 
-/// Changes are gathered for so long: a takeover of thousands is a few lines.
+/// Changes are gathered for this long, so that a takeover of thousands of tickets takes few lines.
 const GATHER: Duration = Duration::from_millis(100);
 
-/// Where a reader has got to. Positions of another process of this member mean nothing here.
+/// A reader's position in the stream. It is valid only for the process that issued it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Position {
     incarnation: u64,
@@ -91,7 +91,7 @@ async fn follow(
 ) {
     let (mut handle, mut outlooks) = (api.handle.clone(), api.monitor.outlook.subscribe());
     let here = Position::of(&first, None);
-    // What was seen of another process, or of a later time than now, cannot be gone on from.
+    // A position from another process, or from the future, cannot be resumed.
     let known =
         position.filter(|position| position.incarnation == here.incarnation && position.count <= here.count);
     let mut seen = known.map(|position| (position, api.monitor.outlook_of(position.outlook)));
@@ -103,7 +103,7 @@ async fn follow(
         if seen.as_ref().is_none_or(|(seen, _)| *seen != position) {
             let is_new = |name: &TicketName, ticket: &Ticket| match &seen {
                 None => !ticket.is_forgotten(),
-                // Whoever has seen a ticket is told that it is forgotten.
+                // A reader that has seen a ticket also gets the change that forgets it.
                 Some((seen, _)) if ticket.position > seen.count => true,
                 Some((seen, _)) if seen.outlook == position.outlook => false,
                 Some((_, earlier)) => match outlook.as_ref().zip(earlier.as_ref()) {

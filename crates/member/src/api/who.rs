@@ -1,4 +1,4 @@
-//! Who sent a request.
+//! The identity of a request's sender.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -8,13 +8,13 @@ use sitegate_api::SUDO_HEADER;
 
 use crate::tls::Principal;
 
-/// The longest claim that is recorded, in bytes: as long as a user's name gets.
+/// The longest user name from [`SUDO_HEADER`] that is recorded, in bytes.
 const CLAIM_BYTES_MAX: usize = 64;
 
-/// Who opened a connection.
+/// The caller on a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Who {
-    /// A process of this host, by the kernel's word.
+    /// A process of this host, identified by the kernel.
     Local {
         /// Its user.
         uid: u32,
@@ -24,16 +24,17 @@ pub enum Who {
         /// Its user.
         uid: u32,
     },
-    /// A process on another node of this site, with the site's own certificate: whoever has that can speak for the site as it is.
+    /// A process on another node of this site, with the site's own certificate. That certificate already lets
+    /// it act as the site.
     Node(IpAddr),
     /// A node with the certificate for this site's deputies. It may do nothing but report to the roll.
     Deputy(IpAddr),
-    /// Somebody with a certificate.
+    /// A remote caller with a certificate.
     Certificate(Principal),
 }
 
 impl Who {
-    /// Whether they may change anything.
+    /// Whether the caller may change anything.
     #[must_use]
     pub const fn may_command(&self) -> bool {
         matches!(self, Self::Local { .. } | Self::Node(_) | Self::Certificate(Principal::Operator(_)))
@@ -45,7 +46,7 @@ impl Who {
         matches!(self, Self::Certificate(Principal::Member(_)))
     }
 
-    /// As it is recorded, with the claim in `headers`.
+    /// The caller's name for the history, with the unverified sudo user in `headers`.
     #[must_use]
     pub fn recorded(&self, headers: &HeaderMap) -> String {
         let claim = headers.get(SUDO_HEADER).and_then(|value| value.to_str().ok()).map(str::trim);
@@ -73,7 +74,7 @@ impl fmt::Display for Who {
     }
 }
 
-/// The name of a user of this host, from passwd(5): users of a directory service go by number.
+/// The name of a user of this host, from passwd(5). Users of a directory service are shown by number.
 fn user_name(uid: u32) -> Option<String> {
     let users = std::fs::read_to_string("/etc/passwd").ok()?;
     let mut fields = users.lines().map(|line| line.split(':').collect::<Vec<_>>());

@@ -27,7 +27,7 @@ pub struct Arguments {
     pub directory: PathBuf,
 }
 
-/// What to do in place of running the daemon.
+/// A command that runs instead of the daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Action {
     /// Create this member's identity and store, once

@@ -1,26 +1,26 @@
-//! How a daemon ends, as its service manager sees it.
+//! The daemon's exit codes.
 
 use std::process::ExitCode;
 
 /// An exit code with its meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It has done what was asked of it, or was asked to stop.
+    /// The command has succeeded, or the daemon was asked to stop.
     Success,
-    /// The machine or the network did not let it begin: perhaps later.
+    /// A fault of the host or the network prevented the start. A later attempt may succeed.
     Failed,
-    /// Usage or configuration are wrong: nothing changes until somebody corrects them.
+    /// The usage or the configuration is wrong. A restart does not help.
     Configuration,
-    /// There is no store to work with: nothing changes until somebody acts.
+    /// The store is missing or unusable. A restart does not help.
     Store,
     /// A commit failed (`EX_IOERR` of sysexits.h).
     Disk,
-    /// It has to start again and look for witnesses (`EX_TEMPFAIL`).
+    /// The daemon must restart, and recover its state from peers (`EX_TEMPFAIL`).
     StartAgain,
 }
 
 impl Exit {
-    /// The number.
+    /// The numeric exit code.
     #[must_use]
     pub const fn code(self) -> u8 {
         match self {

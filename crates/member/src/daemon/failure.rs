@@ -6,7 +6,7 @@ use sitegate_host::diagnostic::ConfigError;
 
 use super::exit::Exit;
 
-/// Why a daemon cannot begin, with the exit code that says so.
+/// Why a daemon cannot start, with its exit code.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) exit: Exit,
@@ -14,7 +14,7 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// Of an error with its causes, and what to do about it.
+    /// A failure from an error with its causes, and a hint.
     pub(super) fn new(exit: Exit, error: &dyn Error, hint: &str) -> Self {
         let mut text = format!("error: {error}");
         let mut cause = error.source();

@@ -1,4 +1,4 @@
-//! The status line for systemd; and what a daemon leaves behind when it is stopped.
+//! The status line for systemd, and the log message when the daemon is stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::daemon::service::Service;
 use crate::event_loop::{Handle, now};
 use crate::state::shared::Shared;
 
-/// How long the loop may take to say how it stands.
+/// How long to wait for the loop's first snapshot.
 const LOOK_WITHIN: Duration = Duration::from_secs(2);
 
-/// Says until when the daemon has to be back, once the loop has ended. Nothing is stopped and nothing is given up: what
-/// this site holds stays held, and its fence daemon armed.
+/// Logs by when the daemon must be back, once the loop has ended. Nothing is stopped or given up: this site
+/// keeps its tickets, and its fence daemon stays armed.
 pub(super) async fn say_goodbye(handle: &Handle, shared: &Shared) {
     if let Ok(snapshot) = handle.look().await {
         let now = now();
@@ -46,7 +46,7 @@ fn armed(snapshot: &Snapshot, now: Now) -> impl Iterator<Item = (&TicketName, De
     })
 }
 
-/// Tells the service manager how it goes.
+/// Sends the service manager the current status line.
 pub(super) async fn status_line(handle: Handle, shared: Arc<Shared>, service: Service) {
     let line = match timeout(LOOK_WITHIN, handle.look()).await {
         Ok(Ok(snapshot)) => describe(&snapshot, &shared),

@@ -15,10 +15,10 @@ pub enum InitError {
     /// The store could not be created, or is there already.
     #[error(transparent)]
     Create(#[from] CreateError),
-    /// The system gives no random numbers for an identity; the machine's fault.
+    /// The system cannot supply random numbers for an identity.
     #[error("cannot get random numbers from the operating system")]
     NoRandomness(#[from] getrandom::Error),
-    /// Another node has told something else than an identity.
+    /// The other node's reply is not a valid identity.
     #[error("sitegated on the other node sent an identity that this version cannot parse")]
     NoIdentity,
     /// A file beside the store cannot be written or removed.
@@ -26,11 +26,12 @@ pub enum InitError {
     Mark(#[from] DurableError),
 }
 
-/// Creates a store for the member that `configuration` is for on one more node of its site. It has forgotten all that the member has done
-/// elsewhere, and knows it: before it votes it looks for witnesses.
+/// Creates a store for the member of `configuration` on a further node of its site. The store lacks the
+/// member's earlier votes and is marked as stale, so the member recovers its state from peers before it
+/// votes.
 ///
 /// # Errors
-/// As [`init`], and if `seat` makes no sense.
+/// As [`init`], and if `seat` is invalid.
 pub fn join(configuration: &Configuration, seat: &SiteIdentity) -> Result<String, InitError> {
     let identity = u128::from_str_radix(&seat.identity, 16).map_err(|_| InitError::NoIdentity)?;
     let (owner, state_dir) = (Owner::of(configuration), &configuration.local.state_dir);
@@ -40,7 +41,7 @@ pub fn join(configuration: &Configuration, seat: &SiteIdentity) -> Result<String
     if is_there(state_dir) {
         return Err(CreateError::Exists(state_dir.clone()).into());
     }
-    // First the mark: without it the store would not know that it is not the newest.
+    // The mark comes first: without it, the new store would count as current.
     prepare_directory(state_dir, PRIVATE_DIRECTORY)
         .map_err(DurableError::on("create the directory", state_dir))?;
     mark_older(state_dir, Incarnation(seat.incarnation))?;
@@ -65,10 +66,11 @@ fn unchanged(configuration: &Configuration) -> String {
     format!("{owner} already has its store in {directory}; nothing was changed")
 }
 
-/// Creates the identity and the store of the member that `configuration` is for; says so in a sentence.
+/// Creates the identity and the store of the member of `configuration`, and returns a sentence that reports
+/// it.
 ///
 /// # Errors
-/// [`CreateError::Exists`] if it has them already; then nothing is changed.
+/// [`CreateError::Exists`] if they exist already. Nothing is changed then.
 pub fn init(configuration: &Configuration) -> Result<String, InitError> {
     let mut identity = [0_u8; 16];
     getrandom::fill(&mut identity)?;

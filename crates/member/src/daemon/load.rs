@@ -1,4 +1,4 @@
-//! The configuration of a daemon, checked for the program that it is: at its start, and at every reload.
+//! Loads a daemon's configuration and checks it for that program, at the start and at every reload.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::failure::Failure;
 use super::program::Program;
 use crate::daemon::arguments::Arguments;
 
-/// What a reload needs to know of the daemon.
+/// The facts about the daemon that a reload needs.
 #[derive(Clone, Debug)]
 pub(super) struct Setup {
     pub(super) program: Program,

@@ -1,4 +1,4 @@
-//! What differs between the daemons that share all the rest.
+//! The differences between `sitegated` and `sitegate-arbitrator`.
 
 use std::path::Path;
 
@@ -8,24 +8,24 @@ use sitegate_host::diagnostic::ConfigError;
 
 use crate::site::SitePort;
 
-/// What makes a daemon the one it is.
+/// The parts that are specific to one daemon.
 #[derive(Clone, Copy, Debug)]
 pub struct Program {
     /// Its name.
     pub name: &'static str,
-    /// What `--version` prints after the name.
+    /// The text that `--version` prints after the name.
     pub version: &'static str,
-    /// What it is, for its usage.
+    /// The program's description in its help.
     pub what: &'static str,
     /// The role of the members that it is for.
     pub role: Role,
-    /// Checks what else its configuration, from this directory, has to agree with; gives what an operator should know.
+    /// Checks the configuration against the other files in its directory, and returns warnings.
     pub check: HostCheck,
-    /// Begins to do the work of a site; gives the routes that only a site has. None on an arbitrator.
+    /// Starts the work of a site, and returns the routes that only a site has. `None` on an arbitrator.
     pub attach: Option<fn(SitePort) -> Router>,
 }
 
-/// What an arbitrator checks beyond its two files: nothing.
+/// The host check of an arbitrator, which has no files beyond its two.
 ///
 /// # Errors
 /// None.

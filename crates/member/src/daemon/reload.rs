@@ -25,7 +25,7 @@ use crate::site::SiteReload;
 use crate::state::shared::Shared;
 use crate::tls::MemberTls;
 
-/// What a reload changes.
+/// The parts of the daemon that a reload changes.
 #[derive(Debug)]
 pub(super) struct Reloader {
     pub(super) setup: Setup,
@@ -40,7 +40,7 @@ pub(super) struct Reloader {
 }
 
 impl Reloader {
-    /// Reloads whenever somebody asks, and follows whatever the protocol reports, one after the other.
+    /// Handles requests to reload, and the changes that the protocol commits, one at a time.
     pub(super) async fn serve(self, mut queue: mpsc::Receiver<Reload>) {
         loop {
             tokio::select! {
@@ -144,7 +144,7 @@ impl Reloader {
     async fn put_in_force(&self, new: Configuration, site: Option<&SiteReload>) -> Result<(), Gone> {
         self.shared.configuration.swap(new);
         self.peers.reloaded();
-        // What a site can run rests on its fence daemon, too: it tells the protocol itself.
+        // A site's settings also depend on its fence daemon, so the site passes them to the protocol itself.
         let told = match site {
             Some(site) => site.tell().await,
             None => false,

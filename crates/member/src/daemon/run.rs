@@ -1,4 +1,4 @@
-//! Runs a daemon: puts everything together, and ends it.
+//! Assembles a daemon, runs it, and shuts it down.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,18 +44,19 @@ use crate::tls::MemberTls;
 
 /// The journal's directory in the state directory.
 const JOURNAL: &str = "journal";
-/// Requests to reload that wait: each would find what the one before it has loaded.
+/// How many requests to reload may wait. More would only load the same files again.
 const RELOADS_WAITING_MAX: usize = 4;
-/// How long to wait for the store at the start: an earlier process may be about to end, or a store be just arriving.
+/// How long to wait for the store at the start: an earlier process may be about to end, or a hand-over may be
+/// delivering the store.
 const FREE_WITHIN: Duration = Duration::from_secs(3);
-/// How often the service manager hears how it goes.
+/// The interval between status lines for the service manager.
 const STATUS_EVERY: Duration = Duration::from_secs(5);
-/// How long the end of a running commit is waited for when told to stop.
+/// How long a stop waits for a running commit.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// How long the journal may take to reach the disk at the end.
 const SYNC_WITHIN: Duration = Duration::from_secs(2);
 
-/// Runs until told to stop, or until something ends it.
+/// Runs the daemon until it is stopped or fails.
 pub(super) fn run(
     program: &Program,
     arguments: &Arguments,
@@ -65,7 +66,7 @@ pub(super) fn run(
     let logging =
         log::start(&configuration.local.log).map_err(|e| failed(&e, "choose another [log] format"))?;
     let exit = begin(program, arguments, configuration, logging.filter()).unwrap_or_else(|failure| {
-        // Not to standard error itself: a process that logs before it ends must end even if the log blocks.
+        // Through the log's thread, so that the process ends even if standard error blocks.
         logging.say(&failure.text);
         failure.exit
     });
@@ -89,12 +90,12 @@ fn begin(
     }
     let setup = Setup { program: *program, arguments: Arc::new(arguments.clone()) };
     let ended = runtime.block_on(live(&setup, configuration, filter, found));
-    // What is left in other threads can only be reading: it need not be waited for.
+    // The remaining threads only read, so they need not be waited for.
     runtime.shutdown_background();
     ended
 }
 
-/// What the disk and the machine gave.
+/// The store and the other state that the start has opened.
 struct Found {
     tls: MemberTls,
     loaded: Loaded,
@@ -147,7 +148,7 @@ fn make_runtime_dir(directory: &Path) -> Result<(), DurableError> {
         .map_err(DurableError::on("create the directory", directory))
 }
 
-/// All that runs beside the loop.
+/// The parts that run beside the loop.
 struct Alive {
     shared: Arc<Shared>,
     handle: Handle,
@@ -199,7 +200,7 @@ async fn live(
     if let (Exit::Success, Some(nodes)) = (exit, alive.shared.nodes.get()) {
         nodes.hand_over(alive.shared.configuration.get()).await;
     }
-    // A socket that nobody serves helps nobody.
+    // The socket would be useless without the daemon.
     let _ = std::fs::remove_file(&socket);
     alive.attribute_socket.close(&socket);
     Ok(exit)
@@ -300,7 +301,7 @@ fn assemble(
     ))
 }
 
-/// Runs the loop, and hears signals, until it ends.
+/// Runs the loop and handles signals until the loop ends.
 async fn watch(driver: EventLoop, alive: &Alive, signals: &mut Signals) -> Ended {
     let mut driver = std::pin::pin!(driver.run());
     let mut status = interval(STATUS_EVERY);
@@ -336,7 +337,7 @@ impl Alive {
         }
     }
 
-    /// The first entry of a process, with what a verifier needs to know about all that follow.
+    /// Writes the first journal entry of a process, with the context that `verify` needs for the rest.
     fn note_start(&self, setup: &Setup) {
         let text = format!("{} {} has started", setup.program.name, env!("CARGO_PKG_VERSION"));
         let configuration = self.shared.configuration.get();

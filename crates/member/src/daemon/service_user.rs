@@ -99,7 +99,8 @@ impl ServiceUser {
         [local.state_dir, local.runtime_dir].into_iter().filter_map(failure).collect()
     }
 
-    /// Leaves alone what belongs to another user, or is shared with another group: other services may depend on that.
+    /// Grants `right` to the user's group. Files of another user or shared with another group are left alone,
+    /// because other services may depend on them.
     fn allow(self, path: &Path, right: u32) -> io::Result<()> {
         let found = fs::metadata(path)?;
         let is_shared = found.gid() != 0 && found.mode() & (right << 3) != 0;

@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The signals that a daemon heeds.
+/// The signals that a daemon handles.
 pub(super) struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -18,7 +18,7 @@ impl Signals {
         })
     }
 
-    /// Waits for the next. Safe to cancel.
+    /// Waits for the next signal. Safe to cancel.
     pub(super) async fn next(&mut self) -> ServiceCommand {
         tokio::select! {
             _ = self.terminate.recv() => ServiceCommand::Stop,
@@ -28,7 +28,7 @@ impl Signals {
     }
 }
 
-/// What a signal asks for, in the words of a service manager.
+/// The meaning of a signal, in a service manager's terms.
 pub(super) enum ServiceCommand {
     /// SIGTERM, SIGINT.
     Stop,

@@ -1,17 +1,18 @@
-//! Commands of many clients share their commits: while one is under way, the next ones wait, and then begin together. That is
-//! Nagle's rule (RFC 896); a command that comes alone never waits.
+//! Batches the commands of many clients, so that they share commits: while one is pending, the next ones
+//! wait, and then begin together. This is Nagle's algorithm (RFC 896). A lone command never waits.
 
 use std::time::Duration;
 
 use sitegate_protocol::CommandId;
 use tokio::time::Instant;
 
-/// How long they wait at most: two rounds on a busy local network, and little beside two between sites.
+/// The longest wait for a batch: two rounds on a busy local network, and little compared with two rounds
+/// between sites.
 const WAIT_MAX: Duration = Duration::from_millis(10);
-/// What a client on this host takes to send its next command.
+/// The time that a client on this host takes to send its next command.
 const LINGER: Duration = Duration::from_millis(1);
 
-/// So many are worth their commits: they begin when the loop next turns.
+/// A batch of this many commands begins without further waiting.
 const ENOUGH: usize = 32;
 
 /// The last command that has begun, and until when others wait.
@@ -23,15 +24,16 @@ impl Batch {
         self.0 = Some((id, now + WAIT_MAX));
     }
 
-    /// These are answered for good. Where several clients are at work, those that are `waiting` do so a moment longer, for the others to
-    /// come back: else they would take turns in two or three groups for ever.
+    /// Records that the commands `ids` have ended. With several clients at work, those `waiting` wait a
+    /// moment longer for the others' next commands. Otherwise the clients would stay split into two or three
+    /// alternating batches.
     pub(super) fn ended(&mut self, ids: &[CommandId], waiting: usize, now: Instant) {
         if let Some((last, _)) = self.0.take_if(|(last, _)| ids.contains(last)) {
             self.0 = (ids.len() + waiting > 1).then_some((last, now + LINGER));
         }
     }
 
-    /// Until when requests are left in their queue, where so many are `waiting`.
+    /// Until when requests stay in their queue, given how many are `waiting`.
     pub(super) fn gathers_until(&self, waiting: usize, now: Instant) -> Option<Instant> {
         self.0.map(|(_, until)| until).filter(|until| now < *until && waiting < ENOUGH)
     }

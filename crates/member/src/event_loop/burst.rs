@@ -1,15 +1,15 @@
-//! A start, a reload or a failover of thousands of tickets needs several times the memory that holding them does. This tells when
-//! that is over.
+//! Detects the end of a burst of changes. A start, a reload or a failover of thousands of tickets needs
+//! several times the memory of the steady state, which can then be returned.
 
-/// Changes of tickets that leave enough free memory behind to be worth giving back: about a megabyte.
+/// The number of ticket changes that frees enough memory to be worth returning: about a megabyte.
 const CHANGES_MIN: usize = 1000;
 
 /// Counts changes of tickets.
 #[derive(Debug, Default)]
 pub(super) struct Burst {
-    /// Since the last look.
+    /// The changes since the last check.
     lately: usize,
-    /// Before that, since the last burst was over.
+    /// The earlier changes of the current burst.
     earlier: usize,
 }
 
@@ -18,7 +18,7 @@ impl Burst {
         self.lately += changes;
     }
 
-    /// To be asked every second or so. True once for each burst, when things have calmed down.
+    /// Returns true once for each burst, after it has ended. Call it about once a second.
     pub(super) fn is_over(&mut self) -> bool {
         let lately = std::mem::take(&mut self.lately);
         let is_over = lately < CHANGES_MIN && self.earlier >= CHANGES_MIN;

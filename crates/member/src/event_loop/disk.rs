@@ -10,7 +10,7 @@ use tracing::error;
 use super::ended::Ended;
 use crate::store::{CommitError, CommitProof, Store};
 
-/// The way to the thread.
+/// The handle on the commit thread.
 #[derive(Debug)]
 pub(super) struct Disk {
     turns: SyncSender<Turn>,
@@ -18,7 +18,7 @@ pub(super) struct Disk {
     proof: Arc<CommitProof>,
 }
 
-/// A store whose every commit is proven before anything rests on it.
+/// A store that updates the commit proof before a commit counts as done.
 struct Proven {
     store: Store,
     proof: Arc<CommitProof>,
@@ -56,7 +56,7 @@ impl Disk {
         self.done.recv().await
     }
 
-    /// Lets the next start look for witnesses.
+    /// Withdraws the proof, so that the next start recovers its state from peers.
     pub(super) fn withdraw_commit_proof(&self) {
         withdraw(&self.proof);
     }
@@ -71,7 +71,7 @@ fn commit_all(
         let result = turn.commit(&mut store);
         let failed = result.is_err();
         if failed {
-            // The page cache may hold what the disk does not: nothing is proven from here on.
+            // The page cache may differ from the disk now, so no commit is proven from here on.
             withdraw(&store.proof);
         }
         if results.blocking_send(result).is_err() || failed {

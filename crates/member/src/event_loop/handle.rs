@@ -11,55 +11,55 @@ use tokio::time::timeout;
 /// Where readers find the latest snapshot; there is none before the first commit.
 pub(super) type Published = tokio::sync::watch::Receiver<Option<Arc<Snapshot>>>;
 
-/// Requests that wait for the loop.
+/// How many requests may wait for the loop.
 const REQUESTS_WAITING_MAX: usize = 64;
-/// Replies that one command can get: recorded, and its end.
+/// How many replies one command can get, from "recorded" to its result.
 const REPLIES_MAX: usize = 4;
 /// How long a flush waits for a loop that is never idle, or whose disk hangs.
 const FLUSH_WITHIN: Duration = Duration::from_secs(5);
 
-/// What others ask of the loop.
+/// A request to the loop.
 #[derive(Debug)]
 pub enum Request {
-    /// Somebody gives a command; its progress goes to the sender.
+    /// A command. Its progress goes to the sender.
     Command(CommandId, Command, Caller, mpsc::Sender<Reply>),
-    /// Its caller no longer waits.
+    /// The command's caller no longer waits.
     Abandon(CommandId),
     /// The settings have changed.
     Reload,
-    /// Drops the sender once all that the loop was sent before is handled and published.
+    /// Drops the sender once all earlier requests are handled and published.
     Flush(oneshot::Sender<()>),
-    /// Whether this site is about to go down in order.
+    /// Sets whether this site is about to shut down.
     Departing(bool),
-    /// Begins or cancels a drill of this tenure.
+    /// Begins or cancels a drill of this lease.
     Drill(sitegate_protocol::TicketName, sitegate_protocol::Token, bool),
     /// Ends the loop, between two commits.
     Stop,
 }
 
-/// The way to ask the loop, and to look at what it publishes. Clones share it.
+/// Sends requests to the loop, and reads its snapshots. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Handle {
     requests: mpsc::Sender<Request>,
     published: Published,
 }
 
-/// The loop has ended: this process is about to.
+/// The loop has ended, and this process is about to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this member is shutting down")]
 pub struct Gone;
 
 impl Handle {
-    /// A way, with its other end.
+    /// A handle, and the loop's end of its queue.
     pub(super) fn new(published: Published) -> (Self, mpsc::Receiver<Request>) {
         let (requests, queue) = mpsc::channel(REQUESTS_WAITING_MAX);
         (Self { requests, published }, queue)
     }
 
-    /// Asks.
+    /// Sends a request.
     ///
     /// # Errors
-    /// If there is nobody to ask any more.
+    /// If the loop has ended.
     pub async fn ask(&self, request: Request) -> Result<(), Gone> {
         self.requests.send(request).await.map_err(|_| Gone)
     }
@@ -75,12 +75,12 @@ impl Handle {
     /// Queues a request before the loop runs.
     ///
     /// # Panics
-    /// If the queue is full or closed, which it is not by then.
+    /// If the queue is full or closed, which cannot happen before the loop runs.
     pub fn ask_at_start(&self, request: Request) {
         self.requests.try_send(request).expect("the queue has room before the loop runs");
     }
 
-    /// How it all stands. Waits for nothing but the first commit of this process.
+    /// The latest snapshot. Waits only for the first commit of this process.
     ///
     /// # Errors
     /// If the loop has ended before that.
@@ -95,16 +95,16 @@ impl Handle {
         self.published.borrow().clone()
     }
 
-    /// Waits for something newer than what was looked at last through `self`.
+    /// Waits for a snapshot that is newer than the last one read through this handle.
     ///
     /// # Errors
-    /// If nothing will come any more.
+    /// If the loop has ended.
     pub async fn next(&mut self) -> Result<Arc<Snapshot>, Gone> {
         self.published.changed().await.map_err(|_| Gone)?;
         self.published.borrow_and_update().clone().ok_or(Gone)
     }
 
-    /// Replies to a command go through a channel of this size.
+    /// Creates the channel for a command's replies.
     #[must_use]
     pub fn replies() -> (mpsc::Sender<Reply>, mpsc::Receiver<Reply>) {
         mpsc::channel(REPLIES_MAX)

@@ -1,4 +1,4 @@
-//! What the log says of what is written down: one line for the same about many tickets. The journal has them all.
+//! Logs journal entries. The same entry for many tickets takes one line, while the journal keeps them all.
 
 use std::fmt::Display;
 use std::mem::discriminant;
@@ -11,7 +11,7 @@ use crate::journal::content::Command;
 use crate::journal::{Content, Draft, describe, notes};
 use crate::state::settings::Names;
 
-/// Logs what was noted at one moment. Only what gets a line is put into words.
+/// Logs the notes of one turn. Only those that get a line are put into words.
 pub(super) fn log_notes(noted: &[Note], names: &Names, now: Now) {
     for (note, others) in lines(noted, notes::ticket, is_same_note) {
         let draft = describe(note, names, now);
@@ -19,7 +19,7 @@ pub(super) fn log_notes(noted: &[Note], names: &Names, now: Now) {
     }
 }
 
-/// Logs the commands of one moment.
+/// Logs the commands of one turn.
 pub(super) fn log_commands(commands: &[Draft]) {
     for (draft, others) in lines(commands, |draft| draft.ticket.as_ref(), is_same_command) {
         say(draft, &format!("{}{others}", draft.text));
@@ -39,7 +39,7 @@ fn is_same_command(one: &Draft, other: &Draft) -> bool {
     (by, command, reason, &one.member) == (&theirs.by, &theirs.command, &theirs.reason, &other.member)
 }
 
-/// Those of `all` that get a line, each with what that says of others.
+/// The entries of `all` that get a line, each with a remark on the others that it stands for.
 fn lines<T, N: Display>(
     all: &[T],
     ticket: fn(&T) -> Option<&N>,
@@ -61,7 +61,7 @@ fn lines<T, N: Display>(
     all.iter().filter_map(line).collect()
 }
 
-/// Loud things loudly.
+/// Logs an entry at the level that its kind deserves.
 fn say(draft: &Draft, text: &str) {
     let (ticket, kind) = (draft.ticket.as_deref(), draft.content.kind());
     match draft.content {

@@ -1,4 +1,4 @@
-//! Publishes how the member stands: what is durable, at the cost of what has changed.
+//! Publishes snapshots of the member's durable state. The cost depends only on the changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,17 +10,17 @@ use tokio::sync::watch;
 use super::burst::Burst;
 use super::handle::Published;
 
-/// See the module.
+/// Builds and publishes snapshots.
 #[derive(Debug)]
 pub(super) struct Publisher {
-    /// As of the last [`Publisher::freeze`].
+    /// The state as of the last [`Publisher::freeze`].
     latest: Snapshot,
-    /// What may have changed since.
+    /// The tickets that may have changed since the last freeze.
     changed: Table<TicketName>,
     /// Tickets whose fencing fails.
     failing: BTreeSet<TicketName>,
     readers: watch::Sender<Option<Arc<Snapshot>>>,
-    /// What is said about tickets at this member's site, as far as that was news.
+    /// The changed attributes of tickets at this member's site.
     said: Vec<(TicketName, Arc<Attributes>)>,
     pub(super) burst: Burst,
 }
@@ -43,7 +43,7 @@ impl Publisher {
         )
     }
 
-    /// The member has handled an event.
+    /// Records the tickets that the member's last event has changed.
     pub(super) fn handled(&mut self, member: &Member) {
         member.changed().for_each(|ticket| _ = self.changed.insert(ticket.clone(), ()));
     }
@@ -53,7 +53,7 @@ impl Publisher {
         self.latest.view.fence_up
     }
 
-    /// Fencing `ticket` fails, or has succeeded.
+    /// Records whether fencing `ticket` fails.
     pub(super) fn fencing(&mut self, ticket: &TicketName, fails: bool) {
         let news = if fails { self.failing.insert(ticket.clone()) } else { self.failing.remove(ticket) };
         if news {
@@ -61,7 +61,7 @@ impl Publisher {
         }
     }
 
-    /// What has been handled so far is about to be durable: from here on it is what the next publication shows.
+    /// Takes the state that is about to be committed as the content of the next publication.
     pub(super) fn freeze(&mut self, member: &Member) {
         self.latest.view = member.view();
         let before = self.latest.position;
@@ -83,12 +83,12 @@ impl Publisher {
         }
     }
 
-    /// What is said anew since this was asked last.
+    /// The attributes at this site that have changed since the last call.
     pub(super) fn take_said(&mut self) -> Vec<(TicketName, Arc<Attributes>)> {
         std::mem::take(&mut self.said)
     }
 
-    /// It is durable.
+    /// Publishes the frozen state, once it is durable.
     pub(super) fn publish(&mut self, now: Now) {
         self.latest.at = now;
         self.readers.send_replace(Some(Arc::new(self.latest.clone())));

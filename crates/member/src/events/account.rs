@@ -1,4 +1,5 @@
-//! What one member's journal contributes to the story. Members exchange this as JSON, so fields may only be added.
+//! One member's contribution to the story, from its journal. Members exchange it as JSON, so fields may only
+//! be added.
 //!
 //! Every duration is measured on one member's `CLOCK_BOOTTIME`. Times of day only order the events.
 
@@ -10,7 +11,7 @@ use sitegate_protocol::Token;
 /// Records in one line of `GET /v1/story/account`, so that no line takes long to parse.
 const RECORDS_PER_PART: usize = 500;
 
-/// What one journal knows, or a part of that.
+/// The leases and notes from one journal, or a part of them.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Account {
@@ -70,12 +71,12 @@ pub(super) struct Begin {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Evidence {
-    /// From other members, possibly much later.
+    /// The member learned of the lease from others, possibly much later.
     #[default]
     Learnt,
-    /// It voted for the lease. A quorum may not have.
+    /// The member voted for the lease. A quorum may not have.
     Voted,
-    /// It is the holder.
+    /// The member is the holder.
     Acquired,
 }
 
@@ -95,10 +96,10 @@ pub(super) struct End {
     pub(super) expire_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) cause: Option<Cause>,
-    /// What the failed check reported.
+    /// The output of the failed check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) failure: Option<String>,
-    /// The move or revoke that told the holder to give the ticket up.
+    /// The move or revoke that made the holder give the ticket up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) request: Option<Request>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,7 +149,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// The id of the event that tells of this request until it has changed the holder.
+    /// The id of this request's event, which is used until the request has changed the holder.
     pub(super) fn id(&self, ticket: &str) -> String {
         format!("request:{ticket}:{}", self.version)
     }

@@ -16,13 +16,14 @@ const NAMES_MAX: usize = 100;
 
 #[derive(Default)]
 struct Group {
-    /// The first events, with their places among all events.
+    /// The first events, with their positions among all events.
     events: Vec<(usize, Event)>,
     tickets: BTreeSet<String>,
     last_ms: u64,
     /// The first event with the longest downtime.
     worst: Option<Event>,
-    /// Of all ids. Members that fold the same events get the same digest, in whatever order they saw them.
+    /// A digest of all ids. Members that fold the same events get the same digest, in whatever order they saw
+    /// them.
     digest: u64,
 }
 

@@ -19,7 +19,7 @@ struct Known {
     is_held: bool,
     /// The ticket was revoked during or after the lease.
     was_revoked: bool,
-    /// Of the desired state.
+    /// The version of the desired state.
     version: u64,
     takeovers: u32,
 }
@@ -28,7 +28,7 @@ struct Known {
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) event: Event,
-    /// An operator asked for it, so the snapshot has its cause.
+    /// Whether an operator asked for the change. The snapshot then has its cause.
     pub(crate) is_planned: bool,
 }
 
@@ -139,13 +139,14 @@ fn request(intent: &Intent) -> Request {
     Request { version: intent.version, is_revoke: intent.wanted == Wanted::Revoked, author }
 }
 
-/// Without an author while this member has only the desired state from before the grant.
+/// The request of a grant. It has no author while this member has only the desired state from before the
+/// grant.
 fn grant(intent: &Intent) -> Request {
     let request = request(intent);
     if request.is_revoke { Request { author: String::new(), ..request } } else { request }
 }
 
-/// What the desired states tell of the end of the lease `token`.
+/// The end of the lease `token`, as far as the desired state explains it.
 fn ended(name: &TicketName, token: Token, ticket: &TicketView, view: &View) -> Lease {
     let intent = ticket.intent.as_deref();
     let is_ordered = |intent: &&Intent| intent.vacate == Some(token) || intent.wanted == Wanted::Revoked;

@@ -17,11 +17,12 @@ use tracing::warn;
 /// How many events are kept. This also bounds the queue of each receiver of notifications.
 pub const EVENTS_MAX: usize = 1000;
 
-/// A place between two events of one member.
+/// A position between two events of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cursor {
     seq: u64,
-    /// Random, so that a cursor of another member, or of events that a power failure took, is not mistaken for a known one.
+    /// Random, so that a cursor from another member, or from before a power failure that lost events, is not
+    /// mistaken for a known one.
     tag: u32,
 }
 
@@ -46,11 +47,12 @@ impl FromStr for Cursor {
     }
 }
 
-/// What follows a cursor.
+/// The result of reading at a cursor.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Next {
     Event(Cursor, Arc<Event>),
-    /// The cursor is unknown. The oldest event follows this one, and so many were dropped in between, if the cursor was ever ours.
+    /// The cursor is unknown. The fields are the cursor before the oldest event, and how many events were
+    /// dropped, if the cursor was ever ours.
     Missed(Cursor, u64),
 }
 
@@ -59,7 +61,7 @@ type Queue = VecDeque<(Cursor, Arc<Event>)>;
 /// The events, and the problems that they have left open.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Log {
-    /// Before the oldest event.
+    /// The cursor before the oldest event.
     origin: Cursor,
     #[serde(serialize_with = "write_events", deserialize_with = "read_events")]
     events: Queue,
@@ -74,7 +76,7 @@ impl Default for Log {
 }
 
 impl Log {
-    /// After the newest event.
+    /// The cursor after the newest event.
     pub(crate) fn end(&self) -> Cursor {
         self.events.back().map_or(self.origin, |(cursor, _)| *cursor)
     }
@@ -88,7 +90,7 @@ impl Log {
         }
     }
 
-    /// `None` at the end.
+    /// The event after `cursor`; `None` at the end.
     pub(crate) fn after(&self, cursor: Cursor) -> Option<Next> {
         let index = cursor.seq.checked_sub(self.origin.seq).and_then(|index| usize::try_from(index).ok());
         let is_known = |index: &usize| match index.checked_sub(1) {

@@ -32,7 +32,7 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// What `query` selects; `None` if its `since` is not a time.
+    /// The selection of `query`; `None` if its `since` is not a time.
     #[must_use]
     pub fn of(query: &StoryQuery) -> Option<Self> {
         let tickets = query.ticket.iter().flat_map(|all| all.split(','));
@@ -61,12 +61,12 @@ impl Selection {
     }
 }
 
-/// Collects accounts, and tells their story.
+/// Collects accounts, and merges them into a story.
 #[derive(Debug, Default)]
 pub struct Merger {
     /// Each lease with the number of members other than its holder that voted for it.
     leases: BTreeMap<(String, Token), (Lease, usize)>,
-    /// By id. A member that reports an id again reports another event.
+    /// The notes by id. If one member reports an id twice, those are two events.
     notes: BTreeMap<String, Vec<(Note, Vec<u8>)>>,
     entries: Vec<Event>,
 }
@@ -167,7 +167,8 @@ fn return_grants(leases: &mut [Lease]) {
     }
 }
 
-/// Appends the transfers of one ticket to `events`, and the ids of the requests that they tell of to `fulfilled`.
+/// Appends the transfers of one ticket to `events`, and the ids of the requests that they fulfil to
+/// `fulfilled`.
 fn tell_leases(
     leases: &[Lease],
     site_of: SiteOf<'_>,

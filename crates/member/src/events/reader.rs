@@ -19,7 +19,7 @@ use ticket::{Context, Ticket};
 
 /// The most frequent kinds of entries that add nothing to the story.
 const IGNORED: [&str; 5] = ["candidate", "parked", "held", "fencing", "receipt"];
-/// What a process records this soon after its start, in ns, may only repeat what its store held.
+/// Entries this soon after a process's start, in ns, may only repeat the content of its store.
 const REPEATS_WITHIN_NS: u64 = 5_000_000_000;
 
 /// Reads the entries of one journal, oldest first, as any release wrote them.
@@ -38,7 +38,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// For the journal of the member with this name and id.
+    /// A reader for the journal of the member with this name and id.
     #[must_use]
     pub fn new(name: String, id: u8, selection: Selection) -> Self {
         Self {
@@ -100,7 +100,7 @@ impl Reader {
         }
     }
 
-    /// Notes something that only this member records.
+    /// Notes an event that only this member records.
     fn note_own(&mut self, entry: &Entry, kind: EventKind, what: &str) {
         let Context { name, id, .. } = &self.context;
         let id = format!("member:{id}:{:012}:{}", entry.seq, self.context.at_ms);
@@ -108,7 +108,7 @@ impl Reader {
         self.note(Event { member: Some(name.clone()), ..event }, false);
     }
 
-    /// Notes something that all members record, and that each of their processes may repeat.
+    /// Notes an event that all members record, and that each of their processes may repeat.
     fn note_shared(&mut self, entry: &Entry, event: Event, has_author: bool) {
         let subject = format!("{} {}", entry.kind, event.member.as_deref().unwrap_or_default());
         let is_new = match self.repeated.insert(subject, event.id.clone()) {
@@ -188,7 +188,7 @@ impl Reader {
 
     fn stopped(&mut self, entry: &Entry) {
         self.process.get_or_insert_default().1 = true;
-        // Only the text tells a failure from a request to stop.
+        // Only the text distinguishes a failure from a request to stop.
         let is_failure =
             ["fail", "again", "restart", "has ended"].iter().any(|word| entry.text.contains(word));
         let what = if is_failure { format!("stopped: {}", entry.text) } else { "stopped".to_owned() };
@@ -256,7 +256,7 @@ const fn cause_of(bar: Bar) -> Cause {
     }
 }
 
-/// What is wrong with the member that recorded `content`, to follow its name.
+/// The fault that `content` records, as a clause that follows the member's name.
 fn fault(content: &Content) -> Option<String> {
     Some(match content {
         Content::Quarantined(_) => "was quarantined: the other members know it under another identity".into(),

@@ -26,7 +26,7 @@ impl World {
         world.all(&[PARIS, LYON, TIEBREAK], 0, "", "started", &json!({ "clock": "boot-1/time" }));
         for ticket in tickets {
             let intent = json!({ "version": 1, "wanted": "managed", "preferred": "paris", "by": "ann", "reason": "launch" });
-            // Members hear of a grant before or after its lease.
+            // A member may learn of a grant before or after its lease.
             world.all(&[PARIS, TIEBREAK], 900, ticket, "intent", &intent);
             world.acquire(&[PARIS, LYON, TIEBREAK], 1000, ticket, 257);
             world.all(&[LYON], 1100, ticket, "intent", &intent);
@@ -98,7 +98,7 @@ impl World {
         merger.tell(&selection, 1, &name)
     }
 
-    /// What happened to db after its grant.
+    /// The events of db after its grant.
     fn db(&self, members: &[u8]) -> Vec<String> {
         let query = StoryQuery { ticket: Some("db".into()), ..StoryQuery::default() };
         self.story(members, &query).into_iter().skip(1).map(|event| event.text).collect()

@@ -8,7 +8,7 @@ use sitegate_protocol::{Caller, Change, Command, MemberChange, StandbyMode};
 
 use crate::state::settings::Names;
 
-/// That `caller` gave `command` to this member.
+/// The entry for a `command` that `caller` gave to this member.
 #[must_use]
 pub fn describe_command(command: &Command, caller: &Caller, names: &Names) -> Draft {
     let (name, ticket, member, what) = parts(command, names);
@@ -26,7 +26,7 @@ pub fn describe_command(command: &Command, caller: &Caller, names: &Names) -> Dr
     }
 }
 
-/// Its name, its ticket, its member, and what it asks for.
+/// A command's name, ticket and member, and its request in words.
 fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Option<String>, String) {
     let ticket = |ticket: &sitegate_protocol::TicketName| Some(ticket.to_string());
     let member = |id: &sitegate_protocol::MemberId| Some(names.name(*id));
@@ -107,7 +107,7 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
     }
 }
 
-/// Its name, its member, and what it asks for.
+/// A change's name and member, and its request in words.
 fn member_change(change: &MemberChange, names: &Names) -> (&'static str, Option<String>, String) {
     match change {
         MemberChange::Add(profile, _) => {

@@ -4,7 +4,7 @@ use sitegate_host::text::one_line;
 use sitegate_journal::content::{Configured, ListedMember, MemberList, MemberState};
 use sitegate_protocol::{MemberId, MemberStatus, Membership, MembershipPhase, Profile, Revision};
 
-/// What a retired member says, when it learns that and at every start.
+/// The text that a retired member records when it learns of its removal, and at every start.
 pub(crate) const RETIRED: &str = "this member was removed from the formation: it holds no tickets and no longer votes; stop and disable the daemon";
 
 /// The members of one epoch.
@@ -56,7 +56,7 @@ pub(crate) fn names(list: &MemberList) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// A committed text. The text itself is not written down.
+/// The entry for a committed configuration. It omits the text itself.
 pub(super) fn describe_revision(revision: &Revision) -> (String, Configured) {
     let Revision { version, author, reason, .. } = revision;
     let text = format!("configuration version {version} is committed{}", by(&author.who, reason));

@@ -1,4 +1,4 @@
-//! What the protocol noted: for programs, and in words.
+//! Turns the protocol's notes into journal entries, with fields and a sentence.
 
 use sitegate_host::clock::length;
 use sitegate_journal::content::{
@@ -13,14 +13,14 @@ use crate::state::settings::Names;
 
 const YEAR: Span = Span::from_secs(365 * 86_400);
 
-/// What `note`, made about `now`, says.
+/// The entry for `note`, which was made at about `now`.
 #[must_use]
 pub fn describe(note: &Note, names: &Names, now: Now) -> Draft {
     let words = of_ticket(note, names, now).or_else(|| of_tenure(note)).or_else(|| of_member(note, names));
     Draft {
         ticket: ticket(note).map(ToString::to_string),
         member: member(note).map(|member| names.name(member)),
-        // A new note that nobody has found words for.
+        // The fallback for a new kind of note that has no sentence yet.
         text: words.unwrap_or_else(|| format!("{note:?}")),
         content: content(note, names, now),
     }
@@ -66,7 +66,7 @@ pub(crate) const fn member(note: &Note) -> Option<MemberId> {
     }
 }
 
-/// `note` for programs.
+/// The fields of the entry for `note`.
 fn content(note: &Note, names: &Names, now: Now) -> Content {
     let nothing = Nothing {};
     match note {
@@ -221,7 +221,7 @@ fn of_tenure(note: &Note) -> Option<String> {
     })
 }
 
-/// What a member learns about itself and others, in words.
+/// The text of a note about this member or another.
 fn of_member(note: &Note, names: &Names) -> Option<String> {
     let other = |id: &MemberId, what: &str| format!("{} {what}", names.name(*id));
     Some(match note {

@@ -1,4 +1,4 @@
-//! What this member has promised and voted for, in words: each as it was committed.
+//! Journal entries for this member's promises and votes, each as it was committed.
 
 use sitegate_journal::content::{
     Ballot, ChosenValue, Proposal, Register, Renewal, Vote, Wanted as WantedDetail,
@@ -19,8 +19,9 @@ pub struct Voted {
 }
 
 impl Voted {
-    /// Nothing if `record` is about something else. `renewed` tells which tenure of a ticket this member guards or guarded last, and when
-    /// that was renewed last: with a promise it shows how long the holder had been silent.
+    /// `None` unless `record` is about a register. `renewed` returns the lease of a ticket that this member
+    /// protected last, and the time of its last renewal. With a promise, that shows how long the holder had
+    /// been silent.
     pub fn of(record: &Record, renewed: impl Fn(&TicketName) -> Option<(Token, Now)>) -> Option<Self> {
         let Record::Register(key, register) = record else { return None };
         let renewed = if let Key::Ownership(ticket) = key { renewed(ticket) } else { None };
@@ -43,7 +44,8 @@ impl Voted {
                 (format!("the standby mode of {site}"), Register::Standby(site))
             }
             Key::Identities => ("the members' identities".to_owned(), Register::Identities),
-            // They change often, and no proof rests on them: the commands are written down.
+            // These registers change often, and no proof depends on them. Their commands are recorded
+            // instead.
             Key::Attributes(..) | Key::Claim(..) | Key::Configuration(_) => return None,
         };
         let accepted = register.accepted();
@@ -127,7 +129,7 @@ fn describe_value(value: &Value, names: &Names) -> (String, ChosenValue) {
             let value = ChosenValue::Version { version: attributes.version };
             (format!("version {}", attributes.version), value)
         }
-        // No entry is written for what a site says for itself.
+        // A site's own claims get no entry.
         Value::Claim(claim) => {
             let version = claim.token.0;
             (format!("token {version}"), ChosenValue::Version { version })

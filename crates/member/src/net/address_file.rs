@@ -24,7 +24,7 @@ struct Contents {
     names: Known,
 }
 
-/// What `file` holds. It is only a cache, so a file that cannot be used counts as empty.
+/// Reads `file`. It is only a cache, so a file that cannot be used counts as empty.
 pub(super) fn load(file: &Path) -> Known {
     let read = || -> io::Result<Contents> {
         let mut bytes = Vec::new();

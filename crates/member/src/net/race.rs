@@ -6,14 +6,14 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Copies of one attempt that [`hedged`] runs at a time.
+/// How many copies of one attempt [`hedged`] runs at a time.
 const COPIES_MAX: usize = 4;
 
-/// Starts `attempts` in order, each when one before it has failed or after `stagger` (RFC 8305, section 5). The first success ends
-/// the others.
+/// Starts `attempts` in order, each when one before it has failed or after `stagger` (RFC 8305, section 5).
+/// The first success ends the others.
 ///
 /// # Errors
-/// Those of all attempts, in their order.
+/// The errors of all attempts, in their order.
 pub async fn first_success<T: Send + 'static, E: Send + 'static>(
     stagger: Duration,
     attempts: Vec<impl Future<Output = Result<T, E>> + Send + 'static>,

@@ -25,30 +25,30 @@ const FRESH_WITHIN: Duration = Duration::from_millis(100);
 const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// The shortest pause between two lookups of one name.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Lookups at a time. The shipped units allow 64 threads.
+/// The most lookups at a time. The shipped units allow 64 threads.
 const THREADS_MAX: usize = 24;
-/// Addresses that are kept of one name.
+/// The most addresses that are kept for one name.
 const ADDRESSES_MAX: usize = 16;
 
 type LookUp = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
-/// Turns configured addresses into socket addresses. Clones share what they know.
+/// Turns configured addresses into socket addresses. Clones share one cache.
 #[derive(Clone)]
 pub struct Resolver(Arc<Inner>);
 
 struct Inner {
     look_up: Box<LookUp>,
-    /// Only daemons have one.
+    /// The file that keeps the cache across restarts. Only daemons have one.
     file: Option<PathBuf>,
     names: Mutex<BTreeMap<String, watch::Sender<Name>>>,
     threads: Arc<Semaphore>,
     saving: Mutex<()>,
 }
 
-/// What is known about one name.
+/// The cached state of one name.
 #[derive(Default)]
 struct Name {
-    /// From the last lookup that succeeded.
+    /// The result of the last lookup that succeeded.
     addresses: Vec<SocketAddr>,
     /// Why the last lookup failed, if it did.
     error: Option<String>,
@@ -58,7 +58,7 @@ struct Name {
 }
 
 impl Name {
-    /// What is wrong with its lookup.
+    /// Why the name's lookup is failing or slow, if it is.
     fn trouble(&self) -> Option<String> {
         let is_slow = self.running_since.is_some_and(|since| since.elapsed() >= SLOW_AFTER);
         match &self.error {
@@ -71,9 +71,9 @@ impl Name {
 /// Why no address of a host could be reached.
 #[derive(Debug)]
 pub struct Unreached<E> {
-    /// What each address failed with.
+    /// Each address with its error.
     pub attempts: Vec<(SocketAddr, E)>,
-    /// What is wrong with the name's lookup, if anything.
+    /// The error of the name's lookup, if there is one.
     dns: Option<String>,
     is_name: bool,
 }
@@ -275,7 +275,7 @@ fn record(name: &str, state: &watch::Sender<Name>, found: io::Result<Vec<SocketA
     has_changed
 }
 
-/// What to ask the host's resolver for, unless `address` needs no lookup.
+/// The name to look up, unless `address` needs no lookup.
 fn query(address: &Address) -> Option<String> {
     match &address.host {
         Host::Ip(_) => None,

@@ -1,4 +1,4 @@
-//! Events as the messages that chat services expect. What an operator or a hook has written must not become a mention or a link.
+//! Formats events for chat services. Text from an operator or a hook must not become a mention or a link.
 
 use serde_json::{Value, json};
 use sitegate_config::BodyFormat;

@@ -64,7 +64,7 @@ pub(super) async fn run(
         }
     };
     let ended = match timeout(within, until_end).await {
-        // What it has left behind may be a mailer that is still delivering.
+        // The command's remaining processes are not killed: one may be a mailer that is still delivering.
         Ok(Ok(())) => running.reap().map_or_else(Ended::Lost, Ended::from),
         other => {
             running.kill_group();

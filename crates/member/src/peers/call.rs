@@ -26,7 +26,7 @@ use crate::wire::{
 /// Why a member could not be called.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum CallError {
-    /// The network's fault, or the member is down.
+    /// The network has failed, or the member is down.
     #[error("{0}")]
     Unreachable(String),
     /// Something answers, but with the wrong certificate or protocol, or it does not accept our certificate.
@@ -67,7 +67,7 @@ impl CallError {
     }
 }
 
-/// What a member learns about this one only when a connection is opened.
+/// The facts about this member that a peer learns only when a connection is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Introduction {
     formation: FormationDigest,
@@ -86,12 +86,12 @@ pub(super) struct Called {
     pub(super) stream: TlsStream<TcpStream>,
     /// The version of the wire.
     pub(super) version: u16,
-    /// As of the start of the call, so a reload during the call makes it outdated.
+    /// The introduction as of the start of the call. A reload during the call makes it outdated.
     pub(super) introduction: Introduction,
     pub(super) pace: Pace,
 }
 
-/// All that a call needs. Attempts run as tasks, so each has a clone.
+/// The inputs of a call. Attempts run as tasks, so each has a clone.
 #[derive(Clone)]
 pub(super) struct Call {
     peers: Arc<Peers>,
@@ -159,7 +159,7 @@ impl Call {
         Ok(stream)
     }
 
-    /// Runs TLS and the hello over `stream`, and records what they tell about the member.
+    /// Runs TLS and the hello over `stream`, and records the member's version and certificate.
     pub(super) async fn shake_hands(&self, stream: TcpStream, extras: &Extras) -> Result<Called, CallError> {
         let (shared, link) = (&self.peers.shared, &self.link);
         let tls = shared.tls.get().client(&link.name);

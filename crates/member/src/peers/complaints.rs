@@ -1,5 +1,5 @@
-//! What is logged about connections that are refused or fail: once a minute for each address, however often they
-//! come, so that nobody can fill a disk from outside.
+//! Limits log lines about refused or failed connections to one a minute per address, so that no outsider can
+//! fill the disk.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,10 +13,10 @@ use crate::wire::Lane;
 
 /// How often a complaint about the same peer is logged.
 const EVERY: Duration = Duration::from_secs(60);
-/// How many are remembered. When there are more, the one that was complained about longest ago is forgotten.
+/// How many peers are tracked. Beyond that, the one that was logged longest ago is forgotten.
 const REMEMBERED_MAX: usize = 256;
 
-/// Who was complained about lately.
+/// The peers that were logged recently.
 #[derive(Debug, Default)]
 pub struct Complaints(Mutex<BTreeMap<About, Said>>);
 
@@ -34,21 +34,21 @@ struct Said {
 }
 
 impl Complaints {
-    /// Says what is wrong with a connection from `address`.
+    /// Logs a problem with a connection from `address`.
     pub fn about(&self, address: IpAddr, what: impl FnOnce() -> String) {
-        // IPv4 is IPv4, whatever the socket that it came in on.
+        // An IPv4 address counts as the same on an IPv6 socket.
         let address = address.to_canonical();
         if let Some(held_back) = self.may_say(About::Address(address), Instant::now()) {
             warn!(%address, held_back, "{}", what());
         }
     }
 
-    /// Says what is wrong with what a member sent.
+    /// Logs a problem with a member's message.
     pub fn about_member(&self, member: &MemberName, what: impl FnOnce() -> String) {
         self.warn(About::Member(member.clone()), member, what);
     }
 
-    /// Says what is wrong with a member's certificate.
+    /// Logs a problem with a member's certificate.
     pub fn about_certificate(&self, member: &MemberName, what: impl FnOnce() -> String) {
         self.warn(About::Certificate(member.clone()), member, what);
     }
@@ -59,7 +59,7 @@ impl Complaints {
         }
     }
 
-    /// Says that a connection of a member has ended, as loudly as the reason deserves.
+    /// Logs the end of a member's connection, at a level that depends on the reason.
     pub fn note_end(&self, address: IpAddr, member: &MemberName, lane: Lane, why: Option<String>) {
         match why {
             None => info!(%member, lane = lane.name(), "incoming connection closed"),
@@ -69,7 +69,7 @@ impl Complaints {
         }
     }
 
-    /// Whether it is time to complain again; how often it was held back since.
+    /// If this subject may be logged again, returns how many lines were suppressed meanwhile.
     fn may_say(&self, about: About, now: Instant) -> Option<u64> {
         let mut said = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(before) = said.get_mut(&about)

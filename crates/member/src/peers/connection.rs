@@ -23,7 +23,7 @@ const DRAIN_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Health {
     Good,
-    /// It works, but was opened with an earlier formation file or certificate.
+    /// The connection works, but was opened with an earlier formation file or certificate.
     Outdated,
     /// An echo is overdue.
     Silent,
@@ -33,7 +33,7 @@ pub(super) enum Health {
 /// An open connection to a member.
 pub(super) struct Connection {
     called: Called,
-    /// What is being written. It is kept here so that a replacement does not cut a message short.
+    /// The bytes being written. They are kept here so that a replacement does not cut a message short.
     unsent: Cursor<Vec<u8>>,
 }
 

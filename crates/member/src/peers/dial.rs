@@ -23,13 +23,13 @@ use crate::wire::{Lane, VERSION_PROBES};
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 /// The longest pause between attempts that fail for a reason which only an operator can remove.
 const BACKOFF_MISMATCH_MAX: Duration = Duration::from_secs(5);
-/// How long a member may be out of reach before the log says so: it may just be starting.
+/// How long a member may be unreachable before that is logged: it may just be starting.
 const TELL_AFTER: Duration = Duration::from_secs(1);
 /// How often names are looked up while no connection needs them, so that the last known addresses are recent.
 const LOOK_UP_EVERY: Duration = Duration::from_secs(300);
 
 impl Peers {
-    /// Begins to call everybody, and does not stop.
+    /// Starts connecting to all members, and keeps the connections open.
     pub fn call(self: &Arc<Self>) {
         tokio::spawn(keep_looking_up(Arc::clone(self)));
         self.links.get().values().for_each(|link| self.keep_up(link));
@@ -155,7 +155,7 @@ impl<'a> Dialer<'a> {
             };
             let health = *health.borrow();
             self.failed(&error, health);
-            // A call that nobody answered was pause enough.
+            // The time that an unanswered call took counts towards the pause.
             self.rest(backoff.saturating_sub(began.elapsed()).max(BACKOFF_MIN)).await;
             let is_urgent = matches!(error, CallError::Unreachable(_)) && health != Health::Outdated;
             backoff = (backoff * 2).min(if is_urgent { backoff_max } else { BACKOFF_MISMATCH_MAX });
@@ -193,7 +193,7 @@ impl<'a> Dialer<'a> {
     /// Waits for about `backoff`, or until the member connects to this one, or a reload may have removed the cause.
     async fn rest(&self, backoff: Duration) {
         let now = Instant::now();
-        // Spread over the second half, so that members that lost each other do not knock in step.
+        // The jitter keeps members that lost each other from reconnecting in step.
         let spread = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
         let mut reloads = self.peers.reloads.subscribe();
         tokio::select! {

@@ -19,7 +19,7 @@ pub(super) const fn version_oldest(ours: &Configuration) -> u16 {
     if ours.committed().is_changed() { VERSION_CHANGES } else { VERSION_OLDEST }
 }
 
-/// What this member says about itself.
+/// This member's id and rank for a handshake.
 pub(super) fn sender(ours: &Configuration) -> Sender {
     Sender { id: ours.me().member_id(), rank: ours.committed().rank() }
 }
@@ -57,10 +57,10 @@ pub(super) fn answer(
 /// Why a membership that a peer sent was not taken.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MembershipMismatch {
-    /// The peer's fault.
+    /// The peer's membership is invalid.
     #[error("the peer sent an invalid member list")]
     Invalid,
-    /// The fault of this member's formation.toml.
+    /// This member's formation.toml is wrong.
     #[error(
         "the formation's member {name} has id {listed}, but formation.toml here says {configured}: replace the file with the output of \
          `sitegate config show` on another member, and restart"
@@ -99,8 +99,8 @@ pub(super) async fn exchange(
     Ok(None)
 }
 
-/// The id is the sender's own word, and only the name is certified. A successor with a retired name has to wait until another member
-/// has told of it.
+/// Whether the peer is a retired member. Only its name is certified, and its id is its own claim. So a
+/// successor with a retired name must wait until another member has reported it.
 fn is_retired(known: &Membership, name: &MemberName, theirs: Sender) -> bool {
     let had_name = known.retired.values().any(|profile| profile.name == name.as_str());
     known.retired.contains_key(&theirs.id) || (had_name && known.named(name.as_str()).is_none())
@@ -119,7 +119,8 @@ fn check(
     if !membership.is_valid() || Some(membership.rank()) != theirs.rank || !knows(theirs.id, name) {
         return Err(MembershipMismatch::Invalid);
     }
-    // A member that has had a membership can be missing from a later one: survivors may have recovered without having heard of it.
+    // A member that has had a membership can be missing from a later one: survivors may have recovered
+    // without knowing of it.
     let me = ours.me();
     if ours.committed().membership.is_some() || knows(me.member_id(), &me.name) {
         return Ok(());
@@ -138,7 +139,7 @@ mod tests {
     use crate::example;
     use crate::wire::Lane;
 
-    /// What paris answers to lyon, whose file has this heartbeat and this name for the arbitrator.
+    /// The answer of paris to lyon, whose file has this heartbeat and this name for the arbitrator.
     fn answer_to(heartbeat: &str, third: &str, versions: (u16, u16)) -> HelloReply {
         let members = example::MEMBERS.replace("\"tiebreak\"", &format!("\"{third}\""));
         let formation = example::formation(&format!("heartbeat = \"{heartbeat}\"\n{members}"));

@@ -1,4 +1,5 @@
-//! Which heartbeats take both lanes. Where packets are lost a connection stands still for seconds, and two seldom do so at once.
+//! Decides which heartbeats take both lanes. Packet loss can stall a connection for seconds, but seldom two
+//! at once.
 
 use std::time::{Duration, Instant};
 
@@ -6,20 +7,20 @@ use sitegate_protocol::Body;
 
 use crate::wire::Lane;
 
-/// How heartbeats and pings between us and one member fare.
+/// The state of heartbeats and pings between this member and one peer.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
-    /// No answer has come since we sent our latest.
+    /// Whether our latest heartbeat is still unanswered.
     is_unanswered: bool,
-    /// The member's latest that came on the bulk lane.
+    /// The peer's latest heartbeat that came on the bulk lane.
     detoured: Option<u64>,
     /// The heartbeat whose round trip is being measured. One at a time, so that a single stall is a single long round trip.
     timed: Option<(u64, Instant)>,
 }
 
 impl Heartbeats {
-    /// Whether what is about to be sent is worth a second way: a heartbeat after one that has no answer yet, or the answer to one
-    /// that came on the bulk lane.
+    /// Whether `bodies` should take both lanes: they contain a heartbeat that follows an unanswered one, or
+    /// the answer to one that came on the bulk lane.
     pub(super) fn take_both_lanes(&mut self, bodies: &[Body]) -> bool {
         bodies.iter().fold(false, |both, body| {
             both | match body {
@@ -33,7 +34,7 @@ impl Heartbeats {
         })
     }
 
-    /// Takes note of what came on `lane`. Returns the round trip that this has completed, if any.
+    /// Records the bodies that arrived on `lane`. Returns the round trip that they complete, if any.
     pub(super) fn heard(&mut self, bodies: &[Body], lane: Lane) -> Option<Duration> {
         let mut round_trip = None;
         for body in bodies {

@@ -1,16 +1,17 @@
-//! Frames of the other members, on their way to the driver.
+//! The queues that take frames from the other members to the event loop.
 
 use std::sync::Arc;
 
 use sitegate_protocol::{Membership, ValidFrame};
 use tokio::sync::mpsc;
 
-/// Frames that wait for the driver, of each kind. When it is full, readers wait, and then the network does.
+/// How many frames of each kind may wait for the event loop. When a queue is full, the readers wait, and TCP
+/// pushes back.
 pub const FRAMES_WAITING_MAX: usize = 64;
-/// Memberships from handshakes that wait for the driver.
+/// How many memberships from handshakes may wait for the event loop.
 const MEMBERSHIPS_WAITING_MAX: usize = 4;
 
-/// Where frames from peers go: those that may pass a running commit, and all others.
+/// The sending ends of the queues: one for frames that may overtake a running commit, and one for all others.
 #[derive(Clone, Debug)]
 pub struct Inbox {
     prompt: mpsc::Sender<ValidFrame>,
@@ -18,12 +19,12 @@ pub struct Inbox {
     memberships: mpsc::Sender<Arc<Membership>>,
 }
 
-/// What the driver takes frames from.
+/// The event loop's ends of the queues.
 #[derive(Debug)]
 pub struct Frames {
-    /// Those for which [`ValidFrame::is_prompt`] holds.
+    /// The frames for which [`ValidFrame::is_prompt`] holds.
     pub prompt: mpsc::Receiver<ValidFrame>,
-    /// All others.
+    /// All other frames.
     pub other: mpsc::Receiver<ValidFrame>,
     /// Newer memberships that members presented when they connected.
     pub memberships: mpsc::Receiver<Arc<Membership>>,
@@ -45,7 +46,7 @@ impl Inbox {
         let _ = self.memberships.try_send(membership);
     }
 
-    /// Hands over a frame, and waits until there is room. False once the driver has ended.
+    /// Queues a frame, and waits if there is no room. False once the event loop has ended.
     pub async fn put(&self, frame: ValidFrame) -> bool {
         let way = if frame.is_prompt() { &self.prompt } else { &self.other };
         way.send(frame).await.is_ok()

@@ -1,4 +1,4 @@
-//! The way to one member, and back.
+//! The connections with one member, in both directions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,13 +18,15 @@ use crate::peers::repeats::Repeats;
 use crate::state::metrics::{RoundTripScale, Times};
 use crate::wire::{Extras, Lane, VERSION_REPORTS};
 
-/// What may take the pulse lane while the bulk lane is down, in bytes: votes and commands, no lists.
+/// The largest message that may take the pulse lane while the bulk lane is down, in bytes. Votes and commands
+/// fit, lists do not.
 const DETOUR_BYTES_MAX: usize = 4096;
 
-/// How long a member that we reach may take to reach us, before somebody should look why: it calls again every few seconds.
+/// How long a reachable member may take to connect back before the link counts as one-way. It retries every
+/// few seconds.
 const ONE_WAY_AFTER: Duration = Duration::from_secs(7);
 
-/// The way to one member, and back.
+/// The connections with one member, in both directions.
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) member: MemberId,
@@ -34,19 +36,19 @@ pub(super) struct Link {
     heartbeats: Mutex<Heartbeats>,
     round_trips: Mutex<RoundTrips>,
     pub(super) histogram: Arc<Times<RoundTripScale>>,
-    /// The member has shown itself: call it now.
+    /// Notified when the member connects to us, so that we connect back at once.
     pub(super) shown: BTreeMap<Lane, Notify>,
-    /// The numbers of the connections on which it reaches us. More than one is one that is dying and its successor, or
-    /// two hosts with one name, of which the protocol knows the right one.
+    /// The numbers of the member's connections to us. There are several while one replaces another, or if two
+    /// hosts have the same name. The protocol knows which host is right.
     pub(super) called: BTreeMap<Lane, watch::Sender<BTreeSet<u64>>>,
     /// Where the latest connection on the bulk lane leads, if the member there answers probes.
     pub(super) path: watch::Sender<Option<SocketAddr>>,
-    /// How often we have refused it.
+    /// Limits log lines about our refusals of the member.
     pub(super) refusals: Mutex<Repeats>,
     is_closed: watch::Sender<bool>,
 }
 
-/// What is known about the connections with one member.
+/// The state of the connections with one member.
 #[derive(Clone, Debug, Default)]
 pub struct LinkState {
     /// The lanes on which we reach it.
@@ -59,9 +61,9 @@ pub struct LinkState {
     pub configuration: Option<[u8; 32]>,
     /// From when to when its certificate is valid.
     pub certificate: Option<crate::tls::Validity>,
-    /// Why we refuse each other, if we do.
+    /// Why the two members refuse each other, if they do.
     pub refused: Option<String>,
-    /// What it runs, as of its last hello or answer.
+    /// The member's versions, as of its last hello or answer.
     pub version: Option<Version>,
     /// Set if the path to it drops large packets.
     pub black_hole: Option<BlackHole>,
@@ -79,7 +81,7 @@ pub struct LinkState {
     pub report_source: (u64, u128),
 }
 
-/// What a member runs.
+/// A member's versions of the wire and of the program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
     /// The version of the wire that it speaks with us.
@@ -89,7 +91,7 @@ pub struct Version {
 }
 
 impl Version {
-    /// From what a handshake has agreed on and carried.
+    /// The versions that a handshake has agreed on and carried.
     #[must_use]
     pub fn new(wire: u16, extras: Option<Extras>) -> Self {
         Self { wire, release: extras.map(|extras| extras.release) }
@@ -101,7 +103,7 @@ impl Version {
 pub enum BlackHole {
     /// The packets of members are small enough to pass.
     Avoided,
-    /// Even they are dropped.
+    /// Even the members' small packets are dropped.
     Blocking,
 }
 
@@ -119,19 +121,19 @@ impl BlackHole {
     }
 }
 
-/// How it goes with calling a member.
+/// The state of our connection to a member on one lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Calling {
-    /// It listens.
+    /// The connection is open.
     Connected,
-    /// It listens on a connection from before a reload. A new one cannot be opened, for this reason.
+    /// A connection from before a reload is open. A new one cannot be opened, for this reason.
     Outdated(String),
-    /// It could not be reached, and why.
+    /// Connecting has failed, for this reason.
     Failed(String),
 }
 
 impl LinkState {
-    /// Whether it reaches us and we reach it, as far as connections tell.
+    /// Whether the connections in both directions are open.
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.reaches_on(Lane::Pulse) && self.called
@@ -141,7 +143,7 @@ impl LinkState {
         matches!(self.calling.get(&lane), Some(Calling::Connected | Calling::Outdated(_)))
     }
 
-    /// Whether we reach it and it does not reach us, for longer than calling takes.
+    /// Whether we reach the member and it has not reached us, for longer than connecting takes.
     #[must_use]
     pub fn is_one_way(&self) -> bool {
         self.reaches_on(Lane::Pulse)
@@ -219,7 +221,7 @@ impl Link {
     pub(super) fn welcomed(&self, configuration: [u8; 32], version: Version) {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner).succeeded();
         if self.wire() > Some(version.wire) {
-            // The member was downgraded, and may be unable to read what waits.
+            // The member was downgraded, and may be unable to read the queued messages.
             self.outboxes.values().for_each(Outbox::clear);
         }
         self.with_state(|state| {
@@ -251,8 +253,8 @@ impl Link {
         LinkState { called, round_trip, slowness, ..self.with_state(|state| state.clone()) }
     }
 
-    /// The lane that these messages take: their own, or while that is down the other one. Where half of all packets are lost
-    /// one of the two is down most of the time. Large messages wait, as they would hold up the pulse.
+    /// The lane for these messages: their own, or the other while theirs is down. At 50 % packet loss, one of
+    /// the two is down most of the time. Large messages wait, because they would hold up the pulse lane.
     pub(super) fn way_for(&self, lane: Lane, messages: &[Vec<u8>]) -> Lane {
         let other = lane.other();
         let instead = self.with_state(|state| !state.reaches_on(lane) && state.reaches_on(other));
@@ -266,7 +268,7 @@ impl Link {
         both && self.with_state(|state| Lane::ALL.iter().all(|lane| state.reaches_on(*lane)))
     }
 
-    /// Takes note of what the member says on `lane`.
+    /// Records that the member's `bodies` have arrived on `lane`.
     pub(super) fn heard(&self, bodies: &[Body], lane: Lane) {
         self.with_state(|state| state.heard = Some(Instant::now()));
         if let Some(round_trip) = self.with_heartbeats(|heartbeats| heartbeats.heard(bodies, lane)) {

@@ -20,7 +20,7 @@ use crate::wire::{self, Lane, VERSION_CHANGES, VERSION_CONDITIONS};
 /// The file in the state directory with the last known addresses of the other members.
 const ADDRESSES_FILE: &str = "addresses.json";
 
-/// The other members, and the ways to them.
+/// The links to all other members.
 #[derive(Debug)]
 pub struct Peers {
     pub(super) shared: Arc<Shared>,
@@ -34,7 +34,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Knows all other members and calls none yet.
+    /// Creates the links to all other members, without connecting yet.
     #[must_use]
     pub fn new(shared: Arc<Shared>, inbox: Inbox) -> Self {
         let resolver = Resolver::for_daemon(shared.configuration.get().local.state_dir.join(ADDRESSES_FILE));
@@ -78,7 +78,7 @@ impl Peers {
         self.links.get().get(&member).cloned()
     }
 
-    /// Sends a frame, as far as there is a way. Bodies that must not wait go before the rest.
+    /// Queues a frame for a member, if it has a link. Urgent bodies go before the rest.
     pub fn send(&self, to: MemberId, sent: Boot, frame: Frame) {
         let Some(link) = self.link(to) else { return };
         let Frame { header, mut bodies } = frame;
@@ -101,7 +101,7 @@ impl Peers {
         }
     }
 
-    /// How it stands with each of the others.
+    /// The state of the link to each other member.
     #[must_use]
     pub fn states(&self) -> BTreeMap<MemberId, LinkState> {
         let rtt_max = self.shared.configuration.get().formation.rtt_max;

@@ -1,4 +1,4 @@
-//! What waits to be sent to one member on one lane.
+//! The queue of messages for one member on one lane.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -7,13 +7,13 @@ use tokio::sync::Notify;
 
 use crate::wire::{Lane, PACKET_BYTES_MAX};
 
-/// Messages that wait on the pulse lane: heartbeats older than these renew next to nothing.
+/// The most messages queued on the pulse lane. Older heartbeats would renew almost nothing.
 const PULSE_MESSAGES_MAX: usize = 8;
-/// Messages that wait on the bulk lane; the protocol says again what was dropped.
+/// The most messages queued on the bulk lane. The protocol repeats those that are dropped.
 const BULK_MESSAGES_MAX: usize = 128;
-/// Bytes that wait on one lane: what one failover of ten thousand tickets sends to one member, and some more.
+/// The most bytes queued on one lane: somewhat more than a failover of 10 000 tickets sends to one member.
 const BYTES_MAX: usize = 8 * PACKET_BYTES_MAX;
-/// Bytes that are handed to the connection at a time.
+/// How many bytes are handed to the connection at a time.
 const BATCH_BYTES: usize = 64 * 1024;
 
 /// A bounded queue that drops its oldest.
@@ -57,7 +57,7 @@ impl Outbox {
         dropped
     }
 
-    /// Drops all that waits.
+    /// Drops all queued messages.
     pub(super) fn clear(&self) {
         *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = Waiting::default();
     }

@@ -1,7 +1,7 @@
-//! The port that everybody outside connects to: members to speak, people to ask.
+//! The members' port, for peers and for remote API clients.
 //!
-//! Clients first prove who they are, in a bounded time, from a bounded number of connections. Until then they
-//! cost a little memory and get no answer.
+//! A client must first authenticate within a time limit, and the number of unauthenticated connections is
+//! bounded. Until then it costs a little memory and gets no answer.
 
 use std::fmt::Display;
 use std::io;
@@ -34,12 +34,12 @@ use gate::{Gate, Pass};
 
 /// How long each half of a handshake may take, unless `rtt-max` asks for more.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
-/// How long to rest when the machine has no descriptors left.
+/// The pause after a failed accept, for instance when the descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections that the kernel holds until they are accepted.
 const BACKLOG: u32 = 128;
 
-/// What serves the port.
+/// The server of the members' port.
 #[derive(Debug)]
 pub struct Port {
     shared: Arc<Shared>,
@@ -50,7 +50,7 @@ pub struct Port {
     api: Connections,
 }
 
-/// The port cannot be had; mostly the configuration's fault, or another process has it.
+/// The port cannot be bound. Usually the configuration is wrong, or another process has the port.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}")]
 pub struct ListenError {
@@ -75,10 +75,11 @@ pub enum HandshakeError {
     TimedOut,
 }
 
-/// Listens as the configuration says.
+/// Binds the configured addresses.
 ///
 /// # Errors
-/// The first address that cannot be had. One that this host lacks is no error while it has another: it is served once it comes up.
+/// The first address that cannot be bound. An address that this host lacks is no error while it has another:
+/// it is served once it comes up.
 pub fn listen(on: &Listen) -> Result<Vec<TcpListener>, ListenError> {
     let missing = on.missing();
     let bind =
@@ -95,7 +96,7 @@ pub fn listen(on: &Listen) -> Result<Vec<TcpListener>, ListenError> {
 
 fn bind(address: SocketAddr, is_missing: bool) -> io::Result<TcpListener> {
     let socket = if address.is_ipv6() { TcpSocket::new_v6()? } else { TcpSocket::new_v4()? };
-    // A daemon that is restarted takes its port back although connections of the last one are not forgotten yet.
+    // Lets a restarted daemon bind its port while connections of the last one are still in `TIME_WAIT`.
     socket.set_reuseaddr(true)?;
     if address.is_ipv6() {
         set_ipv6_v6only(&socket, !address.ip().is_unspecified())?;
@@ -110,7 +111,7 @@ fn bind(address: SocketAddr, is_missing: bool) -> io::Result<TcpListener> {
 }
 
 impl Port {
-    /// For `peers` and, with `router` on `thread`, for the API.
+    /// A server that passes members to `peers`, and API clients to `router` on `thread`.
     #[must_use]
     pub fn new(shared: Arc<Shared>, peers: Arc<Peers>, router: Router, thread: ApiThread) -> Self {
         Self { shared, peers, router, thread, gate: Gate::default(), api: Connections::remote() }
@@ -148,7 +149,7 @@ impl Port {
         tokio::spawn(async move {
             match timeout(port.handshake_within(), greet(stream)).await {
                 Ok(Ok(greeted)) if wants_peer(&greeted) => port.shake(greeted, address, pass).await,
-                // Whoever asks costs the loop no more than this.
+                // An API client costs the loop's thread nothing beyond this point.
                 Ok(Ok(greeted)) => port.hand_over(greeted, address, pass),
                 Ok(Err(why)) => port.turn_away(address, &why),
                 Err(_elapsed) => port.turn_away(address, &HandshakeError::TimedOut),
@@ -156,7 +157,7 @@ impl Port {
         });
     }
 
-    /// Has the API's thread serve a connection.
+    /// Passes a connection to the API's thread.
     fn hand_over(self: Arc<Self>, greeted: StartHandshake<TcpStream>, address: SocketAddr, pass: Pass) {
         let StartHandshake { accepted, io, .. } = greeted;
         let thread = self.thread.clone();
@@ -244,14 +245,15 @@ impl Port {
         });
         let valid_for = peer.validity.not_after.duration_since(SystemTime::now()).unwrap_or_default();
         let (principal, who) = (peer.principal.clone(), self.who(peer, address));
-        // An expired member certificate is still accepted, but no longer speaks for the site.
+        // An expired member certificate is still accepted, but no longer has the rights of the site's own
+        // hosts.
         let within = if matches!(who, Who::Node(_)) { valid_for } else { Duration::MAX };
         if let Ok(Err(_too_many)) = timeout(within, self.api.serve(stream, self.router.clone(), who)).await {
             self.turn_away(address, &format!("{principal} has too many connections"));
         }
     }
 
-    /// Only a site of several nodes has others that speak for it.
+    /// The caller behind a certificate. Only a site of several nodes has other hosts that act for it.
     fn who(&self, peer: Peer, address: SocketAddr) -> Who {
         let own = &self.shared.configuration.get().local.name;
         let is_valid = peer.standing(SystemTime::now()) != Standing::Expired;
@@ -265,7 +267,7 @@ impl Port {
     }
 }
 
-/// Hears what a client begins with.
+/// Reads the client's TLS hello.
 ///
 /// # Errors
 /// [`HandshakeError::Connection`].
@@ -275,7 +277,7 @@ pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(HandshakeError::Connection)
 }
 
-/// Whether the client wants to speak as a member. Whether it is one turns out later.
+/// Whether the client asks for the peer protocol. Its certificate is checked later.
 fn wants_peer<S>(greeted: &StartHandshake<S>) -> bool
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -284,7 +286,7 @@ where
     hello.alpn().is_some_and(|mut offered| offered.any(|id| id == Service::Peer.alpn()))
 }
 
-/// Finds out who is at the other end, and what they want; or why they are turned away.
+/// Completes the handshake, and returns the client's identity and the service that it asks for.
 ///
 /// # Errors
 /// [`HandshakeError`].

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 const SUMMARY_FIRST: Duration = Duration::from_secs(60);
 /// The longest pause between summaries.
 const SUMMARY_MAX: Duration = Duration::from_secs(3600);
-/// Different reasons that are logged at once. Further ones only appear in summaries.
+/// How many different reasons are logged at once. Further ones only appear in summaries.
 const REASONS_MAX: usize = 8;
 
 /// A run of failures of one operation. Each reason is logged once; after that, summaries follow at growing intervals.
@@ -21,7 +21,7 @@ pub struct Repeats {
     summary: Option<(Instant, Duration)>,
 }
 
-/// What to log about a run of failures.
+/// The figures to log about a run of failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tally {
     /// Failures so far.

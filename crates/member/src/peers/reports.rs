@@ -20,7 +20,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 /// The reports of one connection.
 pub(super) struct Reports<'p> {
     latest: watch::Receiver<Option<Arc<Report>>>,
-    /// Whether the other member lacks the latest.
+    /// Whether the other member lacks the latest report.
     is_owed: bool,
     not_before: Instant,
     sent: &'p Counter,

@@ -18,7 +18,7 @@ const RETRANSMISSION: Duration = Duration::from_millis(150);
 #[derive(Debug, Default)]
 pub(super) struct RoundTrips(VecDeque<(Instant, Duration)>);
 
-/// What is wrong with the round trips of a link.
+/// How the round trips of a link are too slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slowness {
     /// All of them exceed `rtt-max`.

@@ -1,4 +1,4 @@
-//! Being called by a member: its frames, checked, on their way to the driver.
+//! Serves a connection from another member: checks its frames, and queues them for the event loop.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -28,11 +28,12 @@ use crate::wire::{
     padding_of, read_length, read_message, read_rest, report_length, write_message,
 };
 
-/// How often the caller gets an echo while the driver has no room for its frames, so that it does not replace the connection.
+/// How often the caller gets an echo while the event loop has no room for its frames, so that it does not
+/// replace the connection.
 const BUSY_ECHO_EVERY: Duration = Duration::from_millis(250);
 
-/// Serves a connection that `caller`, a member by its certificate, has opened, until it ends. What is wrong with it is
-/// said in the log, and nobody else is any worse for it.
+/// Serves a connection that `caller`, a member by its certificate, has opened, until it ends. Errors are
+/// logged, and affect no other connection.
 pub async fn serve(peers: &Arc<Peers>, mut stream: TlsStream<TcpStream>, address: SocketAddr, caller: &Peer) {
     let Principal::Member(name) = &caller.principal else { return };
     if let Some(link) = link_named(peers, name) {
@@ -57,7 +58,7 @@ pub async fn serve(peers: &Arc<Peers>, mut stream: TlsStream<TcpStream>, address
     listen_to(peers, name, &mut stream, address.ip()).await;
 }
 
-/// Takes what `caller` says over `stream`, which is known to be it, until that ends.
+/// Reads from `stream`, which is authenticated as `caller`, until it ends.
 pub async fn serve_stream(
     peers: &Peers,
     caller: MemberId,
@@ -87,7 +88,7 @@ async fn listen_to(
             drop(timeout(SILENT_MAX, answer_check(stream)).await);
         }
         Ok(Ok(Some((link, greeted)))) => {
-            // It runs and we accept it: no need to wait before calling back.
+            // The member is up and accepted, so we can connect back without a pause.
             link.shown.values().for_each(tokio::sync::Notify::notify_one);
             let served = async {
                 let why = Served::begin(peers, &link, greeted).run(stream).await;
@@ -104,7 +105,7 @@ async fn listen_to(
     }
 }
 
-/// What a hello told.
+/// The content of a caller's hello.
 #[derive(Clone, Copy, Debug)]
 struct Greeted {
     lane: Lane,
@@ -139,7 +140,7 @@ async fn greet(
         complain(&why.to_string());
         return Ok(None);
     }
-    // A former member with the same name says nothing about the link to its successor.
+    // A former member with the same name is no evidence about the link to its successor.
     match (
         answer,
         link.filter(|link| {
@@ -218,10 +219,10 @@ struct Served<'p> {
     number: u64,
 }
 
-/// Connections of one member on one lane. When there is another, the oldest is ended.
+/// The most connections from one member on one lane. A further one ends the oldest.
 const PER_LANE_MAX: usize = 4;
 
-/// Numbers connections.
+/// The counter for connection numbers.
 static CONNECTIONS: AtomicU64 = AtomicU64::new(1);
 
 impl<'p> Served<'p> {
@@ -237,7 +238,7 @@ impl<'p> Served<'p> {
         Self { peers, link, greeted, number }
     }
 
-    /// Takes frames until the end; what is wrong, if anything.
+    /// Reads frames until the connection ends, and returns the error, if any.
     async fn run(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Option<String> {
         let mut open = self.link.called[&self.greeted.lane].subscribe();
         let has_probes = self.greeted.has_probes;

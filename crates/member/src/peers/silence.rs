@@ -1,4 +1,5 @@
-//! Finds out when a connection no longer reaches the other daemon. TCP cannot tell: a proxy acknowledges what it never delivers.
+//! Detects a connection that no longer reaches the other daemon. TCP cannot detect that: a proxy acknowledges
+//! data that it never delivers.
 
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ enum State {
     Silent { since: Instant },
 }
 
-/// What to do when [`Probes::next_timeout`] has passed.
+/// The action when [`Probes::next_timeout`] has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Probe,

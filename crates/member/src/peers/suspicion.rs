@@ -1,17 +1,16 @@
-//! Whether this machine was put back in time: resumed from a snapshot, or stopped as a whole for a while.
+//! Detects that this machine was put back in time: resumed from a snapshot, or paused as a whole.
 //!
-//! Such a machine sees nothing: all its clocks go on from where they were, and its memory says that no time has passed.
-//! But the world has moved on, and two kinds of witnesses tell:
+//! Such a machine's own clocks continue where they were, so only outside clocks reveal the gap:
 //!
-//! - each other member puts its boot clock into what it sends. If that runs *ahead* of ours by a leap, ours was stopped.
-//!   A late message only ever makes it seem *behind*, so the network does not look like a leap, unless it was slow for
-//!   a minute (`WINDOW`) and is quick again;
-//! - the wall clock, once somebody inside sets it right (a guest agent, NTP), leaps ahead of our boot clock.
+//! - Each other member puts its boot clock into its packets. If that leaps *ahead* of ours, ours was stopped.
+//!   A late packet only makes it seem *behind*, so network delay does not look like a leap, unless it lasts
+//!   for a minute (`WINDOW`) and then ends.
+//! - The wall clock leaps ahead of our boot clock once a guest agent or NTP corrects it.
 //!
-//! One witness alone proves nothing: an administrator sets the wall clock, NTP steps it, a clock of another member
-//! goes wild. Nobody is harmed by any of these: they move one witness, and never a second one by the same leap at the same
-//! time. Two that agree on the leap are believed, and the member starts again and looks for what it has missed.
-//! A suspended host is no case of this: `CLOCK_BOOTTIME` counts its sleep.
+//! One clock alone proves nothing: an administrator or NTP may step the wall clock, and another member's
+//! clock may be faulty. None of those moves a second clock by the same amount at the same time. If two clocks
+//! agree on a leap, the member restarts and recovers its state from peers. A suspended host is not affected,
+//! because `CLOCK_BOOTTIME` counts its sleep.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -21,45 +20,47 @@ use std::time::Duration;
 use sitegate_host::clock::{boot_ns, duration_ns, unix_ms};
 use sitegate_protocol::{Boot, MemberId};
 
-/// The shortest leap that counts, where the network is quick; else eight of its longest round trips.
+/// The shortest leap that counts. On a slow network the limit is eight times the longest round trip.
 const LEAP_MIN: Duration = Duration::from_secs(2);
-/// How long a witness is remembered, in ns: leaps of two that are further apart are two different things. Also how far back a
-/// clock is compared: over so long, a drift of 0.1 % is far below any leap.
+/// How long a leap is remembered, in ns: leaps that are further apart are unrelated. Clocks are also compared
+/// over this span, in which a drift of 0.1 % is far below any leap.
 const WINDOW: u64 = 60 * 1_000_000_000;
-/// Readings of one clock that are kept: the best of each so long within the window.
+/// The window is split into slices of this length, and the best reading of each slice is kept.
 const SLICE_NS: u64 = WINDOW / 16;
-/// How much two witnesses may differ, as a share of the leap: their messages were on their way for some time.
+/// Two clocks agree if their leaps differ by at most the leap divided by this number. Packet delays cause the
+/// difference.
 const AGREE_SHARE: u64 = 4;
 
-/// Watches over the clocks.
+/// Compares outside clocks with this machine's boot clock.
 #[derive(Debug)]
 pub struct Suspicion {
     leap_min_ns: u64,
     clocks: Mutex<BTreeMap<Witness, Clock>>,
 }
 
-/// A clock that is not ours.
+/// A clock other than this machine's boot clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Witness {
-    /// That of a member.
+    /// The boot clock of another member.
     Member(MemberId),
     /// The wall clock.
     Wall,
 }
 
-/// How one clock stood against ours lately.
+/// The recent offsets of one clock from ours.
 #[derive(Clone, Debug, Default)]
 struct Clock {
-    /// What tells one continuous run of it from the next; a clock that started over says nothing about the old one.
+    /// Identifies one continuous run of the clock. Readings from before a reboot cannot be compared with
+    /// later ones.
     run: u128,
-    /// By slice of our time: the furthest that it was ahead, in ns, since some common zero.
+    /// For each slice of our time, the clock's greatest offset in ns.
     ahead: VecDeque<(u64, i128)>,
-    /// The leap that it saw last: when by our clock, and how far.
+    /// The clock's last leap: its time by our clock, and its size.
     leapt: Option<(u64, u64)>,
 }
 
 impl Suspicion {
-    /// Knows nothing yet. `rtt_max` is the longest round trip of a healthy network.
+    /// A detector without readings. `rtt_max` is the longest round trip of a healthy network.
     #[must_use]
     pub fn new(rtt_max: Duration) -> Self {
         Self { leap_min_ns: duration_ns(LEAP_MIN.max(rtt_max * 8)), clocks: Mutex::default() }
@@ -70,19 +71,20 @@ impl Suspicion {
         self.look(Witness::Member(member), run, sent.0, boot_ns());
     }
 
-    /// How far the boot clock of `member`, in its boot `run`, is ahead of ours, in ns. The least delayed of its recent messages tells.
+    /// How far the boot clock of `member`, in its boot `run`, is ahead of ours, in ns. It is taken from the
+    /// least delayed recent message.
     pub fn ahead(&self, member: MemberId, run: u128) -> Option<i128> {
         let (clocks, now) = (self.clocks.lock().unwrap_or_else(PoisonError::into_inner), boot_ns());
         let clock = clocks.get(&Witness::Member(member)).filter(|clock| clock.run == run)?;
         clock.ahead.iter().filter(|(at, _)| now.abs_diff(*at) <= WINDOW).map(|(_, ahead)| *ahead).max()
     }
 
-    /// Looks at the wall clock.
+    /// Takes a reading of the wall clock.
     pub fn look_at_wall(&self) {
         self.look(Witness::Wall, 0, unix_ms().saturating_mul(1_000_000), boot_ns());
     }
 
-    /// How far this machine was put back, if two witnesses agree that it was. Said once.
+    /// How far this machine was put back, if two clocks agree that it was. Each leap is reported once.
     pub fn verdict(&self) -> Option<Duration> {
         self.judge(boot_ns()).map(Duration::from_nanos)
     }
@@ -115,7 +117,7 @@ impl Suspicion {
 
 impl Clock {
     fn look(&mut self, ahead: i128, ours: u64, leap_min_ns: u64) {
-        // Ours may have gone back with the memory; what lies ahead of it now is as good as fresh.
+        // Our clock may have gone back with a snapshot, so readings that now lie in the future are kept too.
         self.ahead.retain(|(at, _)| ours.abs_diff(*at) <= WINDOW);
         let furthest = |age_ns: u64| {
             self.ahead.iter().filter(|(at, _)| ours.abs_diff(*at) >= age_ns).map(|(_, ahead)| *ahead).max()
@@ -155,7 +157,7 @@ mod tests {
             Self { suspicion, ours: 1000, wall_ahead: 1_700_000_000, others_ahead: 5000 }
         }
 
-        /// Time passes while all goes on as it should, with messages that take up to `delay_ms`.
+        /// Lets time pass without faults, with messages that take up to `delay_ms`.
         fn live(&mut self, seconds: u64, delay_ms: u64) -> Option<u64> {
             let mut verdict = None;
             for second in 0..seconds {
@@ -178,7 +180,7 @@ mod tests {
     fn a_machine_that_stood_still_is_found_out() {
         let mut world = World::new();
         assert_eq!(world.live(300, 1500), None);
-        // For two minutes everybody else goes on: all other clocks leap by as much.
+        // This machine stands still for two minutes, so all other clocks leap by that much.
         for id in [2, 3] {
             let member = Witness::Member(MemberId::new(id).unwrap());
             let ahead = world.others_ahead * u64::from(id) + 120;

@@ -1,5 +1,5 @@
-//! How TCP is used, and how patiently: all of it sized by the shortest lease, since a connection that is noticed to be
-//! dead only after the lease has ended is of no use.
+//! TCP options and timeouts. All are derived from the shortest lease, because a dead connection must be
+//! noticed before the lease ends.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -10,30 +10,30 @@ use sitegate_config::Formation;
 use tokio::net::TcpStream;
 use tracing::debug;
 
-/// How patient to be.
+/// The timeouts for connections with members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// To connect to one address, and to shake hands.
+    /// The time limit for connecting to one address, and for the handshake.
     pub connect_within: Duration,
     /// How long a connection may be tried until another one is tried beside it.
     pub again_after: Duration,
-    /// The same of a whole call, with its handshakes.
+    /// How long a whole call, with its handshakes, may take until another is tried beside it.
     pub call_again_after: Duration,
     /// The longest pause between attempts to reach a member.
     pub backoff_max: Duration,
-    /// How long what was sent may stay unacknowledged, by TCP or by an echo, until another connection is opened.
+    /// How long sent data may stay unacknowledged, by TCP or by an echo, until another connection is opened.
     pub unanswered_max: Duration,
     /// The longest pause between probes on the pulse lane.
     pub probe_every: Duration,
 }
 
-/// Where no ticket says how soon it matters.
+/// The lease length to assume in a formation without tickets.
 const EXPIRE_WITHOUT_TICKETS: Duration = Duration::from_secs(60);
-/// One each for TCP, TLS and the hello.
+/// The round trips of a call: one each for TCP, TLS and the hello.
 const ROUND_TRIPS_OF_CALL: u32 = 3;
 
 impl Pace {
-    /// Of the tickets of `formation`.
+    /// The timeouts for the tickets of `formation`.
     #[must_use]
     pub fn of(formation: &Formation) -> Self {
         let shortest = formation.tickets.values().map(|terms| terms.expire).min();
@@ -74,21 +74,22 @@ pub(super) fn time_to_send(bytes: usize) -> Duration {
     BYTE_WITHIN.saturating_mul(u32::try_from(bytes).unwrap_or(u32::MAX)).min(MESSAGE_WITHIN)
 }
 
-/// Keep-alive probes of an idle connection that may stay unanswered. Where 30 % of all packets are lost, every second one does.
+/// How many keep-alive probes of an idle connection may stay unanswered. At 30 % packet loss, every second
+/// one does.
 const PROBES_MAX: u32 = 8;
-/// The kernel counts this in whole seconds.
+/// The interval of keep-alive probes. The kernel counts it in whole seconds.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
-/// Lets TCP repeat what is lost without waiting longer each time, six times over. Little is ever on its way here, so nothing
-/// is congested by that; and the pauses cost leases. Connections inherit it from what they were accepted by. A kernel that does
-/// not know of it repeats at its own pace.
+/// Makes TCP retransmit six times without exponential backoff. The traffic is too thin to cause congestion,
+/// and the backoff would cost leases. Accepted connections inherit the option from their listener. A kernel
+/// without it uses its normal backoff.
 pub(crate) fn repeat_soon(socket: impl AsFd) {
     if let Err(error) = sockopt::set_tcp_thin_linear_timeouts(socket, true) {
         debug!(%error, "TCP_THIN_LINEAR_TIMEOUTS is not supported: retransmissions back off exponentially");
     }
 }
 
-/// Sets up a connection with a peer: nothing waits to be sent, and its end is noticed.
+/// Sets up a connection with a peer: no send delay, and keep-alive probes.
 ///
 /// # Errors
 /// Those of `setsockopt(2)`.
@@ -101,8 +102,9 @@ pub(super) fn set_up(stream: &TcpStream, pace: Pace) -> io::Result<()> {
     Ok(())
 }
 
-/// Ends the connection if what is sent is not acknowledged `within` this time. An idle one must have no such limit: it overrides the
-/// count of probes (tcp(7), `TCP_USER_TIMEOUT`), so that one lost probe would be the end.
+/// Ends the connection if sent data is not acknowledged `within` this time. An idle connection must have no
+/// such limit: it overrides the count of probes (tcp(7), `TCP_USER_TIMEOUT`), so that one lost probe would
+/// end it.
 ///
 /// # Errors
 /// Those of `setsockopt(2)`.

@@ -67,7 +67,7 @@ impl DiskProbe {
         }
     }
 
-    /// What is wrong with the disk.
+    /// The disk's fault, if the last probe has failed or the current one hangs.
     pub(super) fn failure(&self) -> Option<String> {
         let state = lock(&self.state);
         let hangs = state.running_since.is_some_and(|since| since.elapsed() > PROBE_WITHIN);

@@ -15,17 +15,17 @@ use crate::tls::Validity;
 
 /// How long a member is unreachable until it counts as absent. By then the other members have reported whether they reach it.
 const ABSENT_AFTER: Duration = Duration::from_millis(1500);
-/// The same for a member that has not been reachable since this process started.
+/// How long it takes to count as absent for a member that has not been reachable since this process started.
 const NEVER_SEEN_AFTER: Duration = Duration::from_secs(5);
 /// How long a member must be back until its report is believed.
 const SETTLED_AFTER: Duration = Duration::from_millis(2500);
 
-/// What this member sees of one member at one moment.
+/// This member's view of one member at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct Sighting {
     pub(crate) id: MemberId,
     pub(crate) status: MemberStatus,
-    /// Empty for this member itself.
+    /// The link to the member; empty for this member itself.
     pub(crate) link: LinkState,
     pub(crate) certificate: Option<Validity>,
 }
@@ -69,7 +69,7 @@ impl Attendance {
 
     fn see_one<'s>(&mut self, sighting: &'s Sighting, votes: bool, now: Moment) -> Seen<'s> {
         let Sighting { id, status, link, .. } = sighting;
-        // A site that does not vote sends no heartbeats, so only the connections can tell.
+        // A site that does not vote sends no heartbeats, so only its connections show that it is up.
         let is_quiet = !votes
             || status.quarantined
             || link.report.as_ref().is_some_and(|report| report.standing != Standing::Voting);

@@ -1,4 +1,4 @@
-//! One assessment after the other, and what is remembered between them.
+//! Runs the assessments, and keeps the state between them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -35,7 +35,8 @@ const SURVEY_FREE: Duration = Duration::from_micros(500);
 const RESTART_SHOWN_FOR: Duration = Duration::from_secs(15);
 /// How long lookups must succeed until `dns-fails` ends.
 const DNS_LINGER: Duration = Duration::from_secs(5);
-/// Rejected connections a second that are no flood: health checks of load balancers count too.
+/// The rate of rejected connections per second that is no flood yet. Health checks of load balancers count
+/// too.
 const REJECTED_PER_S: f64 = 10.0;
 /// So many rejected connections beyond that rate are a flood.
 const FLOOD_EXCESS: f64 = 50.0;
@@ -56,7 +57,7 @@ pub struct Monitor {
     pub(crate) disk: OnceLock<Arc<DiskProbe>>,
 }
 
-/// All that one assessment reads.
+/// The inputs of one assessment.
 pub(crate) struct Inputs<'i> {
     pub(crate) snapshot: &'i Snapshot,
     pub(crate) now: Now,
@@ -110,7 +111,7 @@ struct Memory {
     running: Option<((u64, u64), usize)>,
 }
 
-/// What the last survey has read.
+/// The inputs of the last survey.
 #[derive(Debug)]
 struct Surveyed {
     position: u64,

@@ -45,7 +45,7 @@ pub(crate) struct Host {
     pub(crate) has_shared_key: bool,
     /// The names whose lookups fail or are slow, each with the reason.
     pub(crate) dns: Vec<(String, String)>,
-    /// What the site has found about its other nodes.
+    /// The site's findings about its other nodes.
     pub(crate) node_findings: Vec<Finding>,
     /// How many connections were rejected since the start.
     pub(crate) rejected: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Host {
     pub(crate) fence_losses: u64,
 }
 
-/// What the monitor has found out over time.
+/// The symptoms that the monitor finds only by comparing assessments.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lately {
     pub(super) has_crashed: bool,
@@ -63,20 +63,20 @@ pub(super) struct Lately {
     pub(super) dns: Option<(String, String)>,
 }
 
-/// This member.
+/// This member's state, from which its own symptoms are found.
 pub(super) struct Own<'o> {
     pub(super) me: &'o Seen<'o>,
     pub(super) members: &'o [Seen<'o>],
-    /// The same members, in the same order.
+    /// The sightings of the same members, in the same order.
     pub(super) sightings: &'o [Sighting],
     pub(super) view: &'o View,
     pub(super) host: &'o Host,
     pub(super) lately: &'o Lately,
     /// The tickets that may run here.
     pub(super) here: &'o TicketSample,
-    /// Those of them that are not manual.
+    /// The leased tickets that may run here.
     pub(super) leased: &'o TicketSample,
-    /// Those leases that it does not renew by itself.
+    /// The leased tickets that this site cannot renew without a quorum.
     pub(super) needs_quorum: &'o TicketSample,
     pub(super) now: SystemTime,
 }
@@ -206,7 +206,8 @@ impl Own<'_> {
             let text = "whoever has booth's authfile can act as any member; issue certificates with `sitegate pki init`";
             symptoms.push(Symptom::new(ProblemId::SharedKey, text.into()).common(Some("authfile")));
         }
-        // From four fifths of the lower limit on, so that there is time to act before a command is refused.
+        // The warning begins at four fifths of the lower limit, so that there is time to act before a command
+        // is refused.
         let many = ATTRIBUTE_REGISTERS_MAX / 5 * 4;
         if self.view.registers >= many {
             let text = format!(

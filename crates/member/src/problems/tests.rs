@@ -36,12 +36,12 @@ struct Node {
     settings: Arc<Settings>,
     host: Host,
     site: Arc<SiteFacts>,
-    /// How the others see it.
+    /// The member's status as the others see it.
     status: MemberStatus,
     certificate: Option<Validity>,
     clock_ahead_ms: i64,
     links: [LinkState; 3],
-    /// The second at which it last heard each member.
+    /// The second at which it last had a message from each member.
     heard: [u64; 3],
     report: Option<Arc<Report>>,
     problems: Vec<Problem>,
@@ -53,7 +53,7 @@ struct World {
     began: Instant,
     second: u64,
     dead: Option<usize>,
-    /// Pairs of a sender and a receiver.
+    /// The cut links, as pairs of a sender and a receiver.
     cuts: BTreeSet<(usize, usize)>,
 }
 

@@ -37,7 +37,7 @@ pub(super) struct Moment {
 }
 
 impl Tracker {
-    /// Takes all current symptoms, and returns all current problems. `life` tells this process from all others.
+    /// Takes all current symptoms, and returns all current problems. `life` identifies this process.
     pub(super) fn update(
         &mut self,
         symptoms: impl Iterator<Item = Symptom>,

@@ -1,4 +1,4 @@
-//! Whether this host could run with a text that somebody wants to commit.
+//! Checks whether this host could run with a configuration text before it is committed.
 
 use sitegate_config::{Configuration, FORMATION_FILE, Formation, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Source};

@@ -6,7 +6,7 @@ use sitegate_config::Committed;
 use sitegate_protocol::Note;
 use tokio::sync::watch;
 
-/// What the protocol has reported in this process.
+/// The changes of configuration that the protocol has reported in this process.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reported {
     /// How many reports there have been.
@@ -15,7 +15,7 @@ pub(crate) struct Reported {
     pub(crate) committed: Committed,
 }
 
-/// What the configuration and the protocol both reflect.
+/// The reports that the configuration in force already reflects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Followed {
     /// The count of reports.

@@ -19,7 +19,7 @@ use crate::state::shared::Shared;
 
 /// In the state directory. Its first line has the version of its format.
 const FILE: &str = "members";
-/// What to do about another list.
+/// The advice for a formation.toml with another member list.
 pub const ADVICE: &str = "restore the [[member]] entries in formation.toml; addresses may change, but ids, names and roles may not. \
                           To change the members, run `sitegate member add|remove|replace`";
 
@@ -121,7 +121,7 @@ fn ran_with(journal: &Path, formation: &Formation) -> bool {
     read.is_ok() && last == Some(listed.collect())
 }
 
-/// Writes the list down once the formation is bootstrapped: until then it may be corrected.
+/// Records the list once the formation is bootstrapped. Until then it may be corrected.
 pub(crate) async fn record_once_bootstrapped(mut handle: Handle, shared: Arc<Shared>) {
     let mut snapshot = handle.look().await;
     while let Ok(StandingView::Unborn { .. } | StandingView::Quarantined) =

@@ -7,7 +7,7 @@ use crate::peers::{LinkState, Peers};
 use crate::state::settings::Names;
 use crate::wire::VERSION_CONDITIONS;
 
-/// What to do about [`Outdated`] members.
+/// The advice for [`Outdated`] members.
 pub(crate) const ADVICE: &str = "upgrade every member first; `sitegate member list` shows their versions";
 
 /// Some members cannot enforce dependencies between tickets.

@@ -1,4 +1,4 @@
-//! What a site knows of itself and the protocol does not.
+//! A site's facts about itself that the protocol does not have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -12,18 +12,19 @@ use sitegate_protocol::TicketName;
 
 use crate::state::settings::Fencing;
 
-/// What a site tells about itself beyond the protocol, for status.
+/// A site's facts about itself beyond the protocol, for the status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SiteFacts {
-    /// The tickets that its fence daemon knows, once that has said so, and whether it ends what runs under them in time.
+    /// The tickets that the fence daemon knows, each with its plan; `None` until the daemon has reported
+    /// them.
     pub runnable: Option<BTreeMap<TicketName, Fencing>>,
-    /// Those of them with nothing to fence but their processes.
+    /// The tickets whose fence only kills their processes.
     pub unfenced: BTreeSet<TicketName>,
-    /// Those whose plan can reset the host, with a clause that says when.
+    /// The tickets whose plan can reset the host, each with a clause that says when.
     pub resetting: BTreeMap<TicketName, Arc<str>>,
-    /// All nodes of its cluster that keep deadlines, by their names there; empty if there is but this one.
+    /// The names of the cluster's nodes that keep deadlines; empty if this is the only node.
     pub nodes: Vec<String>,
-    /// This one.
+    /// The name of this node.
     pub node: String,
     /// The problems that only the site can see.
     pub findings: Vec<Finding>,
@@ -31,13 +32,14 @@ pub struct SiteFacts {
 
 /// The nodes of a site's cluster. `sitegated` keeps track of them.
 pub trait SiteNodes: Debug + Send + Sync {
-    /// The state of each node in `facts`. Adds what is wrong with them to `findings`.
+    /// The state of each node in `facts`. Adds their problems to `findings`.
     fn status(&self, facts: &SiteFacts, findings: &mut Vec<Finding>) -> Vec<NodeStatus>;
 
     /// Called after the member has stopped cleanly: passes its store to the next active node, if there is one.
     fn hand_over(&self, configuration: Arc<Configuration>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 
-    /// Has the fence daemon fence all that is armed, past the protocol. Fails with why a receipt is missing.
+    /// Makes the fence daemon fence all armed tickets, bypassing the protocol. Fails with the reason why a
+    /// receipt is missing.
     fn fence_all(
         &self,
         configuration: Arc<Configuration>,

@@ -12,12 +12,12 @@ impl<T> Live<T> {
         Self(RwLock::new(Arc::new(value)))
     }
 
-    /// What holds now.
+    /// The current value.
     pub fn get(&self) -> Arc<T> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Lets `value` hold from now on.
+    /// Replaces the value.
     pub fn swap(&self, value: T) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::wire::Lane;
 
-/// A number that grows.
+/// A counter that only grows.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -18,13 +18,13 @@ impl Counter {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// What it has come to.
+    /// The current count.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Everything that is counted by one process.
+/// All metrics of one process.
 #[derive(Debug, Default)]
 pub struct Metrics {
     /// Traffic with the other members.
@@ -53,7 +53,7 @@ pub struct Metrics {
     pub notifications_lost: Counter,
     /// Drills of this site that passed.
     pub drills_passed: Counter,
-    /// And that failed.
+    /// Drills of this site that failed.
     pub drills_failed: Counter,
 }
 
@@ -80,13 +80,13 @@ impl Index<Lane> for Lanes {
 pub struct Traffic {
     /// Messages put in the queue.
     pub messages_sent: Counter,
-    /// Their bytes.
+    /// Bytes put in the queue.
     pub bytes_sent: Counter,
     /// Messages that were dropped from a full queue.
     pub dropped: Counter,
     /// Messages read.
     pub messages_received: Counter,
-    /// Their bytes.
+    /// Bytes read.
     pub bytes_received: Counter,
     /// Frames that broke the protocol.
     pub refused: Counter,
@@ -117,7 +117,7 @@ pub trait Scale {
     const BOUNDS_US: &[u64];
 }
 
-/// From 0.25 ms to a second.
+/// The buckets for commits, from 0.25 ms to a second.
 #[derive(Debug, Default)]
 pub struct CommitScale;
 
@@ -125,7 +125,7 @@ impl Scale for CommitScale {
     const BOUNDS_US: &[u64] = &[250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 250_000, 1_000_000];
 }
 
-/// From 10 ms to five minutes.
+/// The buckets for fences, from 10 ms to five minutes.
 #[derive(Debug, Default)]
 pub struct FenceScale;
 
@@ -146,7 +146,7 @@ impl Scale for FenceScale {
     ];
 }
 
-/// From 1 ms to 2.5 s.
+/// The buckets for round trips, from 1 ms to 2.5 s.
 #[derive(Debug, Default)]
 pub struct RoundTripScale;
 
@@ -158,11 +158,11 @@ impl Scale for RoundTripScale {
 /// A histogram of durations.
 #[derive(Debug, Default)]
 pub struct Times<S> {
-    /// How many took at most as long as the bound, and longer than the bound before.
+    /// For each bucket, how many durations were at most its bound and above the previous one.
     buckets: [Counter; BUCKETS_MAX],
-    /// How many there were.
+    /// The number of durations.
     pub count: Counter,
-    /// How long they took in all, in microseconds.
+    /// The sum of the durations, in microseconds.
     pub sum_us: Counter,
     scale: PhantomData<S>,
 }

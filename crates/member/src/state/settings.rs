@@ -12,10 +12,11 @@ use sitegate_protocol::{
 
 use crate::state::live::Live;
 
-/// How long a site stays unwilling after its health check failed, where member.toml says nothing of the ticket.
+/// How long a site declines a ticket after its health check has failed, if member.toml has no setting for the
+/// ticket.
 const CHECK_HOLD_DEFAULT: Duration = Duration::from_secs(600);
 
-/// Who is behind a number. It follows the membership as soon as the protocol reports one.
+/// Maps member numbers to names and roles. It follows the membership as soon as the protocol reports one.
 #[derive(Debug)]
 pub struct Names {
     me: MemberId,
@@ -76,7 +77,7 @@ impl Names {
         self.all().find(|(_, known)| known.as_str() == name).map(|(id, _)| id)
     }
 
-    /// What member `id` does, or did.
+    /// The role of member `id`, also of a retired one.
     #[must_use]
     pub fn role(&self, id: MemberId) -> Option<Role> {
         self.by_id.get().get(&id).map(|named| named.role)
@@ -99,10 +100,10 @@ impl Names {
     }
 }
 
-/// A ticket's fence plans as they are in force at this site, whatever the files say by now.
+/// A ticket's fence plans as they are in force at this site, whatever the files contain by now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fencing {
-    /// The longest that they take.
+    /// The longest that the plans take.
     pub within: Duration,
     /// Whether another node of the site may use a longer plan.
     pub unconfirmed: bool,
@@ -145,8 +146,8 @@ pub fn late_plans(
     late.collect()
 }
 
-/// What the protocol is told. `runnable` are the tickets that this site's fence daemon knows, if that has said so: only
-/// those can be armed here.
+/// The protocol's settings. `runnable` are the tickets that this site's fence daemon knows, once it has
+/// reported them: only those can be armed here.
 #[must_use]
 pub fn settings(configuration: &Configuration, runnable: Option<&BTreeMap<TicketName, Fencing>>) -> Settings {
     let formation = &configuration.formation;
@@ -169,7 +170,7 @@ pub fn roles(formation: &Formation) -> BTreeMap<MemberId, Role> {
     formation.members.iter().map(|member| (member.member_id(), member.role.into())).collect()
 }
 
-/// What all members must have alike.
+/// The timers that must be equal on all members.
 #[must_use]
 pub fn timing(formation: &Formation) -> Timing {
     Timing {
@@ -191,7 +192,7 @@ pub fn failover_max(formation: &Formation, terms: &Terms, still_sends: bool, ran
     Duration::from_nanos(worst.as_nanos())
 }
 
-/// The tickets.
+/// The settings of all tickets.
 #[must_use]
 pub fn tickets(formation: &Formation) -> Table<TicketName, Arc<TicketSettings>> {
     let mut last: Option<(&Arc<Terms>, Arc<TicketSettings>)> = None;
@@ -203,7 +204,7 @@ pub fn tickets(formation: &Formation) -> Table<TicketName, Arc<TicketSettings>> 
     tickets.collect()
 }
 
-/// A duration as the protocol has it; 584 years and more are as good as for ever.
+/// Converts a duration for the protocol. It saturates at 584 years.
 #[must_use]
 pub fn span(duration: Duration) -> Span {
     Span::from_nanos(sitegate_host::clock::duration_ns(duration))
@@ -259,7 +260,7 @@ fn local_tickets(
     let of = |name: &TicketName, terms: &Terms| {
         let written = configuration.local.tickets.get(name);
         let check = written.and_then(|ticket| ticket.before_acquire.as_ref()).map(|hook| span(hook.within));
-        // One that could not be fenced in time, or with proof, has a check that fails.
+        // A ticket that could not be fenced in time, or with proof, gets a check that always fails.
         let fencing = runnable.and_then(|runnable| runnable.get(name));
         let budget = fencing.and_then(|fencing| fencing.budget(terms, &configuration.formation));
         let need = budget.filter(|budget| !budget.holds()).map(|budget| span(budget.acquire_after_min));

@@ -1,4 +1,4 @@
-//! What all parts of one process share.
+//! The state that all parts of one process share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,20 +21,20 @@ use crate::state::metrics::Metrics;
 use crate::state::settings::{Names, settings};
 use crate::tls::{LiveTls, MemberTls, NodeCertificates};
 
-/// What all parts of one process look at.
+/// The state that all parts of one process share.
 #[derive(Debug)]
 pub struct Shared {
-    /// Who is who.
+    /// The members' names and roles.
     pub names: Names,
     /// The configuration in force: the files as of the last reload, overridden by what the quorum has committed.
     pub configuration: Live<Configuration>,
-    /// What the quorum has committed and `configuration` does not reflect yet.
+    /// The committed changes that `configuration` does not reflect yet.
     pub following: Following,
     /// Ends the loop at once, also while a commit hangs and its queues are full.
     pub(crate) stand_down: tokio::sync::Notify,
-    /// Set by a daemon as it starts.
+    /// This host's configuration files. Set by a daemon as it starts.
     pub(crate) files: OnceLock<HostFiles>,
-    /// What the protocol was told.
+    /// The settings that the protocol has.
     pub settings: Live<Settings>,
     /// Certificates, as of the last reload.
     pub tls: LiveTls,
@@ -44,15 +44,15 @@ pub struct Shared {
     pub(crate) reload_refusal: Live<Option<String>>,
     /// Why the fence daemon has refused its last reload, with the count of its lost connections at that time. A restart ends it.
     pub fence_reload_refusal: Live<Option<(u64, String)>>,
-    /// What is counted.
+    /// The metrics.
     pub metrics: Metrics,
-    /// What is said about strangers.
+    /// Limits log lines about refused connections to one a minute per address.
     pub complaints: Complaints,
-    /// Whether this machine was put back in time.
+    /// Detects that this machine was put back in time.
     pub suspicion: Suspicion,
-    /// What tells this boot from others.
+    /// The id of this boot.
     pub boot: u128,
-    /// What checks before acquiring said that failed last, by ticket.
+    /// For each ticket, the output and the time of its last failed `before-acquire` check.
     failed_checks: Mutex<BTreeMap<TicketName, (String, Instant)>>,
     /// The token and the error of each ticket whose last start at this site failed.
     failed_starts: Mutex<BTreeMap<TicketName, (Token, String)>>,
@@ -60,7 +60,7 @@ pub struct Shared {
     manual_starts: Mutex<BTreeMap<TicketName, Token>>,
     /// Runs `before-acquire` checks for dry runs. Set by a site as it starts.
     pub trial_checks: OnceLock<mpsc::Sender<TrialCheck>>,
-    /// Set by a site as it starts.
+    /// The site's nodes. Set by a site as it starts.
     pub nodes: OnceLock<Arc<dyn SiteNodes>>,
     /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current configuration.
     pub reloading: tokio::sync::Mutex<()>,
@@ -68,7 +68,7 @@ pub struct Shared {
     pub problems: watch::Sender<Option<Arc<[Problem]>>>,
     /// The current outlook. Set by a daemon as it starts.
     pub(crate) outlook: OnceLock<watch::Receiver<Option<Arc<sitegate_assess::Outlook>>>>,
-    /// What happened.
+    /// The live events.
     pub events: Events,
     /// Why notifications cannot be delivered, if they cannot.
     pub notify_failure: Live<Option<String>>,
@@ -88,7 +88,7 @@ pub(crate) struct HostFiles {
 }
 
 impl Shared {
-    /// At the start of a process, in the boot that `boot` tells from others.
+    /// The state at the start of a process, in the boot with the id `boot`.
     #[must_use]
     pub fn new(configuration: Configuration, tls: MemberTls, boot: u128) -> Self {
         Self {
@@ -121,18 +121,18 @@ impl Shared {
         }
     }
 
-    /// What the site tells about itself.
+    /// The site's facts about itself.
     #[must_use]
     pub fn site(&self) -> Arc<SiteFacts> {
         self.site.get()
     }
 
-    /// The site tells something new about itself.
+    /// Replaces the site's facts.
     pub fn set_site(&self, facts: SiteFacts) {
         self.site.swap(facts);
     }
 
-    /// The check before acquiring `ticket` has ended; it failed if it gave a reason.
+    /// Records the result of the `before-acquire` check of `ticket`; `failed` is its error.
     pub fn checked(&self, ticket: &TicketName, failed: Option<String>) {
         let Ok(mut said) = self.failed_checks.lock() else { return };
         match failed {
@@ -141,7 +141,7 @@ impl Shared {
         }
     }
 
-    /// What it said when it failed last.
+    /// The output of the ticket's last failed `before-acquire` check.
     #[must_use]
     pub fn failed_check(&self, ticket: &TicketName) -> Option<String> {
         self.failed_checks.lock().ok()?.get(ticket).map(|(why, _)| why.clone())
@@ -197,8 +197,8 @@ impl Shared {
         self.failed_starts.lock().ok()?.get(ticket).cloned()
     }
 
-    /// Derives the settings again from the configuration and what the site can run; the protocol has to get them. Returns
-    /// whether they have changed.
+    /// Derives the settings again from the configuration and the site's plans. Returns whether they have
+    /// changed. The caller must then pass them to the protocol.
     pub fn renew_settings(&self) -> bool {
         let renewed = settings(&self.configuration.get(), self.site().runnable.as_ref());
         let changed = *self.settings.get() != renewed;

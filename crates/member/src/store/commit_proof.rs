@@ -1,10 +1,10 @@
-//! The proof that a disk has all that was ever committed: the count of commits, in the runtime directory, under the id
+//! The proof that a disk has every commit: the count of commits, kept in the runtime directory under the id
 //! of this boot.
 //!
-//! It is written after each commit and before its effects. A start finds its disk *proven* if the proof is of this very
-//! boot and identity and the disk has seen at least as many commits: then no effect can rest on anything that the disk
-//! does not have. A disk that was put back, or a host that was restarted (which may have lost what its disk promised),
-//! has no proof. The file is one write into the page cache and is never synced: what it says matters within one boot only.
+//! It is written after each commit and before its effects. A start finds its disk *proven* if the proof is of
+//! this boot and identity, and the disk has at least as many commits: then no effect can depend on anything
+//! that the disk lacks. A disk that was restored has no proof, and neither has a host after a reboot, whose
+//! disk may have lost synced data. The file matters only within one boot, so it is never synced.
 
 use std::fs::File;
 use std::io;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use sitegate_host::modes::{self, PRIVATE_FILE};
 use sitegate_protocol::{Identity, Lsn};
 
-/// In the runtime directory.
+/// The file's name in the runtime directory.
 const FILE: &str = "proof";
 
 /// The count of commits in this boot, in a file that is held open.
@@ -29,12 +29,12 @@ pub struct CommitProof {
 /// Withdraws the proof that an earlier process left in `runtime_dir`, if any: the member has since run on another host, with another disk.
 pub fn withdraw_commit_proof(runtime_dir: &Path) {
     if let Ok(file) = File::options().write(true).open(runtime_dir.join(FILE)) {
-        // The other members find it out as well.
+        // If this fails, the other members still detect the stale store.
         let _ = file.set_len(0);
     }
 }
 
-/// The proof cannot be read or written; the machine's fault.
+/// The proof cannot be read or written, by a fault of the host.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} the commit proof {}", path.display())]
 pub struct CommitProofError {
@@ -64,7 +64,7 @@ impl CommitProof {
         }
     }
 
-    /// Whether a disk with `lsn` commits has all that was ever committed.
+    /// Whether a disk with `lsn` commits has every commit.
     #[must_use]
     pub fn proves(&self, lsn: Lsn) -> bool {
         /// Longer than any proof.
@@ -77,20 +77,20 @@ impl CommitProof {
         said.is_some_and(|said: u64| lsn.0 >= said)
     }
 
-    /// Says that the disk has seen `lsn` commits, whatever happens to this process from here on.
+    /// Records that the disk has `lsn` commits. The record survives a crash of this process.
     ///
     /// # Errors
-    /// If it cannot be written. Then an old proof may stand there, and the process must end.
+    /// If it cannot be written. An old proof may remain then, and the process must end.
     pub fn write(&self, lsn: Lsn) -> Result<(), CommitProofError> {
-        // Always as long, so that no end of an older one stays.
+        // The line has a fixed length, so it overwrites the previous one completely.
         let line = format!("{}{:020}\n", self.heading(), lsn.0);
         self.file.write_all_at(line.as_bytes(), 0).map_err(|source| self.failed("write", source))
     }
 
-    /// Takes the proof away: the next start looks for witnesses.
+    /// Removes the proof, so that the next start recovers its state from peers.
     ///
     /// # Errors
-    /// If it cannot be emptied.
+    /// If the file cannot be emptied.
     pub fn withdraw(&self) -> Result<(), CommitProofError> {
         self.file.set_len(0).map_err(|source| self.failed("withdraw", source))
     }

@@ -12,10 +12,10 @@ use super::owner::{Owner, OwnerRecord};
 use super::records::Tally;
 use super::sum::Sum;
 
-/// All that a store holds.
+/// The whole content of a store.
 pub(super) struct Contents {
     pub(super) owner: Owner,
-    /// Includes `unmerged`.
+    /// The stored state, including `unmerged`.
     pub(super) durable: Durable,
     /// Describes the database without `unmerged`.
     pub(super) tally: Tally,

@@ -20,7 +20,7 @@ use super::records::Tally;
 /// is 1 GiB.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
-/// What errors call a store that is not in a file.
+/// The name in errors for a store that is not in a file.
 const NO_FILE: &str = "(backend)";
 
 /// The store of one member, locked for this process.

@@ -22,7 +22,7 @@ use super::layout::{FILE, FILE_NEW, LOCK};
 use super::legacy::{self, MAGIC};
 use super::owner::Owner;
 
-/// How soon to look again whether the store is free.
+/// The polling interval while another process has the store locked.
 const FREE_EVERY: Duration = Duration::from_millis(2);
 
 /// Whether there is a store in `directory`.
@@ -64,7 +64,7 @@ pub fn open(directory: &Path, owner: &Owner) -> Result<Loaded, OpenError> {
     open_with_faults(directory, owner, NO_FAULTS)
 }
 
-/// Opens the store of a member. Whoever has it may be about to close it.
+/// Opens the store of a member, and waits if another process is about to close it.
 ///
 /// # Errors
 /// Those of [`open`], also if the store is still locked after `within`.

@@ -1,4 +1,4 @@
-//! What can go wrong with a store, and who has to fix it.
+//! The errors of a store, each with who has to fix it.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -10,21 +10,21 @@ use super::commit_proof::CommitProofError;
 use super::layout::FORMAT_VERSION;
 use super::owner::Owner;
 
-/// Why there is no store to work with.
+/// Why a store cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Nobody has made one; the administrator's turn.
+    /// There is no store. The administrator has to run `init`.
     #[error("there is no store in {}", .0.display())]
     Missing(PathBuf),
-    /// It cannot be read; the machine's fault, or of another program that wrote into it.
+    /// The store is damaged, by a fault of the host or by another program.
     #[error("the store {} is corrupt: {why}", file.display())]
     Corrupt {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// The damage.
         why: String,
     },
-    /// Another version of sitegate has written it.
+    /// The store has a format that this version cannot open.
     #[error("the store {} has format {found}, but this version reads formats up to {FORMAT_VERSION}", file.display())]
     OtherFormat {
         /// The file.
@@ -32,39 +32,39 @@ pub enum OpenError {
         /// Its format.
         found: u32,
     },
-    /// It is another member's; the administrator's fault.
+    /// The store belongs to another member: a mistake in the set-up.
     #[error("the store {} belongs to {found}, but this is {expected}", file.display())]
     NotOurs {
         /// The file.
         file: PathBuf,
-        /// Whose it is.
+        /// The store's owner.
         found: Owner,
-        /// Who asks.
+        /// The member that tried to open it.
         expected: Owner,
     },
-    /// Another process works with it.
+    /// Another process has the store open.
     #[error(transparent)]
     Locked(#[from] LockError),
-    /// A store of format 2 or 3 could not be rewritten; the machine's fault.
+    /// A store of format 2 or 3 could not be rewritten, by a fault of the host.
     #[error("cannot migrate the store {} from an earlier format; no data was lost", file.display())]
     Migration {
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The cause.
         source: Box<redb::Error>,
     },
-    /// The machine does not let us.
+    /// An I/O error of the host.
     #[error("cannot open the store {}", file.display())]
     Failed {
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The cause.
         source: Box<redb::Error>,
     },
 }
 
 impl OpenError {
-    /// Names the file to an error of the machine: `map_err(OpenError::failed(file))`.
+    /// Adds the file's name to an I/O error: `map_err(OpenError::failed(file))`.
     pub(super) fn failed<E: Into<redb::Error>>(file: &Path) -> impl FnOnce(E) -> Self {
         move |source| Self::Failed { file: file.into(), source: Box::new(source.into()) }
     }
@@ -77,7 +77,7 @@ impl OpenError {
         }
     }
 
-    /// What to do about it.
+    /// The advice for the operator.
     #[must_use]
     pub fn advice(&self) -> &'static str {
         match self {
@@ -127,7 +127,7 @@ impl ReadError {
     }
 }
 
-/// Tells a damaged file from a failing machine.
+/// Distinguishes a damaged file from a failing host.
 impl<E: Into<redb::Error>> From<E> for ReadError {
     fn from(error: E) -> Self {
         use redb::Error;
@@ -157,10 +157,10 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
 /// Why no store was created.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
-    /// There is one, and it stays.
+    /// A store exists already, and is left unchanged.
     #[error("{} already has a store: this member is already initialized", .0.display())]
     Exists(PathBuf),
-    /// Another process works there.
+    /// Another process has the directory locked.
     #[error(transparent)]
     Locked(#[from] LockError),
     /// A step on files failed.
@@ -171,20 +171,21 @@ pub enum CreateError {
     Failed {
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The cause.
         source: Box<redb::Error>,
     },
 }
 
-/// A commit that failed. It is unknown whether it is on the disk; the process must end without another word.
+/// A commit that failed. It may or may not be on the disk, so the process must send nothing that depends on
+/// it.
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
-    /// The database did not take it.
+    /// The database failed to commit.
     #[error("cannot commit to the store {}", file.display())]
     Store {
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The cause.
         source: Box<redb::Error>,
     },
     /// The proof in the runtime directory could not be written.

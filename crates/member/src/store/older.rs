@@ -1,5 +1,6 @@
-//! A site of several nodes has a store on each. The one on a node that is not the seat is an older one: whoever sees the seat elsewhere marks it,
-//! a copy marks itself, and an operator can vouch that it is the newest all the same.
+//! Marks stores that may be stale. A site of several nodes has a store on each, and only the seat's is
+//! current. A node marks its store when it sees the seat elsewhere, and a copied store marks itself. An
+//! operator can vouch that a marked store is the newest after all.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,19 +13,19 @@ use tracing::warn;
 
 use crate::store::{CommitError, Loaded, OpenError, Owner, open};
 
-/// In the state directory.
+/// The mark's file in the state directory.
 const FILE: &str = "older";
 
-/// Whether the store is an older one cannot be settled.
+/// Why a store's mark cannot be applied or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum OlderError {
     /// The store cannot be opened: its daemon runs, for example.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The store takes no write.
+    /// The store cannot be written.
     #[error(transparent)]
     Commit(#[from] CommitError),
-    /// It has never been anything but empty.
+    /// The store has always been empty.
     #[error("the store on this disk has never voted, so it cannot be the newest")]
     Empty,
     /// The mark cannot be removed.
@@ -32,10 +33,11 @@ pub enum OlderError {
     File(#[from] DurableError),
 }
 
-/// The member has lived on another host since it lived on this one, and is in `incarnation` there, as far as that is known.
+/// Marks the store as stale, because the member has since run on another host, up to `incarnation` as far as
+/// is known.
 ///
 /// # Errors
-/// If that cannot be written down. Mostly the other members find it out as well.
+/// If the mark cannot be written. The other members usually detect the stale store anyway.
 pub fn mark_older(state_dir: &Path, incarnation: Incarnation) -> Result<(), DurableError> {
     if marked(state_dir)? >= Some(incarnation) {
         return Ok(());
@@ -43,8 +45,9 @@ pub fn mark_older(state_dir: &Path, incarnation: Incarnation) -> Result<(), Dura
     durable::write(&state_dir.join(FILE), incarnation.0.to_string().as_bytes())
 }
 
-/// Marks a store that is a copy, unless it is `proven` to have all that was committed: the member may have gone on with the original.
-/// Two copies that took themselves for the newest could agree that a tenure had never been (docs/dev/protocol.md, "Recovery").
+/// Marks a store that is a copy, unless it is `proven` to have every commit: the member may have continued
+/// with the original. Two copies that both counted as current could agree that a lease had never existed
+/// (docs/dev/protocol.md, "Recovery").
 pub(crate) fn mark_copy(loaded: &Loaded, state_dir: &Path, proven: bool) -> Result<(), OlderError> {
     let own = &loaded.durable.own;
     if !proven && own.formation.is_some() && loaded.store.is_copy()? {
@@ -58,15 +61,16 @@ pub(crate) fn mark_copy(loaded: &Loaded, state_dir: &Path, proven: bool) -> Resu
     Ok(loaded.store.adopt_file()?)
 }
 
-/// What the mark says, if there is one.
+/// The incarnation in the mark, if there is a mark.
 pub fn marked(state_dir: &Path) -> Result<Option<Incarnation>, DurableError> {
     let text = durable::read(&state_dir.join(FILE))?;
-    // Whatever cannot be read says no more than that it is there.
+    // An unreadable mark still counts as a mark.
     let number = |text: Vec<u8>| String::from_utf8(text).ok()?.trim().parse().ok();
     Ok(text.map(|text| Incarnation(number(text).unwrap_or_default())))
 }
 
-/// If the store in `state_dir` is marked, its member begins a later life than any that it has had, looks for witnesses and never trusts the store.
+/// If the store in `state_dir` is marked, starts an incarnation later than any that the member has had, in
+/// which it recovers its state from peers and never trusts the store.
 ///
 /// # Errors
 /// [`OlderError`].
@@ -90,11 +94,11 @@ pub fn unmark(state_dir: &Path) -> Result<(), DurableError> {
     }
 }
 
-/// Has the member of `configuration` believe that its disk is its newest, although others have told it of a later life: one that never
-/// voted. Gives whether there was any doubt.
+/// Makes the member of `configuration` trust its store, although peers have reported a later incarnation that
+/// never voted. Returns whether the store was in doubt.
 ///
 /// # Errors
-/// [`OlderError`]; then nothing is changed.
+/// [`OlderError`]. Nothing is changed then.
 pub fn vouch(configuration: &Configuration) -> Result<bool, OlderError> {
     let mut loaded = open(&configuration.local.state_dir, &Owner::of(configuration))?;
     mark_copy(&loaded, &configuration.local.state_dir, false)?;

@@ -33,7 +33,7 @@ impl fmt::Display for Owner {
     }
 }
 
-/// What `init` writes, once.
+/// The owner and identity that `init` writes, once.
 #[derive(Serialize, Deserialize)]
 pub(super) struct OwnerRecord {
     formation: String,

@@ -9,7 +9,8 @@ use super::layout::{
 use super::owner::{Owner, OwnerRecord};
 use super::sum::Sum;
 
-/// What a commit needs to know of the database without reading it. A transaction yields a new tally, which is valid once it commits.
+/// The facts about the database that a commit needs, cached so that it need not read them. A transaction
+/// yields a new tally, which is valid once it commits.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tally {
     /// The count of commits.
@@ -53,7 +54,8 @@ impl Tally {
                 table.insert(key.as_slice(), value.as_slice())?
             };
             if let Some(replaced) = replaced {
-                // If the old value has rotted, the sum is wrong from here on, and the next start refuses the store.
+                // If the old value is corrupt, the sum is wrong from here on, and the next start refuses the
+                // store.
                 self.sum.remove((&key, replaced.value()));
             }
         }

@@ -1,10 +1,10 @@
-//! A sum over everything in a store, kept in it, so that a commit adds only what it changed and a start finds out whether
-//! what it has read is all that was written. redb checks its pages when a file is opened, but not those it reads again later.
+//! A checksum over all entries of a store, kept in the store. A commit updates it with only its changes, and
+//! a start verifies it. redb checks its pages when a file is opened, but not when it reads them again later.
 
 use siphasher::sip128::{Hasher128, SipHasher13};
 use std::hash::Hasher;
 
-/// The sum of the hashes of all entries, whatever their order. It guards against decay, not against somebody who writes.
+/// The sum of the hashes of all entries, in any order. It detects corruption, not tampering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sum(u128);
 

@@ -27,7 +27,7 @@ fn made(directory: &Path) {
     create(directory, &paris(), IDENTITY).unwrap();
 }
 
-/// The database alone, behind the store's back.
+/// Opens the database directly, bypassing the store.
 fn database(directory: &Path) -> Database {
     Database::open(directory.join(FILE)).unwrap()
 }
@@ -109,7 +109,7 @@ fn missing_is_not_corrupt() {
         assert!(matches!(error, OpenError::Missing(_)), "{error}");
         assert!(!missing.join(FILE).exists(), "nothing is made by opening");
     }
-    // A directory that cannot be looked into is neither.
+    // A directory that cannot be listed is neither missing nor corrupt.
     let file = directory.path().join("file");
     fs::write(&file, "").unwrap();
     assert!(matches!(open(&file.join("state"), &paris()), Err(OpenError::Failed { .. })));
@@ -354,7 +354,7 @@ mod slow {
             let mut bytes = whole.clone();
             bytes[at] ^= 0x10;
             fs::write(&file, &bytes).unwrap();
-            // Whatever it is, it is never another store.
+            // The store is refused or unchanged, and never opens with other content.
             match open(directory.path(), &paris()) {
                 Ok(loaded) => assert_eq!((&loaded.durable, loaded.lsn), (&expected, lsn), "byte {at}"),
                 Err(OpenError::Corrupt { .. }) => noticed += 1,

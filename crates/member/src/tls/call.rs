@@ -23,8 +23,8 @@ const STAGGER: Duration = Duration::from_millis(300);
 /// How long the TLS handshake may take: as long as a member waits for it.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
-/// Connects to `address` as `config` says. Tries every address of a name, and gives each `accept_within` to accept the connection.
-/// The name's lookup does not count towards that.
+/// Connects to `address` with the TLS settings of `config`. Tries every address of a name, and gives each
+/// `accept_within` to accept the connection. The name's lookup does not count towards that.
 ///
 /// # Errors
 /// An error of TLS as it is, if there was one; otherwise one that lists all causes.

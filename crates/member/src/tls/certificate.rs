@@ -1,4 +1,4 @@
-//! What a certificate says: who, and how long.
+//! Reads the identity and the validity from a certificate.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -21,7 +21,7 @@ const EXPIRY_WARNING_SHARE: u32 = 4;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// How the name of such a CA ends.
+/// The end of the name of a CA that is derived from booth's authfile.
 pub const BY_AUTHFILE: &str = "by booth's authfile";
 
 /// From when to when a certificate is valid.
@@ -33,10 +33,10 @@ pub struct Validity {
     pub not_after: SystemTime,
 }
 
-/// Where in its validity a certificate stands. Ordered from harmless to worst.
+/// The state of a certificate's validity, ordered from harmless to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// Nothing to do.
+    /// The certificate is valid, and not due for renewal.
     Valid,
     /// Ends within 60 days, and within a quarter of its lifetime: time to renew it.
     Expiring,
@@ -63,7 +63,7 @@ impl Validity {
         !self.not_after.duration_since(now).is_ok_and(|left| left >= warning)
     }
 
-    /// How it stands at `now`.
+    /// The state of the validity at `now`.
     pub fn standing(&self, now: SystemTime) -> Standing {
         if now > self.not_after {
             Standing::Expired
@@ -85,7 +85,7 @@ pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, Rejecte
     Ok(Validity { not_before: system_time(validity.not_before), not_after: system_time(validity.not_after) })
 }
 
-/// The identity in a certificate in DER. It says nothing about who signed it.
+/// The identity in a certificate in DER. The signature is not checked.
 pub fn subject_of(certificate: &CertificateDer<'_>) -> Result<Subject, Rejected> {
     let parsed = EndEntityCert::try_from(certificate)
         .map_err(|error| Rejected::new(format!("not an X.509 certificate: {error}"), HINT_REISSUE))?;
@@ -119,16 +119,16 @@ pub fn fingerprint_of(der: &[u8]) -> Fingerprint {
     Fingerprint(digest.as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 
-/// A certificate of ours, for status and for warnings that come in time.
+/// One of our certificates, for the status and for expiry warnings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateReport {
     /// The identity URI, or `ca`.
     pub subject: String,
     /// How long it is valid.
     pub validity: Validity,
-    /// What identifies it.
+    /// The certificate's fingerprint.
     pub fingerprint: Fingerprint,
-    /// Whether it is that of a CA which everybody can make who has booth's key.
+    /// Whether it is the certificate of a CA that anybody with booth's key can derive.
     pub by_authfile: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What a process shows of itself and whom it trusts, from the files of `[tls]`.
+//! A process's own certificate and the CAs that it trusts, from the files of `[tls]`.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::service::Service;
 use super::trust::{Refusal, Role, Trust};
 use super::verifier::{Callee, ClientVerifier, ServerVerifier};
 
-/// What one process shows and whom it trusts, as of one moment. It never changes.
+/// A process's own certificate and the CAs that it trusts, as loaded at one moment. It never changes.
 #[derive(Debug)]
 pub struct Credentials {
     subject: Subject,
@@ -31,9 +31,10 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Loads and checks the files of `[tls]`; the error holds everything that is wrong with any of them.
+    /// Loads and checks the files of `[tls]`. The error lists the faults of all of them.
     ///
-    /// Our own certificate is checked as others will check it, so what they would refuse is found here.
+    /// Our own certificate is checked as peers will check it, so a certificate that they would refuse fails
+    /// here.
     pub fn load(files: &TlsFiles) -> Result<Self, ConfigError> {
         Self::load_at(files, UnixTime::now())
     }
@@ -84,7 +85,7 @@ impl Credentials {
         &self.subject
     }
 
-    /// Our own certificate, the CA's and those of our intermediate CAs, for warnings that come in time.
+    /// Our own certificate, the CA's and those of our intermediate CAs, for expiry warnings.
     pub fn reports(&self) -> &[CertificateReport] {
         &self.reports
     }
@@ -122,7 +123,7 @@ impl Credentials {
         &self.revocation_lists
     }
 
-    /// For the port that `members`, operators and viewers of the formation connect to.
+    /// The configuration for the port that members, operators and viewers connect to.
     pub fn server(&self) -> Arc<ServerConfig> {
         let verifier = ClientVerifier { trust: self.trust.clone() };
         let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -137,12 +138,12 @@ impl Credentials {
         Arc::new(config)
     }
 
-    /// For calling `member`: the handshake fails if anybody else answers.
+    /// The configuration for connecting to `member`. The handshake fails if another party answers.
     pub fn client_to(&self, member: &MemberName, service: Service) -> Arc<ClientConfig> {
         self.client(Callee::Member(member.clone()), service)
     }
 
-    /// For calling whichever member answers.
+    /// The configuration for connecting to any member.
     pub fn client_to_any(&self, service: Service) -> Arc<ClientConfig> {
         self.client(Callee::AnyMember, service)
     }
@@ -187,7 +188,7 @@ fn pair(
     Ok((pair, subject))
 }
 
-/// Finds what others would refuse.
+/// Checks our own certificate as peers will.
 fn check_own(
     files: &TlsFiles,
     trust: &Trust,

@@ -1,4 +1,4 @@
-//! What went wrong with a connection, in words for a log, a status or a terminal.
+//! Connection errors in words, for a log, a status or a terminal.
 
 use std::io;
 
@@ -6,7 +6,8 @@ use rustls::{AlertDescription, CertificateError, Error};
 
 use super::trust::Refusal;
 
-/// Why connecting, accepting, reading or writing failed: what TLS knows about it, or else the operating system.
+/// Why connecting, accepting, reading or writing failed: the TLS error if there is one, or else the operating
+/// system's.
 pub fn explain(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(error) => explain_tls(error),
@@ -43,7 +44,7 @@ pub fn explain_tls(error: &Error) -> String {
     }
 }
 
-/// What the other side said with an alert (RFC 8446 §6.2); [`Refusal`] chooses them.
+/// The meaning of an alert from the other side (RFC 8446 §6.2). [`Refusal`] chooses the alerts.
 const fn refused_because(alert: AlertDescription) -> Option<&'static str> {
     match alert {
         AlertDescription::CertificateExpired => Some("it has expired, or one of the clocks is wrong"),

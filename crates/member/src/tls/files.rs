@@ -96,7 +96,7 @@ pub(super) struct Authority {
     pub(super) anchors: Vec<TrustAnchor<'static>>,
 }
 
-/// Whom to trust.
+/// Reads the trusted CAs.
 pub(super) fn read_authority(file: &Path) -> Result<Authority, ConfigError> {
     let certificates = read_certificates(file)?;
     let anchors: Result<Vec<_>, _> = certificates.iter().map(anchor_from_trusted_cert).collect();

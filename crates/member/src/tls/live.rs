@@ -1,4 +1,4 @@
-//! The certificates in force, and holding open connections to them.
+//! The certificates in force, and the check of open connections against them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,24 +9,24 @@ use sitegate_host::diagnostic::ConfigError;
 use super::credentials::Credentials;
 use super::service::Service;
 
-/// Everything that a member needs to be called and to call.
+/// A member's TLS configurations for accepting and opening connections.
 #[derive(Debug)]
 pub struct MemberTls {
-    /// Ours.
+    /// This member's credentials.
     pub credentials: Credentials,
-    /// For the port that the others connect to.
+    /// The configuration for accepting connections.
     pub server: Arc<ServerConfig>,
 }
 
 impl MemberTls {
-    /// Loads what member `me` of `formation` needs; the error holds everything that is wrong with the files.
+    /// Loads the TLS files of member `me` of `formation`. The error lists all their faults.
     pub fn load(files: &TlsFiles, formation: &Formation, me: &MemberName) -> Result<Self, ConfigError> {
         let credentials = Credentials::load(files)?;
         credentials.expect_member(files, &formation.name, me)?;
         Ok(Self { server: credentials.server(), credentials })
     }
 
-    /// For calling `member` as a peer: the handshake fails if anybody else answers.
+    /// The configuration for connecting to `member` as a peer. The handshake fails if another party answers.
     pub fn client(&self, member: &MemberName) -> Arc<ClientConfig> {
         self.credentials.client_to(member, Service::Peer)
     }

@@ -1,4 +1,4 @@
-//! Who a certificate speaks for.
+//! The identity in a certificate.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,24 +6,24 @@ use std::str::FromStr;
 use sitegate_config::{FormationName, MemberName, PersonName};
 use sitegate_host::diagnostic::Rejected;
 
-/// What every identity URI begins with.
+/// The beginning of every identity URI.
 const SCHEME: &str = "sitegate://";
 
-/// Somebody within a formation. The kind decides what they may do.
+/// An identity within a formation. Its kind decides its rights.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Principal {
     /// A daemon that votes.
     Member(MemberName),
     /// A person or program that may give commands.
     Operator(PersonName),
-    /// A person or program that may look.
+    /// A person or program that may only read.
     Viewer(PersonName),
     /// The nodes of this site. They may only ask its seat for deadlines, enrol, and hand in receipts.
     Deputy(MemberName),
 }
 
 impl Principal {
-    /// The kind as it stands in the URI: `member`, `operator`, `viewer` or `deputy`.
+    /// The kind as it appears in the URI: `member`, `operator`, `viewer` or `deputy`.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Member(_) => "member",
@@ -49,12 +49,12 @@ impl fmt::Display for Principal {
     }
 }
 
-/// Somebody with the formation they belong to: the URI `sitegate://FORMATION/KIND/NAME`.
+/// An identity with its formation: the URI `sitegate://FORMATION/KIND/NAME`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Subject {
     /// The formation.
     pub formation: FormationName,
-    /// Who within it.
+    /// The identity within the formation.
     pub principal: Principal,
 }
 
@@ -89,7 +89,7 @@ impl FromStr for Subject {
     }
 }
 
-/// Whether `uri` is one of ours at all; others in a certificate do not concern us.
+/// Whether `uri` is a sitegate identity. Other URIs in a certificate are ignored.
 pub(super) fn is_identity(uri: &str) -> bool {
     uri.starts_with(SCHEME)
 }

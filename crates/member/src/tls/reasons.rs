@@ -1,4 +1,5 @@
-//! Why webpki refuses a certificate or a revocation list, in words that tell the owner of a CA what to change.
+//! Why webpki refuses a certificate or a revocation list, worded so that the owner of a CA knows what to
+//! change.
 
 use webpki::Error;
 

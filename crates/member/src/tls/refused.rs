@@ -1,16 +1,16 @@
-//! Why a client was refused: its side gets no more than an alert, and rustls no more than the alert's name, but the side that
-//! accepted the connection needs the full reason for the log.
+//! Passes the reason for refusing a client's certificate to the log. The client gets only an alert, and
+//! rustls returns only the alert's name.
 
 use std::cell::RefCell;
 
 use super::trust::Refusal;
 
 tokio::task_local! {
-    /// Of the handshake that the task is in.
+    /// The refusal in the current task's handshake.
     static REFUSED: RefCell<Option<Refusal>>;
 }
 
-/// Runs a handshake; gives, beside its result, why the client's certificate was refused if it was.
+/// Runs a handshake. Returns its result, and why the client's certificate was refused if it was.
 pub async fn with_refusal<T>(handshake: impl Future<Output = T>) -> (T, Option<Refusal>) {
     REFUSED
         .scope(RefCell::default(), async {
@@ -20,8 +20,8 @@ pub async fn with_refusal<T>(handshake: impl Future<Output = T>) -> (T, Option<R
         .await
 }
 
-/// The certificate of this task's client is refused.
+/// Records why the certificate of this task's client is refused.
 pub(super) fn note(refusal: Refusal) {
-    // Outside of `with_refusal` nobody wants to know.
+    // Outside `with_refusal`, the reason is not needed.
     let _ = REFUSED.try_with(|refused| refused.replace(Some(refusal)));
 }

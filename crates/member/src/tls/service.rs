@@ -1,9 +1,9 @@
-//! What a connection is for.
+//! The service that a connection is for.
 
 use super::principal::Principal;
 use super::trust::Refusal;
 
-/// What a connection is for; agreed by ALPN (RFC 7301).
+/// The service that a connection is for, agreed by ALPN (RFC 7301).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Service {
     /// Frames between members.
@@ -23,7 +23,8 @@ impl Service {
         }
     }
 
-    /// What an accepted connection is for. A client that offers no ALPN wants the API; only members get [`Service::Peer`].
+    /// The service of an accepted connection. A client that offers no ALPN gets the API, and only members get
+    /// [`Service::Peer`].
     pub fn of(alpn: Option<&[u8]>, client: &Principal) -> Result<Self, Refusal> {
         match alpn {
             Some(id) if id == Self::Peer.alpn() => match client {

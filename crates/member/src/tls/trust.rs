@@ -1,4 +1,4 @@
-//! Whom to trust: the chain to our CA, the formation, the time, and what was revoked.
+//! Verifies certificates: the chain to our CA, the formation, the validity and revocations.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,12 +11,13 @@ use super::certificate::{Standing, Validity, serial_of_name, subject_of, validit
 use super::principal::{Principal, Subject};
 use super::reasons::in_words;
 
-/// What the certificates of others are checked against.
+/// The rules against which other parties' certificates are checked.
 #[derive(Debug)]
 pub(super) struct Trust {
-    /// At least one; two while a CA is being replaced.
+    /// The trusted CAs: one, or two while a CA is being replaced.
     pub(super) anchors: Vec<TrustAnchor<'static>>,
-    /// From the anchors and our own intermediate CAs. Several lists of one CA add up. Signatures are verified with each chain.
+    /// The revocation lists of the anchors and our own intermediate CAs. Several lists of one CA add up.
+    /// Their signatures are verified with each chain.
     pub(super) revoked: Vec<CertRevocationList<'static>>,
     /// The only formation to which others may belong.
     pub(super) formation: FormationName,
@@ -24,47 +25,47 @@ pub(super) struct Trust {
     pub(super) strict_expiry: bool,
 }
 
-/// What the other side of a connection is in TLS.
+/// The other side's role in TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It has called us.
+    /// The other side has connected to us.
     Client,
-    /// We have called it.
+    /// We have connected to the other side.
     Server,
 }
 
-/// Somebody whose certificate was checked.
+/// A party whose certificate was verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Who it is.
+    /// The party's identity.
     pub principal: Principal,
-    /// How long its certificate is valid. That of a member may have ended: say so loudly.
+    /// The validity of its certificate. A member's may have expired, which callers must report.
     pub validity: Validity,
 }
 
 impl Peer {
-    /// How its certificate stands at `now`.
+    /// The state of its certificate's validity at `now`.
     pub fn standing(&self, now: SystemTime) -> Standing {
         self.validity.standing(now)
     }
 }
 
-/// Why a certificate was not believed. The other side sent it, so the fault is mostly over there.
+/// Why a certificate was refused. The fault is usually on the side that sent it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Not a certificate that can be read, or without a usable identity.
+    /// The certificate cannot be parsed, or has no usable identity.
     #[error("its certificate is unusable: {0}")]
     Unusable(String),
-    /// Signed by somebody else.
+    /// Another CA has signed the certificate.
     #[error("its certificate was not signed by the CA of formation {0}")]
     OtherCa(FormationName),
-    /// Of another formation, although our CA signed it.
+    /// The certificate is for another formation, although our CA signed it.
     #[error("its certificate is for {0}, but this is formation {1}")]
     OtherFormation(Subject, FormationName),
     /// A person's certificate where a member's was expected.
     #[error("expected a member, but the peer is {0}")]
     NotAMember(Principal),
-    /// Not whom we meant to call.
+    /// Another party has answered than the one that we meant to reach.
     #[error("expected {expected}, but the peer is {found}")]
     SomebodyElse {
         /// Who answered.
@@ -72,22 +73,22 @@ pub enum Refusal {
         /// Whom we called.
         expected: Principal,
     },
-    /// Out of date, where that matters.
+    /// The certificate has expired, and its kind is not excused from that.
     #[error("the certificate of {0} expired {days} days ago; renew it with `sitegate pki renew`", days = .1)]
     Expired(Principal, i64),
-    /// Valid only later, where that matters.
+    /// The certificate is not valid yet, and its kind is not excused from that.
     #[error("the certificate of {0} is not valid yet; check the clocks")]
     NotYetValid(Principal),
-    /// In the list of revoked certificates.
+    /// The certificate is revoked.
     #[error("the certificate of {0} was revoked")]
     Revoked(Principal),
-    /// Only members speak with members.
+    /// A party that is no member has asked for the peer protocol.
     #[error("{0} is not a member and cannot use the member protocol")]
     NotForPeers(Principal),
 }
 
 impl Refusal {
-    /// The nearest that TLS has a word for, so that the other side learns the reason too.
+    /// The closest TLS error, so that the other side learns the reason too.
     pub(super) fn for_the_other_side(&self) -> CertificateError {
         match self {
             Self::Unusable(_) => CertificateError::BadEncoding,
@@ -103,11 +104,11 @@ impl Refusal {
 }
 
 impl Trust {
-    /// Checks the certificate that somebody showed.
+    /// Verifies a certificate that another party has presented.
     ///
-    /// A member or deputy whose certificate has expired is still accepted unless `strict_expiry`: a forgotten renewal must
-    /// not take a site down, nor must a wall clock that lost its battery. Its chain is then checked as of the nearest moment
-    /// at which the certificate was valid.
+    /// A member or deputy whose certificate has expired is still accepted unless `strict_expiry`: neither a
+    /// forgotten renewal nor a wall clock with a dead battery may take a site down. Its chain is then checked
+    /// as of the nearest moment at which the certificate was valid.
     pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,

@@ -15,7 +15,7 @@ use webpki::KeyUsage;
 use super::principal::Principal;
 use super::trust::{Refusal, Trust};
 
-/// How signatures are checked: both of rustls's traits ask for it, in the same words.
+/// The methods for checking signatures, which both of rustls's verifier traits require.
 macro_rules! signatures_of_tls13 {
     () => {
         fn verify_tls12_signature(
@@ -100,7 +100,8 @@ impl ServerCertVerifier for ServerVerifier {
     signatures_of_tls13!();
 }
 
-/// Checks the clients of a server. Whether a member still belongs to the formation, or already does, turns out after the handshake.
+/// Checks the clients of a server. Whether a member currently belongs to the formation is checked after the
+/// handshake.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     pub(super) trust: Arc<Trust>,
@@ -144,7 +145,7 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
     ring::default_provider().signature_verification_algorithms
 }
 
-/// rustls never asks, as members pin TLS 1.3; were it to, the answer is no.
+/// The error for TLS 1.2 signatures. rustls never asks for those, because members pin TLS 1.3.
 fn only_tls13() -> Error {
     Error::General("only TLS 1.3 is supported".to_owned())
 }

@@ -7,9 +7,9 @@ use sitegate_protocol::{Epoch, MemberId};
 
 use super::message::{WireError, encode};
 
-/// The oldest version of frames that this one understands.
+/// The oldest version of the wire that this build understands.
 pub const VERSION_OLDEST: u16 = 1;
-/// The newest version of frames that this one understands.
+/// The newest version of the wire that this build understands.
 pub const VERSION_NEWEST: u16 = 6;
 /// The first version in which members and configuration can change. Once they have, no earlier one is spoken.
 pub const VERSION_CHANGES: u16 = 3;
@@ -18,20 +18,20 @@ pub const VERSION_CONDITIONS: u16 = 5;
 /// The longest release that is shown, in characters.
 const RELEASE_CHARS_MAX: usize = 32;
 
-/// What a connection carries.
+/// The kind of traffic that a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Lane {
     /// Heartbeats, pings and their answers: small, and nothing may queue before them.
     Pulse,
-    /// Everything else.
+    /// All other messages.
     Bulk,
 }
 
 impl Lane {
-    /// Both.
+    /// Both lanes.
     pub const ALL: [Self; 2] = [Self::Pulse, Self::Bulk];
 
-    /// The one that is not this one.
+    /// The other lane.
     #[must_use]
     pub const fn other(self) -> Self {
         match self {
@@ -40,7 +40,7 @@ impl Lane {
         }
     }
 
-    /// For logs and metrics.
+    /// The lane's name in logs and metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -50,40 +50,42 @@ impl Lane {
     }
 }
 
-/// The caller's first message. Who it is says its certificate.
+/// The caller's first message. Its certificate identifies the caller.
 ///
-/// Its fields stay as they are in all versions; later ones may add some at the end, which are ignored here.
+/// These fields stay as they are in all versions. Later versions may append fields, which are ignored here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The oldest version of frames that the caller understands.
     pub oldest: u16,
-    /// The newest.
+    /// The newest version of frames that the caller understands.
     pub newest: u16,
-    /// Of the formation's name and its members' numbers, names and roles: who differs in it is refused, unless either side has a membership.
+    /// The digest of the formation's name and its members' numbers, names and roles. A caller with another is
+    /// refused, unless either side has a membership.
     pub id_map: [u8; 32],
-    /// Of the whole formation file: who differs in it is warned of.
+    /// The digest of the whole formation file. A difference causes a warning.
     pub configuration: [u8; 32],
-    /// What the connection is for.
+    /// The connection's lane.
     pub lane: Lane,
-    /// What tells this boot of the caller's host from every other: its clock counts from there.
+    /// The id of the caller's current boot, from which its clock counts.
     pub boot: u128,
 }
 
 /// The other side's only message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HelloReply {
-    /// Go on.
+    /// The caller is accepted.
     Welcome {
-        /// Of the frames that follow.
+        /// The version of the frames that follow.
         version: u16,
         /// As in [`Hello`].
         configuration: [u8; 32],
     },
-    /// Go away.
+    /// The caller is refused.
     Refused(Refused),
 }
 
-/// What follows a [`Hello`] or an [`HelloReply`] in the same message, since version 2. Version 1 ignores it.
+/// The fields that follow a [`Hello`] or a [`HelloReply`] in the same message, since version 2. Version 1
+/// ignores them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {
     /// The version of the sender's program.
@@ -93,7 +95,7 @@ pub struct Extras {
 }
 
 impl Extras {
-    /// Of this program.
+    /// The extras of this program.
     #[must_use]
     pub fn ours() -> Self {
         Self { release: env!("CARGO_PKG_VERSION").into(), is_path_check: false }
@@ -109,7 +111,8 @@ impl Extras {
     }
 }
 
-/// What follows the [`Extras`], since version 3. A name does not identify a member: its successor may have the same.
+/// The fields that follow the [`Extras`], since version 3. A name does not identify a member, because its
+/// successor may have the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sender {
     /// The sender's number.
@@ -135,15 +138,15 @@ pub fn encode_greeting<T: Serialize>(greeting: &T, extras: &Extras, sender: Send
 /// Why a caller was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
-    /// No version that both understand.
+    /// The two members have no version in common.
     #[error("it supports protocol versions {oldest} to {newest}")]
     Version {
-        /// The oldest that the called one understands.
+        /// The oldest version that the called member understands.
         oldest: u16,
-        /// The newest.
+        /// The newest version that the called member understands.
         newest: u16,
     },
-    /// The formation files differ in who is who.
+    /// The formation files have different members.
     #[error("its formation.toml has different members, ids or roles: use the same file on both")]
     IdMap,
     /// The called member knows no member with the caller's id and name. Since version 3.
@@ -164,7 +167,7 @@ impl Hello {
         Self::with_digest(formation, FormationDigest::of(formation), lane, boot)
     }
 
-    /// The same where its digest is known: that of ten thousand tickets takes milliseconds.
+    /// Like [`new`](Self::new), with a known digest. Computing that for 10 000 tickets takes milliseconds.
     #[must_use]
     pub fn with_digest(formation: &Formation, digest: FormationDigest, lane: Lane, boot: u128) -> Self {
         Self {
@@ -177,13 +180,13 @@ impl Hello {
         }
     }
 
-    /// Its bytes.
+    /// The hello's bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
 
-    /// Reads it; what follows its fields is a later version's.
+    /// Parses a hello, and ignores the fields that later versions append.
     ///
     /// # Errors
     /// [`WireError::Garbage`].
@@ -193,13 +196,13 @@ impl Hello {
 }
 
 impl HelloReply {
-    /// Its bytes.
+    /// The reply's bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
 
-    /// Reads it; what follows its fields is a later version's.
+    /// Parses a reply, and ignores the fields that later versions append.
     ///
     /// # Errors
     /// [`WireError::Garbage`].

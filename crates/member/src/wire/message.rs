@@ -6,21 +6,21 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// What a peer sent that is no message; its fault, or of whoever sits in between.
+/// Why a message cannot be read. The fault lies with the peer or the network.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// It claims to be longer than anything is.
+    /// The message's length exceeds the limit.
     #[error("a message of {length} bytes, but at most {most} are allowed")]
     TooLong {
-        /// What was claimed.
+        /// The claimed length.
         length: usize,
-        /// What is allowed.
+        /// The limit.
         most: usize,
     },
-    /// Its bytes mean nothing.
+    /// The bytes cannot be decoded.
     #[error("a malformed message: {0}")]
     Garbage(#[from] postcard::Error),
-    /// More bytes than the message has.
+    /// This many bytes follow the end of the message.
     #[error("a message with {0} bytes too many")]
     Excess(usize),
     /// The connection broke.
@@ -30,7 +30,7 @@ pub enum WireError {
 
 /// Bytes of the length in front of a message.
 const LENGTH_BYTES: usize = 4;
-/// How much is read at a time: a length that is a lie must not allocate memory before its bytes arrive.
+/// How much is read at a time. A false length must not allocate memory before its bytes arrive.
 const READ_BYTES: usize = 16 * 1024;
 
 /// Reads one message of at most `most` bytes, without its length; `None` at the end of the stream between messages.
@@ -56,7 +56,7 @@ pub async fn read_length(from: &mut (impl AsyncRead + Unpin)) -> Result<Option<u
     let mut have = 0;
     while have < LENGTH_BYTES {
         let count = match from.read(&mut length[have..]).await {
-            // A process that is killed says no farewell in TLS; between two messages it has cut nothing short.
+            // A killed process sends no TLS `close_notify`. Between two messages, that loses nothing.
             Err(error) if have == 0 && error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             read => read?,
         };

@@ -38,7 +38,7 @@ fn member(text: &str) -> Result<Local, ConfigError> {
     Local::parse(&Source::new("/etc/sitegate/member.toml", text), Some(&formation))
 }
 
-/// The good formation with `from`, which it has once, replaced by `to`: what a user would see.
+/// The errors that a user sees for the valid formation with its one `from` replaced by `to`.
 fn broken_formation(from: &str, to: &str) -> String {
     formation(&replaced(FORMATION, from, to)).expect_err("this is a broken formation").to_string()
 }
@@ -86,7 +86,7 @@ fn what_decides_before_acquiring_may_go_on_deciding() {
     let [again, check] = &db.checks[..] else { panic!("{:?}", db.checks) };
     assert_eq!((&again.hook, again.every), (db.before_acquire.as_ref().unwrap(), Duration::from_secs(120)));
     assert_eq!(check.hook.command, ["/etc/sitegate/db-healthy"]);
-    // Once may take longer than a check's period.
+    // The run before acquiring may take longer than the check's period.
     member(&replaced(MEMBER, "within = \"5s\"", "within = \"50s\"")).unwrap();
     assert!(broken_member("within = \"5s\"", "failures = 2").contains("`failures` without `every`"));
 }
@@ -132,14 +132,14 @@ fn digest_is_of_the_meaning() {
     assert_eq!(FormationDigest::of(&plain).short(), FormationDigest::of(&plain).to_string()[..12]);
 }
 
-/// Members of different versions must agree on it: it changes only together with its first line.
+/// Members of different versions must agree on the digest, so it changes only together with its version line.
 #[test]
 fn digest_stays_the_same_across_versions() {
     let digest = FormationDigest::of(&formation(FORMATION).unwrap());
     assert_eq!(digest.to_string(), "082fc32794030a940cf5096bd4c56670e4a3e04e415bdf92720ab083100c0823");
 }
 
-/// `tests/config/errors.txt` shows what a user sees of every kind of bad input. `UPDATE_GOLDEN=1` writes it anew.
+/// `tests/config/errors.txt` shows the error for every kind of bad input. `UPDATE_GOLDEN=1` rewrites it.
 #[test]
 fn bad_input_gets_clear_errors() {
     let mut shown = String::new();
@@ -256,7 +256,7 @@ fn both_files_are_reported_at_once() {
     );
 }
 
-/// The manual has every key: those that a parser names as known to it.
+/// The manual must list every key that a parser knows.
 #[test]
 fn the_manual_lists_every_key() {
     let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");

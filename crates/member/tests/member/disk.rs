@@ -1,5 +1,5 @@
-//! A disk that fails: a commit that failed is final, and not a word leaves that rests on it (docs/dev/architecture.md,
-//! "Rules").
+//! Tests with a failing disk: a failed commit is final, and no message that depends on it is sent
+//! (docs/dev/architecture.md, "Rules").
 
 use std::io;
 use std::path::Path;
@@ -28,7 +28,7 @@ use crate::support::formation::Formation;
 
 const IDENTITY: Identity = Identity(7);
 
-/// What is wrong with a disk.
+/// The states of a test disk.
 const HEALTHY: u8 = 0;
 const FULL: u8 = 1;
 const UNSYNCED: u8 = 2;
@@ -76,7 +76,7 @@ impl StorageBackend for Faulty {
     }
 }
 
-/// A store on such a disk, and the switch.
+/// A store on a faulty disk, and the switch for its fault.
 fn store(owner: &Owner) -> (Loaded, Arc<AtomicU8>) {
     let fault = Arc::new(AtomicU8::new(HEALTHY));
     let disk = Faulty { memory: InMemoryBackend::new(), fault: Arc::clone(&fault) };
@@ -93,13 +93,14 @@ fn a_commit_that_failed_is_final() {
         }
         switch.store(fault, Ordering::SeqCst);
         store.commit(record(4).iter()).unwrap_err();
-        // Also once the disk is well again: what it holds is not known any more.
+        // The store stays failed once the disk has recovered, because its content is unknown.
         switch.store(HEALTHY, Ordering::SeqCst);
         store.commit(record(5).iter()).unwrap_err();
     }
 }
 
-/// Runs paris' loop on a disk with this fault, for at most a second; how it ended, and how many messages it had.
+/// Runs the loop of paris on a disk with this fault, for at most a second. Returns how it ended, and how many
+/// messages it sent.
 fn run(formation: &Formation, runtime_dir: &Path, fault: u8) -> (Option<Ended>, u64) {
     let configuration = formation.members[0].configuration();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -112,7 +113,7 @@ fn run(formation: &Formation, runtime_dir: &Path, fault: u8) -> (Option<Ended>, 
     })
 }
 
-/// A loop that can be started, and what the test holds of it.
+/// A loop that is ready to start, with the test's handles on it.
 struct Ready {
     parts: Parts,
     shared: Arc<Shared>,
@@ -162,7 +163,7 @@ fn a_loop_on_a_disk_that_fails_ends_without_a_word() {
     }
 }
 
-/// Waits until it is so.
+/// Waits until the condition holds.
 async fn until(so: impl Fn() -> bool) {
     let wait = async {
         while !so() {
@@ -202,7 +203,7 @@ mod slow {
             until(|| acks() == 1).await;
             handle.look().await.unwrap();
 
-            // A promise has to be committed first, and that takes its time.
+            // A promise has to be committed first, which the slow disk delays.
             fault.store(SLOW, Ordering::SeqCst);
             let began = Instant::now();
             let key = Key::Ownership(TicketName::new("db").unwrap());

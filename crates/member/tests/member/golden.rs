@@ -99,7 +99,7 @@ fn accepted(value: Value) -> Accepted {
     Accepted { ballot: ballot(7, 1), value, adopted: false }
 }
 
-/// Those about manual tickets.
+/// The bodies about manual tickets.
 fn manual() -> Vec<(&'static str, Body)> {
     let (db, id) = (ticket("db"), RequestId(0x1122_3344_5566_7788));
     vec![
@@ -117,7 +117,7 @@ fn manual() -> Vec<(&'static str, Body)> {
     ]
 }
 
-/// One of each.
+/// One body of each kind.
 fn bodies() -> Vec<(&'static str, Body)> {
     let (db, id) = (ticket("db"), RequestId(0x1122_3344_5566_7788));
     let key = Key::Ownership(db.clone());
@@ -262,7 +262,7 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
 }
 
-/// The lines of a file, without what `#` says.
+/// The lines of a golden file, without comments.
 fn lines(file: &str) -> BTreeMap<&str, Vec<u8>> {
     let lines = file.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.split_once(": ").unwrap()).map(|(name, text)| (name, unhex(text))).collect()

@@ -49,8 +49,8 @@ fn a_grant_through_any_member_reaches_the_site_and_outlives_everything() {
     };
     assert_eq!(wait_for("the ticket to be held again", held), token);
 
-    // Everybody killed at once: on the same boot and disk nobody has to ask anybody. (At its birth one may have to, if the
-    // others were born first.)
+    // After all members are killed at once, none has to recover, because boot and disk are the same. One may
+    // have recovered during bootstrapping, if the others finished first.
     let asked = || formation.members[0].log().matches("recovering state from peers before voting").count();
     let before = asked();
     for member in [paris, lyon, tiebreak] {
@@ -222,7 +222,7 @@ fn a_reload_takes_all_or_nothing() {
         answer.body
     );
 
-    // What is sound is taken, by signal too; the others notice that the files differ now.
+    // A valid file is accepted, by signal too. The others notice that the files differ now.
     let changed = formation_toml(&formation.members, "100ms") + "[ticket.web]\n";
     std::fs::write(&file, changed).unwrap();
     paris.signal(Signal::HUP);
@@ -259,7 +259,7 @@ fn a_closed_connection_abandons_the_command_and_keeps_the_wish() {
     assert_eq!(daemons[0].ticket("db")["intent_version"], 1);
 }
 
-/// Files that are there are written over.
+/// Copies a directory, and overwrites existing files.
 fn copy(from: &std::path::Path, to: &std::path::Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
@@ -270,7 +270,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
     }
 }
 
-/// Takes lyon down, lets it run once more, and gives it back what was on its disk before.
+/// Stops lyon, runs it once more, and then restores its earlier disk.
 fn put_back(formation: &Formation, daemons: &mut Vec<Daemon>, with_proof: bool) -> MemberFiles {
     let lyon = formation.members[1].clone();
     let (state, run) = (lyon.state_dir(), lyon.directory.join("run"));
@@ -292,9 +292,9 @@ fn put_back(formation: &Formation, daemons: &mut Vec<Daemon>, with_proof: bool) 
 /// The exit code with which a daemon asks to be started again.
 const START_AGAIN: i32 = 75;
 
-/// Starts it as a service manager would: again whenever it asks for that, until it votes.
+/// Starts the daemon as a service manager would, and restarts it on request until it votes.
 fn supervise(member: &MemberFiles) -> Daemon {
-    /// Each start learns something of what the others remember.
+    /// The most restarts that a recovery takes. Each start learns more from the peers.
     const STARTS_MAX: usize = 4;
     for _ in 0..STARTS_MAX {
         let mut daemon = member.start();

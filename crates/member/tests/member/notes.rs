@@ -1,8 +1,8 @@
-//! What a member writes down of every note of the protocol, of votes and of commands, byte for byte: programs read it, and
-//! `sitegate verify` proves by it.
+//! The exact journal entries for every note of the protocol, for votes and for commands. Programs read them,
+//! and the proofs of `sitegate verify` rest on them.
 //!
-//! `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test member notes::` rewrites the file; what it changes, readers of
-//! journals have to learn.
+//! `SITEGATE_WRITE_GOLDEN=1 cargo test --workspace -- notes::` rewrites the file. Readers of journals must be
+//! adapted to any change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

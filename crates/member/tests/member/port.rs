@@ -1,4 +1,4 @@
-//! Bad input on the port: it is turned away, said once, and harms nobody else.
+//! Bad input on the port is refused, logged once, and affects no other connection.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -39,7 +39,7 @@ fn client(files: &TlsFiles, service: Service) -> Arc<ClientConfig> {
     Credentials::load(files).unwrap().client_to_any(service)
 }
 
-/// What became of a connection: true if the other side has closed it, with or without a word.
+/// Whether the other side has closed the connection, with or without a reply.
 fn is_closed(stream: &mut impl Read) -> bool {
     let mut rest = Vec::new();
     match stream.read_to_end(&mut rest) {
@@ -125,12 +125,12 @@ fn a_member_that_talks_nonsense_is_cut_off_or_passed_over() {
         stream.write_all(&bytes).unwrap();
         assert!(is_closed(&mut stream));
     }
-    // A hello that is none.
+    // An invalid hello.
     let (mut stream, _) = as_lyon(&mut held);
     write_message(&mut stream, &[0xff; 9]);
     assert!(is_closed(&mut stream));
 
-    // Whoever speaks for somebody else is not heard, but the connection stays.
+    // A frame with another member's id is dropped, but the connection stays.
     let (mut stream, formation) = as_lyon(&mut held);
     greet(&mut stream, &Hello::new(&formation, Lane::Pulse, 1));
     write_message(&mut stream, &encode(&frame_of(1)));
@@ -237,14 +237,14 @@ mod slow {
         let held = Held::new();
         // On a busy machine a member's own greeting may have taken too long.
         let before = turned_away(&held);
-        // Garbage, half a greeting, plain HTTP: closed at once.
+        // Garbage, half a TLS hello and plain HTTP are closed at once.
         for bytes in [&[0xff; 4096][..], b"\x16\x03\x01\x02\x00\x01\x00", b"GET / HTTP/1.1\r\n\r\n"] {
             let mut stream = connect(held.port());
             stream.write_all(bytes).unwrap();
             stream.shutdown(std::net::Shutdown::Write).unwrap();
             assert!(is_closed(&mut stream));
         }
-        // One byte after the other, and none at all: closed after a while, however many there are.
+        // Slow and silent clients are closed after a while, however many there are.
         let mut silent: Vec<TcpStream> = (0..40).map(|_| connect(held.port())).collect();
         let mut slow = connect(held.port());
         let began = Instant::now();
@@ -259,7 +259,7 @@ mod slow {
         let complaints =
             log.lines().filter(|line| line.contains("WARN") && line.contains("address=127.0.0.1"));
         assert_eq!(complaints.count(), 1, "said once a minute:\n{log}");
-        // So is a member's check of the path, if it comes while the silent ones take all places.
+        // A member's path check is refused too, if it comes while the silent clients fill all slots.
         assert!(turned_away(&held) - before >= 44);
     }
 
@@ -273,7 +273,7 @@ mod slow {
             ca: ours.issue("sitegate://acme/viewer/x", -1..9).ca,
             ..other_ca.issue("sitegate://acme/operator/eve", -1..9)
         };
-        // Our own side would not let us show a wrong certificate, so it is told to trust that CA.
+        // Our own client would refuse to present a wrong certificate, so it is made to trust that CA.
         let lenient = |files: &TlsFiles, ca: &TlsFiles, service| {
             let show = Credentials::load(&TlsFiles { ca: ca.ca.clone(), ..files.clone() }).unwrap();
             show.client_to_any(service)
@@ -323,7 +323,7 @@ mod slow {
             let warnings = held.daemons[1].get("/v1/status").json()["warnings"].to_string();
             warnings.contains("paris is in quarantine and does not vote").then_some(())
         });
-        // Longer than the lease: were the right one not heard any more, it would lose the ticket.
+        // Longer than the lease: if the real paris were ignored now, it would lose the ticket.
         std::thread::sleep(Duration::from_secs(4));
         held.is_unharmed();
     }

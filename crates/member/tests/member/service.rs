@@ -1,4 +1,4 @@
-//! What the service manager hears, and logs for programs.
+//! Notifications to the service manager, and logs for programs.
 
 use std::os::unix::net::UnixDatagram;
 

@@ -1,4 +1,4 @@
-//! What keeps a daemon from starting, and how it says so. docs/operations.md tells what to do then.
+//! The errors that keep a daemon from starting. docs/operations.md has the remedies.
 
 use std::process::ExitStatus;
 
@@ -15,7 +15,7 @@ fn paris() -> (Formation, MemberFiles) {
     (formation, paris)
 }
 
-/// That it ended so, and said all of this.
+/// Asserts the exit code, and that the output contains all `parts`.
 fn said((status, said): (ExitStatus, String), code: i32, parts: &[&str]) {
     assert_eq!(status.code(), Some(code), "{said}");
     for part in parts {

@@ -1,6 +1,7 @@
-//! The store on disks that fail, tear, lose and rot (docs/dev/testing.md, "Disks"): whatever happens, a store that opens holds
-//! exactly what some commit left, under that commit's number, and what was acknowledged is lost only where that number, with
-//! the proof in the runtime directory or the witnesses, gives it away.
+//! The store on disks that fail, tear, lose and corrupt writes (docs/dev/testing.md, "Disks"). A store that
+//! opens must hold exactly the state of some commit, under that commit's number. An acknowledged commit may
+//! be lost only if that number reveals the loss, together with the proof in the runtime directory or with the
+//! peers.
 
 mod disk;
 mod faults;

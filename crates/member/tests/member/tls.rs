@@ -1,4 +1,4 @@
-//! Who gets in by certificate, who does not, and what either side hears about it. Handshakes run in memory.
+//! Which certificates are accepted and refused, and the error on each side. Handshakes run in memory.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -111,7 +111,7 @@ fn another_ca_is_refused_by_both_sides() {
     );
     assert_eq!(met.server.unwrap_err(), Error::AlertReceived(AlertDescription::CertificateUnknown));
 
-    // A client that believes the server all the same is refused by it.
+    // A client that trusts the server anyway is still refused by it.
     let files = theirs.member("paris");
     let outcome = handshake(raw_client(&files), &lyon);
     assert_eq!(outcome.server.unwrap_err(), Error::InvalidCertificate(CertificateError::UnknownIssuer));
@@ -129,7 +129,7 @@ fn strangers_are_refused_and_told_why() {
     let lyon = load(&ca.member("lyon"), "lyon");
     let not_ours = CertificateError::ApplicationVerificationFailure;
     for (uri, days, refused, alert) in [
-        // The server's alert reaches the client after its own handshake is done, as TLS 1.3 has it.
+        // In TLS 1.3, the server's alert reaches the client after the client's handshake is done.
         ("sitegate://other/member/paris", -1..9, not_ours, AlertDescription::AccessDenied),
         (
             "sitegate://acme/robot/paris",
@@ -177,7 +177,7 @@ fn expired_members_stay_in_unless_strict() {
     let (peer, _) = met.server.unwrap();
     assert_eq!(peer.standing(SystemTime::now()), Standing::Expired);
     assert_eq!(peer.validity.days_left(SystemTime::now()), -4);
-    // And the other way round.
+    // The same holds with the roles reversed.
     assert_eq!(handshake(lyon.client(&name("paris")), &paris).client, Ok(()));
 
     let strict = load(&TlsFiles { strict_expiry: true, ..lyon_files }, "lyon");
@@ -388,7 +388,7 @@ fn a_certificate_of_another_formation_is_named() {
 fn a_list_of_another_ca_is_refused() {
     let (mut ours, theirs) = (Authority::alone(), Authority::alone());
     let files = TlsFiles { crl: Some(theirs.revoke(&[1])), ..ours.member("paris") };
-    // Both test CAs have one name: what gives the list away is its signature.
+    // Both test CAs have the same name, so only the signature shows that the list is foreign.
     let error = load_error(&files, ours.directory());
     assert!(error.contains("signed with another key"), "{error}");
 }

@@ -51,7 +51,7 @@ impl Authority {
         self.issuer = Issuer::new(params, key);
     }
 
-    /// A new CA with a directory of its own, which goes when it goes.
+    /// A new CA in a temporary directory, which is removed with it.
     pub fn alone() -> Self {
         let own = tempfile::tempdir().unwrap();
         let authority = Self::new(own.path());
@@ -62,7 +62,7 @@ impl Authority {
         &self.directory
     }
 
-    /// Of a file of that name.
+    /// The path of this file in the CA's directory.
     pub fn path(&self, file: &str) -> PathBuf {
         self.directory.join(file)
     }

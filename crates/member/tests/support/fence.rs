@@ -1,5 +1,5 @@
-//! A fence daemon that does at once whatever it is told, within the member's own process. What is armed lies in a file, so
-//! that the next process finds it.
+//! A fake fence daemon inside the member's process, which carries out every order at once. It keeps the armed
+//! tickets in a file, so that the next process finds them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -14,9 +14,9 @@ use super::authority::Authority;
 use super::http::{HttpReply, Unix};
 use super::{comes_true, fence};
 
-/// Tells the program, started again, that it is a daemon, and its words.
+/// The variable that makes the re-executed test program a daemon, with these arguments.
 const WORDS: &str = "SITEGATE_TEST_WORDS";
-/// And of which role.
+/// The variable with the daemon's role.
 const ROLE: &str = "SITEGATE_TEST_ROLE";
 
 /// The body of the ignored test `daemon`, through which the daemons enter.
@@ -70,7 +70,7 @@ pub struct Daemon {
 pub const MEMBERS: [(&str, &str); 3] = [("paris", "site"), ("lyon", "site"), ("tiebreak", "arbitrator")];
 
 impl Formation {
-    /// With files for everybody, and no store yet.
+    /// A formation with files for all members, and no stores yet.
     pub fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut authority = Authority::new(&directory.path().join("pki"));
@@ -134,7 +134,7 @@ impl Formation {
         (self, daemons)
     }
 
-    /// The usual one, launched.
+    /// The default formation, launched.
     pub fn started() -> (Self, Vec<Daemon>) {
         Self::new().launch()
     }
@@ -175,7 +175,7 @@ impl MemberFiles {
         all
     }
 
-    /// Runs the daemon's program with these words to its end; what it said on standard error comes back.
+    /// Runs the daemon's program with these arguments to its end. Returns its status and standard error.
     pub fn run(&self, words: &[&str]) -> (ExitStatus, String) {
         let output = command(self.role, &self.words(words)).output().unwrap();
         (output.status, String::from_utf8_lossy(&output.stderr).into_owned())
@@ -262,7 +262,7 @@ impl Daemon {
         self.process.signal(signal);
     }
 
-    /// Its end, if it has ended.
+    /// The exit status, if the daemon has ended.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.process.0.try_wait().unwrap()
     }
@@ -272,7 +272,7 @@ impl Daemon {
         self.process.wait()
     }
 
-    /// SIGTERM, and its end.
+    /// Sends SIGTERM, and waits for the exit.
     pub fn stop(self) -> ExitStatus {
         self.process.stop()
     }

@@ -1,4 +1,5 @@
-//! What the tests with whole members share: a CA, a formation on loopback, its processes, and a client.
+//! Shared helpers of the tests with whole members: a CA, a formation on loopback, its processes, and a
+//! client.
 
 #![allow(unreachable_pub, reason = "a module of tests is exported to nobody")]
 

@@ -1,4 +1,4 @@
-//! What a new configuration does to the tickets that are held.
+//! The effect of a new configuration on the tickets that are held.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! What an apply asks of the other members, over their API port and with this member's certificate.
+//! The requests that an apply sends to the other members, over their API port and with this member's
+//! certificate.
 
 use std::error::Error;
 use std::time::Duration;
@@ -22,8 +23,8 @@ const SHOWN_CHARS_MAX: usize = 4000;
 /// How many warnings of one member are passed on.
 const WARNINGS_SHOWN_MAX: usize = 5;
 
-/// Has this member and the reachable ones of `members` check the text, and refuses if one cannot run with it. Returns what the operator should
-/// know all the same.
+/// Checks the text on this member and the reachable ones of `members`, and refuses if one cannot run with it.
+/// Returns their warnings.
 pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Result<Vec<String>, Stop> {
     let (reachable, mut unreachable) = Other::all(series, Some(members)).await?;
     let names = &series.api.shared.names;

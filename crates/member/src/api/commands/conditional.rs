@@ -1,4 +1,4 @@
-//! What a conditional write of an attribute needs before the protocol sees it.
+//! The checks on a conditional write of an attribute before it reaches the protocol.
 
 use std::time::Duration;
 

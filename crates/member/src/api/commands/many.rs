@@ -1,4 +1,4 @@
-//! One command about many tickets: given for each of them, a number at a time, and told as one.
+//! One request for many tickets: it is submitted for each ticket, in batches, and reported as one command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use super::super::stream::Lines;
 use super::messages::{self, LOOK_EVERY};
 use super::repeated::already_holds;
 
-/// Under way at a time.
+/// How many commands run at once.
 const AT_ONCE: usize = 256;
-/// The same where a site is asked to take tickets, other than by a grant to this very site. More would take it longer for each, and a
-/// site that takes long loses them to the next in the order.
+/// How many commands run at once if they hand tickets to a site, other than by a grant at that site itself.
+/// With more, the site would be slow with each, and lose tickets to the next site in the order.
 const HANDED_AT_ONCE: usize = 64;
-/// Commands begin in waves, to share their frames, commits and lines of the log. The next wave waits so long at most for the slow ones
-/// of this one.
+/// Commands begin in waves, to share frames, commits and log lines. The next wave waits this long at most for
+/// the slow ones.
 const WAVE_WITHIN: Duration = Duration::from_millis(100);
-/// How long to leave a member that has no room for another command.
+/// The pause when the member has no room for another command.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
-/// After so long without one more done, it is told what the first of them waits for.
+/// After this long without progress, the caller is shown what the first pending command waits for.
 const STUCK_AFTER: Duration = Duration::from_secs(3);
 
 /// A command for each of many tickets.
@@ -36,7 +36,7 @@ pub(super) struct Many {
     lines: Lines,
     commands: Vec<(TicketName, Command)>,
     until: Instant,
-    /// Of how many the wish is chosen.
+    /// How many of the commands a quorum has stored.
     recorded: Arc<AtomicUsize>,
     done: usize,
     refused: usize,
@@ -67,7 +67,7 @@ impl Many {
         if !self.lines.accept(caller.request, &notes).await {
             return;
         }
-        // Whoever is under way when this is dropped abandons its command.
+        // Dropping the sender abandons the pending commands.
         let (stop, stopped) = watch::channel(());
         let mut under_way = BTreeMap::new();
         let mut tasks = JoinSet::new();
@@ -167,7 +167,7 @@ impl Many {
         }
     }
 
-    /// Whether all wishes are chosen that were not refused.
+    /// Whether a quorum has stored all commands that were not refused.
     fn are_recorded(&self) -> bool {
         self.recorded.load(Ordering::Relaxed) + self.refused >= self.commands.len()
             && self.refused < self.commands.len()
@@ -194,7 +194,7 @@ impl Many {
         format!("{} of {} tickets done", self.ended(), self.commands.len())
     }
 
-    /// The same, and what the first of those under way waits for.
+    /// The progress, and what the first pending command waits for.
     async fn obstacle(&self, under_way: &BTreeMap<TicketName, Command>) -> String {
         let text = self.progress();
         let (Some((ticket, command)), Ok(observed)) = (under_way.iter().next(), self.api.look().await) else {
@@ -210,7 +210,7 @@ impl Many {
         messages::out_of_time(&self.commands[0].1, self.are_recorded(), &self.obstacle(under_way).await)
     }
 
-    /// This member is ending, or nobody reads.
+    /// The last line if this member shuts down, or the caller has gone.
     fn cut_off(&self) -> Progress {
         let (done, all) = (self.done, self.commands.len());
         let text = format!(
@@ -220,7 +220,7 @@ impl Many {
     }
 }
 
-/// One of them.
+/// The command for one of the tickets.
 struct One {
     api: Arc<Api>,
     command: Command,
@@ -230,7 +230,7 @@ struct One {
 }
 
 impl One {
-    /// Its last reply; `None` if there will be none.
+    /// Runs the command, and returns its last reply; `None` if there will be none.
     async fn follow(self, caller: Caller, mut stopped: watch::Receiver<()>) -> Option<Reply> {
         let mut is_recorded = false;
         loop {

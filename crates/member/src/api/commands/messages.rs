@@ -1,4 +1,4 @@
-//! What a command waits for, and its result: a sentence each.
+//! The sentences for a command's progress and result.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(in crate::api) const APPLIED_POLL: Duration = Duration::from_millis(20);
 pub(super) const SEE_EACH_REFUSAL: &str = "the lines above give the reason for each ticket";
 const WAITING_FOR_QUORUM: &str = "waiting for a quorum to agree";
 
-/// What `command` waits for; `recorded` once a quorum has stored the request.
+/// The step that `command` waits for. `recorded` is true once a quorum has stored the request.
 pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: &Observed) -> String {
     if let Command::Grant(ticket, _) | Command::Move(ticket, _) | Command::Revoke(ticket) = command
         && api.shared.settings.get().is_manual(ticket)
@@ -89,7 +89,7 @@ fn holder(ticket: &TicketName, tickets: &Tickets) -> Option<MemberId> {
     tickets.get(ticket)?.view.ownership.held().map(|tenancy| tenancy.site)
 }
 
-/// What `site` holds yet and is to give up; `None` if nothing.
+/// The tickets that `site` still has to give up; `None` if there are none.
 fn gives_up(site: MemberId, tickets: &Tickets, names: &Names) -> Option<String> {
     let held = tickets
         .into_iter()
@@ -175,7 +175,8 @@ pub(super) fn many(
     Progress::Refused { code: RefusalCode::SomeRefused, text, hint: SEE_EACH_REFUSAL.into() }
 }
 
-/// What holds now. `tickets` are as this member knows them, if it could say; `request` is the command's number.
+/// The last line of a command that has succeeded. `tickets` are this member's view, if available, and
+/// `request` is the command's number.
 pub(super) fn done(
     command: &Command,
     request: u64,
@@ -288,7 +289,7 @@ fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, nam
     }
 }
 
-/// Which tenures command `request` vouched for, by what it wrote.
+/// Describes the leases that the command `request` has attested.
 fn attested(site: MemberId, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
     let wrote = |name: &TicketName, ticket: &Ticket| {
         let intent = ticket.view.intent.as_ref().filter(|intent| intent.request == request)?;
@@ -326,7 +327,7 @@ mod tests {
         MemberId::new(number).unwrap()
     }
 
-    /// What is known of db: its holder, and an attestation that command `REQUEST` wrote.
+    /// A view of db with its holder, and an attestation that command `REQUEST` wrote.
     fn tickets(holder: Option<MemberId>, attested: Option<Token>) -> Tickets {
         let ownership = match holder {
             Some(site) => Ownership::Held(Tenancy { site, ..example::tenancy() }),

@@ -101,7 +101,7 @@ struct Preview<'a> {
 }
 
 impl Preview<'_> {
-    /// The verdict of `site`. Without one, a note says that the dry run is incomplete.
+    /// Asks `site` for its verdict. Without one, adds a note that the dry run is incomplete.
     async fn ask(&mut self, site: MemberId, asked: &CommandRequest) -> Option<SiteVerdict> {
         let name = self.api.shared.names.name(site);
         let incomplete = |why| format!("The dry run is incomplete, because {name} was not asked: {why}.");

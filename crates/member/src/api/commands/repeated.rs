@@ -27,7 +27,7 @@ pub(super) async fn already_holds(api: &Api, command: &Command, refusal: &Comman
             let text = format!("{} was already attested dead, and no longer holds {held}", name(site));
             was_attested(api, *site, ticket.as_ref()).await.then_some(text)
         }
-        // Nothing is left that would tell a purged ticket from one that never existed.
+        // A purged ticket cannot be distinguished from one that never existed.
         (Command::Forget(ticket), CommandRefusal::NoSuchTicket) => {
             let purges = api.shared.configuration.get().committed().is_changed();
             purges.then(|| format!("nothing is left of {ticket}"))
@@ -57,7 +57,8 @@ async fn is_readmitted(api: &Api, member: MemberId) -> bool {
     while let Ok(observed) = api.look().await {
         let asked = *asked.get_or_insert(observed.now.boot);
         let Some(peer) = observed.snapshot.view.peers.get(&member) else { break };
-        // It sends nothing while it waits for old leases to expire, and only a readmitted member does that.
+        // A readmitted member sends nothing while it waits for old leases to expire, and no other member is
+        // in that state.
         let standing = api.members(&observed).into_iter().find(|it| it.id == member.get());
         let standing = standing.and_then(|it| it.report?.standing);
         let is_waiting = standing == Some(Standing::Settling)

@@ -1,5 +1,5 @@
-//! The running tickets that a command stops. A move is refused if one of them would not start again. A revoke and a standby are meant
-//! to stop services, so they only say which.
+//! The running tickets that a command stops. A move is refused if one of them would not start again. A revoke
+//! and a standby are meant to stop services, so they only list them.
 
 use std::collections::BTreeSet;
 

@@ -23,7 +23,7 @@ use crate::notify;
 const SINGLE_MAX: usize = 20;
 /// Changes of holders are gathered until none has come for this long, so that all members fold a burst alike.
 const QUIET: Duration = Duration::from_millis(300);
-/// The same once more than [`SINGLE_MAX`] have come.
+/// The quiet period once more than [`SINGLE_MAX`] changes have come.
 const BURST_QUIET: Duration = Duration::from_secs(1);
 /// The longest that a change of holder waits for the end of a burst.
 const GATHER_MAX: Duration = Duration::from_secs(5);
@@ -120,7 +120,7 @@ async fn explained(api: &Arc<Api>, changes: Vec<Change>) -> Vec<Event> {
     let unplanned = changes.iter().filter(|change| !change.is_planned);
     let unplanned: BTreeSet<String> = unplanned.filter_map(|change| change.event.ticket.clone()).collect();
     let mut events = fold(changes.into_iter().map(|change| change.event).collect(), SINGLE_MAX);
-    // Right after thousands of tickets have failed over, the members have better things to do than to read their journals.
+    // Right after thousands of tickets have failed over, the members are too busy to read their journals.
     let is_explained = |event: &Event| {
         event.folded.is_some() && event.transfer.as_ref().is_some_and(|it| it.silent_since.is_some())
     };

@@ -23,7 +23,7 @@ use crate::journal::{Entry, read_since};
 
 /// How long a member may take to send its account: time to read a full journal on a busy host.
 const ACCOUNT_WITHIN: Duration = Duration::from_secs(15);
-/// The same for the account of one ticket.
+/// How long a member may take to send its account of one ticket.
 const TICKET_WITHIN: Duration = Duration::from_secs(4);
 /// The most parts that are taken from a member: more than a full journal makes.
 const PARTS_MAX: usize = 400;
@@ -34,7 +34,7 @@ const ENTRIES_MAX: usize = 5000;
 /// Merging more parts than this frees enough memory to return it to the system.
 const PARTS_TO_TRIM: usize = 16;
 
-/// What a member sends for a story.
+/// A piece of one member's contribution to a story.
 enum Part {
     Account(Account),
     Entries(Vec<Entry>),

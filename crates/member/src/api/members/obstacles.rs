@@ -36,7 +36,7 @@ pub(in crate::api) fn name(member: MemberId, membership: &Membership) -> String 
     profile.map_or_else(|| format!("member {member}"), |profile| profile.name.clone())
 }
 
-/// An obstacle, with what is needed to explain it.
+/// An obstacle, with the context to explain it.
 pub(in crate::api) struct Blocked<'a> {
     api: &'a Api,
     observed: &'a Observed,

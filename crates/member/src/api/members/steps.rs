@@ -25,11 +25,11 @@ const SLOW_ANSWER_MAX: Duration = Duration::from_secs(10);
 /// The place of a change in its series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::api) enum Step {
-    /// It is only checked.
+    /// The change is only checked.
     DryRun,
     /// More changes follow, so the client has to stay.
     Earlier,
-    /// Once it is recorded, the formation finishes the series by itself.
+    /// Once this change is recorded, the formation finishes the series by itself.
     Last,
 }
 
@@ -288,7 +288,7 @@ impl Series {
     }
 }
 
-/// What the operator has to do on a new host.
+/// The instructions for setting up a new host by hand.
 fn set_up(Profile { name, role, .. }: &Profile) -> [String; 5] {
     let (files, start) = match role {
         Role::Site => {

@@ -52,7 +52,7 @@ impl Context {
 /// A lease, and when something happened to it in the current boot, in ns.
 type Mark = (Token, u64);
 
-/// The desired state of a ticket, as far as it is needed to see what the next version changes.
+/// The parts of a ticket's desired state that show what its next version changes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Desired {
     version: u64,
@@ -62,17 +62,18 @@ struct Desired {
     attested: Option<Token>,
 }
 
-/// What is known of a ticket so far.
+/// A ticket's history up to the current entry.
 #[derive(Debug, Default)]
 pub(super) struct Ticket {
     name: String,
-    /// By token.
+    /// The leases, sorted by token.
     leases: Vec<Lease>,
     notes: Vec<Note>,
     desired: Option<Desired>,
     /// A grant that no lease has fulfilled yet.
     grant: Option<Request>,
-    /// The ticket has a lease. Manual tickets have no votes and no desired state, so their commands tell who asked.
+    /// Whether the ticket is leased. Manual tickets have no votes and no desired state, so only their
+    /// commands show who asked.
     has_votes: bool,
     commands: Vec<Note>,
     takeovers: u32,
@@ -83,9 +84,9 @@ pub(super) struct Ticket {
     held: Option<Token>,
     /// The lease whose loss is rehearsed.
     drilled: Option<Token>,
-    /// What has gone wrong with the resources here.
+    /// The last failure of the resources here.
     failure: Option<String>,
-    /// When the resources were last seen running before that.
+    /// When the resources were last seen running before the failure.
     running_at_ns: Option<u64>,
     has_failed_to_start: bool,
 }
@@ -164,7 +165,7 @@ impl Ticket {
         }
     }
 
-    /// Another process has started.
+    /// Handles the start of another process.
     pub(super) fn restarted(&mut self, is_reboot: bool) {
         if let Some(token) = self.held.take() {
             self.lease(token).end.cause.get_or_insert(Cause::Restarted);
@@ -302,7 +303,7 @@ impl Ticket {
             Some(GiveUp::Vacate) => Cause::Moved,
             Some(GiveUp::Standby) if cx.is_leaving => Cause::Removed,
             Some(GiveUp::Standby) if cx.is_vacating => Cause::Standby,
-            // Without the earlier entries, a standby cannot be told from a shutdown.
+            // Without the earlier entries, a standby looks like a shutdown.
             Some(GiveUp::Standby) if cx.started_ns.is_none() => Cause::Standby,
             Some(GiveUp::Standby) => Cause::Shutdown,
             Some(GiveUp::Unhealthy) if self.has_failed_to_start => Cause::StartFailed,

@@ -1,19 +1,19 @@
-//! How many connections may be open that have not proven yet who they are.
+//! Limits the connections that have not authenticated yet.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// From one address: members open two each, and reconnect all at once after a cut.
+/// The limit for one address. Members open two connections each, and all reconnect at once after a cut.
 const PER_ADDRESS_MAX: usize = 16;
-/// From all: each costs some 20 kB until it has proven itself or its time is up.
+/// The limit for all addresses. Each connection costs about 20 kB until it authenticates or times out.
 const TOTAL_MAX: usize = 128;
 
-/// Counts them.
+/// Counts the unauthenticated connections of each address.
 #[derive(Debug, Default)]
 pub(super) struct Gate(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 
-/// The right to prove oneself; given back when dropped.
+/// A slot for one unauthenticated connection, released when dropped.
 #[derive(Debug)]
 pub(super) struct Pass {
     open: Arc<Mutex<BTreeMap<IpAddr, usize>>>,

@@ -1,40 +1,40 @@
-//! A disk in memory that counts what is done to it, and does something wrong at one point.
+//! A disk in memory that counts its operations, and injects a fault at one of them.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use redb::StorageBackend;
 
-/// Of a disk, in bytes: what it writes at once, if it writes it.
+/// The unit that a disk writes atomically, in bytes.
 const SECTOR: usize = 512;
 
-/// What goes wrong.
+/// The fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// The operation fails, and so does every one after it.
     Fails,
-    /// The operation fails, and the disk is well again.
+    /// The operation fails, and later ones succeed.
     FailsOnce,
     /// A write fails after a part of it.
     WritesPart,
-    /// A write says that it is done, and only a part of it is. A disk that lies.
+    /// A write reports success, but only a part of it is stored.
     TearsSilently,
-    /// A write or a sync says that it is done, and is not. A disk that lies.
+    /// A write or a sync reports success, but has no effect.
     LosesSilently,
-    /// A bit of what is read is wrong.
+    /// A read returns a flipped bit.
     RotsRead,
 }
 
-/// What of the writes since the last sync the disk has after a power cut.
+/// The unsynced writes that survive a power cut.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kept {
-    /// All: only the process has ended.
+    /// All writes survive: only the process has ended.
     All,
-    /// None.
+    /// No unsynced write survives.
     Nothing,
-    /// All until some point, that one torn.
+    /// The writes up to some point survive, and the last of them is torn.
     Prefix(u64),
-    /// Some sectors of each, in whatever order.
+    /// Some sectors of each write survive, in any order.
     Sectors(u64),
 }
 
@@ -44,11 +44,11 @@ pub(super) struct Disk(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// What the kernel shows.
+    /// The file as the page cache shows it.
     seen: Vec<u8>,
-    /// What is certainly on the disk.
+    /// The file as of the last sync.
     synced: Vec<u8>,
-    /// What is not yet, in order.
+    /// The changes since the last sync, in order.
     unsynced: Vec<Change>,
     operations: u64,
     fault: Option<(u64, Fault)>,
@@ -62,7 +62,7 @@ enum Change {
 }
 
 impl Disk {
-    /// One that holds this file.
+    /// A disk that holds this file.
     pub(super) fn holding(file: Vec<u8>) -> Self {
         let disk = Self::default();
         disk.state().synced = file.clone();
@@ -70,14 +70,14 @@ impl Disk {
         disk
     }
 
-    /// What it will do wrong at its `operation`th operation from now.
+    /// Injects `fault` at the `operation`th operation from now.
     pub(super) fn will(&self, operation: u64, fault: Fault) {
         let mut state = self.state();
         state.operations = 0;
         state.fault = Some((operation, fault));
     }
 
-    /// How many operations there were since it was last told what to do wrong.
+    /// The number of operations since the last call of [`will`](Self::will).
     pub(super) fn operations(&self) -> u64 {
         self.state().operations
     }

@@ -12,7 +12,7 @@ const COMMITS: u64 = 18;
 /// Power cuts by chance at each point.
 const SEEDS: u64 = 1;
 
-/// How many operations the workload takes on a disk that is well.
+/// How many operations the workload takes on a healthy disk.
 fn operations() -> u64 {
     let disk = Disk::default();
     let mut store = begin(&disk);
@@ -21,14 +21,14 @@ fn operations() -> u64 {
     disk.operations()
 }
 
-/// Runs the workload on a disk with this fault; what it was left with, and the last commit that was acknowledged.
+/// Runs the workload on a disk with this fault. Returns the disk, and the last commit that was acknowledged.
 fn struck(operation: u64, fault: Fault) -> (Disk, u64) {
     let disk = Disk::default();
     let mut store = begin(&disk);
     disk.will(operation, fault);
     let acknowledged = commit_until(&mut store, 0, COMMITS);
     if acknowledged < COMMITS {
-        // Also once the disk is well again: a commit that failed is final.
+        // A failed commit is final, even once the disk has recovered.
         assert_eq!(commit_until(&mut store, acknowledged, COMMITS), acknowledged);
     }
     // As a process that is killed leaves it: nothing is tidied up.
@@ -39,7 +39,7 @@ fn struck(operation: u64, fault: Fault) -> (Disk, u64) {
 #[test]
 fn a_disk_that_fails_while_a_store_is_opened_changes_nothing() {
     let (disk, acknowledged) = struck(u64::MAX, Fault::Fails);
-    // As power cuts leave it: it has to be repaired.
+    // The file as a power cut leaves it, so that it has to be repaired.
     let file = disk.file();
     let operations = operations_of_opening(&file);
     for operation in 1..=operations {
@@ -120,7 +120,7 @@ mod slow {
             }
         }
         println!("{outcomes:#?}");
-        // It mattered: what was lost or torn was noticed, by one or the other.
+        // The faults were real: each lost or torn write was noticed in one way or the other.
         for seen in ["TearsSilently, All: Refused", "LosesSilently, Nothing: Older"] {
             assert!(outcomes.get(seen).is_some_and(|count| *count > 0), "{seen}: {outcomes:?}");
         }

@@ -9,9 +9,9 @@ use sitegate_protocol::Lsn;
 use super::disk::Chance;
 use super::workload::{IDENTITY, commit_until, owner, reopen, state};
 
-/// Tells this program, started again, where to commit.
+/// The variable that gives the child process its store's directory.
 pub(super) const DIRECTORY: &str = "SITEGATE_TEST_STORE";
-/// Commits that a process lives for, at most.
+/// The most commits that a child process makes before it is killed.
 const LIFE_MAX: usize = 12;
 
 #[test]
@@ -73,7 +73,7 @@ impl Writer {
         Self { child, lines }
     }
 
-    /// The number that it says next; it ends if there is none, and so does the test.
+    /// The next commit that the child acknowledges. The test fails if the child has ended.
     fn next_acknowledged(&mut self) -> u64 {
         self.read().expect("it commits for ever")
     }
@@ -83,7 +83,7 @@ impl Writer {
         self.lines.by_ref().map_while(Result::ok).find_map(said)
     }
 
-    /// Kills it; the last that it said, if there was more.
+    /// Kills the child, and returns the last commit that it acknowledged, if there were more.
     fn kill(mut self) -> Option<u64> {
         self.child.kill().unwrap();
         self.child.wait().unwrap();

@@ -18,7 +18,7 @@ use super::kill::{DIRECTORY, rerun};
 use super::workload::{Outcome, commit_until, legacy_file, open, open_directory, owner, reopen, state};
 
 const FORMATS: [u32; 3] = [2, 3, 4];
-/// Tells this program, started again, how many steps it survives.
+/// The variable with the number of steps that the child process survives.
 const STEPS: &str = "SITEGATE_TEST_STEPS";
 /// A migration has fewer steps than this.
 const STEPS_MAX: u32 = 500;
@@ -112,8 +112,8 @@ fn migrates_until_killed() {
     open_directory(directory.as_ref(), dies).unwrap();
 }
 
-/// Has `migrate` fail at each of its operations in turn, and at last at none. `check` gets what a power cut leaves of the disk then,
-/// and whether the migration had succeeded.
+/// Makes `migrate` fail at each of its operations in turn, and finally at none. `check` gets the disk as a
+/// power cut would leave it then, and whether the migration had succeeded.
 fn cut_power_at_each_operation(
     file: &[u8],
     migrate: impl Fn(Disk) -> Result<Loaded, OpenError>,

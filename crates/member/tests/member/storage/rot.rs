@@ -1,15 +1,15 @@
-//! Bits that rot while nobody looks, in every page of a store's file.
+//! Flipped bits in every page of a store's file.
 
 use super::disk::{Disk, Fault};
 use super::workload::{Outcome, begin, commit_until, legacy_file, open};
 
-/// Of the file.
+/// The page size of the file.
 const PAGE: usize = 4096;
-/// What redb keeps of itself at the beginning of a file: two bits of every byte are tried.
+/// The size of redb's header, in which two bits of every byte are flipped.
 const HEADER: usize = 320;
-/// How far apart the bytes are that rot elsewhere: each page gets at least six of them.
+/// The distance between flipped bytes outside the header. Each page gets at least six.
 const STRIDE: usize = 599;
-/// As in the file of format 3.
+/// The number of commits, as in the file of format 3.
 const COMMITS: u64 = 30;
 
 /// A store as a process that was killed leaves it, one that was closed, and one with a backlog and a write-ahead log.

@@ -1,4 +1,4 @@
-//! What is committed, by the number of the commit: a test that knows a store's count of commits knows all that it holds.
+//! A deterministic workload: a store's count of commits determines its whole content.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) fn owner() -> Owner {
     Owner::new("acme", "paris")
 }
 
-/// What commit `lsn` writes.
+/// The records that commit `lsn` writes.
 pub(super) fn records(lsn: u64) -> Vec<Record> {
     let member = MemberId::new(2).unwrap();
     let mut records = vec![Record::Met(member, Identity(lsn.into()))];
@@ -42,7 +42,7 @@ pub(super) fn records(lsn: u64) -> Vec<Record> {
     records
 }
 
-/// Long enough that a few of them fill a page.
+/// A desired state that is long enough for a few to fill a page.
 fn wish(lsn: u64) -> Value {
     let author = Author { who: "operator alice".into(), via: MemberId::new(3) };
     Value::Intent(Arc::new(Intent {
@@ -57,7 +57,7 @@ fn wish(lsn: u64) -> Value {
     }))
 }
 
-/// What a store holds after commit `lsn`.
+/// The content of a store after commit `lsn`.
 pub(super) fn state(lsn: u64) -> Durable {
     let mut durable = Durable::new(IDENTITY);
     (1..=lsn).flat_map(records).for_each(|record| durable.apply(&record));
@@ -89,7 +89,7 @@ pub(super) fn reopen(directory: &Path) -> Loaded {
     open_directory(directory, || Ok(())).unwrap()
 }
 
-/// Commits up to `end`, or until one fails; the last that was acknowledged.
+/// Commits up to `end`, or until a commit fails. Returns the last one that was acknowledged.
 pub(super) fn commit_until(store: &mut Store, from: u64, end: u64) -> u64 {
     for lsn in from + 1..=end {
         match store.commit(records(lsn).iter()) {
@@ -100,21 +100,22 @@ pub(super) fn commit_until(store: &mut Store, from: u64, end: u64) -> u64 {
     end
 }
 
-/// How a store came back.
+/// The state of a store that is opened after a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// The store is refused.
     Refused,
-    /// All that was acknowledged is there; perhaps what was about to be.
+    /// The store has all acknowledged commits, and perhaps the next one.
     Whole,
-    /// It is what an earlier commit left, and says so: no proof and no witness takes it for the newest.
+    /// The store has the state and the number of an earlier commit, so neither the proof nor a peer takes it
+    /// for current.
     Older,
 }
 
-/// Opens `file`, of which `acknowledged` commits were said to be on the disk.
+/// Opens `file`, for which `acknowledged` commits were reported durable.
 ///
 /// # Panics
-/// If it holds what no commit has left: then something is lost, and nobody can know.
+/// If its content is not that of any commit, which would be an undetectable loss.
 pub(super) fn open(file: &[u8], acknowledged: u64, what: &dyn Fn() -> String) -> Outcome {
     judge(Store::open_copy(file, InMemoryBackend::new(), &owner()), acknowledged, what)
 }
