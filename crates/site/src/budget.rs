@@ -66,8 +66,8 @@ impl Errors {
         Self { void, others }
     }
 
-    /// Takes what was found after a reload. The daemons reload one after the other, and their files need not fit in between, so the only
-    /// new errors that count are those that void a proof.
+    /// Takes the errors that were found after a reload. The daemons reload one after the other, and their
+    /// files need not fit in between, so the only new errors that count are those that void a proof.
     pub(crate) fn update(&mut self, mut found: Self) {
         if self.others.is_empty() {
             found.others.clear();

@@ -1,4 +1,4 @@
-//! Health checks: while a tenure's resources run, a program says every so often whether they are well.
+//! Health checks: while a ticket's resources run, a program tests them at intervals.
 
 use sitegate_config::Check;
 use sitegate_host::clock::boot_ns;
@@ -11,12 +11,12 @@ use tracing::{debug, warn};
 
 use super::hooks::{Launchers, Run};
 
-/// What a check found, if that matters.
+/// The result of a health check that has failed too often.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Unhealthy {
     pub(super) ticket: TicketName,
     pub(super) token: Token,
-    /// What the last failure said.
+    /// The output of the last failure.
     pub(super) why: String,
     /// When the check last passed, on the boot clock.
     pub(super) running_at_ns: u64,
@@ -66,7 +66,7 @@ impl Checking {
                 in_a_row += 1;
                 warn!(ticket = %run.ticket, in_a_row, of = failures, why, "the health check failed");
                 if in_a_row == failures.get() {
-                    // The end of the driver is the end of this process.
+                    // The receiver is dropped only when this process ends.
                     let _ = unhealthy
                         .send(Unhealthy { ticket: run.ticket.clone(), token, why, running_at_ns })
                         .await;

@@ -1,9 +1,9 @@
-//! The protocol's words in the fence daemon's, and back.
+//! Conversions between the protocol's types and the fence daemon's.
 
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_protocol::FenceReport;
 
-/// What the fence daemon says of the resources that are tickets.
+/// The fence daemon's reports on the resources that are tickets.
 pub(super) fn reports(status: &Status) -> Vec<FenceReport> {
     let report = |resource: &sitegate_fence_client::status::ResourceStatus| {
         let (armed, fencing) = match &resource.state {

@@ -1,4 +1,4 @@
-//! `POST /v1/departure`: a node of this site announces that the site is going down in order, or is back.
+//! `POST /v1/departure`: a node of this site announces that the site is shutting down, or is back.
 
 use std::path::Path;
 

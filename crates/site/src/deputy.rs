@@ -1,9 +1,10 @@
-//! `sitegate-deputy`: on every node of a site's cluster that does not run `sitegated`, keeps the deadlines of its tickets (docs/pacemaker.md,
-//! "Clusters of several nodes").
+//! `sitegate-deputy`: enforces the deadlines of a site's tickets on each cluster node that does not run
+//! `sitegated` (docs/pacemaker.md, "Clusters of several nodes").
 //!
-//! It votes on nothing and decides nothing: it asks the node that has `sitegated` (the *seat*) how its fence daemon stands, and has the one of
-//! this node armed, extended and fenced likewise. If the seat dies, this node's deadlines pass too, unless `sitegated` is started on another
-//! node in time. On the seat itself there is nothing to do.
+//! It does not vote or decide. It polls the node that runs `sitegated` (the *seat*) for its fence daemon's
+//! status, and arms, extends and fences this node's fence daemon to match. If the seat dies, this node's
+//! deadlines pass too, unless `sitegated` starts on another node in time. On the seat itself the deputy is
+//! idle.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -73,15 +74,15 @@ struct Arguments {
     leave: bool,
 }
 
-/// The shortest and the longest pause between questions; half a heartbeat is between them.
+/// The shortest pause between polls. The pause is half a heartbeat, within this limit and the next.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How often to ask, at least, in what is left of a lease.
+/// The fewest polls in the remaining time of a lease.
 const ASKS_MIN: u32 = 4;
 /// How long the seat and this node's fence daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
-/// Does what the command line says; as a daemon, for ever. `version` is for `--version`.
+/// Runs the program. `version` is for `--version`.
 #[must_use]
 pub fn main(cluster: &impl Cluster, version: &'static str) -> ExitCode {
     sitegate_sys::defer_hangup();
@@ -113,11 +114,11 @@ pub fn main(cluster: &impl Cluster, version: &'static str) -> ExitCode {
     }
 }
 
-/// What outlasts a reload.
+/// The state that outlasts a reload.
 struct Lasting {
     resolver: Resolver,
     line: Line,
-    /// The tasks that wait for the seat's store and for its configuration, each on a line of its own.
+    /// The tasks that wait for the seat's store and for its configuration, each on its own connection.
     successor: JoinSet<()>,
     current: watch::Sender<Configuration>,
     stores: Arc<Mutex<()>>,
@@ -147,7 +148,7 @@ async fn serve(
     }
 }
 
-/// Asks and does likewise, until the next reload.
+/// Polls the seat and mirrors its deadlines, until the next reload.
 async fn keep<C: Cluster>(
     cluster: &C,
     directory: &Path,
@@ -159,7 +160,7 @@ async fn keep<C: Cluster>(
     let mut ticks = interval((configuration.formation.heartbeat / 2).clamp(PAUSE_MIN, PAUSE_MAX));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut trouble, mut fenced): (Repeats, Option<Client>) = (Repeats::default(), None);
-    // Armings and fences under way: they take their time, and renewals do not wait for them.
+    // The pending armings and fences. They may be slow, and renewals do not wait for them.
     let mut under_way = JoinSet::new();
     let local = &configuration.local;
     let (mut here, mut there) = (Known::default(), Known::default());
@@ -168,7 +169,7 @@ async fn keep<C: Cluster>(
     let mut voucher = JoinSet::new();
     voucher.spawn(Voucher::new(cluster.clone(), configuration, drift, heard_at).vouch());
     loop {
-        // Between two turns: a question that is cut short takes its connection with it.
+        // A reload is handled only between two polls, because cancelling a request closes its connection.
         tokio::select! {
             biased;
             Ok(()) = reloads.changed() => return Ok(()),
@@ -182,7 +183,7 @@ async fn keep<C: Cluster>(
             };
             let deadlines = client.deadlines().await?;
             let mine = here.renew(&deadlines, async || Ok(client.status().await?)).await?;
-            // What is told counts from here on, however long that takes.
+            // The seat's remaining times count from this moment, however long the reply takes.
             let asked = now();
             let Some(node) = mine.node.as_deref() else {
                 return Err(DeputyError::NoRoster(C::TABLE));
@@ -198,7 +199,7 @@ async fn keep<C: Cluster>(
             let seat = there.renew(&deadlines, async || Ok(line.status().await?)).await?;
             heard.send_replace(Some(Instant::now()));
             if seat.boot_id == mine.boot_id {
-                // It is this node.
+                // This node is the seat.
                 in_step.tell(true);
             } else if mine.deputy {
                 heed_seat(line, &client, local, stores, &mut under_way).await?;
@@ -233,7 +234,7 @@ async fn keep<C: Cluster>(
     }
 }
 
-/// Once the seat votes, the store of this node is an older one. Until then it may be the newest.
+/// Marks this node's store as stale once the seat votes. Until then it may be the newest.
 async fn heed_seat(
     line: &mut Line,
     client: &Client,
@@ -245,21 +246,22 @@ async fn heed_seat(
         return Ok(());
     }
     line.is_new = false;
-    // Should this node have been the seat for a moment, its fence daemon may wait to become one.
+    // If this node was the seat for a moment, its fence daemon may still be about to take that role.
     client.seat(false).await?;
     match line.life().await {
-        // Aside: the disk may hang.
+        // In the background, because the disk may hang.
         Ok(life) => {
             let (local, stores) = (local.clone(), Arc::clone(stores));
             under_way.spawn_blocking(move || outlive(&local, life, &stores));
         }
-        // When it was called it did not know yet that this is one of its nodes.
+        // When the connection was opened, the seat did not know yet that this is one of its nodes.
         Err(_) => line.hang_up(),
     }
     Ok(())
 }
 
-/// How a fence daemon stands, which is asked for whole only when more than its deadlines has changed.
+/// A cached status of a fence daemon. The whole status is requested only when more than its deadlines has
+/// changed.
 #[derive(Default)]
 struct Known(Option<Status>);
 
@@ -278,7 +280,7 @@ impl Known {
     }
 }
 
-/// Should sitegated come back to this node, its disk is an older one.
+/// Marks this node's store as stale, in case `sitegated` comes back to this node.
 fn outlive(local: &Local, life: Incarnation, stores: &Mutex<()>) {
     let _alone = stores.lock();
     withdraw_commit_proof(&local.runtime_dir);
@@ -287,15 +289,15 @@ fn outlive(local: &Local, life: Incarnation, stores: &Mutex<()>) {
     }
 }
 
-/// A file that is written again and again as long as this node's fence daemon keeps the same deadlines as the seat's: then `sitegated` can go
-/// on here .
+/// A file that is rewritten regularly while this node's fence daemon has the same deadlines as the seat's.
+/// `sitegated` can then move to this node.
 struct InStep {
     file: PathBuf,
     is_so: bool,
 }
 
 impl InStep {
-    /// As far as that can be written down: else the cluster manager prefers other nodes.
+    /// Writes or removes the file. If that fails, the cluster manager merely prefers other nodes.
     fn tell(&mut self, is_so: bool) {
         self.is_so = is_so;
         if is_so {
@@ -308,7 +310,7 @@ impl InStep {
                 warn!("cannot write {}: {error}", self.file.display());
             }
         } else {
-            // Mostly it is not there.
+            // Usually the file does not exist.
             let _ = fs::remove_file(&self.file);
         }
     }
@@ -316,7 +318,7 @@ impl InStep {
 
 async fn carry_out(client: &Client, orders: Orders, under_way: &mut JoinSet<()>) -> Result<(), DeputyError> {
     for (incarnation, renewals) in orders.extend {
-        // What is refused is seen at the next look.
+        // A refusal shows in the next status.
         let set = renewals.iter().map(Renewal::request).collect();
         let extended = client.extend(incarnation, set).await?;
         let is_left = |renewal: &&Renewal| renewal.cohort.is_some_and(|id| extended.unknown.contains(&id));

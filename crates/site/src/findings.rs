@@ -101,7 +101,7 @@ impl FenceFindings {
         self.current.borrow().found.contains_key(&(Kind::ServiceDown, Some(ticket.clone())))
     }
 
-    /// The findings in the words of `site`.
+    /// The findings as problems of `site`.
     pub(super) fn problems(&self, site: &str) -> Vec<Finding> {
         let current = self.current.borrow();
         let silence = current.is_silent.then(|| {

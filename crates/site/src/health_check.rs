@@ -39,8 +39,8 @@ const HEAD_BYTES_MAX: usize = 8 * 1024;
 /// The pause after a failure to listen or to accept.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The tickets whose start has succeeded here, until their stop or fence begins. The protocol does not know that of manual tickets.
-/// Clones share it.
+/// The tickets whose start has succeeded here, until their stop or fence begins. The protocol does not track
+/// that for manual tickets. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Started(Arc<Mutex<BTreeMap<TicketName, Token>>>);
 

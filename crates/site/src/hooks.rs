@@ -23,7 +23,8 @@ use tracing::warn;
 pub(super) struct Launchers {
     /// The fence daemon, while it is connected.
     pub(super) fenced: watch::Receiver<Option<Client>>,
-    /// For a fence daemon that refuses: it is of an older release, or does not find `member.toml`.
+    /// Runs hooks directly if the fence daemon refuses: it is of an older release, or does not find
+    /// `member.toml`.
     pub(super) own: Runner,
 }
 
@@ -31,7 +32,7 @@ pub(super) struct Launchers {
 #[derive(Clone, Debug)]
 pub(super) struct Run {
     pub(super) ticket: TicketName,
-    /// None before there is one.
+    /// The lease's token; `None` before the ticket is acquired.
     pub(super) token: Option<Token>,
     pub(super) site: String,
     /// `before-acquire` or `check`.
@@ -57,7 +58,7 @@ impl Run {
         failure
     }
 
-    /// Waits for the fence daemon if that is down: its absence says nothing about the service.
+    /// Waits for the fence daemon if that is down: its absence is no evidence about the service.
     async fn launch(&self, program: PathBuf, within: Duration, launchers: &Launchers) -> Option<String> {
         static WARNED: Once = Once::new();
         let mut fenced = launchers.fenced.clone();
@@ -113,7 +114,7 @@ impl Run {
     }
 }
 
-/// When a hook is killed that may take `within` from now on, by the boot clock.
+/// The boot-clock time at which a hook that may take `within` from now is killed.
 fn deadline(within: Duration) -> String {
     uptime_seconds(boot_ns().saturating_add(duration_ns(within)))
 }

@@ -1,8 +1,8 @@
-//! What `sitegated` adds to a member: the fence daemon that its orders go to, the hooks that say whether this site may have
-//! and keep a ticket, and the inequality between them and the formation.
+//! The parts that `sitegated` adds to a member: the link to the fence daemon, the hooks that decide whether
+//! this site may acquire and keep a ticket, and the check that fence plans fit the tickets' timers.
 //!
-//! One task holds it all together: orders of the protocol come in, requests to the fence daemon and programs go out, and
-//! their results go back as events. It never waits for any of them.
+//! One task connects them. Orders of the protocol come in, requests to the fence daemon and programs go out,
+//! and their results go back as events. The task never waits for any of them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,10 +42,10 @@ pub use node::leave_roll;
 use nodes::Nodes;
 use site_loop::SiteLoop;
 
-/// Begins to do a site's work; gives the routes that only a site has. Needs the runtime that it will run in.
+/// Starts a site's work, and returns the routes that only a site has. Needs the runtime that it will run in.
 pub fn attach(port: SitePort) -> Router {
     let configuration = port.shared.configuration.get();
-    // Left over from a stop that came to nothing.
+    // Discards a successor that was named for a stop that did not happen.
     let _ = nodes::hand_over::successor(&configuration.local);
     let (shared, nodes) =
         (Arc::clone(&port.shared), Arc::new(Nodes::new(configuration.local.name.to_string())));
@@ -62,13 +62,13 @@ pub fn attach(port: SitePort) -> Router {
         Ok(runner) => {
             drop(tokio::spawn(SiteLoop::new(port, Arc::clone(&nodes), runner, started, listeners).serve()));
         }
-        // Without a thread that kills, no hook may run; nor will anything be acquired.
+        // Without the thread that kills hooks, none may run, and so nothing is acquired.
         Err(error) => tracing::error!(%error, "cannot run hooks: this site will not acquire tickets"),
     }
     routes::router(shared, nodes, identity).merge(routes)
 }
 
-/// What marks the programs of this daemon, so that the next one finds what a crash has left.
+/// The mark on this daemon's programs, by which the next daemon finds those that a crash has left.
 fn mark(state_dir: &Path) -> String {
     let path = std::fs::canonicalize(state_dir).unwrap_or_else(|_| state_dir.to_path_buf());
     format!("sitegated:{}", path.display())

@@ -1,4 +1,4 @@
-//! The connection to the fence daemon: made again whenever it is lost.
+//! The connection to the fence daemon, which is reopened whenever it is lost.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,16 +15,16 @@ use tracing::{info, warn};
 
 use super::convert::is_arming;
 
-/// The shortest pause between attempts: it may be starting at this very moment.
+/// The shortest pause between attempts: the fence daemon may be just starting.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The longest: a fence daemon that comes back is missed for no longer.
+/// The longest pause between attempts, which bounds how late a returning fence daemon is noticed.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How long it may take to say how it stands; one that is stopped does not.
+/// How long the fence daemon may take to answer `hello`. A frozen one never does.
 const HELLO_WITHIN: Duration = Duration::from_secs(2);
 /// How long to wait between questions while an arming is being recorded: about one commit.
 const ARMING_PAUSE: Duration = Duration::from_millis(10);
 
-/// A connection with what was said at its beginning.
+/// A connection, with the status that it began with.
 #[derive(Debug)]
 pub(super) struct Linked {
     pub(super) client: Client,
@@ -40,7 +40,8 @@ pub(super) async fn connect(path: &Path, site: &str) -> Linked {
     loop {
         let failure = match timeout(HELLO_WITHIN, hello(path, site)).await {
             Ok(Ok(linked)) if linked.status.deputy => match linked.client.seat(true).await {
-                // It starts anew, and speaks for the whole cluster then.
+                // The fence daemon restarts in the seat's role, in which its receipts cover the whole
+                // cluster.
                 Ok(_) | Err(ClientError::Closed) => {
                     if !std::mem::replace(&mut waits, true) {
                         info!("waiting for sitegate-fenced to restart as the active node's fence daemon");
@@ -49,7 +50,7 @@ pub(super) async fn connect(path: &Path, site: &str) -> Linked {
                 }
                 Err(error) => Some(error.to_string()),
             },
-            // It may have been told otherwise a moment ago, and wait for the end of a plan.
+            // The fence daemon may have been made a deputy a moment ago, and be waiting for a plan to end.
             Ok(Ok(linked)) if !linked.status.nodes.is_empty() && linked.client.seat(true).await.is_err() => {
                 None
             }
@@ -71,7 +72,7 @@ pub(super) async fn connect(path: &Path, site: &str) -> Linked {
 
 async fn hello(path: &Path, site: &str) -> Result<Linked, ClientError> {
     let (client, events, mut status) = Client::connect(path, Name::new(site).ok(), true).await?;
-    // An older one does not know that, and says more than it needs to.
+    // An older fence daemon does not know this request, and merely sends more events.
     client.send(&Request::Quiet {}, drop);
     while is_arming(&status) {
         sleep(ARMING_PAUSE).await;
@@ -82,7 +83,7 @@ async fn hello(path: &Path, site: &str) -> Result<Linked, ClientError> {
 
 /// Fences all that is armed or being fenced, and waits for the receipts.
 pub(super) async fn fence_all(socket: &Path) -> Result<(), String> {
-    /// Less than the member that has asked for this waits.
+    /// Shorter than the wait of the member that has asked for this.
     const WITHIN: Duration = Duration::from_secs(35);
     let fencing = async {
         let (client, mut fences) = (Client::open(socket).await?, JoinSet::new());

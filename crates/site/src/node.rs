@@ -34,7 +34,8 @@ use config::NodeConfig;
 use error::NodeError;
 use line::Line;
 
-/// The pause between two questions of a node that is enrolled or wants to be, and of any other.
+/// The pause between two polls of a node that is enrolled or wants to be. The next constant is for other
+/// nodes.
 const BUSY_EVERY: Duration = Duration::from_millis(250);
 const IDLE_EVERY: Duration = Duration::from_secs(1);
 /// How often `wanted-dir` is read meanwhile, which is also the shortest pause.
@@ -44,7 +45,8 @@ const TURN_WITHIN: Duration = Duration::from_secs(4);
 /// How long `--leave` tries to hand in its receipts.
 const HAND_IN_WITHIN: Duration = Duration::from_secs(5);
 
-/// Runs until it is killed, or with `leaves` until this node is off the roll. `name` replaces the one in deputy.toml.
+/// Runs until it is killed, or with `leaves` until this node is off the roll. `name` replaces the one in
+/// deputy.toml.
 pub(crate) fn main(directory: &Path, name: Option<String>, leaves: bool) -> ExitCode {
     let loaded = NodeConfig::load(directory).and_then(|config| {
         let node = config.node(name)?;
@@ -92,11 +94,11 @@ struct Task {
     line: Line,
     fenced: Option<Client>,
     findings: FenceFindings,
-    /// An order has ended, so there may be a next step or a receipt.
+    /// Notified when an order has ended, so that there may be a next step or a receipt.
     ended: Arc<Notify>,
 }
 
-/// When to ask next.
+/// When to poll the seat next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     AtOnce,
@@ -239,7 +241,7 @@ impl Task {
         timeout(TURN_WITHIN, turn).await.unwrap_or(Err(NodeError::TimedOut(TURN_WITHIN)))
     }
 
-    /// Waits for none of them: the next status shows what has become of each.
+    /// Sends the orders without waiting. The next status shows their results.
     fn carry_out(&self, client: &Client, orders: Vec<(Name, Token, NodeRequest)>) {
         let mut deadlines: BTreeMap<Deadline, Vec<(Name, Token)>> = BTreeMap::new();
         for (resource, token, order) in orders {

@@ -14,7 +14,7 @@ mod successors;
 use deputies::Deputies;
 use successors::Successors;
 
-/// What the other nodes have asked this process.
+/// The requests that the other nodes have made to this process.
 #[derive(Debug)]
 pub(crate) struct Nodes {
     site: String,

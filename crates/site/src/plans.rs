@@ -13,9 +13,10 @@ use sitegate_member::state::settings::Fencing;
 
 use crate::nodes::deputies::{Deputies, PlanReport};
 
-/// Carries a [`PlanReport`]. A header, because the last release refuses query parameters that it does not know.
+/// The header that carries a [`PlanReport`]. A query parameter would not do, because the last release refuses
+/// unknown ones.
 pub(crate) const HEADER: &str = "sitegate-plans";
-/// The drivers whose resources may run on other nodes, and which.
+/// The drivers whose resources may run on other nodes, each with its reach.
 static WIDE_DRIVERS: LazyLock<Vec<(&str, Reach)>> = LazyLock::new(|| {
     let backends = sitegate_backend::drivers::registry();
     let descriptors = backends.entries().map(Entry::descriptor);
@@ -29,7 +30,7 @@ fn reaches(resource: &ResourceStatus, reach: Reach) -> bool {
     resource.plan.levels.iter().any(|level| WIDE_DRIVERS.contains(&(level.as_str(), reach)))
 }
 
-/// Whether what its plan fences may run on any node of the cluster.
+/// Whether the resource may run on any node of the cluster.
 pub(crate) fn spans_cluster(resource: &&ResourceStatus) -> bool {
     reaches(resource, Reach::Cluster)
 }
@@ -50,7 +51,7 @@ fn digest(worst_cases: &BTreeMap<&Name, Duration>) -> u64 {
     hasher.finish()
 }
 
-/// The header's value, from a deputy whose fence daemon stands as `mine`.
+/// The header's value, from a deputy whose fence daemon has the status `mine`.
 pub(crate) fn report(seat: &Status, mine: &Status) -> String {
     let theirs = worst_cases(seat);
     let longer = |(name, within): (&Name, Duration)| Some(within.saturating_sub(*theirs.get(name)?));
@@ -84,7 +85,7 @@ pub(crate) fn in_force(status: &Status, deputies: &Deputies) -> BTreeMap<Name, F
             is_local: status.nodes.len() < 2 && !reaches(resource, Reach::Nodes),
         },
     };
-    // What is only there until it is fenced for the last time is nothing to acquire.
+    // A removed resource that is only listed until its last fence cannot be acquired.
     let known = status
         .resources
         .iter()

@@ -19,7 +19,7 @@ pub(super) fn request(order: Order, incarnation: Incarnation) -> Request {
     }
 }
 
-/// What the reply to that means.
+/// The outcome of `order`, from the fence daemon's reply.
 pub(super) fn answer(order: &Order, reply: Result<Reply, ClientError>) -> OrderOutcome {
     match (order, reply) {
         (Order::Arm(..), Ok(Reply::Armed { deadline, nothing_to_start: true })) => {
@@ -40,7 +40,8 @@ pub(super) fn renewal(renewals: &[Renewal], incarnation: Incarnation) -> Request
     Request::Extend { incarnation, set: renewals.iter().map(Renewal::request).collect() }
 }
 
-/// What the reply to that means; the error is why none is known to be in force.
+/// The outcome of a renewal, from the fence daemon's reply. After an error, no new deadline is known to be in
+/// force.
 pub(super) fn renewed(reply: Result<Reply, ClientError>) -> Result<Renewed, String> {
     let Ok(Reply::Extended(extended)) = reply else { return Err(why_not(reply)) };
     for one in &extended.refused {
@@ -54,7 +55,7 @@ fn why_not(reply: Result<Reply, ClientError>) -> String {
     reply.err().unwrap_or(ClientError::Unexpected).to_string()
 }
 
-/// Tells the log what the fence daemon has not done.
+/// Logs an order that the fence daemon has not carried out.
 pub(super) fn complain(order: &Order, why: &str) {
     match order {
         Order::Arm(Arming { resource: ticket, token, .. }) => {

@@ -25,10 +25,11 @@ use twins::{Twins, Verdict};
 
 /// Longer than the fence daemon waits for its disk.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// Reports that are at the fence daemon at a time. Those that share a write of the roll must not take all of its connections.
+/// How many reports are at the fence daemon at a time. Those that share a write of the roll must not take all
+/// of its connections.
 const AT_ONCE: usize = 8;
 
-/// What a deputy gets.
+/// The seat's reply to a deputy.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SeatAnswer {
     /// The formation's `max-clock-drift`.

@@ -1,4 +1,5 @@
-//! What the fence daemon says, through this member's API: its own socket is for root and its clients.
+//! Relays the fence daemon's status through this member's API, because its own socket is only for root and
+//! its clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,19 +24,21 @@ use crate::plans;
 
 /// How long the fence daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// How many entries of its history are given if nobody says.
+/// How many entries of the fence history are returned by default.
 const LIMIT_DEFAULT: usize = 200;
 
-/// Questions of readers that are under way at a time: they take places that a site daemon needs to connect again.
+/// How many readers' requests run at a time. They use connections that a site daemon needs in order to
+/// reconnect.
 const AT_ONCE: usize = 4;
 
-/// Relays readers' requests to the fence daemon. Each has a connection of its own: what it is told must not hold up what the site daemon is.
+/// Relays readers' requests to the fence daemon. Each has its own connection, so that its reply cannot delay
+/// the site daemon's events.
 #[derive(Clone, Debug)]
 struct FenceRelay {
     shared: Arc<Shared>,
     nodes: Arc<Nodes>,
     for_readers: Arc<Semaphore>,
-    /// The other nodes of this site do not wait for readers: their deadlines would pass.
+    /// Separate slots for this site's other nodes, whose deadlines would pass if they waited behind readers.
     for_nodes: Arc<Semaphore>,
 }
 
@@ -50,9 +53,10 @@ impl FenceRelay {
     {
         let places = if matches!(who, Who::Node(_)) { &self.for_nodes } else { &self.for_readers };
         let (places, path) = (Arc::clone(places), self.shared.configuration.get().local.fence_socket.clone());
-        // A task of its own: the place is taken until the fence daemon has answered, whether somebody still waits for that or not.
+        // In a separate task, so that the slot stays taken until the fence daemon has answered, even if the
+        // caller has gone.
         let asked = async {
-            // It is never closed.
+            // The semaphore is never closed.
             let place = places.acquire_owned().await;
             tokio::spawn(async move {
                 let _place = place;
@@ -100,7 +104,8 @@ fn only_for_nodes(Extension(who): Extension<Who>) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// For the node that is the next seat, once this one has ended. Nothing after five seconds, if this one goes on.
+/// The store, for the node that becomes the seat once this one has stopped. The reply is empty after five
+/// seconds if this seat goes on.
 async fn store(
     State(nodes): State<Arc<Nodes>>,
     who: Extension<Who>,
@@ -136,7 +141,7 @@ struct Known {
     tag: String,
 }
 
-/// What a deputy says with its question.
+/// The query of a deputy's poll.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Deputy {

@@ -1,4 +1,4 @@
-//! The way to the node of a site that runs `sitegated`, with the site's own certificate.
+//! Connects to the node of a site that runs `sitegated`, with the site's own certificate.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ pub(crate) const ADDRESSES_FILE: &str = "deputy-addresses.json";
 /// How long a node may take to accept a connection: two round trips around the world, and a packet that is lost.
 const ACCEPT_WITHIN: Duration = Duration::from_millis(1500);
 
-/// Where that may be, and how to speak to it. No cluster software is in it, so it works while that hangs.
+/// The seat's possible addresses, and the TLS settings for it. No cluster software is involved, so it works
+/// while that hangs.
 #[derive(Clone, Debug)]
 pub struct WayToSeat {
     addresses: Vec<Address>,
@@ -32,7 +33,7 @@ pub enum SeatCallError {
     /// The site's own certificate or key is unusable.
     #[error(transparent)]
     Credentials(#[from] ConfigError),
-    /// There is nothing to call.
+    /// The site has no address.
     #[error("the site has no address in formation.toml")]
     NoAddress,
     /// The error of each address.
@@ -51,7 +52,7 @@ fn describe(attempts: &[(Address, io::Error)]) -> String {
 pub struct SeatChain(Vec<CertificateDer<'static>>);
 
 impl SeatChain {
-    /// Of a connection that [`WayToSeat::call`] has opened.
+    /// The chain of a connection that [`WayToSeat::call`] has opened.
     #[must_use]
     pub fn of(stream: &TlsStream<TcpStream>) -> Self {
         Self(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec())
@@ -59,7 +60,7 @@ impl SeatChain {
 }
 
 impl WayToSeat {
-    /// From any node of the site.
+    /// The way to the seat from any node of the site.
     ///
     /// # Errors
     /// The certificate cannot be read.

@@ -44,13 +44,13 @@ use super::predecessors::Predecessors;
 use super::unmanaged::Unmanaged;
 use super::{requests, spare};
 
-/// Orders or answers that are dealt with before the member's loop, which shares this thread, has its turn.
+/// How many orders or answers are handled before yielding to the member's loop, which shares this thread.
 const AT_ONCE: usize = 1024;
 
-/// Results of checks that wait for the driver.
+/// How many results of checks may wait for this task.
 const WAITING_MAX: usize = 64;
 
-/// Both ends of a channel from background tasks to the driver.
+/// Both ends of a channel from background tasks to this task.
 type Channel<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
 
 /// Both ends of a channel for the fence daemon's replies: at most one for each request that is under way.
@@ -62,7 +62,7 @@ pub(super) struct SiteLoop {
     pump: SitePump,
     port: SitePort,
     nodes: Arc<Nodes>,
-    /// To the loop.
+    /// The channel to the member's loop.
     events: mpsc::Sender<Event>,
     launchers: Launchers,
     /// Passes the current link's client to `launchers`.
@@ -77,16 +77,16 @@ pub(super) struct SiteLoop {
     started: Started,
     health_listeners: Listeners,
     link: Option<Link>,
-    /// What the loop is to be told, as soon as it takes it; [`SitePump`] says why there is never much of it.
+    /// The events that wait for room in the loop's queue. [`SitePump`] explains why there are never many.
     outbox: VecDeque<Event>,
     checking: BTreeMap<TicketName, Vec<Checking>>,
-    /// Tickets that the fence daemon's plans leave no time for, with why.
+    /// The tickets whose fence plans take too long, each with the reason.
     late: BTreeMap<TicketName, String>,
     /// Why the configuration or the fence daemon keeps this site from acquiring tickets.
     obstacles: Vec<Finding>,
     /// Whether the fence daemon cannot write its state.
     is_store_failed: bool,
-    /// What is wrong with its files.
+    /// The errors in this site's configuration files.
     errors: Errors,
     /// How often the files have been examined since the start, and the results by number.
     examinations: u64,
@@ -100,9 +100,9 @@ pub(super) struct SiteLoop {
     /// The tickets' attributes at this site.
     attributes: watch::Sender<SiteAttributes>,
     linked: Channel<(Line, Linked)>,
-    /// What the fence daemon says after a reload here, and how often it had reloaded its own file when it was asked.
+    /// The fence daemon's status after a reload here, with its count of reloads at the time of the request.
     compared: Channel<(Line, u64, Status, oneshot::Sender<()>)>,
-    /// Reloads that are done once the loop has been told all that waits for it.
+    /// The reloads that are complete once the loop has taken all queued events.
     reloaded: Vec<oneshot::Sender<()>>,
     fenced_reloads: u64,
     answers: Replies<(Line, Order, OrderOutcome)>,
@@ -223,7 +223,7 @@ impl SiteLoop {
         self.reloaded.push(done);
     }
 
-    /// Does one thing, and what it leads to; false once there is nobody to do it for.
+    /// Handles one event and its consequences. False once the member's loop has ended.
     async fn once(&mut self) -> bool {
         let mut done = 0;
         while let Some(action) = self.pump.next() {
@@ -319,7 +319,7 @@ impl SiteLoop {
         }
     }
 
-    /// Asks in the background.
+    /// Sends an order to the fence daemon in the background.
     fn ask(&mut self, line: Line, order: Order) {
         if let Order::Start(ticket, _) | Order::Stop(ticket, _) | Order::Fence(ticket, ..) = &order {
             self.spared.remove(ticket).inspect(AbortHandle::abort);
@@ -331,7 +331,7 @@ impl SiteLoop {
         let answers = self.answers.0.clone();
         link.client.send(&requests::request(order.clone(), self.port.incarnation), move |reply| {
             let answer = requests::answer(&order, reply);
-            // If the driver is gone, so is the process.
+            // The receiver is dropped only when the process ends.
             let _ = answers.send((line, order, answer));
         });
     }
@@ -356,7 +356,7 @@ impl SiteLoop {
         let local = &self.port.shared.configuration.get().local;
         let (path, site, linked) =
             (local.fence_socket.clone(), local.name.to_string(), self.linked.0.clone());
-        // If the driver is gone, so is the process.
+        // The receiver is dropped only when the process ends.
         tokio::spawn(async move { linked.send((line, connect(&path, &site).await)).await });
     }
 
@@ -369,18 +369,18 @@ impl SiteLoop {
         self.link = Some(Link { line, client, events, forwarding });
         let text = format!("connected to the fence daemon (version {})", status.version);
         self.note(None, text, Content::FenceUp(Nothing {}));
-        // What this site can run has to be known before the protocol acts on the rest.
+        // The protocol must know which tickets this site can run before it acts on the other events.
         self.renew_settings();
         self.pump.linked(line, reports(&status));
     }
 
-    /// The fence daemon works with another fenced.toml: this site may be able to run more, or less.
+    /// Handles a reload of the fence daemon, which may change the tickets that this site can run.
     fn fenced_reloaded(&mut self, status: &Status) {
         self.fenced_reloads += 1;
         self.examine(oneshot::channel().0);
         self.learn(status);
         if let Some(link) = &mut self.link {
-            // Another ticket of Pacemaker may belong to a resource.
+            // A resource may now belong to another Pacemaker ticket.
             link.forwarding = forward(link.client.clone(), &self.attributes);
         }
         let text = "the fence daemon has reloaded fenced.toml".into();
@@ -388,14 +388,14 @@ impl SiteLoop {
         self.renew_settings();
     }
 
-    /// Asks the fence daemon how it stands, to compare that with a new configuration of this daemon. One that does not answer is
-    /// connected to again, and says it then.
+    /// Requests the fence daemon's status, to compare it with a new configuration of this daemon. If there is
+    /// no answer, the next connection brings the status.
     fn compare(&self, link: &Link, done: oneshot::Sender<()>) {
         let (line, reloads) = (link.line, self.fenced_reloads);
         let (client, compared) = (link.client.clone(), self.compared.0.clone());
         tokio::spawn(async move {
             if let Ok(status) = client.status().await {
-                // If the driver is gone, so is the process.
+                // The receiver is dropped only when the process ends.
                 let _ = compared.send((line, reloads, status, done)).await;
             }
         });
@@ -409,14 +409,14 @@ impl SiteLoop {
         }
     }
 
-    /// Tells the protocol what this site can run, if that has changed.
+    /// Passes the settings to the protocol, if the tickets that this site can run have changed.
     fn renew_settings(&mut self) {
         if self.port.shared.renew_settings() {
             self.pump.reconfigured(self.port.shared.settings.get());
         }
     }
 
-    /// What the fence daemon's status says about this site.
+    /// Updates the site's facts from the fence daemon's status.
     fn learn(&mut self, status: &Status) {
         let configuration = self.port.shared.configuration.get();
         let mut runnable = in_force(status, &self.nodes.deputies);
@@ -511,7 +511,7 @@ impl SiteLoop {
         self.client.send_replace(None);
         std::mem::take(&mut self.spared).values().for_each(AbortHandle::abort);
         self.findings.unfollow();
-        // It may have been asked about them.
+        // The protocol may already have been asked about these tickets.
         self.renew_settings();
         self.note(None, "the fence daemon does not answer".into(), Content::FenceDown(Nothing {}));
         warn!("lost the connection to the fence daemon");
@@ -616,7 +616,7 @@ impl SiteLoop {
             }
             let result = if failed.is_none() { CheckResult::Passed } else { CheckResult::Failed };
             shared.checked(&ticket, failed);
-            // If the driver is gone, so is the process.
+            // The receiver is dropped only when the process ends.
             let _ = checked.send((ticket, check, result)).await;
         });
     }
@@ -684,8 +684,8 @@ impl SiteLoop {
         );
     }
 
-    /// Checks go on by the new configuration, which may also fit the fence daemon better, or worse: the protocol gets it when that
-    /// is known.
+    /// Handles a reload. Checks continue under the new configuration, and the protocol gets it once it has
+    /// been compared with the fence plans.
     fn reload(&mut self, done: oneshot::Sender<()>) {
         self.health_listeners.follow_configuration();
         self.examine(done);
@@ -694,7 +694,7 @@ impl SiteLoop {
     }
 }
 
-/// Tells the loop as much of what waits as it has room for; false if there is no loop any more. Safe to cancel.
+/// Sends the loop as many queued events as it has room for. False if the loop has ended. Safe to cancel.
 async fn send_next(events: &mpsc::Sender<Event>, outbox: &mut VecDeque<Event>) -> bool {
     let count = events.capacity().max(1).min(outbox.len());
     let Ok(places) = events.reserve_many(count).await else { return false };
@@ -708,7 +708,7 @@ async fn send_next(events: &mpsc::Sender<Event>, outbox: &mut VecDeque<Event>) -
 async fn next_event(link: &mut Option<Link>) -> (Line, Option<FencedEvent>) {
     match link {
         Some(link) => (link.line, link.events.next().await),
-        // Somebody else will say when there is one.
+        // Another branch of the caller's `select!` reports a new link.
         None => std::future::pending().await,
     }
 }

@@ -1,7 +1,7 @@
-//! What a deputy needs of its cluster manager.
+//! The interface between a deputy and its cluster manager.
 //!
-//! The manager also decides where `sitegated` runs. For that its agent reads the file `in-step` in the runtime directory, which is
-//! rewritten while this node keeps the same deadlines as the seat.
+//! The manager also decides where `sitegated` runs. For that its agent reads the file `in-step` in the
+//! runtime directory, which is rewritten while this node keeps the same deadlines as the seat.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -33,11 +33,11 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     fn withdraw(&self, topic: Topic) -> impl Future<Output = Result<(), Self::Error>> + Send;
 }
 
-/// What a node publishes.
+/// The kinds of values that a node publishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topic {
-    /// That it cannot reach the seat, and asks how long the leases are good.
+    /// The node cannot reach the seat, and asks how long the leases are valid.
     Question,
-    /// Its answer to the questions of the others.
+    /// The node's answer to the questions of the others.
     Answer,
 }

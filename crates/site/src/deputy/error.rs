@@ -8,12 +8,13 @@ use std::time::Duration;
 use hyper::StatusCode;
 use sitegate_fence_client::ClientError;
 
-/// Logged, and the step is tried again. Only an error at the start or after a reload ends the deputy.
+/// An error of the deputy. It is logged, and the step is retried. Only an error at the start or after a
+/// reload ends the deputy.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DeputyError {
     #[error(transparent)]
     Seat(#[from] SeatError),
-    /// The fence daemon of this node.
+    /// A request to this node's fence daemon has failed.
     #[error(transparent)]
     Fence(#[from] ClientError),
     #[error(transparent)]

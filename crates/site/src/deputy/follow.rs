@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::line::Line;
 
-/// How often the active node is asked.
+/// The interval between polls of the active node.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// How long its answer may take. The text may be large.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ fn take(theirs: &Committed, directory: &Path, current: &watch::Sender<Configurat
         info!(version = new.version(), "updated this node's copy of the members and the configuration");
     }
     current.send_if_modified(|current| {
-        // The deputy starts over only for what it uses.
+        // The deputy restarts its work only for changes that affect it.
         let matters = new.version() != current.version() || new.me() != current.me();
         let local = current.local.clone(); // a reload may have come between
         *current = new;

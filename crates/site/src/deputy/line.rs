@@ -1,4 +1,4 @@
-//! The line to the seat: its API, over mutual TLS with the site's own certificate.
+//! The deputy's connection to the seat's API, over mutual TLS with the site's own certificate.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(super) struct Line {
     connection: Option<Connection>,
     /// How long an open connection may leave a question unanswered until a new one is tried beside it.
     answer_within: Duration,
-    /// Whether there may be another process at its end than before.
+    /// Whether the connection is new, so that another process may be at its other end.
     pub(super) is_new: bool,
     /// How this node's fence plans compare with the seat's, once that is known.
     pub(super) plans: Option<String>,
@@ -67,12 +67,13 @@ impl Line {
         Ok(self.connection.is_some())
     }
 
-    /// The deadlines at the seat. It hears which node asks, and whether that is `in_step` with what it was told last.
+    /// The deadlines at the seat. The request names this node, and reports whether it is `in_step` with the
+    /// last reply.
     pub(super) async fn deadlines(&mut self, node: &str, in_step: bool) -> Result<Deadlines, SeatError> {
         self.ask(&format!("/v1/fence/deadlines?node={node}&in-step={in_step}")).await
     }
 
-    /// How the seat's fence daemon stands.
+    /// The status of the seat's fence daemon.
     pub(super) async fn status(&mut self) -> Result<Status, SeatError> {
         self.ask("/v1/fence/status").await
     }
@@ -82,7 +83,7 @@ impl Line {
         self.ask("/v1/fence/allowances").await
     }
 
-    /// What the quorum has committed, unless that still has this `tag`.
+    /// The committed members and configuration, unless they still have this `tag`.
     pub(super) async fn committed(&mut self, tag: &str) -> Result<Option<Committed>, SeatError> {
         self.ask(&format!("/v1/site/committed?tag={tag}")).await
     }
@@ -103,7 +104,7 @@ impl Line {
 
     /// The seat's store, once it is handed over to `node`.
     pub(super) async fn store(&mut self, node: &str) -> Result<Bytes, SeatError> {
-        // The seat holds this question back on purpose.
+        // The seat delays this reply on purpose.
         self.ask_for_bytes(&format!("/v1/site/store?node={node}"), Duration::MAX).await
     }
 
@@ -112,7 +113,7 @@ impl Line {
         Ok(self.get("/healthz", self.answer_within).await?.0.is_success())
     }
 
-    /// Which life the seat's member is in.
+    /// The incarnation of the seat's member.
     pub(super) async fn life(&mut self) -> Result<Incarnation, SeatError> {
         let identity: SiteIdentity = self.ask("/v1/site/identity").await?;
         Ok(Incarnation(identity.incarnation))
@@ -145,7 +146,8 @@ impl Line {
     }
 
     async fn connect(&mut self) -> Result<Connection, SeatError> {
-        // Certificates and addresses may have been replaced; files that are wrong now leave it at the old ones.
+        // Certificates and addresses may have been replaced. If the files are invalid now, the old ones stay
+        // in use.
         if let Ok(Ok(found)) = Configuration::load(&self.directory).map(|found| WayToSeat::of(&found)) {
             self.way = found;
         }
@@ -154,12 +156,12 @@ impl Line {
         let chain = SeatChain::of(&stream);
         let (sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(SeatError::connect)?;
-        // Ends with the connection; what it has to say comes out of the requests as well.
+        // The task ends with the connection, and its error reaches the requests as well.
         tokio::spawn(async move { connection.await.ok() });
         Ok(Connection { sender, chain })
     }
 
-    /// The next question begins with a new connection.
+    /// Closes the connection, so that the next request opens a new one.
     pub(super) fn hang_up(&mut self) {
         self.connection = None;
     }

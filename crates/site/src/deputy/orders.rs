@@ -1,4 +1,4 @@
-//! What this node's fence daemon is to do, by how the seat's stands. No I/O.
+//! Derives the orders for this node's fence daemon from the status of the seat's. It does no I/O.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -11,12 +11,12 @@ use sitegate_sans_io::deputy::deadline;
 
 use crate::plans::spans_cluster;
 
-/// What to do.
+/// The orders for this node's fence daemon.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Orders {
     pub(super) arm: Vec<(Name, Token, Deadline, Incarnation)>,
     pub(super) extend: BTreeMap<Incarnation, Vec<Renewal>>,
-    /// What is over at the seat.
+    /// The leases that have ended at the seat.
     pub(super) fence: Vec<(Name, Token)>,
 }
 
@@ -33,7 +33,7 @@ pub(super) fn is_in_step(seat: &Status, mine: &Status) -> bool {
     armed(seat) == armed(mine) || planted!(ReadyUnarmed)
 }
 
-/// What is left of the seat's nearest deadline.
+/// The time until the seat's nearest deadline.
 pub(super) fn time_left(seat: &Status) -> Option<Duration> {
     let left = seat.resources.iter().filter(spans_cluster).filter_map(|resource| match resource.state {
         ResourceState::Armed { deadline, .. } => Some(deadline.remaining(seat.now).as_nanos()),
@@ -42,11 +42,11 @@ pub(super) fn time_left(seat: &Status) -> Option<Duration> {
     left.min().map(Duration::from_nanos)
 }
 
-/// A new deadline for all that share one at the seat.
+/// A new deadline for the resources that share one at the seat.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Renewal {
     deadline: Deadline,
-    /// What they are here, if they and nobody else are a cohort.
+    /// Their cohort on this node, if it consists of exactly these resources.
     pub(super) cohort: Option<CohortId>,
     tenures: Vec<(Name, Token)>,
 }
@@ -59,13 +59,13 @@ impl Renewal {
         )
     }
 
-    /// Has them share a deadline here too, from now on.
+    /// The extension that names each resource, and makes them a cohort on this node too.
     pub(super) fn by_name(&self) -> Extension {
         Extension { deadline: self.deadline, whose: Whose::Together(self.tenures.clone()) }
     }
 }
 
-/// `seat` was asked for at `asked`, by this node's clocks.
+/// The orders that make `mine` match `seat`. `asked` is the time of the request, on this node's clocks.
 pub(super) fn orders(asked: Now, seat: &Status, mine: &Status, drift: Drift) -> Orders {
     let mine_of = |theirs: Deadline| deadline(asked, theirs.remaining(seat.now), drift);
     let theirs: BTreeMap<&Name, &ResourceStatus> = seat.resources.iter().map(|r| (&r.name, r)).collect();
@@ -138,7 +138,7 @@ mod tests {
             let of = |state| status(at(0), state, CLUSTER_LEVEL);
             assert_eq!(is_in_step(&of(armed(7, deadline)), &of(here.clone())), in_step, "{here:?}");
         }
-        // It runs at the seat alone.
+        // The resource runs only at the seat.
         assert_eq!(done(new, ResourceState::Unarmed, "systemd"), Orders::default());
     }
 
@@ -173,7 +173,7 @@ mod tests {
         for mixed in [[None; 3], [Some(4), Some(4), None], [Some(4), Some(4), Some(5)]] {
             assert_eq!(renewals(mixed, &all), [(None, 3)], "{mixed:?}");
         }
-        // One of them is over there: the others are not all of their cohort.
+        // One lease has ended at the seat, so the others are no longer a whole cohort.
         let mut two = all.clone();
         two.resources[2].state = ResourceState::Unarmed;
         assert_eq!(renewals([Some(4); 3], &two), [(None, 2)]);
@@ -188,7 +188,7 @@ mod tests {
             (seed >> 33) % most
         };
         for _ in 0..100_000 {
-            // Ticks for a million ns.
+            // Each clock's ticks in a million ns.
             let (theirs, ours) = (1_000_000 - PPM + draw(2 * PPM + 1), 1_000_000 - PPM + draw(2 * PPM + 1));
             let (left, way) = (draw(60_000_000_000), draw(5_000_000_000));
             let seat = status(at(7), armed(7, Deadline::after(at(7), Span::from_nanos(left))), CLUSTER_LEVEL);

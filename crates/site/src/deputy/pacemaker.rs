@@ -20,13 +20,13 @@ pub struct Pacemaker;
 /// Why `attrd_updater` has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AttrdError {
-    /// It cannot be started.
+    /// The program cannot be started.
     #[error("cannot run attrd_updater: {0}")]
     Spawn(io::Error),
-    /// It was killed at its time limit.
+    /// The program was killed at its time limit.
     #[error("attrd_updater timed out")]
     TimedOut,
-    /// It exited with a failure, and this message.
+    /// The program has failed with this message.
     #[error("{0}")]
     Refused(String),
 }
@@ -36,7 +36,7 @@ impl Cluster for Pacemaker {
 
     const TABLE: &'static str = "pacemaker";
 
-    /// Some 60 KB, where Pacemaker's daemons take 128 KiB.
+    /// The answer then has about 60 KB. Pacemaker's daemons accept 128 KiB.
     const LEASES_MAX: usize = 2000;
 
     async fn read(&self, topic: Topic) -> Result<BTreeMap<String, String>, AttrdError> {
@@ -71,7 +71,8 @@ fn succeeded(output: &Output) -> Result<(), AttrdError> {
     Err(AttrdError::Refused(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
 }
 
-/// As `name="sitegate-asked" host="paris1" value="57"`. One that was deleted is there, and empty.
+/// Parses a line such as `name="sitegate-asked" host="paris1" value="57"`. A deleted attribute is listed with
+/// an empty value.
 fn parse(line: &str) -> Option<(String, String)> {
     let quoted = |key: &str| Some(line.split_once(&format!(" {key}=\""))?.1.split_once('"')?.0.to_owned());
     Some((quoted("host")?, quoted("value").filter(|value| !value.is_empty())?))

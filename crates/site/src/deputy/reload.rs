@@ -118,7 +118,8 @@ impl Reloader {
         Ok(Accepted { changes: changes.finish(), ..Accepted::default() })
     }
 
-    /// Tells this node's fence daemon how much time the leases leave, as the active node knows them.
+    /// Sends this node's fence daemon the time that each lease leaves for fencing, as the active node reports
+    /// it.
     async fn allow(&self) -> Result<Outcome, String> {
         let configuration = self.configuration.borrow().clone();
         let mut line =
@@ -134,7 +135,7 @@ impl Reloader {
 fn listen(runtime_dir: &Path) -> io::Result<UnixListener> {
     modes::prepare_directory(runtime_dir, PUBLIC_DIRECTORY)?;
     let path = runtime_dir.join(DEPUTY_SOCKET);
-    // If a socket that was left over cannot be removed, binding says so.
+    // If a leftover socket cannot be removed, binding reports the error.
     let _ = fs::remove_file(&path);
     modes::listen(&path, PRIVATE_FILE)
 }

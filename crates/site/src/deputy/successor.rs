@@ -1,4 +1,5 @@
-//! Asks the seat for its store all the time, so that this node has it if the seat moves here in order.
+//! Keeps a request for the seat's store pending, so that this node gets the store in a planned move of the
+//! seat.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -13,18 +14,21 @@ use tracing::{info, warn};
 use super::line::Line;
 use crate::nodes::hand_over::take;
 
-/// A seat whose node has died does not hang up: it is called anew after so long. One that lives answers within half of that.
+/// The time limit of one request, because a seat whose node has died does not close the connection. A living
+/// seat answers within half of it.
 const ASK_FOR: Duration = Duration::from_secs(10);
-/// Between questions that nobody has answered.
+/// The pause after a request that got no answer.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// For ever. `node` is this one; whoever changes what its store counts for has `stores`.
+/// Waits for the store for ever. `node` is this node's name, and `stores` guards every change to the status
+/// of its store.
 pub(super) async fn succeed(directory: PathBuf, node: String, mut line: Line, stores: Arc<Mutex<()>>) {
     loop {
         match timeout(ASK_FOR, line.store(&node)).await {
             Ok(Ok(store)) if store.is_empty() => {}
             Ok(Ok(store)) => keep(&directory, store, Arc::clone(&stores)).await,
-            // Mostly there is no seat; or it does not know yet that this is one of its nodes. Whoever keeps the deadlines says so.
+            // Usually there is no seat, or it does not know this node yet. The task that keeps the deadlines
+            // logs that.
             Ok(Err(_)) => {
                 line.hang_up();
                 sleep(PAUSE).await;

@@ -1,8 +1,9 @@
-//! Nodes vouch for each other: one that does not hear the seat any more asks the others how long the leases are good, by messages of their
-//! cluster.
+//! Nodes vouch for each other: a node that no longer reaches the seat asks the others, through the cluster
+//! manager, how long the leases are valid.
 //!
-//! Who hears the seat answers, from the deadlines that it keeps itself, and the answer counts from the question. So no deadline is later than
-//! the seat's. A node that was cut off from its cluster hears nobody, and fences.
+//! A node that reaches the seat answers from its own deadlines, and the answer counts from the time of the
+//! question. So no deadline is later than the seat's. A node that is cut off from its cluster gets no answer,
+//! and fences.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -24,16 +25,17 @@ use super::cluster::{Cluster, Topic};
 use super::error::DeputyError;
 use crate::plans::spans_cluster;
 
-/// The shortest and the longest pause between looks; an eighth of the shortest lease is between them.
+/// The shortest pause between checks. The pause is an eighth of the shortest lease, within this limit and the
+/// next.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// How many pauses without a word from the seat, or from a node that was asked, are too many.
+/// After this many pauses without a reply, the seat or another node counts as silent.
 const PATIENCE: u32 = 2;
 
-/// What is left of the deadlines of a node, by the hashes of its tenures.
+/// The remaining time of each of a node's leases, by the lease's hash.
 type Left = BTreeMap<u64, Span>;
 
-/// All whose deadlines this node keeps because the seat does.
+/// The leases whose deadlines this node mirrors from the seat.
 fn kept(mine: &Status) -> impl Iterator<Item = (&Name, Token, Incarnation, Span)> {
     mine.resources.iter().filter(spans_cluster).filter_map(|resource| match resource.state {
         ResourceState::Armed { token, incarnation, deadline, .. } => {
@@ -53,7 +55,7 @@ fn hash(name: &Name, token: Token) -> u64 {
     hasher.finish()
 }
 
-/// The answer to all `questions`, of nodes that tell them apart by when they have asked.
+/// The answer to all `questions`. Each node identifies its question by the time at which it asked.
 fn answer(questions: &BTreeMap<String, u64>, mine: &Status, leases_max: usize) -> String {
     let to: Vec<String> = questions.iter().map(|(node, asked)| format!("{node}={asked}")).collect();
     let left = kept(mine).take(leases_max);
@@ -62,7 +64,7 @@ fn answer(questions: &BTreeMap<String, u64>, mine: &Status, leases_max: usize) -
     format!("{};{}", to.join(" "), left.join(" "))
 }
 
-/// What `answer` says to `me`, if it knows the question of then.
+/// The remaining times in `answer`, if it answers the question that `me` published at `asked`.
 fn answered(answer: &str, me: &str, asked: u64) -> Option<Left> {
     let (to, left) = answer.split_once(';')?;
     let question = format!("{me}={asked}");
@@ -76,7 +78,7 @@ fn answered(answer: &str, me: &str, asked: u64) -> Option<Left> {
     Some(left.split(' ').filter_map(one).collect())
 }
 
-/// What is left at another node is good here too, counted from `asked`.
+/// Extends this node's leases by the times that are `left` at another node, counted from `asked`.
 fn extensions(asked: Now, left: &Left, mine: &Status, drift: Drift) -> BTreeMap<Incarnation, Vec<Extension>> {
     let mut together = BTreeMap::<_, Vec<_>>::new();
     for (name, token, incarnation, _) in kept(mine) {
@@ -97,11 +99,11 @@ pub(super) struct Voucher<C> {
     fence_socket: PathBuf,
     every: Duration,
     drift: Drift,
-    /// When this node heard the seat last.
+    /// When this node last had a reply from the seat.
     heard: Receiver<Option<Instant>>,
-    /// When it asked the others.
+    /// When this node published its question.
     asked: Option<Now>,
-    /// Whom it has answered, and which question.
+    /// The last question of each node that this one has answered.
     answered: BTreeMap<String, u64>,
     is_vouched_for: bool,
 }
@@ -170,7 +172,7 @@ impl<C: Cluster> Voucher<C> {
         Ok(())
     }
 
-    /// Takes what others have answered, and asks anew.
+    /// Applies the answers of other nodes, and publishes a new question.
     async fn ask(&mut self, client: &Client, me: &str, mine: &Status) -> Result<(), DeputyError> {
         if let Some(asked) = self.asked {
             let answers = self.cluster.read(Topic::Answer).await.map_err(DeputyError::cluster)?;
@@ -178,7 +180,7 @@ impl<C: Cluster> Voucher<C> {
             let waits =
                 Duration::from_nanos(mine.now.boot.since(asked.boot).as_nanos()) < PATIENCE * self.every;
             match left {
-                // Meanwhile the seat may have said more.
+                // The seat may have sent newer deadlines meanwhile.
                 Some(_) if self.hears_seat() => return Ok(()),
                 Some(left) => self.renew(client, extensions(asked, &left, mine, self.drift)).await?,
                 None if waits => return Ok(()),
@@ -226,7 +228,7 @@ mod tests {
         status(at(now_s * SECOND), armed(token, deadline), CLUSTER_LEVEL)
     }
 
-    /// What the node that asked at 50 s makes of the answer of another one.
+    /// The extensions that a node which asked at 50 s derives from another node's answer.
     fn extended(answering: &Status) -> Vec<Extension> {
         let asked = at(50 * SECOND);
         let questions = [("paris2".to_owned(), asked.boot.0), ("paris3".to_owned(), 7)].into();
@@ -241,7 +243,7 @@ mod tests {
     fn a_node_vouches_only_for_what_it_keeps_itself() {
         let [extension] = &extended(&node(900, 7, 905))[..] else { panic!("one tenure") };
         assert_eq!(extension.whose, Whose::Together(vec![(Name::new("db").unwrap(), Token(7))]));
-        // From when it was asked, and less what clocks may be wrong.
+        // The time counts from the question, less the allowance for clock drift.
         let latest = Deadline::after(at(50 * SECOND), Span::from_secs(5));
         assert!(extension.deadline.no_later_than(latest) && latest.remaining(at(54 * SECOND)) > Span::ZERO);
         assert_eq!(extended(&node(900, 8, 905)), []);

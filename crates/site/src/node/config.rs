@@ -13,11 +13,11 @@ use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Source};
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::{self, PRIVATE_DIRECTORY};
 
-/// The unit of the deputy may write there.
+/// The default state directory, in which the deputy's unit may write.
 const STATE_DIR_DEFAULT: &str = "/var/lib/sitegate";
 const IDENTITY_FILE: &str = "node-identity";
 const NAME_FILE: &str = "node-name";
-/// Of a DNS name, and so of a node in Kubernetes.
+/// The longest DNS name, and so the longest name of a node in Kubernetes.
 const NAME_BYTES_MAX: usize = 253;
 
 #[derive(Debug)]
@@ -104,7 +104,7 @@ impl NodeConfig {
         }
         let name = host_name();
         if is_node_name(&name) && modes::ensure_directory(&self.state_dir, PRIVATE_DIRECTORY).is_ok() {
-            // Without it, only a later rename goes wrong.
+            // If this fails, only a later rename of the host is handled wrongly.
             let _ = durable::write(&path, format!("{boot} {name}\n").as_bytes());
         }
         name

@@ -25,13 +25,13 @@ use super::error::NodeError;
 use crate::roll::{SeatAnswer, twins};
 use crate::seat::{ADDRESSES_FILE, WayToSeat};
 
-/// An open connection that takes longer is given up for a new one.
+/// If an open connection takes longer to answer, it is replaced.
 const ANSWER_WITHIN: Duration = Duration::from_millis(2500);
 
 pub(super) struct Line {
     directory: PathBuf,
     site: Name,
-    /// The same for all deputies of this boot and fence daemon.
+    /// Identifies this boot and fence daemon. It is the same for all deputies that run with them.
     instance: u64,
     way: WayToSeat,
     resolver: Resolver,
@@ -96,7 +96,8 @@ impl Line {
     }
 
     async fn connect(&mut self) -> Result<SendRequest<Full<Bytes>>, NodeError> {
-        // Certificates and addresses may have been replaced. Files that are wrong now leave it at the old ones.
+        // Certificates and addresses may have been replaced. If the files are invalid now, the old ones stay
+        // in use.
         if let Ok((_, way)) = NodeConfig::load(&self.directory).and_then(|config| way(&config)) {
             self.way = way;
         }

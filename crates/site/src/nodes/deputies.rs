@@ -1,4 +1,5 @@
-//! The nodes of a site's cluster. One runs `sitegated`; on the others a deputy asks it again and again how long the leases are good.
+//! The nodes of a site's cluster. One runs `sitegated`, and on each of the others a deputy polls it for the
+//! deadlines.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -7,12 +8,12 @@ use std::time::{Duration, Instant};
 use sitegate_api::NodeStatus;
 use tokio::sync::Notify;
 
-/// More names than any cluster has nodes are not remembered.
+/// The most node names that are tracked: more than any cluster has.
 pub(super) const NODES_MAX: usize = 64;
-/// A deputy that has not asked for so long is missed: it asks at least once a second.
+/// A deputy that has not polled for this long counts as silent. It polls at least once a second.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 
-/// Which deputies have asked this process.
+/// The deputies that have polled this process.
 #[derive(Debug)]
 pub(crate) struct Deputies {
     since: Instant,
@@ -43,7 +44,8 @@ impl Default for Deputies {
 }
 
 impl Deputies {
-    /// The deputy on `node` asks, and says whether its fence daemon keeps the deadlines that it was told last.
+    /// Records a poll of the deputy on `node`, and whether its fence daemon has the deadlines of the last
+    /// reply.
     pub(crate) fn ask(&self, node: &str, in_step: bool, plans: Option<PlanReport>) {
         let Ok(mut asked) = self.asked.lock() else { return };
         if asked.len() < NODES_MAX || asked.contains_key(node) {
@@ -66,7 +68,7 @@ impl Deputies {
         self.plans_changed.notified().await;
     }
 
-    /// How `nodes` stand, of which `here` is this one.
+    /// The status of `nodes`, of which `here` is this one.
     pub(crate) fn of(&self, nodes: &[String], here: &str) -> Vec<NodeStatus> {
         let asked = self.asked.lock().map(|asked| asked.clone()).unwrap_or_default();
         let node = |name: &String| {
@@ -88,7 +90,7 @@ impl Deputies {
     }
 }
 
-/// What is wrong with them.
+/// Warnings about the nodes whose deputies are silent.
 pub(crate) fn warnings(site: &str, nodes: &[NodeStatus]) -> impl Iterator<Item = String> {
     nodes.iter().filter(|node| node.silent).map(move |node| {
         format!(

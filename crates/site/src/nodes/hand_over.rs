@@ -1,7 +1,9 @@
-//! When a site's member moves to another node in order, it takes its store along, and needs no witnesses there.
+//! In a planned move of a site's member to another node, the store moves with it, so that the member need not
+//! recover its state from peers.
 //!
-//! At most one node may have a store that counts as the newest. So the one that is handed over is marked as an [older](sitegate_member::store::older) one here before a byte
-//! of it leaves. If it gets lost on the way, the next seat looks for witnesses, as if this node had died.
+//! At most one node may have a store that counts as current. So the store is marked as
+//! [stale](sitegate_member::store::older) here before any of it is sent. If it is lost on the way, the next
+//! seat recovers from peers, as if this node had died.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,11 +24,12 @@ use tracing::{info, warn};
 
 use super::successors::Successors;
 
-/// In the runtime directory: the node that goes on. Whoever stops the daemon in order to start it there has written it before (`conf/pacemaker/site`).
+/// The file in the runtime directory that names the next seat. `conf/pacemaker/site` writes it before it
+/// stops the daemon for a move.
 const FILE: &str = "successor";
-/// How long the node may take to ask: it does so all the time.
+/// How long to wait for the next seat's request. It normally has one pending at all times.
 const ASKED_WITHIN: Duration = Duration::from_millis(300);
-/// How long closing the store may take, and how long the way to the node. Meanwhile nothing is renewed.
+/// The time limit for closing the store, and for sending it. No lease is renewed meanwhile.
 const WITHIN: Duration = Duration::from_secs(2);
 
 /// Why a store was not handed over, or not taken.
@@ -35,27 +38,27 @@ pub(crate) enum HandOverError {
     /// A store cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// A store takes no write.
+    /// A store cannot be written.
     #[error(transparent)]
     Commit(#[from] CommitError),
     /// A file cannot be read or written.
     #[error(transparent)]
     File(#[from] DurableError),
-    /// Another node may know more.
+    /// This store may be stale, so another node may have a newer one.
     #[error("this node's store is stale")]
     NotNewest,
-    /// Closing it took too long: it stays the newest one.
+    /// Closing the store took too long, so it remains the current one.
     #[error("the disk is too slow")]
     TooLate,
     /// The proof cannot be written.
     #[error(transparent)]
     Proof(#[from] CommitProofError),
-    /// The system does not tell one boot from another.
+    /// The boot id cannot be read.
     #[error("cannot read the boot id")]
     Boot(#[from] io::Error),
 }
 
-/// Which node is to go on with this member, if anybody said so. It is said once.
+/// The node that is to run this member next, if one was named. Reading removes the file.
 pub(crate) fn successor(local: &Local) -> Option<String> {
     let file = local.runtime_dir.join(FILE);
     let name = fs::read_to_string(&file).ok()?;
@@ -63,7 +66,7 @@ pub(crate) fn successor(local: &Local) -> Option<String> {
     Some(name.trim().to_owned()).filter(|name| !name.is_empty())
 }
 
-/// Hands the store of the member that has ended here over, if another node is to go on with it.
+/// Hands the store over after the member has stopped here, if another node is to run it next.
 pub(super) async fn hand_over(successors: &Successors, configuration: Arc<Configuration>) {
     let Some(node) = successor(&configuration.local) else { return };
     if timeout(ASKED_WITHIN, successors.asked_by(&node)).await.is_err() {
@@ -86,12 +89,12 @@ pub(super) async fn hand_over(successors: &Successors, configuration: Arc<Config
     }
 }
 
-/// The store of the member that has just ended here; from now on it is an older one.
+/// The bytes of the store of the member that has just stopped here. The local store is marked as stale.
 fn give(configuration: &Configuration, within: Duration) -> Result<Vec<u8>, HandOverError> {
     let (local, until) = (&configuration.local, Instant::now() + within);
     let Loaded { store, durable, lsn } = open_once_free(configuration, within)?;
     let own = &durable.own;
-    // What would let the member vote at once if it was started again here.
+    // The same proof that would let the member vote at once after a restart here.
     let proven = CommitProof::open(&local.runtime_dir, &boot_id()?, own.identity)?.proves(lsn);
     if !proven || own.duty != Duty::None || own.formation.is_none() || marked(&local.state_dir)?.is_some() {
         return Err(HandOverError::NotNewest);
@@ -104,10 +107,10 @@ fn give(configuration: &Configuration, within: Duration) -> Result<Vec<u8>, Hand
     Ok(store.into_bytes()?)
 }
 
-/// Has the member of `configuration` go on here with the store that its last seat has handed over.
+/// Installs the store that the last seat has handed over, for the member of `configuration`.
 ///
 /// # Errors
-/// [`HandOverError`]. Then the next seat looks for witnesses.
+/// [`HandOverError`]. The member then recovers its state from peers.
 pub(crate) fn take(configuration: &Configuration, store: &[u8]) -> Result<(), HandOverError> {
     let (local, owner) = (&configuration.local, Owner::of(configuration));
     let here = match store::open(&local.state_dir, &owner) {
@@ -122,7 +125,7 @@ pub(crate) fn take(configuration: &Configuration, store: &[u8]) -> Result<(), Ha
     if voted_elsewhere.max(voted_here.map(|own| own.incarnation)) > Some(own.incarnation) {
         return Err(HandOverError::NotNewest);
     }
-    // It may have been started here in vain, and somebody may have heard of that.
+    // The member may have had a failed start here, whose incarnation a peer has seen.
     if let Some(here) = here.filter(|here| here.incarnation > own.incarnation) {
         own.incarnation = here.incarnation;
         lsn = store.commit([Record::Own(own.clone())].iter())?;

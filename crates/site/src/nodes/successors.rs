@@ -1,4 +1,5 @@
-//! The site's other nodes: each asks for the store all the time, so that it is there at once if the seat moves to it in order.
+//! The site's other nodes. Each keeps a request for the store pending, so that a planned move of the seat can
+//! hand it over at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,13 +9,13 @@ use tokio::time::timeout;
 
 use super::deputies::NODES_MAX;
 
-/// How long a question may wait: a node that is gone does not hang up.
+/// How long a request stays pending, because a node that is gone does not close its connection.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// By name of the node.
+/// The pending requests, by node name.
 type Waiting = BTreeMap<String, oneshot::Sender<Vec<u8>>>;
 
-/// Who waits for the store.
+/// The nodes that wait for the store.
 #[derive(Debug, Default)]
 pub(crate) struct Successors(watch::Sender<Waiting>);
 
@@ -35,14 +36,15 @@ impl Successors {
         self.wait_for(|waiting| waiting.get(node).is_some_and(|waiting| !waiting.is_closed())).await;
     }
 
-    /// Gives `node` the store, and waits until it asks for another one: then it is done with this one, whatever has become of it there.
+    /// Sends `node` the store, and waits for its next request, which shows that it has finished with this
+    /// one.
     pub(crate) async fn give(&self, node: &str, mut store: Vec<u8>) {
         loop {
             self.asked_by(node).await;
             let mut waiting = None;
             self.0.send_modify(|all| waiting = all.remove(node));
             match waiting.map(|waiting| waiting.send(store)) {
-                // It has just hung up, and will ask again.
+                // The node has just disconnected, and will ask again.
                 Some(Err(back)) => store = back,
                 _ => break,
             }
@@ -51,7 +53,7 @@ impl Successors {
     }
 
     async fn wait_for(&self, holds: impl FnMut(&Waiting) -> bool) {
-        // It ends with `self` only.
+        // The channel closes only with `self`.
         let _ = self.0.subscribe().wait_for(holds).await;
     }
 }

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use sitegate_fence_client::roll::{Answer, Node};
 use sitegate_sans_io::roll::{HORIZON_MAX, NODES_MAX, SILENT_AFTER};
 
-/// Carries what tells a node's hosts and boots apart. A header, because reports cannot get more fields.
+/// The header that identifies a node's host and boot. It is a header because reports cannot get more fields.
 pub(crate) const HEADER: &str = "sitegate-instance";
 /// Longer than a report from before a reboot can be under way.
 const LATE_BY: Duration = Duration::from_secs(3);
 
-/// What to do with a report.
+/// The decision on a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Accept,
@@ -27,7 +27,8 @@ struct Contact {
     heard: Instant,
     /// When another instance first reported.
     contested: Option<Instant>,
-    /// By when it has fenced, if it hears no more. Until then, a reboot cannot be told from a copy whose original is cut off.
+    /// By when the instance has fenced if it gets no more replies. Until then, a reboot looks like a copy
+    /// whose original is cut off.
     fenced_by: Instant,
 }
 
@@ -37,7 +38,7 @@ impl Contact {
     }
 }
 
-/// The instance that speaks for each node.
+/// The instance that represents each node.
 #[derive(Debug, Default)]
 pub(super) struct Twins(BTreeMap<Node, Contact>);
 
@@ -64,7 +65,7 @@ impl Twins {
             None if has_room => {
                 self.0.insert(node.clone(), Contact::new(instance, now));
             }
-            // The roll refuses it.
+            // The roll refuses such a report.
             None => {}
         }
         Verdict::Accept
