@@ -17,16 +17,17 @@ pub struct Address {
     pub host: Host,
     /// The TCP port, never 0.
     pub port: u16,
-    /// The name was written with a dot at the end, so the host's search domains do not apply.
+    /// Whether the name was written with a final dot, so that the host's search domains do not apply.
     pub is_absolute: bool,
 }
 
-/// A machine.
+/// The host part of an address.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Host {
-    /// By address.
+    /// An IP address.
     Ip(IpAddr),
-    /// By DNS name, in lower case and without a dot at the end; or an IPv6 address with a zone, which also needs a lookup.
+    /// A DNS name, in lower case and without a final dot; or an IPv6 address with a zone, which also needs a
+    /// lookup.
     Name(String),
 }
 
@@ -84,7 +85,7 @@ impl FromStr for Address {
     }
 }
 
-/// The host of `text`, and what stands behind the colon after it.
+/// Splits `text` into its host, and the part after the colon that follows the host.
 fn split(text: &str) -> Result<(Host, Option<&str>), Rejected> {
     if let Some(rest) = text.strip_prefix('[') {
         let (ip, rest) = rest.split_once(']').ok_or_else(|| bad_ipv6(text))?;

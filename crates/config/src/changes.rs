@@ -1,4 +1,4 @@
-//! What differs between two configurations of a member, key by key.
+//! The differences between two configurations of a member, key by key.
 
 use std::collections::BTreeSet;
 

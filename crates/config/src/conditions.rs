@@ -1,4 +1,4 @@
-//! What keeps sites from a ticket: `prerequisites` and `never` of a ticket, as `formation.toml` writes them.
+//! The keys of `formation.toml` that keep sites from holding a ticket: `prerequisites` and `never`.
 
 use std::str::FromStr;
 
@@ -68,7 +68,7 @@ impl<'de> Deserialize<'de> for WrittenPrerequisite {
 /// Checks the value of an attribute: one line of text that is not too long.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If the value is invalid.
 pub fn check_value(value: &str) -> Result<(), Rejected> {
     let hint = format!("write one line of at most {} bytes", Attributes::VALUE_MAX);
     if value.len() > Attributes::VALUE_MAX {
@@ -86,7 +86,7 @@ pub fn check_value(value: &str) -> Result<(), Rejected> {
 /// Checks that an attribute can be set to this value, and reaches Pacemaker's CIB unchanged.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If the name or the value is unsuitable.
 pub fn check_assignment(name: &str, value: &str) -> Result<(), Rejected> {
     check_value(value)?;
     if name == "xmlns" {

@@ -8,9 +8,9 @@ use sitegate_protocol::{Cycle, Dependencies, Needs, TicketName};
 
 use super::names::WrittenTicket;
 
-/// The most tickets in one `after`. Each is looked at whenever the ticket is.
+/// The most tickets in one `after`. Each is visited whenever the ticket is.
 const AFTER_MAX: usize = 16;
-/// The most tickets that one follows through `with`. Each renewal looks at all their leases.
+/// The longest chain of leaders through `with`. Each renewal checks all their leases.
 const LEADERS_MAX: usize = 8;
 /// The most tickets of a cycle that an error names.
 const CYCLE_SHOWN_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! What a formation file means, in a number that members compare.
+//! A digest of a formation file's meaning, which members compare.
 
 use std::fmt::{self, Write as _};
 
@@ -14,14 +14,15 @@ use super::terms::WithoutQuorum;
 pub struct FormationDigest([u8; 32]);
 
 impl FormationDigest {
-    /// Of everything in the formation.
+    /// The digest of the whole formation.
     pub fn of(formation: &Formation) -> Self {
         let mut text = id_map(formation);
         describe(&mut text, formation).expect("writing to a String cannot fail");
         Self::of_text(&text)
     }
 
-    /// Of the formation's name and the ids, names and roles of its members: members that differ in it refuse each other.
+    /// The digest of the formation's name and the ids, names and roles of its members. Members that differ in
+    /// it refuse each other.
     pub fn of_id_map(formation: &Formation) -> Self {
         Self::of_text(&id_map(formation))
     }

@@ -1,4 +1,4 @@
-//! How wrong clocks may run.
+//! The bound on clock drift.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,18 +7,18 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer};
 use sitegate_host::diagnostic::{Rejected, deserialize_text};
 
-/// The bound ρ on how far the rate of any member's clock lies from that of true time, in parts per million.
+/// The bound ρ on the difference between the rate of any member's clock and true time, in parts per million.
 ///
-/// Written as `"1000ppm"`, which is 0.1 % and the default.
+/// It is written as `"1000ppm"`, which is 0.1 % and the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClockDrift {
     ppm: u32,
 }
 
 impl ClockDrift {
-    /// 0.1 %: ten times what a bad quartz does when nothing disciplines it, and twice what NTP slews at most.
+    /// 0.1 %: ten times the drift of a bad, undisciplined quartz, and twice the fastest slew of NTP.
     pub const DEFAULT: Self = Self { ppm: 1000 };
-    /// 10 %: no clock that runs so is worth a lease.
+    /// 10 %: a clock that drifts more is useless for leases.
     pub const PPM_MAX: u32 = 100_000;
 
     /// The bound in parts per million, 1 to [`Self::PPM_MAX`].
@@ -36,7 +36,8 @@ impl ClockDrift {
         scaled_up(length, u128::from(MILLION + self.ppm), u128::from(MILLION))
     }
 
-    /// `length / (1−ρ)`, rounded up: the least that [`Self::shortened`] leaves at least `length` of.
+    /// `length / (1−ρ)`, rounded up: the shortest duration that [`Self::shortened`] leaves at least `length`
+    /// of.
     pub fn before_shortening(self, length: Duration) -> Duration {
         scaled_up(length, u128::from(MILLION), u128::from(MILLION - self.ppm))
     }

@@ -1,4 +1,4 @@
-//! `formation.toml`: what all members share.
+//! `formation.toml`: the configuration that all members share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,25 +22,26 @@ const HEARTBEAT_DEFAULT: Period = Period::from_secs(1);
 const HEARTBEAT_RANGE: (Period, Period) = (Period::from_millis(50), Period::from_secs(60));
 const RTT_MAX_DEFAULT: Period = Period::from_millis(250);
 const RTT_MAX_RANGE: (Period, Period) = (Period::from_millis(1), Period::from_secs(10));
-/// Where no ticket says how long recovery must wait at least.
+/// The default `recovery-wait` of a formation without tickets.
 const RECOVERY_WAIT_WITHOUT_TICKETS: Duration = Duration::from_secs(120);
-/// The same where all tickets are manual: nothing is guarded.
+/// The default `recovery-wait` if all tickets are manual, so that there is no lease to wait for.
 const RECOVERY_WAIT_MANUAL: Duration = Duration::from_secs(10);
 
-/// The whole: the members, how they keep time, and the tickets.
+/// A formation: its members, its timers and its tickets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Formation {
     /// Its name, which certificates carry too.
     pub name: FormationName,
-    /// P: how often a site tells every member that it lives.
+    /// P: the interval of a site's heartbeats to every member.
     pub heartbeat: Duration,
-    /// ρ: how wrong clocks may run.
+    /// ρ: the bound on clock drift.
     pub max_clock_drift: ClockDrift,
     /// The longest round trip between two members that counts as healthy.
     pub rtt_max: Duration,
-    /// How long a member whose disk may be old waits for witnesses before it trusts its disk; at least the longest guard.
+    /// How long a member whose disk may be stale waits for peers before it trusts its disk. It is at least
+    /// the longest lease plus `acquire-after`.
     pub recovery_wait: Duration,
-    /// Whether it ever trusts its disk.
+    /// Whether such a member ever trusts its disk.
     pub trust_disk: bool,
     /// The members, at most 15, by ascending id. A file has at least two, and at least one site.
     pub members: Vec<Member>,
@@ -51,7 +52,7 @@ pub struct Formation {
 }
 
 impl Formation {
-    /// Reads and checks a formation file, of which the error says everything that is wrong.
+    /// Reads and checks a formation file. The error lists all its faults.
     pub fn parse(source: &Source) -> Result<Self, ConfigError> {
         Self::parse_from(source, Origin::File)
     }
@@ -164,7 +165,7 @@ fn resolve_tickets(
         let name = &heading.get_ref().0;
         Some(share(name, entry.resolve(name, heading.span(), defaults, setting, diagnostics)?))
     });
-    // Built at one go its nodes are full.
+    // A map that is collected in one go has full nodes, and so takes less memory.
     let mut tickets: BTreeMap<TicketName, Arc<Terms>> = others.collect();
     let followers = followers.into_iter().filter_map(|(heading, entry)| {
         let name = &heading.get_ref().0;
@@ -193,7 +194,8 @@ fn in_range(
     period.get()
 }
 
-/// At least the longest guard: until then, what a recovering member promised before may still be in force.
+/// `recovery-wait` must cover the longest lease plus `acquire-after`: until then, a recovering member's
+/// earlier promises may still be in force.
 fn resolve_recovery_wait(
     written: Option<&Spanned<Period>>,
     tickets: &BTreeMap<TicketName, Arc<Terms>>,

@@ -270,7 +270,7 @@ fn file(notify: &Notify, of: fn(&Webhook) -> &Option<PathBuf>) -> Option<&PathBu
     of(notify.webhook.as_ref()?).as_ref()
 }
 
-/// Arguments may hold passwords.
+/// Describes a hook without its arguments, which may hold passwords.
 fn hook(hook: &Hook) -> String {
     format!("{} within {}", hook.command[0], period(&hook.within))
 }

@@ -1,10 +1,12 @@
-//! The configuration of a member: `formation.toml`, the same on every member, and `member.toml`, this host's own.
+//! The configuration of a member: `formation.toml`, the same on every member, and `member.toml`, this host's
+//! own.
 //!
-//! Both become types that hold only what makes sense together; everything that is wrong is reported at once, with file,
-//! line and fix. `docs/configuration.md` lists every key. What starts, stops and fences
-//! resources stands in the fence daemon's own file, not here.
+//! Both are parsed into types that can hold only valid combinations. All errors are reported at once, with
+//! file, line and fix. `docs/configuration.md` lists every key. The hooks that start, stop and fence
+//! resources are in the fence daemon's own file.
 //!
-//! Once the formation has changed its members or committed a text, that overrides the file: see [`Effective`].
+//! Once the formation has changed its members or committed a text, that overrides the file: see
+//! [`Effective`].
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -72,21 +74,22 @@ pub fn formation_file(path: &Path) -> PathBuf {
     if path.is_dir() { path.join(FORMATION_FILE) } else { path.to_owned() }
 }
 
-/// What the quorum has committed, as far as the host with this member file has a copy. Mistakes in the file are left for its parser.
+/// The committed state, as far as the host with this member file has a copy. Mistakes in the file are left
+/// for its parser.
 pub fn committed_of(member_file: &Source) -> Result<Committed, ConfigError> {
     Local::parse(member_file, None)
         .map_or_else(|_| Ok(Committed::default()), |local| Committed::read(&local.state_dir))
 }
 
-/// Checks what else a configuration from this directory has to agree with. Returns warnings.
+/// Checks a configuration against the other files in its directory, and returns warnings.
 pub type HostCheck = fn(&Path, &Configuration) -> Result<Vec<String>, ConfigError>;
 
 /// The formation in force and this host's own file, checked against each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Configuration {
-    /// What all members share.
+    /// The configuration that all members share.
     pub formation: Formation,
-    /// What is this host's own.
+    /// This host's own configuration.
     pub local: Local,
     digest: FormationDigest,
     me: Member,
@@ -100,14 +103,14 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Loads `formation.toml` and `member.toml` of `directory`, and what the state directory has of later changes. The error holds
-    /// everything that is wrong with either file.
+    /// Loads `formation.toml` and `member.toml` of `directory`, and the later changes that the state
+    /// directory records. The error lists all faults of both files.
     pub fn load(directory: &Path) -> Result<Self, ConfigError> {
         let local = Source::read(&directory_of(directory).join(MEMBER_FILE));
         Self::load_with(directory, local.as_ref().map_or_else(|_| Ok(Committed::default()), committed_of)?)
     }
 
-    /// Loads the two files for a daemon that knows what is committed.
+    /// Loads the two files for a daemon that already has the committed state.
     pub fn load_with(directory: &Path, committed: Committed) -> Result<Self, ConfigError> {
         let directory = directory_of(directory);
         let mut diagnostics = Diagnostics::new();
@@ -143,7 +146,7 @@ impl Configuration {
         let me = me.expect("loading checked that the formation has this member");
         committed.me = committed.is_changed().then(|| (me.member_id(), me.profile()));
         let Effective { formation, text, outdated } = effective;
-        // Mostly they are the same, and may be large.
+        // The two texts are usually equal and may be large, so they share memory.
         let file = file.map(|file| if file == text { Arc::clone(&text) } else { file });
         let written = file.as_deref().filter(|_| outdated.is_some()).and_then(|file| {
             Formation::parse_from(&Source::new(FORMATION_FILE, file), member::Origin::Stored).ok()
@@ -197,7 +200,7 @@ impl Configuration {
         !self.formation.members.contains(&self.me)
     }
 
-    /// What overrides formation.toml.
+    /// The committed state that overrides formation.toml.
     pub const fn committed(&self) -> &Committed {
         &self.committed
     }
@@ -222,7 +225,7 @@ impl Configuration {
         matches!(self.outdated, Some(Outdated::Text(_))) && self.file.is_some() && self.file != earlier.file
     }
 
-    /// What an operator should know about the files.
+    /// Warnings about the files.
     pub fn warnings(&self) -> Vec<String> {
         let unused = self.local.tickets.keys().filter(|name| !self.formation.tickets.contains_key(*name));
         let unused = unused.map(|name| {

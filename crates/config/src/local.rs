@@ -1,4 +1,4 @@
-//! `member.toml`: what is one host's own.
+//! `member.toml`: one host's own configuration.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -31,24 +31,25 @@ pub use writers::{AttributeWriters, attribute_socket};
 
 const STATE_DIR_DEFAULT: &str = "/var/lib/sitegate";
 const RUNTIME_DIR_DEFAULT: &str = "/run/sitegate";
-/// In the runtime directory.
+/// The default name of the API's socket in the runtime directory.
 const SOCKET_DEFAULT: &str = "sitegate.sock";
-/// Where `sitegate-fenced` listens unless its configuration says otherwise.
+/// The default socket of `sitegate-fenced`.
 pub const FENCE_SOCKET_DEFAULT: &str = "/run/sitegate-fenced/fenced.sock";
 const LOG_FILTER_DEFAULT: &str = "info";
 /// `sun_path` has 108 bytes with the zero at its end; see unix(7).
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// What is one host's own: who it is, where it keeps and serves things, its certificate, and the hooks of its tickets.
+/// One host's own configuration: its member, its directories and sockets, its certificate, and the hooks of
+/// its tickets.
 ///
-/// Paths that the file gives as relative are taken from the directory of the file.
+/// Relative paths are taken from the directory of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Local {
     /// Which member of the formation this host is.
     pub name: MemberName,
-    /// Where identity and store lie; must outlive a reboot.
+    /// The directory of the identity and the store. It must survive a reboot.
     pub state_dir: PathBuf,
-    /// Where sockets and what is true for one boot lie; should be gone after a reboot.
+    /// The directory of sockets, and of state that is valid for one boot. It should not survive a reboot.
     pub runtime_dir: PathBuf,
     /// The Unix socket of the API.
     pub socket: PathBuf,
@@ -56,15 +57,15 @@ pub struct Local {
     pub socket_group: Option<SocketGroup>,
     /// The users who may only write attributes.
     pub attribute_writers: AttributeWriters,
-    /// The Unix socket of sitegate-fenced; sites only look at it.
+    /// The Unix socket of sitegate-fenced. Only sites use it.
     pub fence_socket: PathBuf,
     /// Where to listen for members and for API clients with a certificate.
     pub listen: Listen,
     /// Where a site answers the health checks of load balancers, in plain HTTP; nowhere by default.
     pub health_listen: Vec<SocketAddr>,
-    /// The host's certificate and what belongs to it.
+    /// The host's certificate, key and CA.
     pub tls: TlsFiles,
-    /// What is logged, and how.
+    /// The log's level and format.
     pub log: Log,
     /// Where events are sent.
     pub notify: Notify,
@@ -75,9 +76,9 @@ pub struct Local {
 /// Where to listen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Listen {
-    /// On this port of every address of the host, IPv6 and IPv4: what is meant when nothing is written.
+    /// This port on every address of the host, IPv6 and IPv4. It is the default.
     Everywhere(u16),
-    /// On these, at least one.
+    /// These addresses, of which there is at least one.
     On(Vec<SocketAddr>),
 }
 
@@ -278,7 +279,7 @@ impl LocalFile {
             diagnostics.add(Diagnostic::at(source, written.span(), cause).hint("remove fence-socket"));
         }
         if let Some(written) = &self.socket_group {
-            // Its unit forbids chown(2).
+            // The arbitrator's unit forbids chown(2).
             let cause = format!("`{name}` is an arbitrator and cannot change the group of its socket");
             let hint = "remove socket-group, and set Group= in a drop-in for sitegate-arbitrator.service";
             diagnostics.add(Diagnostic::at(source, written.span(), cause).hint(hint));

@@ -1,4 +1,4 @@
-//! `[[member]]` of `formation.toml`: who votes.
+//! `[[member]]` of `formation.toml`: the voters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,7 +23,7 @@ pub(super) enum Origin {
     File,
     /// A text for a running formation, which may have a single member after a recovery.
     Candidate,
-    /// The quorum has chosen its members: whatever is unwise about them, the daemon has to follow.
+    /// Members that the quorum has chosen. The daemon must follow them even if they are unwise.
     Stored,
 }
 
@@ -34,9 +34,9 @@ pub struct Member {
     pub id: NonZeroU8,
     /// Its name, which its certificate carries too.
     pub name: MemberName,
-    /// What it does.
+    /// The member's role.
     pub role: Role,
-    /// Where it can be reached, at least one, in the order in which to try.
+    /// Its addresses, at least one, in the order in which to try them.
     pub addresses: Vec<Address>,
 }
 
@@ -56,20 +56,20 @@ impl Member {
         MemberId::new(self.id.get()).expect("an id in the configuration is not 0")
     }
 
-    /// The rest, as the protocol stores it.
+    /// Its name, role and addresses, as the protocol stores them.
     pub fn profile(&self) -> Profile {
         let addresses = self.addresses.iter().map(ToString::to_string).collect();
         Profile { name: self.name.to_string(), role: self.role.into(), addresses }
     }
 }
 
-/// What a member does.
+/// The role of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// Votes, and may hold tickets.
     Site,
-    /// Votes, and never holds.
+    /// Votes, and never holds tickets.
     Arbitrator,
 }
 
@@ -164,7 +164,8 @@ impl MemberEntry {
         }
     }
 
-    /// What this member shares with those before it, or twice with itself. `owners` has the addresses seen so far.
+    /// Reports the fields that this member shares with an earlier one, or has twice. `owners` has the
+    /// addresses seen so far.
     fn clashes<'e>(
         &'e self,
         before: &[Member],

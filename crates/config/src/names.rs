@@ -1,7 +1,7 @@
-//! Names that stand in configurations, certificates, messages and paths.
+//! The names that appear in configurations, certificates, messages and paths.
 //!
-//! All of them are plain ASCII without anything that a shell, a URI or a file system reads specially, so none ever needs
-//! escaping.
+//! All are plain ASCII without characters that are special to a shell, a URI or a file system, so none ever
+//! needs escaping.
 
 use std::fmt;
 use std::str::FromStr;
@@ -79,7 +79,7 @@ fn check(text: &str, what: &str, extra: &str) -> Result<(), Rejected> {
             format!("invalid character `{}` in the name of {what}", bad.escape_debug()),
             hint(),
         )),
-        // As a name of a directory these mean another one.
+        // In a path, these names would refer to another directory.
         None if matches!(text, "." | "..") => {
             Err(Rejected::new(format!("`{text}` is not allowed as the name of {what}"), hint()))
         }
@@ -90,16 +90,17 @@ fn check(text: &str, what: &str, extra: &str) -> Result<(), Rejected> {
 /// The name of a ticket as people write it: 1 to 63 letters, digits, `-`, `_`, `.` and `/`.
 ///
 /// # Errors
-/// What is wrong with it, and what may be written.
+/// If the name is invalid. The error states the rule.
 pub fn parse_ticket(text: &str) -> Result<TicketName, Rejected> {
     check(text, "a ticket", "-_./")?;
     Ok(TicketName::new(text).expect("what people write may be shorter only"))
 }
 
-/// The name of an attribute of a ticket: 1 to 63 letters, digits, `-`, `_` and `.`, and one that clusters can keep.
+/// The name of an attribute of a ticket: 1 to 63 letters, digits, `-`, `_` and `.`, and one that clusters can
+/// store.
 ///
 /// # Errors
-/// What is wrong with it, and what may be written.
+/// If the name is invalid. The error states the rule.
 pub fn parse_attribute(text: &str) -> Result<String, Rejected> {
     check(text, "an attribute", "-_.")?;
     if is_foreign(text) && text != sitegate_protocol::UNREADY {

@@ -16,7 +16,7 @@ use super::member::{MEMBERS_MAX, Member, Origin, Role};
 use super::names::{MemberName, WrittenTicket};
 use super::timing::{LOST_HEARTBEATS_MIN, RenewalBudget, WAKE_LATENESS_MAX};
 
-/// What `expire` is unless the file says otherwise.
+/// The default of `expire`.
 const EXPIRE_DEFAULT: Period = Period::from_secs(60);
 
 /// The longest `expire` and `acquire-after`: a ticket that waits longer is better moved by people.
@@ -30,52 +30,53 @@ const TAKEOVER_LIMIT_DEFAULT: NonZeroU32 = NonZeroU32::new(3).expect("3 is not 0
 /// The terms of one ticket, with defaults filled in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Terms {
-    /// E: how long the holder may go on without hearing a majority.
+    /// E: how long the holder may go on without a quorum.
     pub expire: Duration,
-    /// A: what the other members wait on top of E, for the holder to fence.
+    /// A: how long the other members wait after E, so that the holder can fence.
     pub acquire_after: Duration,
-    /// What another site needs to take the ticket from a holder that was lost.
+    /// The condition for taking the ticket over from a holder that was lost.
     pub takeover: Takeover,
-    /// What its holder does without a quorum.
+    /// The holder's behaviour without a quorum.
     pub without_quorum: WithoutQuorum,
-    /// Who takes the ticket over, best first: all sites, those that the file does not name last, by id.
+    /// All sites in the order in which they take the ticket over. Those that the file does not name come
+    /// last, by id.
     pub order: Vec<MemberName>,
     /// Whether a held ticket goes back to its preferred site, once that can have it.
     pub failback: bool,
-    /// How many takeovers in a row, after loss or failed checks, happen before the ticket fails over no more.
+    /// How many takeovers in a row, after a loss or failed checks, are allowed before the ticket is paused.
     pub takeover_limit: NonZeroU32,
     /// Sites that never hold it. With `only`, these are all the others.
     pub never: Vec<MemberName>,
     /// The one site that may hold it, whichever sites are added.
     pub only: Option<MemberName>,
-    /// What must be said about the ticket at a site that would hold it.
+    /// The conditions on the ticket's attributes at a site that would hold it.
     pub prerequisites: Vec<Prerequisite>,
     /// The tickets that it depends on.
     pub needs: Needs,
-    /// Whether people alone decide who holds it, and what happens if that is two sites at once. Then it has no lease, and of the above only
-    /// the prerequisites count.
+    /// Set for a manual ticket, with the reaction to two simultaneous holders. Such a ticket has no lease,
+    /// and of the other terms only the prerequisites apply.
     pub manual: Option<GrantedTwice>,
 }
 
-/// What happens when two sites hold a manual ticket at once.
+/// The reaction when two sites hold a manual ticket at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GrantedTwice {
     /// The site that got it earlier fences it.
     #[default]
     Fence,
-    /// All members say so, and nothing else happens.
+    /// All members raise a problem, and nothing is stopped.
     Alarm,
 }
 
-/// What another site needs to take a lost ticket.
+/// The condition for taking over a lost ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Takeover {
-    /// That E and A have passed.
+    /// E and A have passed.
     #[default]
     Timed,
-    /// A fence receipt of the lost site, or an operator's word that it is dead.
+    /// The lost site has given a receipt, or an operator has attested it dead.
     Confirmed,
 }
 
@@ -88,16 +89,16 @@ impl fmt::Display for Takeover {
     }
 }
 
-/// What a holder does without a quorum.
+/// A holder's behaviour without a quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WithoutQuorum {
-    /// It fences when its lease expires.
+    /// The holder fences when its lease expires.
     #[default]
     Stop,
-    /// It keeps running if no other site could take over.
+    /// The holder keeps running if no other site could take over.
     RunIfAlone,
-    /// It keeps running.
+    /// The holder keeps running.
     Run,
 }
 
@@ -131,7 +132,7 @@ pub(super) struct TermsEntry {
     after: Option<List<WrittenTicket>>,
 }
 
-/// What the terms of all tickets are checked against.
+/// The formation-wide settings that the terms of all tickets are checked against.
 pub(super) struct Setting<'f> {
     pub(super) source: &'f Source,
     pub(super) members: &'f [Member],
@@ -142,7 +143,7 @@ pub(super) struct Setting<'f> {
 }
 
 impl TermsEntry {
-    /// The terms of ticket `name`, whose heading is at `heading`, with what is not written taken from `defaults`.
+    /// The terms of ticket `name`, whose heading is at `heading`. Missing keys come from `defaults`.
     pub(super) fn resolve(
         &self,
         name: &TicketName,
@@ -321,7 +322,8 @@ impl TermsEntry {
         self.manual.as_ref().or(defaults.manual.as_ref()).is_some_and(|manual| *manual.get_ref())
     }
 
-    /// What has to do with a lease means nothing then: where it is written for this very ticket somebody expects something of it.
+    /// The terms of a manual ticket. Keys about the lease have no effect, so they are reported if they are
+    /// written for this very ticket.
     fn manual_terms(&self, defaults: &Self, setting: &Setting<'_>, diagnostics: &mut Diagnostics) -> Terms {
         let written = [
             ("expire", self.expire.as_ref().map(Spanned::span)),
@@ -372,7 +374,7 @@ impl Setting<'_> {
         }
     }
 
-    /// Inequality 1.
+    /// Checks that the lease can be renewed in time: see [`RenewalBudget`].
     fn renewable(&self, expire: Duration, at: Range<usize>, diagnostics: &mut Diagnostics) {
         let budget = RenewalBudget::new(expire, self.heartbeat, self.rtt_max, self.drift);
         if budget.holds() {
@@ -396,7 +398,7 @@ impl Setting<'_> {
         sites.map(|member| member.name.clone()).collect()
     }
 
-    /// A written order: sites, each once.
+    /// Validates `order`: only sites, each once.
     fn order(&self, written: &List<MemberName>, diagnostics: &mut Diagnostics) -> Vec<MemberName> {
         let names = written.get_ref();
         if names.is_empty() {
@@ -408,7 +410,7 @@ impl Setting<'_> {
         self.sites_once(names, "order", diagnostics)
     }
 
-    /// Sites that are excluded: each once, and one has to be left.
+    /// Validates `never`: only sites, each once, and at least one must be left.
     fn never(&self, written: &List<MemberName>, diagnostics: &mut Diagnostics) -> Vec<MemberName> {
         let never = self.sites_once(written.get_ref(), "never", diagnostics);
         if self.origin != Origin::Stored && self.sites().iter().all(|site| never.contains(site)) {
@@ -430,7 +432,7 @@ impl Setting<'_> {
         key: &str,
         diagnostics: &mut Diagnostics,
     ) -> Vec<MemberName> {
-        // A longer list has an error among these already.
+        // A longer list must have an error among its first entries.
         let names = &names[..names.len().min(MEMBERS_MAX + 1)];
         for (index, name) in names.iter().enumerate() {
             if let Some(problem) = self.wrong_site(name, &names[..index], key) {

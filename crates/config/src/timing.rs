@@ -1,4 +1,4 @@
-//! The arithmetic behind the times of a ticket: which values go together.
+//! The inequalities that a ticket's timers must satisfy.
 //!
 //! E is the ticket's `expire`, A its `acquire-after`, P the heartbeat period, ρ the bound on clock drift.
 //! `docs/dev/protocol.md` derives the formulas.
@@ -10,19 +10,19 @@ use super::drift::ClockDrift;
 /// How many heartbeats in a row a ticket must survive losing, at least.
 pub const LOST_HEARTBEATS_MIN: u32 = 3;
 
-/// How late a loop may wake up and turn around on a loaded host, and not lose a renewal by it.
+/// How late a loop may wake up and respond on a loaded host without losing a renewal.
 pub const WAKE_LATENESS_MAX: Duration = Duration::from_millis(100);
 
-/// How long one durable commit takes at most on a disk that is fit for the job.
+/// The longest durable commit on a suitable disk.
 pub const COMMIT_MAX: Duration = Duration::from_millis(50);
 
-/// What stays free between the end of fencing and the moment another site may acquire.
+/// The margin between the end of fencing and the moment when another site may acquire.
 pub const FENCE_MARGIN: Duration = Duration::from_millis(100);
 
 /// Inequality 1: `(k+1)·P + 2·RTT + margin ≤ E(1−ρ)`, so that a ticket survives losing k heartbeats in a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RenewalBudget {
-    /// `(k+1)·P + 2·RTT + margin` for the k that is the least allowed.
+    /// `(k+1)·P + 2·RTT + margin` for the smallest allowed k.
     pub needed: Duration,
     /// `E(1−ρ)`.
     pub available: Duration,
@@ -48,7 +48,7 @@ impl RenewalBudget {
         self.needed <= self.available
     }
 
-    /// The least `expire` with which it holds, rounded up to a tenth of a second.
+    /// The least `expire` that satisfies the inequality, rounded up to a tenth of a second.
     pub fn expire_min(&self, drift: ClockDrift) -> Duration {
         round_up(drift.before_shortening(self.needed), Duration::from_millis(100))
     }
@@ -62,7 +62,7 @@ pub struct FencingBudget {
     pub needed: Duration,
     /// `A(1−ρ)`.
     pub available: Duration,
-    /// The least `acquire-after` with which it holds, rounded up to a tenth of a second.
+    /// The least `acquire-after` that satisfies the inequality, rounded up to a tenth of a second.
     pub acquire_after_min: Duration,
 }
 
@@ -87,7 +87,7 @@ impl FencingBudget {
     }
 }
 
-/// How long an acceptor guards a lease after the holder's last word: `(E+A)(1+ρ)` on its own clock.
+/// How long an acceptor protects a lease after the holder's last heartbeat: `(E+A)(1+ρ)` on its own clock.
 pub fn guard(expire: Duration, acquire_after: Duration, drift: ClockDrift) -> Duration {
     drift.lengthened(expire + acquire_after)
 }
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(defaults.survives, Some(58));
         assert!(defaults.holds());
 
-        // 4·P + 2·RTT + margin = 4.6 s; 4.7 s leave more than that of themselves, 4.6 s do not.
+        // 4·P + 2·RTT + margin = 4.6 s. After the allowance for drift, 4.7 s are enough and 4.6 s are not.
         assert_eq!(defaults.expire_min(drift), 4700 * MS);
         assert!(RenewalBudget::new(4700 * MS, SECOND, 250 * MS, drift).holds());
         let short = RenewalBudget::new(4600 * MS, SECOND, 250 * MS, drift);

@@ -1,7 +1,7 @@
-//! What the quorum has committed about the formation, and its copy in the state directory.
+//! The members and configuration that the quorum has committed, and their copy in the state directory.
 //!
-//! The store has the original. The copy is for `check`, the command line and deputies, which cannot open the store, and for the next
-//! start, which needs a configuration before it knows which text is chosen.
+//! The store has the original. The copy is for `check`, the command line and deputies, which cannot open the
+//! store, and for the next start, which needs a configuration before it knows which text is chosen.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -18,13 +18,14 @@ use sitegate_protocol::{Durable, Epoch, MemberId, Membership, Profile, Revision}
 /// The store's name in the state directory.
 pub const STORE_FILE: &str = "store.redb";
 
-/// In the state directory.
+/// The copy's name in the state directory.
 const FILE: &str = "committed.json";
 /// How the file begins. The number of its format follows.
 const PREFIX: &str = "{\"sitegate-committed\":";
 const FORMAT: u32 = 1;
 
-/// What overrides formation.toml. All is `None` in a formation that has never changed.
+/// The committed state that overrides formation.toml. All fields are `None` in a formation that has never
+/// changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Committed {
     /// This member as it was listed last. Its name does not identify it: a successor may have the same.

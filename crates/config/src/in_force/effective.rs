@@ -14,20 +14,20 @@ use crate::member::{Member, Origin};
 /// A formation, with the text that it was read from.
 #[derive(Clone, Debug)]
 pub struct Effective {
-    /// What the text means.
+    /// The parsed formation.
     pub formation: Formation,
     /// A formation.toml for any member.
     pub text: Arc<str>,
-    /// Set if this host's file means something else.
+    /// Set if this host's file differs in meaning.
     pub outdated: Option<Outdated>,
 }
 
 /// How this host's formation.toml differs from the formation in force. It displays as a warning with its remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outdated {
-    /// It lists other members or addresses. The rest of it is in force.
+    /// The file lists other members or addresses. The rest of it is in force.
     Members,
-    /// It differs from this committed version, or cannot be read.
+    /// The file differs from this committed version, or cannot be read.
     Text(u64),
 }
 
@@ -45,10 +45,11 @@ impl fmt::Display for Outdated {
 }
 
 impl Effective {
-    /// The formation of a host that has this formation `file`. Once a text is committed, the file may be missing or invalid.
+    /// The formation of a host that has this formation `file`. Once a text is committed, the file may be
+    /// missing or invalid.
     ///
     /// # Errors
-    /// Everything that is wrong with the text in force.
+    /// All faults of the text in force.
     pub fn of(file: Result<Source, ConfigError>, committed: &Committed) -> Result<Self, ConfigError> {
         let Some(revision) = &committed.revision else { return Self::with_stored_members(&file?, committed) };
         let name = format!("version {} of the configuration", revision.version);
@@ -83,8 +84,8 @@ impl Effective {
     /// Reads a member file against this formation.
     ///
     /// # Errors
-    /// Everything that is wrong with it. Hooks of tickets that a committed text lacks are not: this host may have been down when they
-    /// were removed.
+    /// All faults of the file. Hooks of tickets that a committed text lacks are no fault: this host may have
+    /// been down when they were removed.
     pub fn local(&self, source: &Source, committed: &Committed) -> Result<Local, ConfigError> {
         match self.me(committed) {
             Some(me) => Local::parse_as(source, &me, committed.revision.is_none().then_some(&self.formation)),
@@ -92,7 +93,7 @@ impl Effective {
         }
     }
 
-    /// This member, if `committed` says who that is. A retired member is no longer in the formation.
+    /// This member, if `committed` identifies it. A retired member is no longer in the formation.
     pub(crate) fn me(&self, committed: &Committed) -> Option<Member> {
         let (id, profile) = committed.me.as_ref()?;
         let last = Member::of(*id, profile)?;

@@ -1,4 +1,5 @@
-//! `[ticket.NAME]` of `member.toml`: the programs that say whether this site may have, and keep, a ticket.
+//! `[ticket.NAME]` of `member.toml`: the programs that decide whether this site may acquire and keep a
+//! ticket.
 
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use sitegate_host::diagnostic::{Diagnostic, Diagnostics, Period, Source, Spanned};
 
-/// The longest that a hook may be allowed, and that a site may stay unwilling: more is a slip of the unit.
+/// The longest limit of a hook, and the longest `check-hold`. A greater value is probably a wrong unit.
 const HOOK_MAX: Period = Period::from_secs(3600);
 const BEFORE_ACQUIRE_WITHIN_DEFAULT: Period = Period::from_secs(10);
 const CHECK_EVERY_DEFAULT: Period = Period::from_secs(10);
@@ -19,11 +20,11 @@ const CHECK_HOLD_MAX: Period = Period::from_secs(30 * 24 * 3600);
 /// The hooks of one ticket on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalTicket {
-    /// Must succeed before this site tries to acquire.
+    /// The hook that must succeed before this site tries to acquire the ticket.
     pub before_acquire: Option<Hook>,
-    /// Watch over what runs while this site holds the ticket.
+    /// The health checks that run while this site holds the ticket.
     pub checks: Vec<Check>,
-    /// How long this site stays unwilling after its check failed.
+    /// How long this site declines the ticket after its check has failed.
     pub check_hold: Duration,
 }
 
@@ -42,16 +43,16 @@ pub struct Hook {
     pub command: Vec<String>,
     /// The name or id of the user that it runs as; `None` for the daemon's own.
     pub user: Option<String>,
-    /// After this it is killed, and has failed. Never zero.
+    /// The time limit, after which the program is killed and has failed. Never zero.
     pub within: Duration,
 }
 
-/// A program that runs again and again.
+/// A health check that runs at intervals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
-    /// What runs.
+    /// The check's program.
     pub hook: Hook,
-    /// From one start to the next; at least the time the hook has.
+    /// The interval from one start to the next. It is at least the hook's limit.
     pub every: Duration,
     /// How many failures in a row mean that this site cannot keep the ticket.
     pub failures: NonZeroU32,
@@ -104,7 +105,7 @@ impl LocalTicketEntry {
 }
 
 impl CheckEntry {
-    /// `defaults`: of `every` and `within`.
+    /// Validates the table. `defaults` are those of `every` and `within`.
     fn resolve(
         self,
         (every, within): (Period, Period),

@@ -14,7 +14,7 @@ use super::hooks::{bounded, resolve_command};
 use crate::address::{Address, Host};
 
 const WITHIN_DEFAULT: Period = Period::from_secs(10);
-/// Less than a client of the API waits for a test.
+/// The longest limit of an attempt: less than an API client waits for a test.
 const WITHIN_MAX: Period = Period::from_secs(30);
 
 /// The receivers of this member's events.
@@ -71,7 +71,7 @@ impl fmt::Display for BodyFormat {
     }
 }
 
-/// Where the URL of a webhook is.
+/// Where the URL of a webhook is configured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
     /// In `member.toml`.
@@ -89,7 +89,7 @@ pub struct Url {
     pub address: Address,
     /// The value of the `Host` header.
     pub authority: String,
-    /// It may be secret.
+    /// The path and query, which may be secret.
     pub path_and_query: String,
 }
 
@@ -115,7 +115,7 @@ impl fmt::Display for Target {
 }
 
 impl FromStr for Url {
-    /// Never quotes the text.
+    /// The error never quotes the text.
     type Err = Rejected;
 
     fn from_str(text: &str) -> Result<Self, Rejected> {
