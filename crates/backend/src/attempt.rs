@@ -1,4 +1,4 @@
-//! What the daemon hands to a back end for one operation.
+//! The inputs that the daemon gives a back end for one operation.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What a back end does.
+//! The trait that a back end implements.
 
 use std::future::ready;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ use crate::verb::{NOT_RUNNING, Verb};
 ///
 /// Every operation must be idempotent, and `fence` must be harmless when nothing runs.
 pub trait Backend: Send + Sync + 'static {
-    /// What one of its hooks or levels says.
+    /// The parsed keys of one of its hooks or levels.
     type Settings: Settings;
 
     /// Starts the resource, and ends when it is up.
@@ -31,8 +31,9 @@ pub trait Backend: Send + Sync + 'static {
         unsupported::<Self::Settings, _>(Verb::Start)
     }
 
-    /// Why [`start`](Self::start) would fail now, beyond a program or a user that is missing. It is asked every few seconds while the
-    /// site does not hold the ticket, so it must be cheap and change nothing. May block; never runs in the daemon's loop.
+    /// Why [`start`](Self::start) would fail now, beyond a missing program or user. It is called every few
+    /// seconds while the site does not hold the ticket, so it must be cheap and change nothing. May block;
+    /// never runs in the daemon's loop.
     fn why_unready(&self, _hook: &Self::Settings) -> Option<String> {
         None
     }
@@ -42,13 +43,14 @@ pub trait Backend: Send + Sync + 'static {
         unsupported::<Self::Settings, _>(Verb::Stop)
     }
 
-    /// Tells whether the resource runs, and fails if that is not known.
+    /// Returns whether the resource runs, and fails if that is not known.
     fn status(&self, _hook: &Self::Settings, _attempt: Attempt) -> Outcome<Presence> {
         unsupported::<Self::Settings, _>(Verb::Status)
     }
 
-    /// Tells whether a started resource is up, and fails if that is not known. `hook` is the `status` hook. Override this if the resource
-    /// has several parts: [`status`](Self::status) asks whether any of them runs.
+    /// Returns whether a started resource is up, and fails if that is not known. `hook` is the `status` hook.
+    /// Override this if the resource has several parts: [`status`](Self::status) asks whether any of them
+    /// runs.
     fn monitor(&self, hook: &Self::Settings, attempt: Attempt) -> Outcome<Health> {
         let (status, subject) = (self.status(hook, attempt), hook.subject());
         Box::pin(async move {
@@ -96,12 +98,12 @@ pub trait Backend: Send + Sync + 'static {
 /// The work of an operation.
 pub type Outcome<T> = BoxFuture<Result<T, BackendError>>;
 
-/// What a `status` hook has found.
+/// The result of a `status` hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// Some of the resource runs, or is about to.
     Running,
-    /// None of it runs.
+    /// No part of the resource runs.
     Stopped,
 }
 

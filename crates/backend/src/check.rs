@@ -1,4 +1,4 @@
-//! What a back end is given to check a configuration that has been parsed, and what it finds.
+//! The inputs and results of a back end's check of a parsed configuration.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,7 +26,7 @@ pub struct CheckContext<'a> {
 pub struct Usage<'a, S> {
     /// The resource.
     pub resource: &'a Name,
-    /// What the hook or level says.
+    /// The settings of the hook or level.
     pub settings: &'a S,
     /// The limit of a level; `None` for a hook.
     pub level_within: Option<Duration>,
@@ -35,29 +35,29 @@ pub struct Usage<'a, S> {
 /// A level's place in the file, in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LevelSpans {
-    /// Whose plan it is in.
+    /// The resource whose plan has the level.
     pub resource: Name,
-    /// Which level of that, from 1.
+    /// The level's number in the plan, from 1.
     pub number: usize,
-    /// All of it.
+    /// The whole level.
     pub whole: Range<usize>,
     /// The values of its keys, except `driver` and `within`; and the names in tables below it, as in `options.ip`.
     pub keys: BTreeMap<String, Range<usize>>,
 }
 
 impl LevelSpans {
-    /// Where a key stands, if it is there.
+    /// The place of a key, if it is written.
     pub fn key(&self, name: &str) -> Option<Range<usize>> {
         self.keys.get(name).cloned()
     }
 }
 
-/// What was found.
+/// The errors and warnings of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// What cannot work.
+    /// Settings that cannot work.
     pub errors: Vec<Diagnostic>,
-    /// What may be meant, or could not be found out.
+    /// Settings that may be intended, or could not be checked.
     pub warnings: Vec<Diagnostic>,
 }
 

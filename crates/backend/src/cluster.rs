@@ -1,4 +1,4 @@
-//! What the fence daemon needs of a cluster manager, under which a resource may run on any of several nodes.
+//! The fence daemon's interface to a cluster manager, under which a resource may run on any of several nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,11 +19,11 @@ pub trait Cluster: fmt::Debug + Send + Sync {
     /// Sets the token under which `resource` is armed or being fenced; `None` if it is neither.
     fn set_token(&self, resource: &Name, token: Option<Token>);
 
-    /// Has the cluster store this site's attributes of `ticket`.
+    /// Makes the cluster store this site's attributes of `ticket`.
     fn set_attributes(&self, ticket: Name, attributes: BTreeMap<String, String>);
 }
 
-/// What a back end needs to join its cluster.
+/// The inputs that a back end needs to join its cluster.
 pub struct ClusterSetup {
     /// The path of `fenced.toml`.
     pub config_file: PathBuf,
@@ -33,14 +33,14 @@ pub struct ClusterSetup {
     pub roster: Roster,
     /// Whether `sitegated` runs on this node. Then a receipt must hold for the whole cluster, otherwise for this node alone.
     pub is_seat: bool,
-    /// Where events go.
+    /// The callback for events.
     pub notify: Notify,
 }
 
 /// Passes an event to the daemon without blocking. A busy daemon drops the event, so repeat it while it holds.
 pub type Notify = Arc<dyn Fn(ClusterEvent) + Send + Sync>;
 
-/// What has been observed in the cluster.
+/// An observation in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterEvent {
     /// These resources are armed here, and another node has revoked their tickets.

@@ -1,6 +1,7 @@
-//! `fenced.toml`, parsed into a [`Config`] that cannot be wrong, and how long fencing takes by it.
+//! `fenced.toml`, parsed into a valid [`Config`], and the fencing times that follow from it.
 //!
-//! This module names no back end. Each reads its own keys, through the [`Registry`](crate::Registry) that is passed in.
+//! This module names no back end. Each reads its own keys, through the [`Registry`](crate::Registry) that is
+//! passed in.
 
 mod driver_keys;
 mod file;

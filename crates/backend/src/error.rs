@@ -20,7 +20,7 @@ pub enum BackendError {
     /// One of several hooks or levels has failed.
     #[error("{subject}: {cause}")]
     Step {
-        /// What the hook or level acts on.
+        /// The subject of the hook or level.
         subject: String,
         /// Its error.
         cause: Box<Self>,

@@ -1,4 +1,4 @@
-//! Reading the keys of a hook or level, and reporting what is wrong with them.
+//! Reads the keys of a hook or level, and reports their errors.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -48,7 +48,7 @@ impl<'a> Keys<'a> {
         Self { verb, ..self }
     }
 
-    /// What the hook is for; [`Verb::Fence`] for a level.
+    /// The hook's verb; [`Verb::Fence`] for a level.
     #[must_use]
     pub fn verb(&self) -> Verb {
         self.verb

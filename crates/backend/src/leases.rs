@@ -1,8 +1,9 @@
-//! The published leases, in the runtime directory: read by the next start of the daemon, and by every keeper before it starts a
-//! program (docs/guarantees.md, "The fence daemon", 2).
+//! The published leases, in the runtime directory. The next start of the daemon reads them, and so does every
+//! keeper before it starts a program (docs/guarantees.md, "The fence daemon", 2).
 //!
-//! `leases` bears the boot id and the deadlines of cohorts: what each heartbeat changes is this one small file. What is armed stands
-//! in `leases.d`, in files by the names of resources, so that whoever asks for one reads few others.
+//! `leases` has the boot id and the deadlines of cohorts, so a heartbeat changes only this small file. The
+//! armed resources are in `leases.d`, spread over files by name, so that a reader of one lease reads few
+//! others.
 //!
 //! ```text
 //! leases         sitegate-leases-2 BOOT_ID
@@ -34,7 +35,7 @@ pub use publish::Published;
 /// The name of the file in the runtime directory.
 pub const FILE_NAME: &str = "leases";
 
-/// Now, on both clocks.
+/// The current time on both clocks.
 #[must_use]
 pub fn now() -> Now {
     Now { boot: Boot(boot_ns()), raw: Raw(raw_ns()) }
@@ -43,7 +44,7 @@ pub fn now() -> Now {
 /// The leases published during this boot; none if the file is missing or of another boot.
 ///
 /// # Errors
-/// If they cannot be read, or are none of ours.
+/// If the files cannot be read or parsed.
 pub fn read(path: &Path, boot_id: &str) -> Result<Leases, LeaseError> {
     let cohorts = match read_index(path, boot_id)? {
         Index::Leases(lines) => {
@@ -67,10 +68,10 @@ pub enum LeaseError {
     /// A file cannot be read.
     #[error(transparent)]
     File(#[from] DurableError),
-    /// A later version has published them.
+    /// A later version has published the leases.
     #[error(transparent)]
     Later(#[from] LaterFormat),
-    /// It holds something else.
+    /// A file has unexpected content.
     #[error("the lease files are corrupt")]
     Garbled,
 }
@@ -78,13 +79,13 @@ pub enum LeaseError {
 /// Why a program may not be executed.
 #[derive(Debug, thiserror::Error)]
 pub enum NotLeased {
-    /// The leases of this boot cannot be told from older ones.
+    /// The boot id cannot be read, so current leases cannot be distinguished from older ones.
     #[error("cannot read the boot id: {0}")]
     BootId(std::io::Error),
     /// The leases cannot be read.
     #[error("cannot tell whether the ticket is armed: {0}")]
     Unreadable(LeaseError),
-    /// No lease stands under this token.
+    /// There is no valid lease under this token.
     #[error("{0}")]
     Barred(sitegate_deadman::Barred),
 }
@@ -109,7 +110,7 @@ fn read_one(path: &Path, boot_id: &str, resource: &Name) -> Result<Option<(Name,
     line.map(|line| parse(line, &cohorts).ok_or(LeaseError::Garbled)).transpose()
 }
 
-/// What the file with the boot id holds.
+/// The content of the file with the boot id.
 enum Index {
     /// The deadlines of cohorts. The leases are in `leases.d`.
     Cohorts(Cohorts),

@@ -1,10 +1,12 @@
-//! All that a back end needs: the seam between the fence daemon and what a ticket gates, `fenced.toml`, and the keys of each back end.
+//! The interface between the fence daemon and the resources that a ticket gates, `fenced.toml`, and the keys
+//! of each back end.
 //!
-//! A back end is one module with two types. Its [`Settings`] are what a hook or level in `fenced.toml` says, and read their own
-//! [`Keys`]. Its [`Backend`] acts on them: start, stop, status, fence and check. One line adds it to a [`Registry`].
+//! A back end is one module with two types. Its [`Settings`] are a parsed hook or level of `fenced.toml`, and
+//! read their own [`Keys`]. Its [`Backend`] acts on them: start, stop, status, fence and check. One line adds
+//! it to a [`Registry`].
 //!
-//! The two are apart because `sitegated` validates `fenced.toml` and runs nothing: it registers only the settings of a back end that
-//! needs a large library.
+//! The two are separate because `sitegated` validates `fenced.toml` and runs nothing: it registers only the
+//! settings of a back end that needs a large library.
 //!
 //! The configuration and the daemon know back ends only as [`Driver`]s and [`Cluster`]s.
 

@@ -1,4 +1,4 @@
-//! The ways to end this machine.
+//! The ways to reset this machine.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use sitegate_fence_client::wire::Name;
 use crate::error::BackendError;
 use crate::program::BoxFuture;
 
-/// What the daemon does for a level that ends this machine.
+/// The daemon's services for a level that resets this machine.
 pub trait Machine {
     /// Reboots as soon as the fence of `resource` is in the journal, or after `record_within`. The future ends only if that fails.
     fn reboot(
@@ -45,11 +45,12 @@ pub struct WatchdogConfig {
     pub timeout: Duration,
 }
 
-/// What a reset by the watchdog may take beyond its time-out: the device's own coarseness, and the last pet's way.
+/// How much longer than its timeout a reset by the watchdog may take, because of the device's granularity and
+/// a late last pet.
 const WATCHDOG_MARGIN: Duration = Duration::from_secs(1);
 
 impl WatchdogConfig {
-    /// The longest from the last pet that was due to the machine's end.
+    /// The longest time from the last pet that was due until the reset.
     #[must_use]
     pub fn within(&self) -> Duration {
         self.timeout + WATCHDOG_MARGIN

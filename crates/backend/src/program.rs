@@ -1,4 +1,4 @@
-//! Programs that a back end has the daemon run: contained, limited in time, and with their output logged.
+//! Programs that the daemon runs for a back end: contained, limited in time, and with their output logged.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub use adopt::AdoptError;
 pub use exit::{Abort, Exited, ProgramError};
 pub use role::{ANNOUNCE, CHECK_PREFIX, LEVEL_PREFIX, MONITOR, Role};
 
-/// The program that runs, as whoever runs it sees itself; also when its file has been replaced by an upgrade.
+/// The path of the running program, which stays valid when an upgrade has replaced its file.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// Work that borrows nothing, so that it can run in a task of its own.
@@ -44,27 +44,28 @@ pub trait Runner: fmt::Debug + Send + Sync {
 /// One run of a program.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// Whose.
+    /// The resource that the program runs for.
     pub resource: Name,
     /// The token it runs for.
     pub token: Token,
-    /// What it is.
+    /// The program's role.
     pub role: Role,
     /// Program and arguments.
     pub command: Vec<String>,
     /// The name or id of the user that it runs as; `None` for the daemon's own.
     pub user: Option<String>,
-    /// What it reads on stdin, and its own variables.
+    /// Its standard input, and its own variables.
     pub input: Input,
-    /// What the log calls it.
+    /// Its name in the log.
     pub shown: String,
     /// How long it may take.
     pub within: Duration,
-    /// What it finds in its environment.
+    /// The variables that sitegate sets for it.
     pub environment: Environment,
 }
 
-/// What a program reads on stdin, and extra variables for its environment. Both may hold secrets: nothing shows them.
+/// A program's standard input, and extra variables for its environment. Both may hold secrets, and are never
+/// shown.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Input {
     bytes: Vec<u8>,
@@ -102,14 +103,14 @@ impl fmt::Debug for Input {
     }
 }
 
-/// What a program finds in its environment beside the resource and the token.
+/// The values in a program's environment, beside the resource and the token.
 #[derive(Clone, Debug)]
 pub struct Environment {
     /// The site, if it is known: `SITEGATE_SITE`.
     pub site: Option<Name>,
     /// Why it is run: `SITEGATE_REASON`.
     pub reason: Reason,
-    /// For `start` and `stop` the tenure's deadline, for a level its own limit: `SITEGATE_DEADLINE`.
+    /// `SITEGATE_DEADLINE`: the lease's deadline for `start` and `stop`, and its own limit for a level.
     pub deadline: Deadline,
     /// For `start`: the previous holder, with empty fields if it is not known.
     pub predecessor: Option<Predecessor>,

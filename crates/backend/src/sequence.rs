@@ -25,7 +25,7 @@ pub const STEPS_MAX: usize = 16;
 /// A hook or level with its time limit. It may consist of several, which run one after the other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// What does it.
+    /// The driver that carries the step out.
     pub driver: Driver,
     /// How long it may take.
     pub within: Duration,
@@ -65,7 +65,7 @@ impl Step {
         Self::sequence(self.parts().iter().map(bound).collect()).expect("a step has a part").driver
     }
 
-    /// Whether it only tells clients where the resource runs.
+    /// Whether the step only directs clients to the resource.
     #[must_use]
     pub fn is_announcement(&self) -> bool {
         self.driver.descriptor().reach == Reach::Announcement

@@ -1,4 +1,4 @@
-//! What `fenced.toml` says to a back end, and what the configuration has to know about it.
+//! A back end's settings in `fenced.toml`, and the properties that the configuration must know about it.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -21,7 +21,8 @@ pub trait Settings: Clone + fmt::Debug + PartialEq + Send + Sync + 'static {
         Err(keys.refuse(format!("\"{}\" has no hooks", Self::DESCRIPTOR.name), "use it in `fence` only"))
     }
 
-    /// What it acts on, for messages; never a secret. A level stops what a `start` hook has started if their subjects are equal.
+    /// The thing that it acts on, for messages; never a secret. A level stops a resource that a `start` hook
+    /// has started if their subjects are equal.
     fn subject(&self) -> String;
 
     /// The keys of a level that stops what this hook starts, for a hint.
@@ -57,7 +58,7 @@ pub trait Settings: Clone + fmt::Debug + PartialEq + Send + Sync + 'static {
     }
 }
 
-/// What holds for all hooks and levels of a back end.
+/// The properties that all hooks and levels of a back end share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Descriptor {
     /// The value of `driver` in a level, and the name in status and receipts.
@@ -72,7 +73,7 @@ pub struct Descriptor {
     pub public_keys: &'static str,
     /// Where the resource runs.
     pub reach: Reach,
-    /// What a level ends.
+    /// The effect of a level.
     pub effect: Effect,
 }
 
@@ -108,7 +109,7 @@ pub struct HookSyntax {
     pub example: &'static str,
 }
 
-/// Where the resources of a back end run, which decides what a plan must contain.
+/// Where the resources of a back end run, which decides the levels that a plan must contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     /// Among the processes that the daemon contains, and kills before any level.
@@ -120,18 +121,18 @@ pub enum Reach {
     /// On the nodes that enrol with this host, each of which has a plan of its own: the plan must begin with a level that waits for their
     /// receipts, and a restart of this machine proves nothing.
     Nodes,
-    /// Nowhere: `start` only tells clients where the resource runs, so there is nothing to stop or fence. The daemon repeats it while
-    /// the resource is started, and its failure is a problem, not a failed start.
+    /// Nowhere: `start` only directs clients to the resource, so there is nothing to stop or fence. The
+    /// daemon repeats it while the resource is started, and its failure is a problem, not a failed start.
     Announcement,
 }
 
-/// What a level ends.
+/// The effect of a level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The resource.
+    /// The level stops the resource.
     StopsResource,
-    /// The machine, by a reboot.
+    /// The level reboots the machine.
     Reboots,
-    /// The machine, by the watchdog. The level's limit includes the watchdog's timeout.
+    /// The level lets the watchdog reset the machine. Its limit includes the watchdog's timeout.
     TripsWatchdog,
 }

@@ -1,5 +1,5 @@
-//! Work that may hang, as files do, or take long: on a thread of its own, made for it. Where none can be made, that is an error of the work and
-//! not the daemon's end.
+//! Runs work that may hang or take long, such as file I/O, on a new thread. If no thread can be created, the
+//! work fails and the daemon goes on.
 
 use std::{io, thread};
 
@@ -11,7 +11,7 @@ pub fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<oneshot::Receiver<T>> {
     let (done, result) = oneshot::channel();
-    // Whether anybody waits for it is not the work's affair.
+    // The caller may have stopped waiting.
     let thread = move || drop(done.send(work()));
     thread::Builder::new().name(name.to_owned()).spawn(thread)?;
     Ok(result)

@@ -1,4 +1,4 @@
-//! A hook or level as it is written, before anybody knows which back end it belongs to.
+//! A hook or level as it is written, before its back end is known.
 
 use std::fmt;
 

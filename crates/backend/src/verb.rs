@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Which part of a limit is left for telling why it was not kept, and the most of that: who overruns is killed without a word.
+/// A limit divided by this number, and capped by the next constant, is reserved for reporting why the work
+/// failed. A program that overruns is killed without a report.
 const LAST_WORDS_SHARE: u32 = 10;
 const LAST_WORDS_MAX: Duration = Duration::from_millis(300);
 
-/// What a `status` exits with if nothing runs, as init scripts do (LSB, "Init Script Actions").
+/// The exit code of `status` if nothing runs, as with init scripts (LSB, "Init Script Actions").
 pub const NOT_RUNNING: u8 = 3;
 /// The exit code with which a back end's own helper reports [`Health::Ended`](crate::Health::Ended).
 pub const ENDED: u8 = 5;
@@ -17,17 +18,17 @@ pub const ENDED: u8 = 5;
 /// An operation on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// Start it, under a ticket that is held here.
+    /// Starts the resource, under a ticket that is held here.
     Start,
-    /// Stop it gracefully.
+    /// Stops the resource gracefully.
     Stop,
-    /// Tell whether anything of it runs.
+    /// Reports whether any part of the resource runs.
     Status,
-    /// Tell whether it is up, under a ticket that is held here.
+    /// Reports whether the resource is up, under a ticket that is held here.
     Monitor,
-    /// Make certain that nothing of it runs.
+    /// Makes certain that no part of the resource runs.
     Fence,
-    /// Tell what a fence would do.
+    /// Reports the effect that a fence would have.
     Test,
 }
 
@@ -36,7 +37,7 @@ impl Verb {
     pub const ALL: [Self; 6] =
         [Self::Start, Self::Stop, Self::Status, Self::Monitor, Self::Fence, Self::Test];
 
-    /// As a word.
+    /// The verb's name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

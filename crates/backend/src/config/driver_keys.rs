@@ -1,4 +1,4 @@
-//! Finds the back end of a hook or level, and has it read its keys.
+//! Finds the back end of a hook or level, and lets it read its keys.
 
 use sitegate_host::diagnostic::nearest;
 
@@ -89,7 +89,7 @@ fn suggestion(word: &str, known: &[&str]) -> String {
     }
 }
 
-/// As in "a, b and c".
+/// Joins items as in "a, b and c".
 fn listed(items: impl Iterator<Item = String>) -> String {
     match items.collect::<Vec<_>>().split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),

@@ -1,4 +1,4 @@
-//! The configuration as a whole, and how long fencing may take by it.
+//! The whole configuration, and the fencing times that follow from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -15,37 +15,39 @@ use crate::config::plan::{Level, Plan};
 use crate::config::resource::Resource;
 use crate::{CheckContext, Findings, LevelSpans, Registry, Roster, Usage, WatchdogConfig};
 
-/// Where `sitegate-fenced` looks for its configuration unless told otherwise.
+/// The default path of the configuration.
 pub const DEFAULT_PATH: &str = "/etc/sitegate/fenced.toml";
 pub(crate) const DEFAULT_STATE_DIR: &str = "/var/lib/sitegate-fenced";
 /// The runtime directory unless the file names another.
 pub const DEFAULT_RUNTIME_DIR: &str = "/run/sitegate-fenced";
 /// The socket's name in the runtime directory.
 pub(crate) const SOCKET_NAME: &str = "fenced.sock";
-/// The longest path of a Unix socket, in bytes: `sun_path` of unix(7) without its end.
+/// The longest path of a Unix socket, in bytes: `sun_path` of unix(7) without its terminator.
 pub(crate) const SOCKET_PATH_BYTES_MAX: usize = 107;
 pub(crate) const DEFAULT_LOG_FILTER: &str = "info";
 /// How many plans run their levels at once: enough for most sites to fence everything in one go, few enough not to starve
 /// a small machine of processes.
 pub(crate) const DEFAULT_CONCURRENCY: NonZeroUsize = NonZeroUsize::new(32).unwrap();
-/// Often enough that nothing runs twice for long, rare enough not to be seen in the load.
+/// The default of `status-every`: often enough that nothing runs twice for long, and rare enough to cause no
+/// visible load.
 pub(crate) const DEFAULT_STATUS_EVERY: Duration = Duration::from_secs(60);
-/// With the check that confirms a failure, a dead service is reported within five seconds.
+/// The default of `monitor-every`. With the check that confirms a failure, a dead service is reported within
+/// five seconds.
 pub(crate) const DEFAULT_MONITOR_EVERY: Duration = Duration::from_secs(3);
-/// How long killing a resource's processes may take each time. They die within milliseconds unless the kernel is stuck in
-/// I/O; then it is the plan's turn.
+/// The default limit for each kill of a resource's processes. They die within milliseconds unless the kernel
+/// is stuck in I/O, and then the plan's levels take over.
 pub(crate) const DEFAULT_KILL_WITHIN: Duration = Duration::from_millis(500);
 
 /// The configuration of the fence daemon.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// What must survive a reboot lies here: what is armed, and receipts.
+    /// The directory for state that must survive a reboot: armings and receipts.
     pub state_dir: PathBuf,
-    /// What must not survive one lies here: leases, the socket.
+    /// The directory for state that must not survive a reboot: leases and the socket.
     pub runtime_dir: PathBuf,
     /// Where clients connect.
     pub socket: PathBuf,
-    /// The site's name for programs; else the first client to say hello tells it.
+    /// The site's name for hooks. Without it, the name from a client's `hello` is used.
     pub site: Option<Name>,
     /// How many plans run their levels at once.
     pub concurrency: NonZeroUsize,
@@ -59,25 +61,25 @@ pub struct Config {
     pub status_every: Duration,
     /// The interval between status checks of a started resource.
     pub monitor_every: Duration,
-    /// How what is started is held together.
+    /// How the processes of hooks are tracked.
     pub containment: ContainmentChoice,
-    /// What resets the machine when nothing else ends.
+    /// The watchdog that resets the machine if a fence does not end.
     pub watchdog: Option<WatchdogConfig>,
-    /// Whose fence daemons keep the deadlines of a cluster's tickets.
+    /// The nodes whose fence daemons keep the deadlines of a cluster's tickets.
     pub roster: Roster,
     /// The log.
     pub log: Log,
     /// The resources.
     pub resources: BTreeMap<Name, Resource>,
-    /// Where the levels of all plans stand in the file.
+    /// The places of all levels in the file.
     pub level_spans: Vec<LevelSpans>,
-    /// The file that says all this.
+    /// The text of the file.
     pub text: String,
     /// The back ends that the file was read with.
     pub backends: Registry,
 }
 
-/// How what `start` starts is held together, so that all of it can be killed.
+/// How the processes that `start` starts are tracked, so that all can be killed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainmentChoice {
     /// Control groups where they are writable, else process trees.
@@ -144,8 +146,8 @@ impl Config {
         plan.within(self.kill_within) + self.net(std::iter::once(plan))
     }
 
-    /// What the watchdog takes to end the machine once a plan should have been over and is not. Nothing where each of `plans` has
-    /// that for its last level.
+    /// The time that the watchdog needs to reset the machine once a plan is overdue. Zero if each of `plans`
+    /// has the watchdog as its last level.
     fn net<'a>(&self, mut plans: impl Iterator<Item = &'a Plan>) -> Duration {
         match &self.watchdog {
             Some(watchdog) if plans.any(|plan| !plan.ends_in_watchdog()) => watchdog.within(),
@@ -153,28 +155,29 @@ impl Config {
         }
     }
 
-    /// The longest that fencing any of `count` resources takes if all of them are fenced at once, whichever they are: what
-    /// acquire-after has to leave room for (design of the inequality: `docs/fencing.md`). Of all resources if `None`.
+    /// The longest that fencing any of `count` resources takes if all are fenced at once; all resources if
+    /// `None`. `acquire-after` must leave room for this time (docs/fencing.md).
     #[must_use]
     pub fn all_fenced_within(&self, count: Option<usize>) -> Duration {
         let count = count.unwrap_or(self.resources.len());
         self.all_within(self.longest_levels(), count)
     }
 
-    /// The same for `count` resources whose plans' levels take at most `longest`.
+    /// Like [`all_fenced_within`](Self::all_fenced_within), for `count` resources whose plans' levels take at
+    /// most `longest`.
     #[must_use]
     pub fn all_within(&self, longest: Duration, count: usize) -> Duration {
         self.all_over_within(longest, count)
             + self.net(self.resources.values().map(|resource| &resource.plan))
     }
 
-    /// The same until all plans should be over, before the watchdog's turn.
+    /// Like [`all_within`](Self::all_within), without the watchdog's time.
     fn all_over_within(&self, longest: Duration, count: usize) -> Duration {
         let turns = u32::try_from(count.div_ceil(self.concurrency.get())).unwrap_or(u32::MAX);
         self.kill_within + longest.saturating_mul(turns)
     }
 
-    /// How long after its begin any fence should be over, whatever else is fenced.
+    /// How long after its beginning any fence should be over, whatever else is fenced.
     #[must_use]
     pub fn over_within(&self) -> Duration {
         self.all_over_within(self.longest_levels(), self.resources.len())
@@ -205,8 +208,8 @@ impl Config {
             .collect()
     }
 
-    /// The programs that could not be run as things stand on this machine, with the resource they are for. Blocks as long as their
-    /// file systems and the name service do.
+    /// The programs that cannot be run on this machine at present, each with its resource. Blocks as long as
+    /// their file systems and the name service do.
     #[must_use]
     pub fn unusable_programs(&self) -> Vec<(Name, SpawnError)> {
         let (mut unusable, mut users) = (Vec::new(), BTreeMap::new());
@@ -217,9 +220,10 @@ impl Config {
         unusable
     }
 
-    /// What drivers find wrong with their levels, in a configuration that was read from `file`, by asking programs and reading files:
-    /// a fence agent, say, does not know an option. Blocks, at most some ten seconds where no file system hangs. A program that is not
-    /// there is among [`unusable_programs`](Self::unusable_programs), and not found here again.
+    /// The faults that drivers find in their levels by running programs and reading files, such as an option
+    /// that a fence agent does not know. `file` is the configuration's path. Blocks for about ten seconds at
+    /// most, unless a file system hangs. Missing programs are left to
+    /// [`unusable_programs`](Self::unusable_programs).
     #[must_use]
     pub fn findings(&self, file: &Path) -> Findings {
         let source = Source::new(file, self.text.as_str());
@@ -235,7 +239,7 @@ impl Config {
         findings
     }
 
-    /// What the back ends warn of after asking the services that they drive. Blocks for some seconds at most.
+    /// The back ends' warnings about the services that they drive. Blocks for a few seconds at most.
     #[must_use]
     pub fn warnings(&self, file: &Path) -> Vec<String> {
         let source = Source::new(file, self.text.as_str());

@@ -28,7 +28,8 @@ use crate::{Entry, Keys, LevelSpans, Reach, Registry, Roster, STEPS_MAX, Table, 
 /// The table with the nodes that keep deadlines.
 pub const ROSTER_TABLE: &str = "pacemaker";
 const DEFAULT_WATCHDOG: &str = "/dev/watchdog";
-/// Shorter, and a daemon that pets it every fourth of it has no time to be busy.
+/// The shortest watchdog timeout. The daemon pets the device four times in each, and a shorter one would
+/// leave it no slack.
 const WATCHDOG_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize)]
@@ -119,7 +120,7 @@ struct RawRoster {
 /// Reads and checks a file.
 ///
 /// # Errors
-/// Everything that is wrong with it, each with line, cause and fix.
+/// All its faults, each with line, cause and fix.
 pub fn load(path: &Path, backends: &Registry) -> Result<Config, ConfigError> {
     parse(&Source::read(path)?, backends)
 }
@@ -184,12 +185,12 @@ fn join_users(resources: &BTreeMap<Name, Resource>) -> Vec<u32> {
     users.into_iter().collect()
 }
 
-/// Checks what the types alone cannot, and collects every problem.
+/// Validates the rules that the types cannot express, and collects every problem.
 struct Check<'a> {
     source: &'a Source,
     backends: &'a Registry,
     diagnostics: Diagnostics,
-    /// For the levels that rely on it.
+    /// `[watchdog]`, for the levels that rely on it.
     watchdog: Option<WatchdogConfig>,
     /// The places of the levels read so far.
     level_spans: Vec<LevelSpans>,
@@ -302,7 +303,8 @@ impl Check<'_> {
         let written = (1..).zip(raw.fence.get_ref());
         let levels: Vec<(Range<usize>, Level)> =
             written.filter_map(|(n, l)| Some((l.span.clone(), self.level((name, n), l)?))).collect();
-        // A level that cannot be read is a problem already, and what follows from its absence would mislead.
+        // A level that cannot be read is already reported, and errors that follow from its absence would
+        // mislead.
         let is_complete = levels.len() == raw.fence.get_ref().len();
         let unfenced = raw.unfenced.as_ref().is_some_and(|u| *u.get_ref());
         match (levels.last(), raw.unfenced) {
@@ -372,9 +374,9 @@ impl Check<'_> {
         steps
     }
 
-    /// When the last level fails too, the other site still acquires, and both run.
+    /// Checks the last level. If it fails too, the other site still acquires the ticket, and both run it.
     fn last_level(&mut self, at: Range<usize>, last: &Level, may_fail: Option<&Spanned<bool>>) {
-        // The nodes' own plans have the last word.
+        // With nodes, their own plans provide the last level.
         let backend = last.driver.descriptor();
         if backend.restarts_machine()
             || backend.reach == Reach::Nodes
@@ -410,7 +412,8 @@ impl Check<'_> {
         let mut keys = Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.diagnostics);
         let level = driver_keys::level(table.get_ref(), &mut keys, self.backends).ok()?;
         let backend = level.driver.descriptor();
-        // A restart ends the other parts too, and the other nodes of a cluster would run them for a host that they are not.
+        // A reboot would end the level's other parts too, and the other nodes of a cluster would run those
+        // parts for the wrong host.
         if !is_alone && (backend.restarts_machine() || matches!(backend.reach, Reach::Cluster | Reach::Nodes))
         {
             let cause = format!("driver \"{}\" cannot share a level with other drivers", backend.name);
@@ -509,7 +512,7 @@ impl Check<'_> {
             .filter(|backend| backend.reach == Reach::Cluster)
             .map(|backend| format!("{{ driver = \"{}\", … }}", backend.name))
             .collect();
-        // Its receipts would say nothing of the other nodes.
+        // The receipts of such a resource would not cover the other nodes.
         for (name, _) in resources.iter().filter(|(_, resource)| !resource.plan.spans_cluster()) {
             let cause = format!("{name} may run on any of these nodes, but its plan fences only this node");
             self.problem(

@@ -1,4 +1,4 @@
-//! What fencing a resource means: levels, tried in order until one succeeds.
+//! A resource's fence plan: levels, tried in order until one succeeds.
 
 use std::time::Duration;
 
@@ -40,8 +40,9 @@ impl Plan {
         self.levels.iter().flat_map(Level::parts).map(|level| &level.driver)
     }
 
-    /// Whether what `started` starts is stopped before any other level can have succeeded: by the daemon's kill, by the first level
-    /// that can fail, or, if it runs on this host, by a plan that only ends the machine.
+    /// Whether the resource that `started` starts is stopped before any other level can succeed: by the
+    /// daemon's kill, by the first level that can fail, or, if it runs on this host, by a plan that only
+    /// resets the machine.
     #[must_use]
     pub fn stops(&self, started: &Driver) -> bool {
         match (started.descriptor().reach, self.first_fallible()) {
@@ -57,8 +58,9 @@ impl Plan {
         self.levels.iter().find(|level| !level.driver.descriptor().restarts_machine())
     }
 
-    /// The longest that the levels take from the first one's begin until the last one has succeeded and nothing is left, or
-    /// has failed. After each the resource's processes are killed again, or what is left of a level that overran.
+    /// The longest that the levels take, from the beginning of the first until the last has succeeded or
+    /// failed. Each is followed by another kill of the resource's processes, or of the level's own if it
+    /// timed out.
     #[must_use]
     pub fn levels_within(&self, kill_within: Duration) -> Duration {
         self.levels.iter().map(|level| level.within + kill_within).sum()
@@ -76,7 +78,7 @@ impl Plan {
         self.levels.last().is_some_and(|level| level.driver.descriptor().restarts_machine())
     }
 
-    /// Whether what it stops may run on other nodes of a cluster.
+    /// Whether the resource may run on other nodes of a cluster.
     #[must_use]
     pub fn spans_cluster(&self) -> bool {
         self.levels.iter().any(|level| level.driver.descriptor().reach == Reach::Cluster)
@@ -88,7 +90,7 @@ impl Plan {
         self.levels.first().is_some_and(|level| level.driver.descriptor().reach == Reach::Nodes)
     }
 
-    /// Whether only those nodes can prove that it has stopped.
+    /// Whether only the enrolled nodes can prove that the resource has stopped.
     #[must_use]
     pub fn depends_on_nodes(&self) -> bool {
         self.waits_for_nodes()
@@ -107,7 +109,7 @@ impl Plan {
         self.levels.iter().map(|level| level.driver.programs_at_once()).max().unwrap_or_default()
     }
 
-    /// What the deadman needs of it.
+    /// The plan's time limits, for the deadman.
     #[must_use]
     pub fn schedule(&self, kill_within: Duration) -> Schedule {
         Schedule {

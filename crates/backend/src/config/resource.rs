@@ -1,4 +1,4 @@
-//! A resource: how it is started, stopped, looked at, joined and fenced.
+//! A resource: how it is started, stopped, monitored, joined and fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -12,39 +12,40 @@ use sitegate_host::user::{User, UserError};
 use crate::config::plan::Plan;
 use crate::{Driver, Reach, Step};
 
-/// How long what has joined may take to end after SIGTERM, as service managers leave it.
+/// The default time that a joined process has to end after SIGTERM, as is usual with service managers.
 pub(crate) const DEFAULT_JOIN_WITHIN: Duration = Duration::from_secs(10);
 
 /// A resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
-    /// Starts it.
+    /// The hook that starts the resource.
     pub start: Option<Box<Hook>>,
-    /// The `start` hooks that only tell clients where it runs, which are repeated while it is started. `start` includes them only if
-    /// it starts something after them.
+    /// The `start` hooks that only direct clients to the resource, and are repeated while it runs. `start`
+    /// includes them only if another step follows them.
     pub announcements: Vec<Hook>,
-    /// Stops it gracefully.
+    /// The hook that stops the resource gracefully.
     pub stop: Option<Box<Hook>>,
-    /// Tells whether it runs here: exits with 0 if so, with 3 if not.
+    /// The hook that reports whether the resource runs here: it exits with 0 if so, and with 3 if not.
     pub status: Option<Box<Hook>>,
     /// How long `status` may report the started service as down before the site gives the ticket up; `None` to keep the ticket.
     pub failover_after: Option<Duration>,
-    /// Who may join it.
+    /// The users who may join the resource.
     pub join: Option<Join>,
-    /// Makes certain that it no longer runs.
+    /// The plan that makes certain that the resource no longer runs.
     pub plan: Plan,
 }
 
-/// Who may join a resource: have a process of theirs fenced with it.
+/// The users who may join a resource, so that a process of theirs is fenced with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
-    /// These users; nobody else, not even root.
+    /// The allowed users. Nobody else may join, not even root.
     pub uid: Vec<u32>,
-    /// How long what has joined may take to end once it was asked to.
+    /// How long a joined process may take to end after SIGTERM.
     pub within: Duration,
 }
 
-/// What starts, stops or tells of a resource, with its time limit. With `then`, it consists of the hooks of all steps.
+/// A `start`, `stop` or `status` hook with its time limit. With `then`, it consists of the hooks of all
+/// steps.
 pub type Hook = Step;
 
 impl Resource {
@@ -69,8 +70,9 @@ impl Resource {
         mem::swap(&mut self.join, &mut other.join);
     }
 
-    /// Something that may run under this definition, and that `new` does not know: a step that is gone or starts something else, or a
-    /// unit or ticket that only a level names. A new way to stop the same thing is not one, so a wrong level can be corrected.
+    /// A driver that may have started something that `new` does not know: a step that is gone or starts
+    /// something else, or a unit or ticket that only a level names. A new way to stop the same thing does not
+    /// count, so a wrong level can be corrected.
     fn orphaned_by(&self, new: &Self) -> Option<&Driver> {
         let step = self.steps().find(|step| !new.steps().any(|kept| kept == *step));
         step.or_else(|| {
@@ -90,7 +92,7 @@ impl Resource {
             && checks.any(|check| !known.iter().any(|old| old.driver == check.driver))
     }
 
-    /// Whether `new` must wait until what runs under this definition has been fenced.
+    /// Whether `new` must wait until the resource that runs under this definition has been fenced.
     #[must_use]
     pub fn must_outlast(&self, new: &Self) -> bool {
         self.orphaned_by(new).is_some() || self.would_fail_status_of(new) || self.binds_nodes(new)

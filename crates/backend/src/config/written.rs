@@ -11,7 +11,7 @@ use crate::Table;
 
 /// The tables of a hook or level.
 pub(crate) struct Written {
-    /// The place of all of it.
+    /// The place of the whole hook or level.
     pub(crate) span: Range<usize>,
     pub(crate) tables: Vec<Spanned<Table>>,
     pub(crate) is_list: bool,

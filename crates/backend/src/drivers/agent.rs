@@ -17,27 +17,30 @@ pub use option::{OptionError, credential, secret, usable_name, usable_value};
 const DEFAULT_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The shortest such pause. Without one, an agent that fails at once would be run thousands of times.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
-/// Into how many attempts a level's limit is cut, unless it says itself how long one may take: two more after one that hangs.
+/// By default, one attempt gets a level's limit divided by this number, so that two more can follow one that
+/// hangs.
 const ATTEMPTS: u32 = 3;
 const DEFAULT_PLUG_OPTION: &str = "plug";
 
 /// Where agents with a bare name are looked for, in this order.
 pub const DIRECTORIES: [&str; 2] = ["/usr/sbin", "/usr/local/sbin"];
-/// The most plugs of a level: two power supplies of some machines, not a rack. Each costs programs and files while it is fenced.
+/// The most plugs of a level: enough for the redundant power supplies of several machines. Each costs
+/// programs and files while it is fenced.
 pub const PLUGS_MAX: usize = 16;
 
-/// What to run, and what about.
+/// A fence agent, with its options and targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Agent {
     /// A bare name, or an absolute path.
     pub name: String,
     /// Its options, without action, plug and secrets.
     pub options: BTreeMap<String, String>,
-    /// A file with more of that, secrets mostly.
+    /// A file with further options, mostly secrets.
     pub options_file: Option<PathBuf>,
     /// A file of variables for the agent's environment, such as `https_proxy`.
     pub environment_file: Option<PathBuf>,
-    /// What to switch off, at once; without any, the agent is run once and knows from its options.
+    /// The plugs to switch off in parallel. Without any, the agent runs once, and its options name the
+    /// target.
     pub plugs: Vec<String>,
     /// The option that names the plug.
     pub plug_option: String,
@@ -48,7 +51,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// The program: of a bare name the first that is there.
+    /// The agent's path. A bare name is looked up in the usual directories.
     #[must_use]
     pub fn program(&self) -> PathBuf {
         if self.name.starts_with('/') {

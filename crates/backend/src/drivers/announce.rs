@@ -42,7 +42,7 @@ impl Settings for Announce {
         Ok(Self { command: checked(keys.require("announce")?, keys)?, user: user? })
     }
 
-    /// Arguments may hold passwords.
+    /// Only the program, because arguments may hold passwords.
     fn subject(&self) -> String {
         self.command[0].clone()
     }

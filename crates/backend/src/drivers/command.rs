@@ -59,7 +59,7 @@ impl Settings for Command {
         })
     }
 
-    /// Arguments may hold passwords.
+    /// Only the program, because arguments may hold passwords.
     fn subject(&self) -> String {
         self.command[0].clone()
     }
@@ -145,7 +145,7 @@ impl Backend for CommandBackend {
     }
 
     fn stop(&self, hook: &Command, attempt: Attempt) -> Outcome<()> {
-        // The program knows its job, and the attempt its role.
+        // The same code serves all hooks: the command and the attempt's role make the difference.
         self.start(hook, attempt)
     }
 

@@ -18,7 +18,7 @@ const LABEL_BYTES_MAX: usize = 63;
 /// The most addresses of a site, which bounds the size of an update.
 const ADDRESSES_MAX: usize = 16;
 const PORT: u16 = 53;
-/// Resolvers send clients to the old site for this long after a failover.
+/// The default TTL. Resolvers send clients to the old site for this long after a failover.
 const TTL_DEFAULT: u32 = 5;
 
 /// A DNS name that points to the site that holds the ticket.

@@ -19,7 +19,7 @@ pub const CANARY: &str = "sitegate-canary";
 pub const DIRECTORY_DEFAULT: &str = "/run/sitegate-node";
 /// Where the node pod mounts the node's `/sys/fs/cgroup`.
 const CGROUP_DIR_DEFAULT: &str = "/host/cgroup";
-/// Of a label's value and of a namespace.
+/// The longest value of a label, and the longest namespace.
 const LABEL_BYTES_MAX: usize = 63;
 
 /// The pods on this node that have a ticket's volume.
@@ -106,8 +106,10 @@ pub fn is_label(ticket: &str) -> bool {
         && ticket.chars().all(|c| is_plain(c) || "-_.".contains(c))
 }
 
+/// Parses the name of a namespace.
+///
 /// # Errors
-/// Kubernetes would refuse the name.
+/// If Kubernetes would refuse the name.
 pub fn parse_namespace(text: &str) -> Result<String, Rejected> {
     if is_label(text) && !text.contains(|c: char| c.is_ascii_uppercase() || "_.".contains(c)) {
         return Ok(text.to_owned());

@@ -35,7 +35,7 @@ const STANDBY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 pub struct Postgres {
     /// The data directory, an absolute path without `.` and `..`.
     pub data_dir: PathBuf,
-    /// The other keys of a level; `None` in a hook.
+    /// The keys that only a level has; `None` in a hook.
     pub options: Option<Options>,
 }
 
@@ -247,7 +247,7 @@ impl Postgres {
         self.data_dir.join("postmaster.pid")
     }
 
-    /// The command line for `verb`, and what the log calls it.
+    /// The command line for `verb`, and its name in the log.
     fn call(&self, verb: &str, within: Duration) -> (Vec<String>, String) {
         let command = [
             beside_daemon(PROGRAM).display().to_string(),

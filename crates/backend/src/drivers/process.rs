@@ -44,7 +44,7 @@ impl Settings for Process {
         Ok(Self { command: command.into_inner(), user })
     }
 
-    /// The command may hold passwords.
+    /// A fixed text, because the command may hold passwords.
     fn subject(&self) -> String {
         "the command".to_owned()
     }

@@ -22,14 +22,14 @@ const INITIAL_NAMESPACES: [(&str, u64); 2] =
     [("/proc/self/ns/pid", 0xEFFF_FFFC), ("/proc/self/ns/user", 0xEFFF_FFFD)];
 /// How long a reboot may take to happen before the level counts as failed.
 const DEFAULT_WITHIN: Duration = Duration::from_secs(5);
-/// Which part of a level's limit may be spent waiting for the disk to know of the fence. A machine that restarts before that does
-/// not find, at its next start, that it has restarted for it, and does so again.
+/// A level may wait for the fence to be on disk for its limit divided by this number. A machine that reboots
+/// earlier has no record of that at its next start, and reboots again.
 const RECORD_SHARE: u32 = 5;
 
 /// How the machine is restarted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reboot {
-    /// By which call.
+    /// The way to reboot.
     pub method: RebootMethod,
 }
 
@@ -50,7 +50,7 @@ impl Settings for Reboot {
     }
 }
 
-/// Has the daemon restart the machine.
+/// Reboots the machine through the daemon.
 #[derive(Debug)]
 pub struct RebootBackend;
 
@@ -86,7 +86,7 @@ impl Backend for RebootBackend {
     }
 }
 
-/// Why `method` may not do on this machine what the plan expects, and what to do about it.
+/// Why `method` may not do what the plan expects on this machine, and the remedy.
 fn caveat(method: RebootMethod) -> Option<(&'static str, &'static str)> {
     let has_sysrq = access(SYSRQ_TRIGGER, Access::EXISTS).is_ok();
     match (method, is_host(), has_sysrq) {

@@ -29,7 +29,7 @@ pub const STANDBY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 pub struct Replica {
     /// The directory of the data, an absolute path without `.` and `..`.
     pub directory: PathBuf,
-    /// The other keys of a level; `None` in a hook.
+    /// The keys that only a level has; `None` in a hook.
     pub options: Option<Options>,
 }
 

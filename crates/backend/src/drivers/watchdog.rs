@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{Descriptor, Effect, Keys, Reported, Settings, WatchdogConfig};
 
-/// Which watchdog.
+/// The watchdog of a level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watchdog {
     /// `[watchdog]`.

@@ -1,4 +1,4 @@
-//! What stands in the files with the leases, and in which.
+//! The format of the lease files, and the assignment of resources to them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,17 +6,18 @@ use std::path::{Path, PathBuf};
 use sitegate_deadman::Lease;
 use sitegate_fence_client::wire::{Activity, Boot, CohortId, Deadline, Incarnation, Name, Raw, Token};
 
-/// Begins the file that bears the boot id. The number of its format follows.
+/// The beginning of the file with the boot id. The number of its format follows.
 pub(super) const HEADER: &str = "sitegate-leases-";
 /// The format that is written.
 pub(super) const FORMAT: u32 = 2;
-/// The format in which that file holds the leases themselves, without cohorts. It is only read.
+/// The format in which the file with the boot id holds the leases themselves, without cohorts. It is only
+/// read.
 pub(super) const FORMAT_ONE_FILE: u32 = 1;
 
 pub(super) type Cohorts = BTreeMap<CohortId, Deadline>;
 
-/// In which file the lease of a resource stands. Names that differ in the last two characters only are together: what happens to many at
-/// once mostly happens to neighbours, and then few files are written.
+/// The number of the file that has a resource's lease. Names that differ only in their last two characters
+/// share a file: bulk changes mostly affect such neighbours, and then write few files.
 pub(super) fn bucket_of(resource: &Name) -> u8 {
     let name = resource.as_str().as_bytes();
     name[..name.len().saturating_sub(2)]
@@ -28,7 +29,7 @@ pub(super) fn bucket_path(path: &Path, bucket: u8) -> PathBuf {
     directory(path).join(format!("{bucket:02x}"))
 }
 
-/// Where those files lie.
+/// The directory of the lease files.
 pub(super) fn directory(path: &Path) -> PathBuf {
     path.with_extension("d")
 }

@@ -1,4 +1,4 @@
-//! How leases come into the runtime directory.
+//! Writes the leases into the runtime directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,21 +11,21 @@ use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 
 use super::format::{FORMAT, HEADER, bucket_of, bucket_path, directory, line};
 
-/// The leases as they are to be published, and what of them is.
+/// The leases to publish, and which of their files are up to date.
 #[derive(Debug)]
 pub struct Published {
     path: PathBuf,
     boot_id: String,
-    /// The line of each resource, by the file in `leases.d` that it stands in.
+    /// The line of each resource, by its file in `leases.d`.
     lines: BTreeMap<u8, BTreeMap<Name, Box<str>>>,
     cohorts: BTreeMap<CohortId, Deadline>,
-    /// Files in `leases.d` that are not as they have to be.
+    /// The files in `leases.d` that are out of date.
     unwritten: BTreeSet<u8>,
     is_written: bool,
 }
 
 impl Published {
-    /// Nothing is known yet of what lies there: the first changes have to speak of all leases.
+    /// A publisher that knows nothing of the existing files, so the first changes must include all leases.
     #[must_use]
     pub fn new(path: PathBuf, boot_id: String) -> Self {
         Self {
@@ -79,7 +79,8 @@ impl Published {
         self.write()
     }
 
-    /// Withdraws all leases until the next publication; needs no space on the file system, so it may work where that does not.
+    /// Withdraws all leases until the next publication. This needs no free space, so it may work where
+    /// publishing fails.
     ///
     /// # Errors
     /// If the file is still there.
@@ -116,7 +117,7 @@ impl Published {
     }
 }
 
-/// Only this one: a runtime directory that has gone must not come back as another.
+/// Creates only this directory: a runtime directory that has been removed must not be recreated.
 fn make_directory(path: &Path) -> Result<(), DurableError> {
     match create_directory(path, PUBLIC_DIRECTORY) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {

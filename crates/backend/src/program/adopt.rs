@@ -28,7 +28,8 @@ pub enum AdoptError {
         /// The kernel's error.
         why: io::Error,
     },
-    /// The file's owner could otherwise have any process killed.
+    /// The process belongs to another user than the file. Otherwise the file's owner could have any process
+    /// killed.
     #[error("cannot adopt process {pid}: {} belongs to user {owner}, but the process does not", file.display())]
     OtherUser {
         /// The PID file.

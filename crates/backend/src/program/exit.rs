@@ -34,7 +34,7 @@ pub enum ProgramError {
     /// The daemon did not start the process that contains it.
     #[error("{}", with_causes(&**.0))]
     NotContained(Box<dyn Error + Send + Sync>),
-    /// It ended without an exit code.
+    /// The program ended without an exit code.
     #[error("{}", with_last_words(&.how.to_string(), .tail))]
     Aborted {
         /// How it ended.
@@ -42,12 +42,12 @@ pub enum ProgramError {
         /// The end of its output.
         tail: String,
     },
-    /// It left processes that would not die.
+    /// The program left processes that could not be killed.
     #[error("{}{left}", .failure.as_ref().map(|failure| format!("{failure}; ")).unwrap_or_default())]
     Survivors {
         /// How the program itself failed, unless it exited with 0.
         failure: Option<String>,
-        /// What is left.
+        /// The surviving processes.
         left: NotSwept,
     },
 }
@@ -55,19 +55,19 @@ pub enum ProgramError {
 /// How a program ended without an exit code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Abort {
-    /// By this signal.
+    /// The program was killed by this signal.
     #[error("was killed by signal {0}")]
     Signalled(i32),
-    /// Its lease did not stand any more; the keeper's report.
+    /// The lease was no longer valid. The text is the keeper's report.
     #[error("was not started: {0}")]
     Refused(String),
-    /// It could not be executed; the keeper's report.
+    /// The program could not be executed. The text is the keeper's report.
     #[error("{0}")]
     NotStarted(String),
     /// Its keeper was killed before it could report.
     #[error("was killed")]
     Killed,
-    /// It exceeded this limit.
+    /// The program exceeded this time limit.
     #[error("took longer than its limit of {} ms and was killed", .0.as_millis())]
     Overrun(Duration),
     /// The attempt was cancelled.

@@ -1,4 +1,4 @@
-//! What the programs of a resource are for, which is also how their control groups and marks are called.
+//! The roles of a resource's programs, which also name their control groups and marks.
 
 /// How the name of every program of a plan begins.
 pub const LEVEL_PREFIX: &str = "fence-";
@@ -12,34 +12,37 @@ pub const MONITOR: &str = "monitor";
 /// The name of [`Role::Announce`].
 pub const ANNOUNCE: &str = "announce";
 
-/// What a program is for.
+/// The purpose of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It starts this step of the resource, counted from 0. What it leaves running stays.
+    /// Starts this step of the resource, counted from 0. The processes that it leaves running are kept.
     Start(u8),
-    /// It tells clients that the resource runs here. It runs outside the resource's containment, and its output is not logged.
+    /// Directs clients to this site. It runs outside the resource's containment, and its output is not
+    /// logged.
     Announce,
-    /// It stops the resource gracefully.
+    /// Stops the resource gracefully.
     Stop,
-    /// It checks a started resource. It runs outside the resource's containment, and its output is not logged.
+    /// Checks a started resource. It runs outside the resource's containment, and its output is not logged.
     Monitor,
-    /// It is a hook of `member.toml`, numbered among those that run at once. It runs outside the resource's containment.
+    /// A hook of `member.toml`, numbered among those that run at once. It runs outside the resource's
+    /// containment.
     Check(u16),
-    /// It is a level of the fence plan; numbered by the run, so that one that would not die is told from the next.
+    /// A level of the fence plan. The number of the run keeps a level that cannot be killed apart from the
+    /// next.
     Level(u64),
-    /// It is one of several programs of a level, numbered within the run: each has a place of its own, whether they run at once
-    /// or one after the other.
+    /// One of several programs of a level. Each has its own control group, whether they run in parallel or in
+    /// turn.
     Part {
         /// The level's run.
         run: u64,
-        /// Which of its programs.
+        /// The program's number within the run.
         part: u32,
     },
-    /// It tries out whether a level would work, without fencing anything; numbered likewise.
+    /// A program that tests a level without fencing, numbered like a part.
     Trial {
-        /// The trial.
+        /// The test's run.
         run: u64,
-        /// Which of its programs.
+        /// The program's number within the run.
         part: u32,
     },
 }
@@ -70,18 +73,18 @@ impl Role {
         }
     }
 
-    /// Whether it belongs to a tenure: then it needs the lease, and there is one place for all its runs. Levels need none: they
-    /// are what comes when there is no lease any more.
+    /// Whether the program runs under a lease. It then needs a valid one, and all its runs share one control
+    /// group. Levels need none, because they run when the lease has ended.
     pub fn of_tenure(self) -> bool {
         matches!(self, Self::Start(_) | Self::Stop)
     }
 
-    /// Whether what it leaves running stays.
+    /// Whether the processes that the program leaves running are kept.
     pub fn stays(self) -> bool {
         matches!(self, Self::Start(_))
     }
 
-    /// Whether it runs again and again beside a started resource, where no fence waits for it.
+    /// Whether the program runs at intervals beside a started resource, where no fence waits for it.
     pub fn is_routine(self) -> bool {
         matches!(self, Self::Monitor | Self::Announce)
     }

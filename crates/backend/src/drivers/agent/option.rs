@@ -5,10 +5,10 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::{self, Deserializer, Visitor};
 
-/// What the level says by itself.
+/// The options that the level sets itself.
 const RESERVED: [&str; 2] = ["action", "option"];
 
-/// The value of an option: agents see text.
+/// The value of an option, as the text that the agent gets.
 pub(crate) struct WrittenOption(pub(crate) String);
 
 impl<'de> Deserialize<'de> for WrittenOption {
@@ -43,7 +43,7 @@ impl Visitor<'_> for ValueVisitor {
 /// Why an option cannot be passed to an agent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
-    /// It would choose the action.
+    /// The option would choose the action.
     #[error("the option `{0}` is reserved: sitegate chooses the action itself")]
     Reserved(String),
     /// Its name is malformed.
@@ -68,7 +68,8 @@ pub fn usable_value(value: &str) -> Result<(), OptionError> {
     if value.contains(char::is_control) { Err(OptionError::Value) } else { Ok(()) }
 }
 
-/// Whether an option of this name is a secret, which must not stand in `fenced.toml`: that is shown by diagnostics, and copied.
+/// Whether an option of this name is a secret. Secrets must not be in `fenced.toml`, which gets quoted in
+/// diagnostics and copied.
 #[must_use]
 pub fn secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();

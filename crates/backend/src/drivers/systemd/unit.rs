@@ -1,10 +1,10 @@
-//! Names of units, and which are nobody's to stop.
+//! Names of units, and the units that no ticket may stop.
 
 use std::fmt;
 
-/// The longest name of a unit, in bytes: systemd's `UNIT_NAME_MAX` without its end.
+/// The longest name of a unit, in bytes: systemd's `UNIT_NAME_MAX` without the terminator.
 const NAME_BYTES_MAX: usize = 255;
-/// What a ticket may start and stop: all that can run, and what groups it.
+/// The kinds of units that a ticket may start and stop: all that can run, and targets.
 const KINDS: [&str; 8] = ["service", "target", "socket", "timer", "path", "mount", "automount", "swap"];
 
 /// Units that the machine itself rests on (systemd.special(7)), and sitegate's own. No ticket's loss stops them, whatever depends
@@ -104,7 +104,7 @@ const SPECIAL: [&str; 89] = [
 /// The templates with which systemd runs containers and virtual machines.
 const WORKLOADS: [&str; 2] = ["systemd-nspawn@", "systemd-vmspawn@"];
 
-/// Whether a unit is nobody's to stop: one of the machine's own.
+/// Whether the machine depends on a unit, so that no ticket may stop it.
 pub fn is_special(name: &str) -> bool {
     // Each of sitegate's services also exists as a template, for named instances.
     let template = name.split_once('@').filter(|(stem, _)| stem.starts_with("sitegate"));
@@ -117,7 +117,7 @@ pub fn is_systemds(name: &str) -> bool {
     name.starts_with("systemd-") && !WORKLOADS.iter().any(|template| name.starts_with(template))
 }
 
-/// What stands behind the last dot.
+/// A unit's kind: the part of its name after the last dot.
 pub fn kind(name: &str) -> &str {
     name.rsplit_once('.').map_or("", |(_, kind)| kind)
 }
@@ -129,7 +129,7 @@ pub fn with_kind(name: &str) -> String {
     if has_kind { name.to_owned() } else { format!("{name}.service") }
 }
 
-/// The name of a unit that may stand in `fenced.toml`.
+/// The name of a unit that is allowed in `fenced.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UnitName(String);
 
@@ -165,7 +165,7 @@ impl UnitName {
         Ok(Self(name.to_owned()))
     }
 
-    /// As text.
+    /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -184,13 +184,13 @@ pub enum UnitNameError {
     /// systemd would not accept it.
     #[error("\"{}\" is not the name of a unit", .0.escape_debug())]
     Malformed(String),
-    /// It is a slice, a scope or a device.
+    /// The unit is a slice, a scope or a device.
     #[error("\"{}\" is not a unit that can be started and stopped with a ticket", .0.escape_debug())]
     WrongKind(String),
-    /// It lacks an instance.
+    /// The name is that of a template, without an instance.
     #[error("\"{}\" is a template, not a unit", .0.escape_debug())]
     Template(String),
-    /// The machine depends on it.
+    /// The machine depends on the unit.
     #[error("\"{0}\" is a system unit, and cannot be gated by a ticket")]
     OfMachine(String),
 }
