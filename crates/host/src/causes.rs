@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-/// An error and what led to it, in one line.
+/// An error and its causes, in one line.
 #[must_use]
 pub fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();

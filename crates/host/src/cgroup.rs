@@ -17,7 +17,7 @@ pub struct Cgroup {
 }
 
 impl Cgroup {
-    /// The group with this path below the mount point of the cgroup file system, given with it.
+    /// The group in this directory, given as a full path in the cgroup file system.
     #[must_use]
     pub fn at(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into() }
@@ -65,7 +65,7 @@ impl Cgroup {
         if can_kill { Ok(()) } else { Err(ProbeError::KillUnsupported) }
     }
 
-    /// Makes it and all above it that is missing.
+    /// Creates the group and any missing parents.
     ///
     /// # Errors
     /// Those of `mkdir(2)`.
@@ -73,7 +73,7 @@ impl Cgroup {
         crate::modes::ensure_directory(&self.path, crate::modes::PUBLIC_DIRECTORY)
     }
 
-    /// Moves the calling process into it; all it forks later is born there.
+    /// Moves the calling process into the group, so that its later children start there.
     ///
     /// # Errors
     /// Those of writing `cgroup.procs`.
@@ -81,8 +81,8 @@ impl Cgroup {
         fs::write(self.path.join("cgroup.procs"), "0")
     }
 
-    /// Moves a process into it, which may take as long as the kernel waits for its readers; what the process forked before stays
-    /// where it is.
+    /// Moves a process into the group, which may block on a lock in the kernel. Its earlier children stay
+    /// where they are.
     ///
     /// # Errors
     /// Those of writing `cgroup.procs`.
@@ -90,7 +90,8 @@ impl Cgroup {
         fs::write(self.path.join("cgroup.procs"), pid.to_string())
     }
 
-    /// Kills every process in it and below, those being forked right now too. A group that does not exist is empty.
+    /// Kills every process in the group and below it, including those being forked. A group that does not
+    /// exist counts as empty.
     ///
     /// # Errors
     /// Those of writing `cgroup.kill`.
@@ -109,7 +110,7 @@ impl Cgroup {
             .try_for_each(|group| group.kill())
     }
 
-    /// What kills all in it and below later, without allocating anything then.
+    /// Prepares a kill of the group and those below it that needs no allocation later.
     ///
     /// # Errors
     /// If there is a zero byte in its path.
@@ -145,7 +146,7 @@ impl Cgroup {
     /// Removes it and the groups below, as far as they are empty.
     pub fn remove(&self) {
         self.below().for_each(|group| group.remove());
-        // One that is in use stays, and is reported where its emptiness matters.
+        // A group that is in use stays, and is reported where its emptiness matters.
         let _ = fs::remove_dir(&self.path);
     }
 }
@@ -182,14 +183,14 @@ pub enum ProbeError {
     KillUnsupported,
 }
 
-/// [`Cgroup::killer`].
+/// A prepared kill of a group; see [`Cgroup::killer`].
 #[derive(Clone, Debug)]
 pub struct Killer {
     file: CString,
 }
 
 impl Killer {
-    /// Goes the same way, and kills nothing.
+    /// A killer that runs the same code, and kills nothing.
     #[must_use]
     pub fn of_nothing() -> Self {
         Self { file: c"/dev/null".to_owned() }
@@ -207,7 +208,7 @@ impl Killer {
     }
 }
 
-/// A group that is gone, or goes while it is looked at (ENODEV), has no processes.
+/// A group that is gone, or is removed during the access (ENODEV), has no processes.
 fn absent_is<T>(value: T, result: io::Result<T>) -> io::Result<T> {
     match result {
         Err(error)
@@ -229,7 +230,7 @@ fn mount_point(mountinfo: &[u8]) -> Option<PathBuf> {
     })
 }
 
-/// Our own place in that hierarchy: the line of hierarchy 0 in `/proc/self/cgroup`.
+/// This process's path in the version 2 hierarchy: the line of hierarchy 0 in `/proc/self/cgroup`.
 fn own_path(cgroup: &[u8]) -> Option<PathBuf> {
     let line = cgroup.split(|b| *b == b'\n').find_map(|line| line.strip_prefix(b"0::"))?;
     Some(PathBuf::from(OsStr::from_bytes(line)))

@@ -14,13 +14,13 @@ use tokio::io::unix::AsyncFd;
 
 use crate::readiness::watch;
 
-/// `CLOCK_BOOTTIME`, ns: goes on in suspend, is slewed by time synchronisation.
+/// `CLOCK_BOOTTIME` in ns. It counts suspend, and is slewed by time synchronisation.
 #[must_use]
 pub fn boot_ns() -> u64 {
     nanoseconds(clock_gettime(ClockId::Boottime))
 }
 
-/// `CLOCK_MONOTONIC_RAW`, ns: is never slewed, stops in suspend.
+/// `CLOCK_MONOTONIC_RAW` in ns. It is never slewed, and stops in suspend.
 #[must_use]
 pub fn raw_ns() -> u64 {
     nanoseconds(clock_gettime(ClockId::MonotonicRaw))
@@ -48,8 +48,8 @@ pub fn boot_id() -> io::Result<String> {
     Ok(id.trim().to_owned())
 }
 
-/// What tells the clocks that this process reads from all others: the boot, and the time namespace, which shifts them. Two
-/// processes with the same may compare their readings.
+/// Identifies this process's clocks: the boot, and the time namespace, which shifts them. Two processes with
+/// the same id may compare their readings.
 ///
 /// # Errors
 /// As [`boot_id`].
@@ -60,7 +60,7 @@ pub fn clock_id() -> io::Result<String> {
     Ok(format!("{boot}/{}", namespace.display()))
 }
 
-/// Nanoseconds of a duration; 584 years and more are as good as never.
+/// A duration in nanoseconds. It saturates at 584 years.
 #[must_use]
 pub fn duration_ns(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
@@ -81,14 +81,16 @@ fn nanoseconds(time: Timespec) -> u64 {
 
 const NS_PER_S: u64 = 1_000_000_000;
 
-/// The kernel has timers on `CLOCK_BOOTTIME` only. The raw clock may run faster than that by what time
-/// synchronisation slews, so the alarm wakes up this share of the rest too early, looks again, and only aims at the very
-/// moment when the rest is below [`RAW_AIM_NS`]. chrony slews by up to 1/12 by default; adjtimex(2) allows 10.1 % in all.
+/// The kernel has timers only on `CLOCK_BOOTTIME`, and the raw clock may run faster by the slew of time
+/// synchronisation. So the alarm wakes early by the remaining time divided by this number, and checks again.
+/// It aims at the exact moment only once less than [`RAW_AIM_NS`] remains. chrony slews by up to 1/12 by
+/// default, and adjtimex(2) allows 10.1 % in all.
 const RAW_EARLY_SHARE: u64 = 8;
-/// A rest of a millisecond is off by less than the timer itself.
+/// Over a millisecond, the slew is smaller than the timer's own error.
 const RAW_AIM_NS: u64 = 1_000_000;
 
-/// Wakes up one waiting task no later than at a moment on either of two clocks; perhaps earlier, which says nothing.
+/// Wakes one waiting task no later than a given moment on either of two clocks. It may ring early, so the
+/// task must check the time.
 #[derive(Debug)]
 pub struct Alarm {
     timer: AsyncFd<OwnedFd>,
@@ -133,7 +135,7 @@ impl Alarm {
     }
 }
 
-/// Wakes up one waiting thread likewise.
+/// Like [`Alarm`], for a waiting thread.
 #[derive(Debug)]
 pub struct ThreadAlarm {
     timer: OwnedFd,
@@ -184,9 +186,10 @@ fn set(timer: &OwnedFd, when: Option<(u64, u64)>) -> io::Result<()> {
     Ok(())
 }
 
-/// When on `CLOCK_BOOTTIME` to look whether the raw clock has got there.
+/// When on `CLOCK_BOOTTIME` to check whether the raw clock has reached `raw`.
 fn boot_estimate(raw: u64) -> u64 {
-    // First: whoever is interrupted between the two rings too early, not too late.
+    // The boot clock is read first, so that a delay between the two readings makes the alarm early and not
+    // late.
     let boot = boot_ns();
     boot.saturating_add(sleep_for(raw.saturating_sub(raw_ns())))
 }

@@ -1,15 +1,16 @@
-//! Configuration errors that help: file, line and column, the line itself with the place marked, the cause, and the
-//! fix as a `hint:`.
+//! Helpful configuration errors: file, line and column, the line itself with the place marked, the cause, and
+//! the fix as a `hint:`.
 //!
-//! How a daemon loads a file:
+//! A daemon loads a file in three steps:
 //!
-//! 1. [`Source::read`] takes the file in.
-//! 2. [`Source::parse`] turns it into the daemon's own serde types. Values that have rules of their own ([`Period`], names,
-//!    addresses) check them while they are parsed, so their errors come with the right place. Wrap in [`Spanned`] whatever a
-//!    later check may have to point at. Types say `#[serde(deny_unknown_fields)]`.
-//! 3. Checks across values report to [`Diagnostics`]; [`Diagnostics::finish`] gives the value if there were none.
+//! - [`Source::read`] reads the file.
+//! - [`Source::parse`] turns it into the daemon's serde types, which use `#[serde(deny_unknown_fields)]`.
+//!   Values with their own rules ([`Period`], names, addresses) check them during parsing, so their errors
+//!   have the right place. Wrap a value in [`Spanned`] if a later check may have to point at it.
+//! - Checks across values report to [`Diagnostics`], and [`Diagnostics::finish`] returns the value if there
+//!   were no errors.
 //!
-//! Every step reports all the errors it can find, not only the first.
+//! Every step reports all the errors that it can find.
 
 mod diagnostics;
 mod excerpt;

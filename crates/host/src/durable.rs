@@ -1,4 +1,4 @@
-//! Files that are whole or not there, durable where asked for.
+//! Atomic file updates, durable on request.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -8,20 +8,20 @@ use std::path::{Path, PathBuf};
 
 use crate::modes::{PUBLIC_FILE, create_file};
 
-/// A file operation that failed; the machine's fault.
+/// A file operation that failed by a fault of the host.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} {}", path.display())]
 pub struct DurableError {
-    /// What was tried: a verb.
+    /// The operation, as a verb.
     pub operation: &'static str,
-    /// On what.
+    /// The file.
     pub path: PathBuf,
-    /// Why it failed.
+    /// The cause.
     pub source: io::Error,
 }
 
 impl DurableError {
-    /// Names the operation and its path to an I/O error: `map_err(DurableError::on("open", path))`.
+    /// Adds the operation and its path to an I/O error: `map_err(DurableError::on("open", path))`.
     pub fn on(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_path_buf();
         move |source| Self { operation, path, source }
@@ -58,7 +58,7 @@ pub fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Durab
     sync_parent(path)
 }
 
-/// The same with a file that is there, and only for those who could read it before.
+/// Like [`write()`], for an existing file, whose access rights are kept.
 ///
 /// # Errors
 /// As [`write()`]; or there is no such file.
@@ -75,7 +75,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), DurableError> {
     put(path, bytes, false, PUBLIC_FILE)
 }
 
-/// The same, for those whom `mode` lets read it.
+/// Like [`replace`], with the given mode.
 ///
 /// # Errors
 /// As [`replace`].

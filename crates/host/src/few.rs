@@ -4,10 +4,10 @@ use std::fmt::Display;
 
 pub use sitegate_types::words::few;
 
-/// So many resources have a line each in a log if the same happens to them at one moment; more of them share one.
+/// Up to this many resources get a log line each for the same event at one moment. More share one line.
 pub const ONE_BY_ONE_MAX: usize = 3;
 
-/// What a line about one says of all others that it stands for: `; the same for 4 others: b, c, d and 1 more`.
+/// The suffix of a log line that stands for `others` too: `; the same for 4 others: b, c, d and 1 more`.
 pub fn same_for(others: &[impl Display]) -> String {
     format!("; the same for {} others: {}", others.len(), few(others.iter()))
 }

@@ -1,4 +1,5 @@
-//! Tells a file that a later version of sitegate wrote from a damaged one. After a rollback, the two need different remedies.
+//! Distinguishes a file that a later version of sitegate wrote from a damaged one. After a rollback, the two
+//! need different remedies.
 
 use std::io;
 

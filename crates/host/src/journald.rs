@@ -1,6 +1,6 @@
-//! Log lines for journald, which reads a service's standard error: each begins with its priority (sd-daemon(3)) and has
-//! no time, since journald notes that itself. Everything about an event is in the line: the fields of a native
-//! entry are not shown by `journalctl`, and an operator who reads it at night needs the name of the member that is gone.
+//! Log lines for journald, which reads a service's standard error. Each begins with its priority
+//! (sd-daemon(3)) and has no time, since journald records that itself. All fields of an event are in the
+//! line, because `journalctl` does not show those of a native entry.
 
 use std::fmt::{self, Write as _};
 use std::io;
@@ -65,7 +65,7 @@ pub(crate) fn diagnostics_with_priorities(text: &str) -> String {
     marked.collect()
 }
 
-/// As syslog(3) counts.
+/// The priority as syslog(3) numbers it.
 const fn priority(level: Level) -> u8 {
     match level {
         Level::ERROR => 3,

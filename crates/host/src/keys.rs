@@ -3,32 +3,32 @@
 use crate::log::Log;
 use crate::reload::Changes;
 
-/// What is known of a key without a value.
+/// The description of a key, without its value.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// As it is written.
+    /// The key as it is written.
     pub name: &'static str,
-    /// For the manual, in Markdown.
+    /// The default, for the manual, in Markdown.
     pub default: &'static str,
-    /// Likewise.
+    /// The key's meaning, for the manual, in Markdown.
     pub help: &'static str,
-    /// What else holds for it.
+    /// The key's special properties.
     pub traits: &'static [Trait],
 }
 
-/// Something that holds for some keys.
+/// A special property of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trait {
-    /// Its value stays out of a report.
+    /// The key's value is left out of a report.
     Secret,
-    /// A reload cannot change it.
+    /// A reload cannot change the key.
     Restart,
     /// A change is listed under this name, which programs may know from earlier releases.
     ListedAs(&'static str),
 }
 
 impl Row {
-    /// Whether `quality` holds for it.
+    /// Whether the key has the property `quality`.
     #[must_use]
     pub fn is(&self, quality: Trait) -> bool {
         self.traits.contains(&quality)
@@ -48,7 +48,7 @@ impl Row {
 pub struct Key<T> {
     /// Its name and meaning.
     pub row: Row,
-    /// Whether it has two different values.
+    /// Whether the key's value differs between two tables.
     pub differs: fn(&T, &T) -> bool,
     /// Its value, without anything that may be secret.
     pub show: fn(&T) -> String,
@@ -84,9 +84,9 @@ pub fn shown<V>(value: &V, show: impl Fn(&V) -> String) -> String {
 /// The keys of one table of a file.
 #[derive(Debug)]
 pub struct Table<T: 'static> {
-    /// As in `[tls]` or `[ticket.NAME]`; empty at the top of the file.
+    /// The table's heading, as in `[tls]` or `[ticket.NAME]`; empty at the top of the file.
     pub name: &'static str,
-    /// In the order of the manual.
+    /// The keys, in the order of the manual.
     pub keys: &'static [Key<T>],
 }
 
@@ -97,7 +97,7 @@ impl<T> Table<T> {
         self.keys.iter().map(|key| key.row).collect()
     }
 
-    /// Records what a reload changes. `instance` names a table of which there are several.
+    /// Records the changes of a reload. `instance` names a table of which there are several.
     pub fn compare(&self, changes: &mut Changes, instance: &str, old: &T, new: &T) {
         for key in self.keys.iter().filter(|key| !key.row.is(Trait::Restart) && (key.differs)(old, new)) {
             changes.differs([self.name, instance, key.row.label()], (key.show)(old), (key.show)(new), None);

@@ -1,5 +1,5 @@
-//! What the sitegate daemons need of the machine: clocks, durable files, running programs with a time limit and killing
-//! all of them, and configuration errors that help. Linux only.
+//! The services of the host that sitegate's daemons use: clocks, durable files, programs with time limits and
+//! their killing, and helpful configuration errors. Linux only.
 
 pub mod causes;
 pub mod cgroup;

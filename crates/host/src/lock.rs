@@ -38,7 +38,7 @@ impl Drop for Locked {
 /// Why a lock was not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Somebody else holds it.
+    /// Another process holds the lock.
     #[error("{} is locked by process {holder}: stop that process first", path.display())]
     Held {
         /// The lock file.
@@ -207,7 +207,8 @@ mod tests {
 
     #[test]
     fn a_full_disk_does_not_cost_the_lock() {
-        // Locks lie on the file, and this one is everybody's: a neighbour running the same test may hold it for a moment.
+        // Locks belong to the file, and any test may use this one, so a parallel run may hold it for a
+        // moment.
         let until = std::time::Instant::now() + std::time::Duration::from_secs(30);
         loop {
             match LockFile::acquire(Path::new("/dev/full")) {

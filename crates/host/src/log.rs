@@ -1,5 +1,5 @@
-//! The log of a daemon, written to standard error by a thread of its own: a log that hangs, with its disk, its pipe or a journald that
-//! is stopped, must not hang the daemon. Lines for people, JSON, or journald.
+//! A daemon's log, as text, JSON or journald lines. A separate thread writes it to standard error, so that a
+//! hanging disk, pipe or journald does not hang the daemon.
 
 use std::io::{self, Write};
 use std::panic::PanicHookInfo;
@@ -36,12 +36,12 @@ const BLOCKED_AFTER: Duration = Duration::from_secs(3);
 /// The progress of this process's log, for [`is_blocked`].
 static PROGRESS: OnceLock<Arc<Progress>> = OnceLock::new();
 
-/// What is logged, and how.
+/// The log's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// Its form.
+    /// The log's format.
     pub format: LogFormat,
-    /// Which events are logged: a level, or directives as in `info,sitegate_member=debug`; known to parse.
+    /// The events to log: a level, or directives as in `info,sitegate_member=debug`. It has been validated.
     pub filter: String,
 }
 
@@ -64,19 +64,19 @@ impl Default for LogFormat {
     }
 }
 
-/// Logging that has begun.
+/// The running log.
 #[derive(Debug)]
 pub struct Logging {
     lines: Lines,
     filter: LogFilter,
 }
 
-/// Lets a reload change what is logged.
+/// Lets a reload change the log's filter.
 #[derive(Clone, Debug)]
 pub struct LogFilter(reload::Handle<Targets, Registry>);
 
 impl LogFilter {
-    /// Logs from now on what `log` says. Its format stays what it was.
+    /// Applies the filter of `log`. The format does not change.
     pub fn change(&self, log: &Log) {
         let warn = |error: &dyn std::error::Error| {
             tracing::warn!("cannot change the log filter; keeping the previous filter: {error}");
@@ -150,13 +150,13 @@ pub fn is_blocked() -> bool {
     PROGRESS.get().is_some_and(|progress| progress.is_writing_for(BLOCKED_AFTER))
 }
 
-/// Colours are for terminals, and for those who did not decline.
+/// Whether to use colours: only on a terminal, and not with `NO_COLOR`.
 fn colours() -> bool {
     io::IsTerminal::is_terminal(&io::stderr()) && std::env::var_os("NO_COLOR").is_none()
 }
 
 impl Logging {
-    /// What can be changed of it.
+    /// The handle for changing the filter.
     #[must_use]
     pub fn filter(&self) -> LogFilter {
         self.filter.clone()
@@ -167,7 +167,7 @@ impl Logging {
         self.lines.push(unformatted(self.lines.format, Level::ERROR, text));
     }
 
-    /// Waits until what was logged is written, with a bound.
+    /// Waits until the logged lines are written, with a time limit.
     pub fn flush(&self) {
         self.lines.flush();
     }
@@ -227,7 +227,7 @@ impl Lines {
         }
     }
 
-    /// A panic may be the last that is heard of the process; its message must not hang it either.
+    /// Logs a panic. It may be the last message of the process, and must not hang it.
     fn panicked(&self, panic: &PanicHookInfo<'_>) {
         let backtrace = std::backtrace::Backtrace::capture();
         let thread = thread::current();
@@ -251,7 +251,7 @@ fn write_lines(mut to: impl Write, format: LogFormat, mut messages: Receiver<Mes
             Message::Line(line) => {
                 progress.writing_since_us.store(monotonic_us().max(1), Ordering::Relaxed);
                 let lost = progress.dropped.swap(0, Ordering::Relaxed);
-                // There is nowhere left to complain to.
+                // A failed write cannot be reported anywhere.
                 if lost > 0 {
                     let text =
                         format!("{lost} log lines were dropped because the log was blocked or too slow");
@@ -276,7 +276,7 @@ impl<'a> MakeWriter<'a> for Lines {
     }
 }
 
-/// Each write is a whole line: that is how events come.
+/// Each write is a whole line, because the formatter writes one event at a time.
 impl Write for &Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.push(line.to_vec());
@@ -313,7 +313,7 @@ mod tests {
         drop(lines);
         let (mut written, mut lost) = (0, 0);
         for text in BufReader::new(read).lines().map(Result::unwrap) {
-            // Told where it happened, and more than once if it happened more than once.
+            // The loss is reported at its place in the log, once for each time that it happened.
             match text.strip_suffix(" log lines were dropped because the log was blocked or too slow") {
                 Some(count) => lost += count.strip_prefix("<4>").unwrap().parse::<u64>().unwrap(),
                 None => written += 1,

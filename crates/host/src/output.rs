@@ -1,4 +1,4 @@
-//! What programs write, on its way to the log: line by line, bounded.
+//! Logs the output of programs line by line, within limits.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -10,10 +10,10 @@ use crate::text;
 
 /// How much of one program run goes to the log, in bytes. A hook that prints more is broken; the log must not suffer.
 pub const LOGGED_BYTES_MAX: u64 = 64 * 1024;
-/// What a line counts beside its text, in bytes: about what the log puts around it (time, level, ticket, program). Without it,
-/// lines of a byte each would make a log many times as long as what they say.
+/// The cost of a line beyond its text, in bytes: about what the log adds (time, level, ticket, program).
+/// Without it, one-byte lines would multiply the size of the log.
 pub const LINE_OVERHEAD_BYTES: u64 = 128;
-/// The longest logged line, in bytes; what is longer is broken.
+/// The longest logged line, in bytes. Longer lines are split.
 pub const LINE_BYTES_MAX: usize = 1024;
 /// How much of the end is kept to be shown with an error, in bytes.
 pub const TAIL_BYTES_MAX: usize = 2048;
@@ -28,9 +28,9 @@ pub struct Collector {
     program: String,
     line: Vec<u8>,
     tail: VecDeque<u8>,
-    /// What was logged has cost, in bytes.
+    /// The cost of the logged lines, in bytes.
     logged: u64,
-    /// What was not logged, in bytes as they were written.
+    /// The bytes of output that were not logged.
     dropped: u64,
     /// When the current [`ALLOWANCE_PERIOD`] began; none for a run with a time limit.
     period_began: Option<Instant>,
@@ -52,7 +52,7 @@ impl Collector {
         }
     }
 
-    /// Reads until the end or an error, which is an end too. Can be dropped between reads without losing what was read.
+    /// Reads until the end of the output or an error. Safe to cancel.
     pub async fn drain(&mut self, from: &mut (impl AsyncRead + Unpin)) {
         let mut buffer = [0_u8; 4096];
         while let Ok(count @ 1..) = from.read(&mut buffer).await {
@@ -114,7 +114,7 @@ impl Collector {
         info!(ticket = %self.ticket, program = %self.program, "{text}");
     }
 
-    /// Ends the collection: logs an unfinished line and how much was left out; gives the last of the output.
+    /// Logs any unfinished line and the amount that was left out, and returns the end of the output.
     #[must_use]
     pub fn finish(mut self) -> String {
         if !self.line.is_empty() {

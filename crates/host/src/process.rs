@@ -12,7 +12,7 @@ use rustix::process::{
     Pid, PidfdFlags, Signal, getpgid, kill_process_group, pidfd_open, pidfd_send_signal, test_kill_process,
 };
 
-/// A process as it was when it was looked at. Pids are used again; a pid and its start time are not.
+/// The identity of a process. Pids are reused, but a pid with its start time is unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Process {
     /// Its id.
@@ -21,10 +21,10 @@ pub struct Process {
     pub started: u64,
 }
 
-/// What `/proc/PID/stat` tells.
+/// The fields of `/proc/PID/stat` that sitegate uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stat {
-    /// Which process.
+    /// The process.
     pub process: Process,
     /// Its parent's id.
     pub parent: i32,
@@ -94,16 +94,16 @@ fn parse_stat(pid: i32, line: &[u8]) -> Option<Stat> {
     Some(Stat { process: Process { pid, started }, parent, state })
 }
 
-/// What a look at the environment that a process was started with has shown.
+/// The result of looking up a variable in a process's initial environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Environment {
     /// The variable has this value.
     Has(Vec<u8>),
     /// There is no such variable.
     Lacks,
-    /// It has none yet: the process is in the middle of an exec, and will have one.
+    /// The process is in the middle of an exec, and has no environment yet.
     InExec,
-    /// We may not look, or it has ended.
+    /// This process may not read it, or the process has ended.
     Hidden,
     /// Reading failed, for lack of descriptors or memory: the process may have the variable.
     Unreadable,
@@ -139,7 +139,7 @@ fn is_in_exec(pid: i32) -> bool {
     let Ok(line) = fs::read(format!("/proc/{pid}/stat")) else { return false };
     let Some(after_name) = line.iter().rposition(|b| *b == b')') else { return false };
     let rest = String::from_utf8_lossy(&line[after_name + 1..]);
-    // The first that is left is field 3.
+    // The first field after the name is field 3.
     let field = |number: usize| rest.split_ascii_whitespace().nth(number - 3)?.parse::<u64>().ok();
     field(9).is_some_and(|flags| flags & KERNEL_THREAD == 0) && field(51) == Some(0)
 }
@@ -157,7 +157,7 @@ fn threads(pid: i32) -> impl Iterator<Item = i32> {
     names.filter_map(|n| n.to_str().and_then(|n| n.parse().ok()))
 }
 
-/// Takes hold of a process: `None` if it has ended meanwhile, even if its pid is in use again.
+/// Opens a pidfd for a process; `None` if it has ended, even if its pid is in use again.
 ///
 /// # Errors
 /// Those of `pidfd_open(2)`, lack of descriptors for instance.
@@ -168,7 +168,7 @@ pub fn hold(process: Process) -> io::Result<Option<OwnedFd>> {
         Err(Errno::SRCH) => return Ok(None),
         Err(error) => return Err(error.into()),
     };
-    // The descriptor now names one process for good; see that it is the one that was meant.
+    // The descriptor now names one process for good. Check that it is the intended one.
     let same = stat(process.pid).is_some_and(|now| now.process == process);
     Ok(same.then_some(held))
 }

@@ -20,10 +20,10 @@ use crate::spawn::{Running, SpawnError};
 use crate::sweep::{MARK_VARIABLE, NotSwept, Sweeper, Target};
 use crate::user::User;
 
-/// What to run.
+/// A program to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Program {
-    /// The ticket on whose behalf; goes into the log.
+    /// The ticket that the program runs for, for the log.
     pub ticket: String,
     /// The program's absolute path.
     pub path: PathBuf,
@@ -37,8 +37,9 @@ pub struct Program {
     pub within: Duration,
 }
 
-/// The programs that `path` stands for, in order: itself, or the files of a directory whose names do not begin with a dot. One that
-/// cannot be run is among them: to leave it out would pass over a check. Blocks as long as the file system does.
+/// The programs that `path` stands for, in order: itself, or the files of a directory whose names do not
+/// begin with a dot. Files that cannot be run are included, so that no check is skipped silently. Blocks as
+/// long as the file system does.
 #[must_use]
 pub fn programs(path: &Path) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(path) else { return vec![path.to_path_buf()] };
@@ -53,9 +54,9 @@ pub fn programs(path: &Path) -> Vec<PathBuf> {
 /// How a run ended.
 #[derive(Debug)]
 pub struct Outcome {
-    /// How.
+    /// How the program ended.
     pub ended: Ended,
-    /// The last it wrote, at most [`TAIL_BYTES_MAX`](crate::output::TAIL_BYTES_MAX) bytes.
+    /// The end of its output, at most [`TAIL_BYTES_MAX`](crate::output::TAIL_BYTES_MAX) bytes.
     pub tail: String,
     /// How long it took, kill included.
     pub took: Duration,
@@ -64,27 +65,27 @@ pub struct Outcome {
 /// How a program ended.
 #[derive(Debug, thiserror::Error)]
 pub enum Ended {
-    /// By itself, with this exit code; 0 is success.
+    /// The program exited with this code; 0 is success.
     #[error("exited with code {0}")]
     Exited(i32),
-    /// By this signal.
+    /// The program was killed by this signal.
     #[error("was killed by signal {0}")]
     Signalled(i32),
     /// It overran its limit and was killed with all it had started.
     #[error("took longer than its limit of {} ms and was killed", .0.as_millis())]
     TimedOut(Duration),
-    /// It overran its limit, and not all of it died.
+    /// The program overran its limit, and some of its processes survived the kill.
     #[error("took longer than its limit of {} ms and could not be killed: {left}", limit.as_millis())]
     Unkillable {
         /// The limit.
         limit: Duration,
-        /// What is left.
+        /// The surviving processes.
         left: NotSwept,
     },
-    /// It never ran.
+    /// The program could not be started.
     #[error(transparent)]
     NotStarted(#[from] SpawnError),
-    /// Its end could not be learned.
+    /// The program's exit status could not be read.
     #[error("has an unknown exit status: {0}")]
     Lost(io::Error),
 }
@@ -117,8 +118,7 @@ pub struct Runner {
 
 /// How long the kill of a program that overran may take.
 pub const KILL_WITHIN: Duration = Duration::from_secs(2);
-/// How long after a program's end its output may still trickle in, from children that it left and that still hold the
-/// pipe, before these are hunted down.
+/// How long after a program's end its remaining children may keep writing to its pipe before they are killed.
 const OUTPUT_AFTER_END: Duration = Duration::from_millis(100);
 
 impl Runner {
@@ -131,17 +131,18 @@ impl Runner {
         Ok(Self { sweeper: Sweeper::start()?, mark: mark.into(), runs: Arc::new(AtomicU64::new(0)) })
     }
 
-    /// Kills what programs of an earlier runner of the same mark may have left; for the start of a daemon.
+    /// Kills any processes that programs of an earlier runner with the same mark have left. Call it at a
+    /// daemon's start.
     ///
     /// # Errors
-    /// [`NotSwept`] with what could not be killed.
+    /// [`NotSwept`], with the processes that could not be killed.
     pub async fn kill_left_over(&self) -> Result<(), NotSwept> {
         self.kill(self.mark.to_string()).await
     }
 
-    /// Runs a program to its end, or to its limit. If it overruns that, everything it has started is killed. If it ends by
-    /// itself, what it leaves in its process group or with its output open is; a process that has left both is not looked for,
-    /// which would cost a look at all processes each time, but found by [`kill_left_over`](Self::kill_left_over).
+    /// Runs a program to its end, or to its limit. After a timeout, all its descendants are killed. After a
+    /// normal end, only those in its process group or with its output open are: a search of all processes
+    /// would cost too much each time. [`kill_left_over`](Self::kill_left_over) finds the rest.
     pub async fn run(&self, program: &Program) -> Outcome {
         let began = Instant::now();
         let mut collector = Collector::new(&program.ticket, &program.path.display().to_string());
@@ -192,7 +193,8 @@ impl Runner {
         }
         let status = running.release().reap();
         if timeout(OUTPUT_AFTER_END, output.drain(&mut reader)).await.is_err() {
-            // Somebody left the process group and still holds the pipe. What it is cannot change the outcome.
+            // A process has left the process group and still holds the pipe. Killing it cannot change the
+            // outcome.
             let _ = self.kill(mark).await;
         }
         Ok(status.map_or_else(Ended::Lost, Ended::from))
@@ -218,7 +220,7 @@ impl Runner {
     }
 }
 
-/// A program that does not outlive the interest in it: if the run is given up, it is killed with all it has started.
+/// A running program that is killed with all its descendants if the run is cancelled.
 #[derive(Debug)]
 struct Guarded {
     running: Option<Running>,
@@ -235,7 +237,7 @@ impl Guarded {
         }
     }
 
-    /// Kills what is left of its group and lets it be reaped.
+    /// Kills the rest of the program's process group, and returns the program for reaping.
     fn release(mut self) -> Running {
         let running = self.running.take().expect("only this takes it, and it consumes the guard");
         running.kill_group();
@@ -247,16 +249,16 @@ impl Drop for Guarded {
     fn drop(&mut self) {
         let Some(running) = self.running.take() else { return };
         running.kill_group();
-        // Without a runtime the process is ending; then its children are somebody else's.
+        // Without a runtime this process is ending, and its children are inherited by another.
         let Ok(runtime) = Handle::try_current() else { return };
         let target =
             Target { mark: std::mem::take(&mut self.mark), cgroups: Vec::new(), processes: BTreeSet::new() };
         let sweeper = self.sweeper.clone();
         runtime.spawn(async move {
-            // What could not be killed is not waited for; it is found again by the next daemon's `kill_left_over`.
+            // Survivors are not waited for. The next daemon's `kill_left_over` finds them.
             let _ = sweeper.kill(target, KILL_WITHIN).await;
             if running.ended().await.is_ok() {
-                // Only so that no zombie keeps its pid: how it ended interests nobody.
+                // Reaped only so that no zombie remains. The exit status is not needed.
                 let _ = running.reap();
             }
         });

@@ -1,5 +1,5 @@
-//! What a daemon reports about a reload, and the requests that the fence daemon and the deputy take on their sockets: one JSON object
-//! a line in each direction.
+//! A daemon's report on a reload, and the requests that the fence daemon and the deputy take on their
+//! sockets: one JSON object a line in each direction.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -27,7 +27,8 @@ const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
 pub enum Request {
     /// Read the configuration again, as on SIGHUP.
     Reload {},
-    /// The same, and the new plans of these tickets also stop what their old steps have started, so they need not wait for a fence.
+    /// Like `Reload`, and the new plans of these tickets also stop whatever their old steps have started, so
+    /// they need not wait for a fence.
     ReplacePlans {
         /// Their names.
         tickets: Vec<String>,
@@ -50,7 +51,7 @@ pub enum Outcome {
     Reloaded(Accepted),
     /// The daemon keeps its old configuration.
     Refused {
-        /// What is wrong with the files.
+        /// The errors in the files.
         why: String,
     },
     /// Nobody listens on the socket.
@@ -59,17 +60,17 @@ pub enum Outcome {
     TooOld,
     /// The caller may not ask.
     Forbidden {
-        /// What the kernel or the daemon said.
+        /// The error from the kernel or the daemon.
         why: String,
     },
     /// The daemon did not answer. It may still reload.
     Unanswered {
-        /// What happened instead.
+        /// The timeout or the connection's error.
         why: String,
     },
 }
 
-/// What a reload changed.
+/// The changes of a reload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accepted {
     /// The changes that are in force.
@@ -97,7 +98,8 @@ pub async fn ask(socket: &Path, request: &Request) -> Outcome {
 async fn exchange(socket: &Path, request: &Request) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket).await?;
     let written = stream.write_all((serde_json::to_string(request)? + "\n").as_bytes()).await;
-    // A daemon that turns us away says why and closes the connection, perhaps before the request is written.
+    // A daemon that refuses a client sends the reason and closes the connection, perhaps before the request
+    // is written.
     let mut line = String::new();
     BufReader::new(stream.take(ANSWER_BYTES_MAX)).read_line(&mut line).await?;
     if line.is_empty() {

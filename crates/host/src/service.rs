@@ -1,5 +1,5 @@
-//! Messages to the service manager (sd_notify(3)). Sending never blocks: systemd reads its socket when it gets to it, and a
-//! daemon that waits until there is room does nothing else meanwhile.
+//! Messages to the service manager (sd_notify(3)). Sending never blocks, because systemd may be slow to read
+//! its socket.
 
 use std::ffi::OsStr;
 use std::io;
@@ -13,17 +13,17 @@ use tracing::{debug, warn};
 
 use crate::clock::monotonic_us;
 
-/// The line to the service manager. Without one, nothing is said.
+/// The connection to the service manager. Without a manager, nothing is sent.
 #[derive(Debug)]
 pub struct ServiceManager {
     socket: Option<SocketAddr>,
     watchdog: Option<Duration>,
-    /// There was no room for `READY=1`, without which a start or a reload never ends.
+    /// Set if the socket had no room for `READY=1`, without which a start or a reload never ends.
     ready_is_owed: AtomicBool,
 }
 
 impl ServiceManager {
-    /// As the environment says.
+    /// Connects as the environment variables direct.
     #[must_use]
     pub fn from_environment() -> Self {
         let socket = std::env::var_os("NOTIFY_SOCKET").and_then(|name| match address(&name) {
@@ -36,19 +36,20 @@ impl ServiceManager {
         Self { socket, watchdog: watchdog(), ready_is_owed: AtomicBool::new(false) }
     }
 
-    /// How long it waits for a word before it ends this process, if it does.
+    /// The manager's watchdog timeout, after which it ends a silent process.
     #[must_use]
     pub fn watchdog(&self) -> Option<Duration> {
         self.watchdog
     }
 
-    /// The start, or a reload, is over.
+    /// Reports that the start or a reload is over.
     pub fn ready(&self) {
         let said = self.tell("READY=1");
         self.ready_is_owed.store(!said, Ordering::Relaxed);
     }
 
-    /// This process is alive. A word that is lost does no harm, if the next comes within [`watchdog`](Self::watchdog).
+    /// Reports that this process is alive. A lost message does no harm if the next comes within
+    /// [`watchdog`](Self::watchdog).
     pub fn alive(&self) {
         if self.ready_is_owed.load(Ordering::Relaxed) {
             self.ready();
@@ -56,23 +57,23 @@ impl ServiceManager {
         self.tell("WATCHDOG=1");
     }
 
-    /// A reload has begun; [`ready`](Self::ready) ends it.
+    /// Reports that a reload has begun; [`ready`](Self::ready) ends it.
     pub fn reloading(&self) {
         self.ready_is_owed.store(false, Ordering::Relaxed);
         self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic_us()));
     }
 
-    /// This process is about to end.
+    /// Reports that this process is about to end.
     pub fn stopping(&self) {
         self.tell("STOPPING=1");
     }
 
-    /// How it goes, in one line.
+    /// Sends a status line.
     pub fn status(&self, line: &str) {
         self.tell(&format!("STATUS={line}"));
     }
 
-    /// Whether it was said, or there is nobody to whom it could be.
+    /// Sends a message. Returns false if it should be sent again later.
     fn tell(&self, what: &str) -> bool {
         let Some(socket) = &self.socket else { return true };
         match send(socket, what) {
@@ -81,7 +82,7 @@ impl ServiceManager {
                 debug!("systemd is not reading its notification socket: {what} was not sent");
                 false
             }
-            // It would fail again.
+            // Any other error would only recur.
             Err(error) => {
                 warn!("cannot notify systemd: {error}");
                 true
@@ -104,7 +105,7 @@ fn address(name: &OsStr) -> io::Result<SocketAddr> {
     }
 }
 
-/// As sd_watchdog_enabled(3) reads it.
+/// The watchdog timeout, as sd_watchdog_enabled(3) reads it.
 fn watchdog() -> Option<Duration> {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let for_us = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
@@ -119,7 +120,7 @@ mod tests {
         ServiceManager { socket: Some(socket), watchdog: None, ready_is_owed: AtomicBool::new(false) }
     }
 
-    /// All that was said, once nothing more waits.
+    /// All messages that have arrived so far.
     fn heard(listener: &UnixDatagram) -> Vec<String> {
         listener.set_nonblocking(true).unwrap();
         let mut buffer = [0; 100];

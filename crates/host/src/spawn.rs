@@ -26,10 +26,10 @@ pub use script::ScriptError;
 /// Why a program could not be started. Mostly the configuration's fault.
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
-    /// There is none.
+    /// The program does not exist.
     #[error("{}", missing(.0))]
     Missing(PathBuf),
-    /// It is there but cannot be executed.
+    /// The file exists, but cannot be executed.
     #[error("{} cannot be executed: check its owner and mode (chmod +x), and that it is not a directory", .0.display())]
     NotExecutable(PathBuf),
     /// It names an interpreter that cannot be used.
@@ -41,12 +41,12 @@ pub enum SpawnError {
     /// It cannot run as its user.
     #[error(transparent)]
     User(#[from] UserError),
-    /// The machine refused: too many processes or files, for instance.
+    /// The host has refused, for instance because of too many processes or files.
     #[error("cannot start {}", program.display())]
     Machine {
         /// The program.
         program: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -87,7 +87,7 @@ pub fn check_kernel() -> Result<(), KernelError> {
     memfd_create("input", MemfdFlags::CLOEXEC).map(drop).map_err(failed("memfd_create"))
 }
 
-/// Says what is wrong with a program before it is needed, as far as can be seen from its file.
+/// Checks a program's file for faults that would keep it from starting.
 ///
 /// # Errors
 /// [`SpawnError::Missing`], [`SpawnError::NotExecutable`], [`SpawnError::Script`], or [`SpawnError::NoInterpreter`] for an empty file.
@@ -105,7 +105,7 @@ pub fn inspect(program: &Path) -> Result<(), SpawnError> {
     }
 }
 
-/// What [`SpawnError`] an error of exec means for `program`.
+/// The [`SpawnError`] for an error of exec on `program`.
 #[must_use]
 pub fn why_not_started(program: &Path, source: io::Error) -> SpawnError {
     if let Err(script @ SpawnError::Script(..)) = inspect(program) {
@@ -113,7 +113,7 @@ pub fn why_not_started(program: &Path, source: io::Error) -> SpawnError {
     }
     let program = program.to_path_buf();
     match source.kind() {
-        // The file is there: then what is missing is the interpreter that it names.
+        // The file exists, so the missing file is its interpreter.
         io::ErrorKind::NotFound if program.exists() => SpawnError::NoInterpreter(program),
         io::ErrorKind::NotFound => SpawnError::Missing(program),
         io::ErrorKind::PermissionDenied | io::ErrorKind::IsADirectory => SpawnError::NotExecutable(program),
@@ -179,7 +179,8 @@ impl Running {
         }
     }
 
-    /// Waits until it has ended, without taking note of it: its pid and process group stay reserved. Safe to cancel.
+    /// Waits until the program has ended, without reaping it, so that its pid and process group stay
+    /// reserved. Safe to cancel.
     ///
     /// # Errors
     /// Those of epoll.
@@ -187,18 +188,18 @@ impl Running {
         self.exit.readable().await.map(|_| ())
     }
 
-    /// See [`drop_priority`]. What the program has started until now keeps its priority.
+    /// See [`drop_priority`]. Processes that the program has already started keep their priority.
     pub fn drop_priority(&self) {
         let _ = pid(&self.child).map(|pid| drop_priority(Some(pid)));
     }
 
     /// Kills it and its process group. Must come before [`reap`](Self::reap).
     pub fn kill_group(&self) {
-        // A group that has no members any more is what is wanted.
+        // An empty group is no error.
         let _ = pid(&self.child).map(|pid| kill_process_group(pid, Signal::KILL));
     }
 
-    /// Takes note of its end. Blocks unless it has ended.
+    /// Reaps the program. Blocks unless it has ended.
     ///
     /// # Errors
     /// Those of `waitpid(2)`.
@@ -206,7 +207,7 @@ impl Running {
         self.child.wait()
     }
 
-    /// The same once it has ended, whenever that is; for those whose end tells nothing.
+    /// Reaps the program whenever it ends, and discards its exit status.
     pub async fn reap_when_ended(self) {
         if self.ended().await.is_ok() {
             let _ = self.reap();
@@ -225,8 +226,8 @@ fn start_as(user: Option<&User>, command: &mut Command) -> io::Result<Child> {
     }
 }
 
-/// Something for a program to read on stdin: a file in memory without a name, so that nobody has to wait until it is read, as
-/// with a pipe, and nothing of it lies on a disk.
+/// A program's standard input, as an anonymous file in memory. Unlike with a pipe, nobody has to wait until
+/// it is read, and nothing reaches a disk.
 ///
 /// # Errors
 /// If the machine has no room for it.
@@ -242,9 +243,9 @@ fn pid(child: &Child) -> io::Result<Pid> {
     raw.ok_or_else(|| io::Error::other("a process id out of range"))
 }
 
-/// A child that cannot be watched is not left to itself.
+/// Kills a child that cannot be watched.
 fn abandon(mut child: Child) {
-    // Nothing more can be done about it here; the error that led here is reported.
+    // A failure is ignored: the caller reports the error that led here.
     let _ = child.kill();
     let _ = child.wait();
 }

@@ -1,8 +1,9 @@
-//! Killing everything that descends from a program, and knowing that nothing of it is left.
+//! Kills all descendants of a program, and verifies that none is left.
 //!
-//! What belongs to it is found in three ways, so that one may fail: its control groups, a mark in the environment that
-//! children inherit, and descent from these and from processes that are known (parents that die hand their children to a subreaper, see prctl(2)). Processes that
-//! are not in a control group are first all stopped, so that none forks away while the others die, then killed.
+//! They are found in three ways, so that any one may fail: by their control groups, by a mark in the
+//! environment that children inherit, and by descent from those and from known processes (orphans go to a
+//! subreaper, see prctl(2)). Processes outside a control group are first all stopped, so that none forks away
+//! during the kill.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,7 +28,7 @@ pub use target::{MARK_VARIABLE, Target};
 
 use look::{Look, Marks};
 
-/// All of a target is dead.
+/// The proof that all processes of a target are dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Swept {
     /// How many processes were found outside of control groups.
@@ -39,15 +40,16 @@ pub struct Swept {
 #[error("not all processes are dead: {0}")]
 pub struct NotSwept(pub String);
 
-/// How many kills may wait for the thread that kills. It takes all that wait at each look, so that more than a few only wait
-/// where it hangs (in the kernel, with what it looks at): ten thousand resources, with a kill of one program each beside.
+/// How many kills may wait for the sweeper's thread. It takes all waiting kills at each scan, so many wait
+/// only while it hangs in the kernel. The limit covers 10 000 resources, each with a further kill of one
+/// program.
 const JOBS_MAX: usize = 32 * 1024;
-/// How long after its limit a kill is answered at the latest, by whoever waits if not by the thread that kills: a few looks,
-/// on a machine with many processes.
+/// How long after its limit a kill fails at the latest, even if the sweeper's thread hangs. This allows a few
+/// scans of a large process table.
 const ANSWER_AFTER: Duration = Duration::from_secs(1);
 
-/// One thread that kills for everybody: looking through all processes is the expensive part, and one look serves all
-/// that wait.
+/// One thread that carries out all kills. Scanning the process table is the expensive part, and one scan
+/// serves all waiting kills.
 #[derive(Clone, Debug)]
 pub struct Sweeper {
     jobs: mpsc::Sender<Job>,
@@ -60,13 +62,13 @@ struct Job {
     /// See [`Sweeper::kill_before`].
     successors: Option<&'static str>,
     signalled: BTreeSet<Process>,
-    /// What its control groups still hold.
+    /// The target's control groups that still have processes.
     populated: Vec<String>,
-    /// How many looks in a row have found nothing new and all standing still.
+    /// How many scans in a row have found no new process, and all stopped.
     still_looks: u32,
-    /// How many looks in a row have found nothing.
+    /// How many scans in a row have found nothing.
     empty_looks: u32,
-    /// What was in the middle of an exec when the first of these looked, and still is.
+    /// The processes that were in the middle of an exec at the first empty scan, and still are.
     doubtful: BTreeSet<Process>,
     trouble: Option<String>,
     done: oneshot::Sender<Result<Swept, NotSwept>>,
@@ -83,11 +85,11 @@ impl Sweeper {
         Ok(Self { jobs })
     }
 
-    /// Kills all of `target` and waits until it is dead, at most `within`, and never for the thread that kills: if that hangs,
-    /// the answer is that nothing is certain.
+    /// Kills all processes of `target`, and waits at most `within` until they are dead. If the sweeper's
+    /// thread hangs, the kill fails.
     ///
     /// # Errors
-    /// [`NotSwept`] with what is left and why.
+    /// [`NotSwept`], with the surviving processes and the cause.
     pub async fn kill(&self, target: Target, within: Duration) -> Result<Swept, NotSwept> {
         self.kill_before(None, target, within).await
     }
@@ -133,8 +135,7 @@ pub fn marked(mark: String) -> io::Result<Vec<Stat>> {
     look.failed.map_or(Ok(found), |why| Err(io::Error::other(why)))
 }
 
-/// How long one wait for deaths lasts at most before looking again: what can only be seen by looking (a fork that
-/// raced with the last look, a process stopping) is seen this much later.
+/// The longest wait for deaths before the next scan. Only a scan shows that a process has forked or stopped.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 fn serve(mut queue: mpsc::Receiver<Job>) {
@@ -148,7 +149,7 @@ fn serve(mut queue: mpsc::Receiver<Job>) {
     }
 }
 
-/// One look at all processes for all jobs; gives back the jobs that are not done.
+/// One scan of all processes for all jobs. Returns the jobs that are not done.
 fn pass(mut jobs: Vec<Job>, marks: &mut Marks) -> Vec<Job> {
     let mut dying = Vec::new();
     let mut rest = Vec::new();
@@ -160,7 +161,7 @@ fn pass(mut jobs: Vec<Job>, marks: &mut Marks) -> Vec<Job> {
         for mut job in jobs {
             match job.advance(&look, &mut dying) {
                 Progress::Done(result) => {
-                    // A caller that has gone away knows what it does.
+                    // The caller may have stopped waiting.
                     let _ = job.done.send(result);
                 }
                 Progress::Again => rest.push(job),
@@ -196,7 +197,7 @@ impl Job {
         }
     }
 
-    /// Kills what is in the control groups, and sees what is still there.
+    /// Kills the processes in the control groups, and records which groups are still populated.
     fn kill_groups(&mut self) {
         self.populated.clear();
         for group in &self.target.cgroups {
@@ -209,12 +210,14 @@ impl Job {
         }
     }
 
-    /// The prefix of what must be left alone by now. Ask right before acting: this thread may have been held up.
+    /// The prefix of the groups and marks that must be spared by now. Call it right before acting: this
+    /// thread may have been held up.
     fn spared(&self) -> Option<&'static str> {
         self.successors.filter(|_| Instant::now() >= self.until)
     }
 
-    /// While its groups empty there is mostly no need to look for what is outside of them.
+    /// Whether to scan for processes outside the control groups. That is mostly unnecessary while the groups
+    /// are still emptying.
     fn wants_a_look(&self) -> bool {
         self.populated.is_empty() || self.is_late()
     }
@@ -242,7 +245,7 @@ impl Job {
                 self.send(stat.process, signal, dying);
             }
         }
-        // After one look that found nothing there is always a second, however late it is.
+        // A scan that found nothing is always followed by a second, even after the limit.
         if Instant::now() < self.until || (self.empty_looks > 0 && self.doubtful.is_empty()) {
             return Progress::Again;
         }
@@ -257,8 +260,9 @@ impl Job {
         Progress::Done(Err(NotSwept(left.join(", "))))
     }
 
-    /// One look can miss a process whose pid lies where the look has already been; a second one cannot miss it too, since by then
-    /// there is nobody left to fork it. What is in the middle of an exec, which may take long on a busy machine, is waited for.
+    /// Whether the kill is complete. One scan can miss a process that was forked into a pid that the scan had
+    /// passed. A second scan cannot, since no parent is left by then. Processes in the middle of an exec,
+    /// which may be slow on a busy machine, are waited for.
     fn is_over(&mut self, found: &[Stat], look: &Look) -> bool {
         if !found.is_empty() || !self.populated.is_empty() || self.trouble.is_some() {
             self.empty_looks = 0;
@@ -277,8 +281,8 @@ impl Job {
         self.empty_looks >= 2 && self.doubtful.is_empty()
     }
 
-    /// Stop first. Once two looks have found the same processes, all standing still, none can have forked away unseen,
-    /// and they are killed; the last of the time is for killing whether or not that was reached.
+    /// The signal to send: SIGSTOP first. Once two scans have found the same processes, all stopped, none can
+    /// have forked away, and they are killed. Near the time limit they are killed in any case.
     fn signal_for(&mut self, found: &[Stat]) -> Signal {
         let known = found.iter().all(|stat| self.signalled.contains(&stat.process));
         let still = known && found.iter().all(Stat::stopped);
@@ -304,11 +308,11 @@ impl Job {
     }
 }
 
-/// How many processes that are left an error names: it goes into logs, events and answers.
+/// How many surviving processes an error names. It goes into logs, events and replies.
 const LEFT_NAMED_MAX: usize = 10;
 /// How much of a job's time is kept for plain killing when its processes cannot all be stopped.
 const PLAIN_KILLING: Duration = Duration::from_millis(50);
-/// How many deaths are waited for by descriptor at once; others are seen by looking again.
+/// How many deaths are waited for by descriptor at once. Others are seen by the next scan.
 const DYING_MAX: usize = 256;
 
 fn wait_for_deaths(dying: &[OwnedFd]) {

@@ -1,4 +1,4 @@
-//! All that is wrong with a configuration: gathered, sorted and bounded.
+//! Collects, sorts and bounds the errors of a configuration.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use super::message::Diagnostic;
 /// How many diagnostics one file gets before the rest is left out. More would not be read.
 pub const DIAGNOSTICS_MAX: usize = 20;
 
-/// Everything that is wrong with a configuration: at least one [`Diagnostic`].
+/// All errors of a configuration: at least one [`Diagnostic`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError(Vec<Diagnostic>);
 
@@ -48,12 +48,12 @@ impl std::error::Error for ConfigError {}
 pub struct Diagnostics(Vec<Diagnostic>);
 
 impl Diagnostics {
-    /// None yet.
+    /// An empty collection.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Notes one.
+    /// Adds a diagnostic.
     pub fn add(&mut self, diagnostic: Diagnostic) {
         self.0.push(diagnostic);
         if self.0.len() > 4 * DIAGNOSTICS_MAX {
@@ -61,30 +61,31 @@ impl Diagnostics {
         }
     }
 
-    /// Whether as many were noted as are shown. A check with costly hints can stop then.
+    /// Whether as many diagnostics were added as are shown. A check with costly hints can stop then.
     pub fn is_full(&self) -> bool {
         self.0.len() >= DIAGNOSTICS_MAX
     }
 
-    /// Notes all of `error`.
+    /// Adds all diagnostics of `error`.
     pub fn append(&mut self, error: ConfigError) {
         self.0.extend(error.0);
     }
 
-    /// Passes a success on and notes an error.
+    /// Returns the value of a success, or adds the error's diagnostics.
     pub fn take<T>(&mut self, result: Result<T, ConfigError>) -> Option<T> {
         result.map_err(|error| self.append(error)).ok()
     }
 
-    /// Whether nothing was noted yet.
+    /// Whether no diagnostic was added yet.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// `value` if nothing was noted, else everything that was. A check that noted a problem may pass `None`.
+    /// Returns `value` if there are no diagnostics, and otherwise all of them. A check that has reported a
+    /// problem may pass `None`.
     ///
     /// # Panics
-    /// If `value` is `None` although nothing was noted: a value was lost without a word.
+    /// If `value` is `None` without a diagnostic: a value was dropped silently.
     pub fn finish<T>(mut self, value: Option<T>) -> Result<T, ConfigError> {
         if self.0.is_empty() {
             return Ok(value.expect("a configuration without problems has a value"));

@@ -26,7 +26,7 @@ impl Excerpt {
         Self { source: source.clone(), span: start..end, quoted: true }
     }
 
-    /// Both from 1, the column in characters.
+    /// The line and the column, both from 1. The column counts characters.
     pub(super) fn line_column(&self) -> (usize, usize) {
         let (number, line) = self.source.line_at(self.span.start);
         (number, self.source.text()[line.start..self.span.start].chars().count() + 1)

@@ -1,4 +1,4 @@
-//! One thing that is wrong with a configuration, as it is shown.
+//! One error or warning about a configuration, and its rendering.
 
 use std::fmt;
 use std::ops::Range;
@@ -15,7 +15,7 @@ const SENTENCE_CHARS_MAX: usize = 600;
 /// Wider than any excerpt, so that a line is shortened only once.
 const RENDERER: Renderer = Renderer::plain().term_width(4096);
 
-/// One thing that is wrong with a configuration.
+/// One error or warning about a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {
     severity: Severity,
@@ -32,7 +32,7 @@ enum Severity {
 }
 
 impl Diagnostic {
-    /// About the file as a whole: it is missing, say.
+    /// A diagnostic about the whole file, such as a missing one.
     pub fn of_file(file: impl Into<PathBuf>, cause: impl Into<String>) -> Self {
         Self {
             severity: Severity::Error,
@@ -43,12 +43,12 @@ impl Diagnostic {
         }
     }
 
-    /// About the bytes `span` of `source`.
+    /// A diagnostic about the bytes `span` of `source`.
     pub fn at(source: &Source, span: Range<usize>, cause: impl Into<String>) -> Self {
         Self { excerpt: Some(Excerpt::cut(source, span)), ..Self::of_file(source.file(), cause) }
     }
 
-    /// Adds what to do about it: an imperative sentence without a full stop.
+    /// Adds a hint: an imperative sentence without a full stop.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(sentence(&hint.into()));
@@ -60,13 +60,13 @@ impl Diagnostic {
         Self { hint: hint.map(|hint| sentence(&hint)), ..self }
     }
 
-    /// Makes it a warning: what it is about may be meant.
+    /// Makes the diagnostic a warning, for a setting that may be intended.
     #[must_use]
     pub fn warning(self) -> Self {
         Self { severity: Severity::Warning, ..self }
     }
 
-    /// Leaves the line's text out, which holds a secret; its number stays.
+    /// Omits the quoted line, which holds a secret. Its number stays.
     #[must_use]
     pub fn without_text(mut self) -> Self {
         if let Some(excerpt) = &mut self.excerpt {
@@ -90,12 +90,12 @@ impl Diagnostic {
         (&self.file, self.excerpt.as_ref().map(|excerpt| excerpt.span.start), &self.cause)
     }
 
-    /// What is wrong, one sentence.
+    /// The cause, in one sentence.
     pub fn cause(&self) -> &str {
         &self.cause
     }
 
-    /// What to do about it, where that is known.
+    /// The hint, if there is one.
     pub fn advice(&self) -> Option<&str> {
         self.hint.as_deref()
     }

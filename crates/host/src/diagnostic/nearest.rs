@@ -1,4 +1,4 @@
-//! "Did you mean …?"
+//! Suggests the known word that a misspelt one was meant to be.
 
 /// Up to this many wrong letters are a typing error. More suggest that another word was remembered.
 const TYPO_EDITS_MAX: usize = 2;
@@ -22,8 +22,8 @@ pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Opti
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, candidate)| candidate)
 }
 
-/// How many letters to insert, drop, replace or swap with their neighbour to make `b` of `a`, by letters without case; `_` counts
-/// as `-`.
+/// The edit distance from `a` to `b`: insertions, deletions, replacements and swaps of neighbours. Case is
+/// ignored, and `_` counts as `-`.
 fn edits(a: &str, b: &str) -> usize {
     strsim::osa_distance(&letters(a), &letters(b))
 }

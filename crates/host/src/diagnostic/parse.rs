@@ -1,4 +1,4 @@
-//! How the text of a configuration file becomes serde types, with all the errors that stand in the way.
+//! Parses a configuration file into serde types, and reports all errors.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -16,11 +16,11 @@ use super::source::Source;
 use super::tables::{covers, misplaced_key, repeated_heading, wrong_brackets};
 
 impl Source {
-    /// Parses the file as TOML into `T`, or says everything that stands in the way.
+    /// Parses the file as TOML into `T`, or reports all errors.
     ///
-    /// serde stops at its first error. So the entry it stumbled over is taken out of a copy of the document, and the rest
-    /// parsed again, until it goes through; what was found on the way is the error. A valid file is parsed without copying the
-    /// document, which takes megabytes with ten thousand tickets.
+    /// serde stops at its first error. So the offending entry is removed from a copy of the document, and the
+    /// rest is parsed again, until parsing succeeds. A valid file is parsed without copying the document,
+    /// which takes megabytes with 10 000 tickets.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
         let (document, syntax) = DeTable::parse_recoverable(self.text());
         if syntax.is_empty()
@@ -42,7 +42,7 @@ impl Source {
             return diagnostics.finish(None);
         }
         let mut taken_out = HashSet::new();
-        // Each turn notes a problem or takes an entry out because of one.
+        // Each iteration records a problem, or removes an entry because of one.
         for _ in 0..2 * DIAGNOSTICS_MAX {
             let error = match T::deserialize(Deserializer::from(document.clone())) {
                 Ok(value) => return diagnostics.finish(Some(value)),
@@ -89,7 +89,7 @@ impl Source {
         cause.unwrap_or_else(|| Diagnostic::at(self, span, error.message()).hint(hint))
     }
 
-    /// An error of serde's about the types, in our words.
+    /// Rewords a type error of serde for users.
     fn shape_error<T: DeserializeOwned>(
         &self,
         message: &str,
@@ -141,7 +141,8 @@ impl Source {
     }
 }
 
-/// Takes the innermost entry that `span` lies in out of `table`; gives the start of its table's span and its key.
+/// Removes the innermost entry that contains `span` from `table`. Returns the start of its table's span, and
+/// its key.
 fn take_out(table: &mut DeTable<'_>, at: &Range<usize>, span: &Range<usize>) -> Option<(usize, String)> {
     for (_, value) in table.iter_mut() {
         let value_span = value.span();
@@ -181,7 +182,8 @@ fn take_out_of_value(
     }
 }
 
-/// Takes apart serde's "unknown field `x`, expected one of `a`, `b`" (or variant): what it is, the word, the known ones.
+/// Parses serde's "unknown field `x`, expected one of `a`, `b`" (or variant) into the kind of word, the word,
+/// and the known words.
 fn unknown_word(message: &str) -> Option<(&'static str, &str, Vec<&str>)> {
     let (what, rest) = if let Some(rest) = message.strip_prefix("unknown field `") {
         ("key", rest)
@@ -192,13 +194,13 @@ fn unknown_word(message: &str) -> Option<(&'static str, &str, Vec<&str>)> {
     Some((what, word, rest.split('`').skip(1).step_by(2).collect()))
 }
 
-/// Takes apart serde's "invalid type: integer `5`, expected a string" (or value).
+/// Parses serde's "invalid type: integer `5`, expected a string" (or value).
 fn wrong_type(message: &str) -> Option<(&str, &str)> {
     let rest = message.strip_prefix("invalid type: ").or_else(|| message.strip_prefix("invalid value: "))?;
     rest.rsplit_once(", expected ")
 }
 
-/// What serde names by its Rust type, in the words of somebody who writes TOML.
+/// Translates serde's name of a Rust type into TOML's terms.
 fn in_words(expected: &str) -> &str {
     match expected {
         "u8" => "a whole number from 0 to 255",

@@ -10,7 +10,7 @@ use serde::de::{self, Deserialize, Deserializer, Visitor};
 
 use super::rejected::Rejected;
 
-/// The longest period that a configuration may state: a year. What is longer is a slip of the unit.
+/// The longest period in a configuration: a year. A longer one is probably a wrong unit.
 pub const PERIOD_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// A length of time in whole milliseconds, written as `"300ms"`, `"1.5s"`, `"2min"` or `"1h 30m"`.
@@ -115,7 +115,7 @@ impl Visitor<'_> for PeriodVisitor {
         text.parse().map_err(E::custom)
     }
 
-    // A bare number is the commonest slip: say what is missing rather than "invalid type".
+    // A bare number is the most common mistake, so the error names the missing unit.
     fn visit_i64<E: de::Error>(self, number: i64) -> Result<Period, E> {
         Err(match u64::try_from(number) {
             Ok(number) => E::custom(no_unit(number)),

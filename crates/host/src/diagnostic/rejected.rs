@@ -1,4 +1,4 @@
-//! Why a single value is no good, in a form that passes through serde.
+//! Why a single value is invalid, in a form that passes through serde.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -11,7 +11,7 @@ use serde::de::{self, Deserializer, Visitor};
 use super::message::Diagnostic;
 use super::source::Source;
 
-/// Why a single value is no good: the error type of `FromStr` and `TryFrom` of configuration values.
+/// Why a single value is invalid: the error type of `FromStr` and `TryFrom` of configuration values.
 ///
 /// Through serde it reaches [`Source::parse`] as text and becomes a [`Diagnostic`] with its hint again.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,31 +20,31 @@ pub struct Rejected {
     hint: Option<String>,
 }
 
-/// Stands between cause and hint where only text can pass.
+/// Separates the cause from the hint where only text can pass.
 const HINT_MARK: &str = "\nhint: ";
 
 impl Rejected {
-    /// With a cause, which should quote the value, and a hint how to write it right.
+    /// A rejection with a cause, which should quote the value, and a hint on how to write it.
     pub fn new(cause: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { cause: cause.into(), hint: Some(hint.into()) }
     }
 
-    /// What is wrong, one sentence.
+    /// The cause, in one sentence.
     pub fn cause(&self) -> &str {
         &self.cause
     }
 
-    /// What to write instead.
+    /// The hint on how to write the value.
     pub fn advice(&self) -> Option<&str> {
         self.hint.as_deref()
     }
 
-    /// This, said of the bytes `span` of `source`.
+    /// The rejection as a diagnostic about the bytes `span` of `source`.
     pub fn at(self, source: &Source, span: Range<usize>) -> Diagnostic {
         Diagnostic::at(source, span, self.cause).with_advice(self.hint)
     }
 
-    /// This, said of a whole file.
+    /// The rejection as a diagnostic about a whole file.
     pub fn of_file(self, file: impl Into<PathBuf>) -> Diagnostic {
         Diagnostic::of_file(file, self.cause).with_advice(self.hint)
     }

@@ -17,7 +17,7 @@ struct Contents {
 }
 
 impl Source {
-    /// Of text that is already at hand; `file` is the name that diagnostics show.
+    /// A source from text in memory. `file` is the name that diagnostics show.
     pub fn new(file: impl Into<PathBuf>, text: impl Into<String>) -> Self {
         Self(Arc::new(Contents { file: file.into(), text: text.into(), line_feeds: OnceLock::new() }))
     }
@@ -27,7 +27,7 @@ impl Source {
         &self.0.file
     }
 
-    /// All of it.
+    /// The file's text.
     pub fn text(&self) -> &str {
         &self.0.text
     }

@@ -76,8 +76,8 @@ async fn says_why_a_program_cannot_run() {
         ("noshebang", "755", "\\0\\n", "first line"),
     ] {
         let path = dir.path().join(name);
-        // Not by this process: while another test starts a program, that has open what is written here, and "text file busy" is
-        // what would be said.
+        // Written by a child process. If this process wrote the file, a child that another test is starting
+        // could inherit it, and the error would be "text file busy".
         let write = r#"printf "$1" >"$0" && chmod "$2" "$0""#;
         let mut writer = std::process::Command::new("/bin/sh");
         assert!(writer.args(["-c", write]).arg(&path).args([text, mode]).status().unwrap().success());
@@ -137,7 +137,7 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// What is killed has closed its end of the pipe a moment before it is dead.
+/// Waits until the processes are gone. A killed process closes its pipe a moment before it is dead.
 async fn assert_gone(pids: &Path) {
     for pid in fs::read_to_string(pids).unwrap().lines() {
         let pid: i32 = pid.parse().unwrap();

@@ -25,7 +25,7 @@ pub struct Change {
     pub new: Option<String>,
     /// How many tickets have the same change. `key` names the first.
     pub count: usize,
-    /// What else to know, such as why the change is not in force.
+    /// A remark, such as why the change is not in force.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
@@ -33,7 +33,7 @@ pub struct Change {
 /// Collects changes, and merges those that differ only in the ticket's name.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
-    /// Each with its table's kind and its field.
+    /// The listed changes, each with its table's kind and its field.
     listed: Vec<((String, String), Change)>,
     unlisted: usize,
 }

@@ -1,22 +1,22 @@
-//! One look at all processes, for all that are to be killed.
+//! One scan of the process table, shared by all pending kills.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::target::{MARK_VARIABLE, Target};
 use crate::process::{self, Environment, Process, Stat};
 
-/// The marks of processes, remembered while there is killing to do: an environment is read once.
+/// A cache of the processes' marks, kept while kills are pending, so that each environment is read once.
 pub(super) type Marks = HashMap<Process, Option<String>>;
 
 /// All processes at one moment, by descent and mark.
 pub(super) struct Look {
     own: i32,
-    /// What this process bears itself, if it was started by another such daemon.
+    /// This process's own mark, if another such daemon has started it.
     own_mark: Option<String>,
     stats: BTreeMap<i32, Stat>,
     children: HashMap<i32, Vec<i32>>,
     marked: Vec<(String, i32)>,
-    /// In the middle of an exec, which will mark them or not.
+    /// The processes in the middle of an exec, which may or may not give them a mark.
     pub(super) in_exec: BTreeSet<Process>,
     pub(super) failed: Option<String>,
 }
@@ -36,7 +36,7 @@ impl Look {
             Ok(all) => all.into_iter().filter(Stat::alive).for_each(|stat| look.add(stat, marks)),
             Err(error) => look.failed = Some(format!("cannot read /proc: {error}")),
         }
-        // There may be killing to do for long, and others come and go meanwhile.
+        // Kills may be pending for a long time, so entries of ended processes are dropped.
         marks.retain(|process, _| look.stats.get(&process.pid).is_some_and(|stat| stat.process == *process));
         look
     }
@@ -44,7 +44,7 @@ impl Look {
     fn add(&mut self, stat: Stat, marks: &mut Marks) {
         let pid = stat.process.pid;
         if stat.parent == self.own && marks.get(&stat.process) == Some(&self.own_mark) {
-            // It may not have got to its exec yet, which will give it a mark of its own: until then it shows ours.
+            // A child that has not reached its exec yet still shows our mark, and will get its own.
             marks.remove(&stat.process);
         }
         let mark = match marks.get(&stat.process) {
@@ -52,7 +52,7 @@ impl Look {
             None => match process::environment(pid, MARK_VARIABLE) {
                 Environment::Has(mark) => Some(String::from_utf8_lossy(&mark).into_owned()),
                 Environment::Lacks => None,
-                // Nothing is remembered of it: it may bear a mark right after.
+                // The result is not cached, because the process may have a mark a moment later.
                 hidden @ (Environment::InExec | Environment::Hidden | Environment::Unreadable) => {
                     if hidden == Environment::InExec {
                         self.in_exec.insert(stat.process);
@@ -82,7 +82,7 @@ impl Look {
         self.stats.insert(pid, stat);
     }
 
-    /// What of `processes` was there.
+    /// The entries of those `processes` that the scan has found.
     pub(super) fn stats_of(&self, processes: &BTreeSet<Process>) -> impl Iterator<Item = Stat> {
         processes
             .iter()

@@ -1,4 +1,4 @@
-//! What is to be killed, and how it is known.
+//! The target of a kill, and the ways to recognise its processes.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,11 @@ use crate::process::Process;
 /// The environment variable that marks every process of a program.
 pub const MARK_VARIABLE: &str = "SITEGATE_CONTAINMENT";
 
-/// What is to be killed.
+/// The processes to kill.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Value of [`MARK_VARIABLE`] in its processes; those whose mark continues it after a `/` belong to it too.
+    /// The value of [`MARK_VARIABLE`] in the target's processes. Processes whose mark continues it after a
+    /// `/` belong to the target too.
     pub mark: String,
     /// Control groups all of whose processes belong to it.
     pub cgroups: Vec<Cgroup>,

@@ -11,7 +11,7 @@ fn mark(name: &str) -> String {
     format!("sweep-test-{}/{name}", std::process::id())
 }
 
-/// Runs a shell script under a mark; it says "ready" when it has started what it starts.
+/// Runs a shell script under a mark. The script prints "ready" once it has started its processes.
 fn marked(mark: &str, script: &str) -> Child {
     let mut child = Command::new("/bin/sh")
         .args(["-c", script])
@@ -34,7 +34,7 @@ fn the_marks_of_the_dead_are_forgotten() {
     assert!(!marks.contains_key(&dead) && !marks.is_empty());
 }
 
-/// A child that was looked at before its exec has shown what this process bears: nothing, or the mark of a daemon around it.
+/// Before its exec, a child shows this process's mark: none, or that of a daemon around it.
 #[test]
 fn a_mark_of_our_own_is_not_remembered_of_a_child() {
     let own = mark("own");
@@ -140,7 +140,7 @@ fn group(name: &str) -> Cgroup {
     parent.child(&format!("sitegate-sweep-test-{}-{name}", std::process::id()))
 }
 
-/// Starts processes that only their control group gives away.
+/// Starts processes that only their control group identifies.
 fn inside(group: &Cgroup) -> Child {
     group.create().unwrap();
     let procs = group.path().join("cgroup.procs");
@@ -179,7 +179,7 @@ async fn an_overdue_kill_spares_the_control_groups_of_its_successors() {
     level.wait().unwrap();
 }
 
-/// A thread that hangs is played by a queue that nobody reads.
+/// A queue that nobody reads stands in for a thread that hangs.
 #[tokio::test]
 async fn a_thread_that_hangs_is_not_waited_for() {
     let (jobs, queue) = mpsc::channel(1);
