@@ -1,4 +1,4 @@
-//! The hash chain: how a line ends, and how that is checked.
+//! The hash chain: the hash at the end of each line, and its verification.
 
 use std::fmt;
 use std::io::Write as _;
@@ -12,16 +12,16 @@ use crate::entry::{Entry, Line};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChainHash([u8; 32]);
 
-/// What stands between the rest of a line and its hash.
+/// The text between the rest of a line and its hash.
 const BEFORE_HASH: &str = ",\"hash\":\"";
-/// What stands after it.
+/// The text after a line's hash.
 const AFTER_HASH: &str = "\"}";
-/// What stands between the rest of a file's first line and the hash that the file goes on from.
+/// The text between the rest of a file's first line and the hash that the file continues from.
 const BEFORE_LINK: &str = ",\"follows\":\"";
 const HEX_DIGITS: usize = 64;
 
 impl ChainHash {
-    /// Before the first entry.
+    /// The hash before the first entry.
     pub const FIRST: Self = Self([0; 32]);
 
     fn of(before: Self, text: &[u8]) -> Self {
@@ -51,17 +51,17 @@ impl fmt::Display for ChainHash {
     }
 }
 
-/// Why a journal is not what was written.
+/// Where and how a journal's chain is broken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {why}")]
 pub struct Broken {
-    /// Which line of all that was given, from 1.
+    /// The number of the line in the whole input, from 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// The line's fault.
     pub why: &'static str,
 }
 
-/// The first line of a file: what it goes on from.
+/// The first line of a file, with the hash that the file continues from.
 pub(crate) fn heading(follows: ChainHash) -> String {
     format!("{{\"sitegate-journal\":1{BEFORE_LINK}{follows}{AFTER_HASH}")
 }
@@ -76,7 +76,7 @@ pub(crate) fn is_later_heading(line: &str) -> bool {
     sitegate_host::format::check(line.as_bytes(), "{\"sitegate-journal\":", 1).is_err()
 }
 
-/// Adds the line of an entry that follows `before` to `lines`, without its newline; gives its hash.
+/// Appends the line of an entry that follows `before` to `lines`, without its newline, and returns its hash.
 pub(crate) fn link(before: ChainHash, line: &Line<'_, impl Serialize>, lines: &mut Vec<u8>) -> ChainHash {
     let start = lines.len();
     serde_json::to_writer(&mut *lines, line).expect("entries have nothing that JSON cannot hold");
@@ -98,7 +98,7 @@ fn split<'l>(line: &'l str, before: &str) -> Option<(&'l str, ChainHash)> {
     Some((start.strip_suffix(before)?, ChainHash::parse(hex)?))
 }
 
-/// Checks the lines of a whole journal, its files one after the other; gives the number of entries.
+/// Checks the lines of a whole journal, its files one after the other, and returns the number of entries.
 ///
 /// # Errors
 /// The first line that does not follow from the one before it.
@@ -119,10 +119,10 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// The entry of the next line as it lies on the disk; `None` for the first line of a file.
+    /// Checks the next stored line, and returns its entry; `None` for the first line of a file.
     ///
     /// # Errors
-    /// Why it does not follow from the line before it.
+    /// Why the line does not follow from the one before it.
     pub fn take(&mut self, line: &str) -> Result<Option<Entry>, &'static str> {
         if let Some(follows) = read_heading(line) {
             if self.before.is_some_and(|before| before != follows) {
@@ -149,11 +149,11 @@ impl Chain {
         Ok(Some(entry))
     }
 
-    /// The same for an entry as the API gives it: without the lines of files, and perhaps with others left out between.
-    /// Whether it could be checked: only what follows directly on the entry before it can.
+    /// Like [`take`](Self::take), for an entry from the API, which omits the files' first lines and may skip
+    /// entries. Returns whether the entry could be checked, which needs the entry directly before it.
     ///
     /// # Errors
-    /// Why it does not follow from that.
+    /// Why the entry does not follow from that one.
     pub fn take_exported(&mut self, entry: &Entry) -> Result<bool, &'static str> {
         let hash = ChainHash::parse(&entry.hash).ok_or("not an entry")?;
         let follows = self.before.filter(|_| self.seq.is_some_and(|seq| entry.seq == seq + 1));
@@ -237,7 +237,8 @@ mod tests {
         for line in 0..whole.len() {
             let mut without = whole.clone();
             without.remove(line);
-            // Without its end a journal is a shorter one, and a heading in the middle says nothing new.
+            // A journal without its last line is merely shorter, and a heading in the middle adds no
+            // information.
             let harmless = line == whole.len() - 1 || (line > 0 && read_heading(&whole[line]).is_some());
             assert_eq!(check(&without).is_ok(), harmless, "without line {line}");
             for byte in 0..whole[line].len() {

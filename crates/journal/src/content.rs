@@ -1,8 +1,8 @@
-//! Every kind of entry, with what it says for programs.
+//! Every kind of entry, with its fields for programs.
 //!
-//! The table below is all there is: what is written, what `sitegate verify` reads, and the words on the disk. A kind that is
-//! renamed, or a detail of another shape, changes `tests/kinds.jsonl` and affects everybody who reads journals;
-//! a kind that is new does not compile before `verify` says what it means for a proof.
+//! The table below defines the entries that are written, those that `sitegate verify` reads, and their names
+//! on disk. Renaming a kind or reshaping its detail changes `tests/kinds.jsonl`, and affects every reader of
+//! journals. A new kind does not compile until `verify` defines its meaning for a proof.
 
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
@@ -22,27 +22,27 @@ pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
 /// Why an entry cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unread {
-    /// A kind of another version.
+    /// The kind is of another version.
     #[error("unknown kind")]
     Kind,
-    /// A known kind with a detail that is not its own.
+    /// The kind is known, but its detail has another shape.
     #[error("invalid detail: {0}")]
     Shape(String),
 }
 
 macro_rules! contents {
     ($($(#[$doc:meta])* $kind:literal $name:ident($detail:ty),)*) => {
-        /// What an entry says, for programs.
+        /// The content of an entry, for programs.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Content {
             $($(#[$doc])* $name($detail),)*
         }
 
         impl Content {
-            /// All kinds, as they stand on the disk.
+            /// The names of all kinds on disk.
             pub const KINDS: &'static [&'static str] = &[$($kind),*];
 
-            /// The word for what it is, for filters.
+            /// The name of the entry's kind, for filters.
             #[must_use]
             pub const fn kind(&self) -> &'static str {
                 match self {
@@ -50,7 +50,7 @@ macro_rules! contents {
                 }
             }
 
-            /// What it says beside that.
+            /// The entry's fields beside its kind.
             ///
             /// # Panics
             /// Never: nothing in here is beyond JSON.
@@ -59,11 +59,11 @@ macro_rules! contents {
                 serde_json::to_value(self).expect("details have nothing that JSON cannot hold")
             }
 
-            /// Reads what [`Content::kind`] and [`Content::detail`] gave, in this version or another: fields that are not
-            /// known are left alone, and those that older versions did not write may be missing.
+            /// Parses a kind and a detail that this version or another has written. Unknown fields are
+            /// ignored, and those that older versions did not write may be missing.
             ///
             /// # Errors
-            /// Why it cannot be read.
+            /// If the kind is unknown, or the detail does not fit it.
             pub fn read(kind: &str, detail: &Value) -> Result<Self, Unread> {
                 match kind {
                     $($kind => <$detail>::deserialize(detail)
@@ -74,7 +74,7 @@ macro_rules! contents {
             }
         }
 
-        /// Its detail alone.
+        /// Serializes only the detail.
         impl Serialize for Content {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 match self {
@@ -86,10 +86,10 @@ macro_rules! contents {
 }
 
 contents! {
-    // A process.
-    /// The first entry of a process, with what a verifier needs to know about all that follow.
+    // Entries about a process.
+    /// The first entry of a process, with the context that `verify` needs for the rest.
     "started" Started(Process),
-    /// The last entry of a process that could still say so.
+    /// The last entry of a process that has stopped cleanly.
     "stopped" Stopped(Nothing),
     /// Another configuration is in force.
     "reloaded" Reloaded(Changes),
@@ -98,36 +98,36 @@ contents! {
     /// Entries are missing before this one: the disk did not keep up. The chain alone does not show it.
     "entries-lost" EntriesLost(Count),
 
-    // What a member committed, and what it was told.
+    // Entries about votes and commands.
     /// A register of this member's acceptor, as it was committed.
     "vote" Vote(Vote),
-    /// Somebody gave a command to this member.
+    /// A command was given to this member.
     "command" Command(Command),
 
-    // A ticket and its tenures.
+    // Entries about a ticket and its leases.
     /// The check before acquiring failed.
     "check-failed" CheckFailed(Nothing),
-    /// Tries to acquire.
+    /// This site tries to acquire the ticket.
     "candidate" Candidate(Acquiring),
-    /// A majority agreed.
+    /// A quorum has agreed that this site holds the ticket.
     "acquired" Acquired(TokenDetail),
-    /// Holds it; the fence daemon is armed.
+    /// This site holds the ticket, and its fence daemon is armed.
     "held" Held(Armed),
-    /// Holds it again after a restart of the daemon.
+    /// This site holds the ticket again after a restart of the daemon.
     "resumed" Resumed(TokenDetail),
-    /// What is wanted for it has changed.
+    /// The ticket's desired state has changed.
     "intent" Intent(Intent),
     /// Too many takeovers: the next start is delayed, or an earlier release has paused it.
     "flapping" Flapping(Nothing),
-    /// Guards another's lease, and lets a candidate wait.
+    /// This member makes a candidate wait for another site's lease to expire.
     "parked" Parked(Parked),
     /// Several sites hold a manual ticket at once.
     "granted-twice" GrantedTwice(Holders),
     /// The lease ran out.
     "lost" Lost(TokenDetail),
-    /// Gives it up.
+    /// This site gives the ticket up.
     "relinquishing" Relinquishing(GivingUp),
-    /// Nothing of it runs here any more: the member knows of a receipt.
+    /// The ticket's resources no longer run here: the member has a receipt.
     "fenced" Fenced(TokenDetail),
     /// All levels of the fence plan failed.
     "fence-failing" FenceFailing(TokenDetail),
@@ -137,68 +137,68 @@ contents! {
     "start-failed" StartFailed(TokenDetail),
     /// The health check failed too often.
     "unhealthy" Unhealthy(TokenDetail),
-    /// What the health check said last, before that.
+    /// The last output of the health check that has failed too often.
     "check-failed-too-often" CheckFailedTooOften(Failed),
-    /// No other site takes it: restarts it here.
+    /// No other site takes the ticket, so this site restarts its resources.
     "restarts-here" RestartsHere(TokenDetail),
-    /// Stops renewing, to rehearse a failover.
+    /// This site stops renewing, to rehearse a failover.
     "drill-began" DrillBegan(TokenDetail),
-    /// Keeps the ticket, or takes it back.
+    /// A drill is cancelled: this site keeps the ticket, or takes it back.
     "drill-cancelled" DrillCancelled(TokenDetail),
-    /// What `sitegate drill` has measured.
+    /// The result of `sitegate drill`.
     "drilled" Drilled(Drilled),
 
-    // The fence daemon of this site.
-    /// It answers.
+    // Entries about this site's fence daemon.
+    /// The fence daemon answers.
     "fence-up" FenceUp(Nothing),
-    /// It works with another fenced.toml.
+    /// The fence daemon has reloaded fenced.toml.
     "fence-reloaded" FenceReloaded(Nothing),
-    /// It has reset the host to fence a ticket. Each start of the member may repeat this.
+    /// The fence daemon has reset the host to fence a ticket. Each start of the member may repeat this entry.
     "host-reset" HostReset(TokenDetail),
-    /// It does not answer any more.
+    /// The fence daemon no longer answers.
     "fence-down" FenceDown(Nothing),
-    /// It has begun to fence.
+    /// The fence daemon has begun to fence.
     "fencing" Fencing(Fence),
     /// A level of a fence plan failed.
     "fence-level-failed" FenceLevelFailed(FenceLevel),
-    /// Its receipt.
+    /// The fence daemon's receipt.
     "receipt" Receipt(Receipt),
 
-    // Members.
-    /// All members have met.
+    // Entries about members.
+    /// All members have connected, and the formation is bootstrapped.
     "born" Born(Nothing),
-    /// Looks for witnesses before it votes.
+    /// This member recovers its state from peers before it votes.
     "recovering" Recovering(Nothing),
-    /// Has found enough witnesses.
+    /// This member has recovered its state from enough peers.
     "recovered" Recovered(Nothing),
-    /// Found too few witnesses in time, and trusts its disk.
+    /// Too few peers answered in time, so this member trusts its disk.
     "trusts-disk" TrustsDisk(Witnesses),
-    /// Votes.
+    /// This member votes.
     "voting" Voting(Nothing),
     /// The others know another identity for this member.
     "quarantined" Quarantined(Nothing),
     /// The identities of the formation have changed.
     "epoch" Epoch(EpochDetail),
-    /// The others remember more of this member than it does itself.
+    /// The peers know of later actions of this member than its store does.
     "rolled-back" RolledBack(Nothing),
-    /// A member speaks with another identity.
+    /// A member has an unknown identity.
     "stranger" Stranger(Nothing),
     /// A member has started.
     "peer-started" PeerStarted(Life),
-    /// A member has forgotten what it had told.
+    /// A member's state is older than its earlier messages.
     "peer-rolled-back" PeerRolledBack(Nothing),
-    /// A member's clock runs off.
+    /// A member's clock drifts too much.
     "clock-off" ClockOff(Offset),
     /// A site goes on standby, or comes back.
     "standby" Standby(Mode),
-    /// Stops its heartbeats.
+    /// This site suspends its renewals.
     "barred" Barred(Silence),
-    /// Sends heartbeats again.
+    /// This site resumes its renewals.
     "unbarred" Unbarred(Nothing),
-    /// A majority answers again, after more than one heartbeat that it has not.
+    /// A quorum answers again, after more than one unanswered heartbeat.
     "renewal-gap" RenewalGap(Gap),
 
-    // The formation.
+    // Entries about the formation.
     /// The members of a new epoch. A process that starts with a membership repeats it.
     "membership" Membership(MemberList),
     /// This member was removed from the formation.
@@ -206,7 +206,7 @@ contents! {
     /// A version of the configuration is committed. Each process repeats the newest.
     "configured" Configured(Configured),
 
-    // Problems.
+    // Entries about problems.
     /// A problem began.
     "problem-began" ProblemBegan(Problem),
     /// A problem ended.

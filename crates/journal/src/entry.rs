@@ -7,7 +7,7 @@ use sitegate_protocol::Now;
 
 use crate::content::{Content, Unread};
 
-/// Something worth writing down, before it is written.
+/// An entry before it is written.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Draft {
     /// The ticket it is about.
@@ -16,24 +16,24 @@ pub struct Draft {
     pub member: Option<String>,
     /// One sentence.
     pub text: String,
-    /// What it is, and the sentence for programs.
+    /// The entry's kind and fields, for programs.
     pub content: Content,
 }
 
 impl Draft {
-    /// About the member that writes it.
+    /// An entry about the member that writes it.
     #[must_use]
     pub const fn new(text: String, content: Content) -> Self {
         Self { ticket: None, member: None, text, content }
     }
 
-    /// About a ticket.
+    /// An entry about a ticket.
     #[must_use]
     pub fn about(ticket: &str, text: String, content: Content) -> Self {
         Self { ticket: Some(ticket.to_owned()), ..Self::new(text, content) }
     }
 
-    /// How it stands on the disk as number `seq`; `at` is the moment by the time of day.
+    /// The entry's line with the number `seq`. `at` is the moment as a time of day.
     pub(crate) fn line<'e>(&'e self, seq: u64, moment: Moment, at: &'e str) -> Line<'e, Content> {
         Line {
             at,
@@ -49,8 +49,8 @@ impl Draft {
     }
 }
 
-/// A line of the journal, as `history` gives it. Kind and detail are as they were written, by whatever version, so that the
-/// chain can be checked; [`Entry::content`] reads them.
+/// A line of the journal, as `history` returns it. Kind and detail are as they were written, by whatever
+/// version, so that the chain can be checked; [`Entry::content`] parses them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     /// Counts all entries of this member from 1.
@@ -61,7 +61,7 @@ pub struct Entry {
     pub boot_ns: u64,
     /// `CLOCK_MONOTONIC_RAW`, ns.
     pub raw_ns: u64,
-    /// One word for what it is.
+    /// The entry's kind, as one word.
     pub kind: String,
     /// The ticket it is about.
     pub ticket: Option<String>,
@@ -69,14 +69,14 @@ pub struct Entry {
     pub member: Option<String>,
     /// One sentence.
     pub text: String,
-    /// The same for programs.
+    /// The entry's fields, for programs.
     pub detail: Value,
     /// SHA-256 over the hash before and this line up to here; 64 hexadecimal digits.
     #[serde(default)]
     pub hash: String,
 }
 
-/// An entry without its hash, as it stands on the disk: in the order of the alphabet.
+/// An entry without its hash, as it is stored, with its fields in alphabetical order.
 #[derive(Serialize)]
 pub(crate) struct Line<'e, D> {
     pub(crate) at: &'e str,
@@ -91,7 +91,7 @@ pub(crate) struct Line<'e, D> {
 }
 
 impl Entry {
-    /// How it stood on the disk.
+    /// The entry as it was stored.
     pub(crate) fn line(&self) -> Line<'_, Value> {
         Line {
             at: &self.at,
@@ -119,7 +119,7 @@ impl Entry {
         line.rsplit_once(r#","ticket":"#)?.1.strip_prefix('"')?.split('"').next()
     }
 
-    /// What it says, for programs.
+    /// The entry's parsed kind and fields.
     ///
     /// # Errors
     /// If this version cannot read it.

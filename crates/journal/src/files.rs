@@ -14,7 +14,7 @@ use crate::entry::{Draft, Entry, Moment};
 
 /// How long a file grows before the next is begun, in bytes.
 pub const FILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
-/// How much is gathered for one write, about.
+/// About how many bytes are gathered for one write.
 const WRITE_BYTES: usize = 60 * 1024;
 /// How many files are kept: with the size of each, some hundred thousand entries, or years of an orderly formation.
 pub const FILES_MAX: usize = 16;
@@ -23,7 +23,7 @@ const LINE_BYTES_MAX: u64 = 256 * 1024;
 
 const SUFFIX: &str = ".jsonl";
 
-/// The files, at the end of which is written.
+/// The journal's files, open for appending.
 #[derive(Debug)]
 pub(crate) struct Files {
     directory: PathBuf,
@@ -35,7 +35,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Opens what is there and goes on after its last whole line.
+    /// Opens the existing files, and continues after the last whole line.
     pub(crate) fn open(directory: &Path) -> Result<Self, DurableError> {
         modes::ensure_directory(directory, PRIVATE_DIRECTORY)
             .map_err(DurableError::on("create the directory", directory))?;
@@ -48,11 +48,11 @@ impl Files {
             let length = file.metadata().map_err(DurableError::on("read", &newest))?.len();
             match end {
                 Some(end) => return Self::go_on(directory, newest, file, &end),
-                // Cut short before it was begun.
+                // The file was created, but its first line was never written.
                 None if length == 0 => {
                     fs::remove_file(&newest).map_err(DurableError::on("remove", &newest))?;
                 }
-                // Not ours: it stays, and a new chain begins.
+                // The file is not a journal. It stays, and a new chain begins.
                 None => return Self::begin(directory, next, ChainHash::FIRST),
             }
         }
@@ -77,7 +77,7 @@ impl Files {
         Ok(Self { directory: directory.to_path_buf(), path, file, length, seq, last })
     }
 
-    /// Writes these one after the other, all that one file takes at once.
+    /// Appends the entries in order, in as few writes as possible.
     pub(crate) fn append(
         &mut self,
         drafts: impl IntoIterator<Item = Draft>,
@@ -106,7 +106,7 @@ impl Files {
         Ok(())
     }
 
-    /// Writes all of `lines`, or leaves nothing of them for the next to follow.
+    /// Writes all of `lines`, or removes the partial write, so that the next entry follows a whole line.
     fn write(&mut self, lines: &[u8]) -> std::io::Result<()> {
         let written = self.file.write_all(lines);
         if written.is_err() {
@@ -141,7 +141,7 @@ struct End {
     hash: ChainHash,
 }
 
-/// The end of a file whose first entry is `next`; `None` if there is nothing of ours in it.
+/// The end of a file whose first entry is `next`; `None` if it has no journal line.
 fn find_end(file: &mut File, next: u64) -> std::io::Result<Option<End>> {
     let (mut lines, mut length) = (Vec::new(), 0);
     let mut reader = BufReader::new(file);
@@ -154,7 +154,7 @@ fn find_end(file: &mut File, next: u64) -> std::io::Result<Option<End>> {
         lines.push(length);
         length += bytes;
     }
-    // From the end: nearly always the last line is the one, and parsing all would hold up the start.
+    // Searched from the end: the last line is nearly always valid, and parsing all would delay the start.
     for start in lines.into_iter().rev() {
         reader.seek(SeekFrom::Start(start))?;
         let Some((line, bytes)) = read_line(&mut reader)? else { continue };
@@ -222,8 +222,8 @@ pub fn read_newest(directory: &Path, ticket: Option<&str>, limit: usize) -> Resu
     Ok(newest.into())
 }
 
-/// Gives the whole journal to `take`, line by line as it lies on the disk, for as long as that returns true: at most
-/// [`FILES_MAX`] files of about [`FILE_BYTES_MAX`].
+/// Passes the stored lines of the whole journal to `take`, for as long as that returns true. There are at
+/// most [`FILES_MAX`] files of about [`FILE_BYTES_MAX`].
 ///
 /// # Errors
 /// If a file cannot be read.
@@ -260,7 +260,7 @@ pub fn read_since(
 fn for_each_line(path: &Path, mut take: impl FnMut(String) -> bool) -> Result<(), DurableError> {
     let file = match File::open(path) {
         Ok(file) => file,
-        // The oldest may go while this reads.
+        // The oldest file may be deleted during the read.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(DurableError::on("open", path)(error)),
     };

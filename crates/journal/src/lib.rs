@@ -1,11 +1,11 @@
-//! The journal: what a member decided, and why, with both clocks and the time of day. Members write it, and `sitegate verify`
-//! proves from it that no two tenures overlapped; both by the types of this crate.
+//! The journal: a member's decisions and their reasons, with both clocks and the time of day. Members write
+//! it, and `sitegate verify` proves from it that no two leases overlapped. Both use the types of this crate.
 //!
-//! The journal is a directory of files with one JSON object a line. [`content`] has every kind of entry with what it says:
-//! nothing else can be written, and readers can tell what they do not know. Each line ends with a SHA-256 over the line
-//! before it and all of its own bytes up to there ([`chain`]), so nothing can be changed or left out in the middle without
-//! everything after it showing it. It is bounded ([`files`]): the oldest file goes when there are too many. Entries are not
-//! synced one by one: a power failure may take the last of them, and nothing but this record is lost with them.
+//! The journal is a directory of files with one JSON object a line. [`content`] defines every kind of entry:
+//! nothing else can be written, and readers recognise kinds that they do not know. Each line ends with a
+//! SHA-256 over the previous line's hash and its own bytes ([`chain`]), so a changed or missing line breaks
+//! all later ones. The journal is bounded ([`files`]): the oldest file is deleted when there are too many.
+//! Entries are not synced one by one, so a power failure may lose the last of them, and nothing else.
 
 pub mod chain;
 pub mod content;

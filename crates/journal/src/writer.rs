@@ -1,4 +1,4 @@
-//! The thread that writes, and the way to it. It waits for the disk, so that nobody else has to.
+//! The thread that writes the journal, and its handle. Only that thread waits for the disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,42 +15,43 @@ use crate::content::{Content, Count};
 use crate::entry::{Draft, Moment};
 use crate::files::Files;
 
-/// Writes that wait: fencing ten thousand tickets makes two for each.
-/// A disk that hangs must not stop the member; what does not fit is counted as lost.
+/// How many writes may be queued: fencing 10 000 tickets makes two for each. A disk that hangs must not stop
+/// the member, so further entries are counted as lost.
 const WAITING_MAX: usize = 32 * 1024;
-/// How far the thread gives way to the rest of its daemon, as nice(1) counts: a failover must not wait for its own record.
+/// How much higher the thread's nice(1) value is than its daemon's, so that a failover does not wait for its
+/// own record.
 const NICER_BY: i32 = 5;
 
-/// So many entries at one moment are part of a failover or restart of thousands.
+/// This many entries at one moment count as a rush: a failover or restart of thousands of tickets.
 const RUSH_MIN: usize = 1024;
 
-/// How long they wait, and all that follows them unless the queue grows long.
-/// Ten thousand tickets make 20 MB, whose syncs would hold up the store's commits.
+/// How long the entries of a rush wait, with all later ones, unless the queue grows long. 10 000 tickets make
+/// 20 MB, whose syncs would hold up the store's commits.
 const RUSH: Duration = Duration::from_millis(500);
 
-/// The way to the journal. Clones share it.
+/// The handle on the journal. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Journal {
     directory: Arc<Path>,
-    /// Unlike the standard library's, this queue takes memory only for what waits.
+    /// Unlike the standard library's, this queue allocates memory only for the waiting items.
     work: Sender<WriterJob>,
     /// Entries that found no room here, and are not reported yet.
     lost: Arc<AtomicU64>,
-    /// The same of those that the disk did not take.
+    /// Entries that could not be written to the disk, and are not reported yet.
     refused: Arc<AtomicU64>,
 }
 
 enum WriterJob {
-    /// Not before that instant.
+    /// Entries to write, not before that instant.
     Write(Box<dyn Iterator<Item = Draft> + Send>, Moment, Instant),
     Sync(SyncSender<()>),
-    /// Dropped when its turn comes.
+    /// A marker whose sender is dropped when its turn comes.
     Mark(SyncSender<()>),
 }
 
 impl Journal {
-    /// Opens the journal in `directory`, which is made if need be, and goes on where it ended. It is written by a thread
-    /// that ends when the last clone of this is gone.
+    /// Opens the journal in `directory`, which is created if needed, and continues it. The writing thread
+    /// ends when the last clone is dropped.
     ///
     /// # Errors
     /// If the directory or its newest file cannot be used.
@@ -65,8 +66,8 @@ impl Journal {
         Ok(Self { directory: directory.into(), work, lost: Arc::default(), refused })
     }
 
-    /// Writes down what happened at `moment`, soon; `drafts` is gone through by the journal's thread.
-    /// Returns how much was lost because the disk does not keep up.
+    /// Queues entries for events at `moment`. The journal's thread iterates over `drafts`. Returns how many
+    /// entries were lost because the disk does not keep up.
     #[must_use]
     pub fn write(
         &self,
@@ -95,12 +96,12 @@ impl Journal {
     pub fn sync(&self, within: Duration) {
         let (done, wait) = sync_channel(1);
         if self.work.try_send(WriterJob::Sync(done)).is_ok() {
-            // Late or never: the daemon ends anyway.
+            // The daemon ends even if the sync does not.
             let _ = wait.recv_timeout(within);
         }
     }
 
-    /// Waits until what was handed over can be read, for a second at most; not at all if the disk is far behind.
+    /// Waits up to a second until the queued entries can be read. Does not wait if the disk is far behind.
     pub fn catch_up(&self) {
         let (mark, wait) = sync_channel(1);
         if self.work.capacity() > WAITING_MAX / 2 && self.work.try_send(WriterJob::Mark(mark)).is_ok() {
@@ -108,20 +109,20 @@ impl Journal {
         }
     }
 
-    /// Where it lies, for reading.
+    /// The journal's directory, for readers.
     #[must_use]
     pub fn directory(&self) -> PathBuf {
         self.directory.to_path_buf()
     }
 }
 
-/// Says that something is missing here, which the chain alone does not show.
+/// The entry that marks lost entries, which the chain alone does not show.
 fn entries_lost(count: u64) -> Draft {
     let text = format!("dropped {count} journal entries: the disk was too slow");
     Draft::new(text, Content::EntriesLost(Count { count }))
 }
 
-/// How many entries are lost with this one: it may tell of others.
+/// How many entries are lost with this one, which may itself stand for lost entries.
 const fn weight(draft: &Draft) -> u64 {
     match &draft.content {
         Content::EntriesLost(Count { count }) => *count,
@@ -130,7 +131,7 @@ const fn weight(draft: &Draft) -> u64 {
 }
 
 fn write_all(mut files: Files, mut queue: Receiver<WriterJob>, refused: &AtomicU64) {
-    // To Linux a thread is a process here. If it fails, the journal is written all the same.
+    // On Linux this affects only the calling thread. If it fails, the journal is still written.
     let _ = rustix::process::getpriority_process(None)
         .and_then(|nice| rustix::process::setpriority_process(None, nice + NICER_BY));
     while let Some(work) = queue.blocking_recv() {

@@ -1,7 +1,7 @@
-//! Every kind of entry as it lies on the disk, byte for byte, and read back.
+//! Every kind of entry as it is stored, byte for byte, and parsed again.
 //!
-//! `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-journal --test kinds` writes `tests/kinds.jsonl` anew. A line that it
-//! changes is one that journals out there do not have: whoever reads them has to go on to read both.
+//! `SITEGATE_WRITE_GOLDEN=1 cargo test --workspace` rewrites `tests/kinds.jsonl`. Existing journals still
+//! have the old form of a changed line, so readers must go on accepting both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -208,7 +208,7 @@ fn changes() -> [Content; 4] {
     ]
 }
 
-/// The lines that a member writes of these.
+/// The lines that a member writes for these contents.
 fn written(all: &[Content]) -> Vec<String> {
     let directory = tempfile::tempdir().unwrap();
     let journal = Journal::open(directory.path()).unwrap();
@@ -263,7 +263,7 @@ fn what_is_of_another_version_reads_as_such() {
     assert!(shape("acquired", json!({ "tokens": 257 })));
     assert!(shape("vote", json!({ "register": "weather/db", "promised": "3.2" })));
     assert!(shape("vote", json!({ "register": "ownership/db", "promised": "3" })));
-    // Fields that are new say more; those that old versions did not have say less.
+    // New fields are ignored, and those that old versions lacked may be missing.
     let acquired = Content::read("acquired", &json!({ "token": 257, "mood": "good" }));
     assert_eq!(acquired, Ok(Content::Acquired(TokenDetail { token: TOKEN })));
     let held = Content::read("held", &json!({ "token": 257 }));

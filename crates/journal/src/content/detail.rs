@@ -1,4 +1,5 @@
-//! What each kind of entry says beside its kind. Fields keep their names: they are what is on disk, in the order of the alphabet.
+//! The fields of each kind of entry. Their names are those on disk and never change, and they are in
+//! alphabetical order.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -17,38 +18,39 @@ pub enum ParseError {
     Register(String),
 }
 
-/// Kinds that say all.
+/// The detail of kinds that have no fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Nothing {}
 
-/// Which process, of whom, by which clocks.
+/// Identifies a process, its member and its clocks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
-    /// What tells the clocks that this process reads from others: the boot, `/`, the time namespace. Without it nobody can
-    /// compare this member's clocks with another's.
+    /// The id of this process's clocks: the boot, `/`, and the time namespace. Without it, this member's
+    /// clocks cannot be compared with another's.
     pub clock: Option<String>,
     /// The formation's name.
     pub formation: Option<String>,
-    /// The member's number, which tells it from a successor with the same name; none in journals of old versions.
+    /// The member's number, which distinguishes it from a successor with the same name; none in journals of
+    /// old versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<u8>,
     /// The configured bound on how far apart the rates of two clocks are, parts per million.
     pub max_clock_drift_ppm: Option<u64>,
-    /// Whose journal it is.
+    /// The name of the journal's member.
     pub member: Option<String>,
     /// All members, with their numbers; none in journals of old versions.
     #[serde(default)]
     pub members: BTreeMap<String, u8>,
 }
 
-/// What has changed.
+/// The changes of a reload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changes {
-    /// One thing each, in words.
+    /// One phrase for each change.
     pub changed: Vec<String>,
 }
 
-/// How far all other clocks went on.
+/// How far all other clocks leapt ahead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leap {
     /// Nanoseconds.
@@ -65,7 +67,7 @@ pub struct Gap {
 /// The result of a rehearsed failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drilled {
-    /// The tenure that was lost.
+    /// The token of the lease that was lost.
     pub token: Token,
     /// Whether the failover was in time, and nothing failed.
     pub passed: bool,
@@ -73,10 +75,10 @@ pub struct Drilled {
     pub recovered_ms: Option<u64>,
 }
 
-/// How many.
+/// A number of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
-    /// Entries.
+    /// The number of entries.
     pub count: u64,
 }
 
@@ -87,9 +89,9 @@ pub struct Command {
     pub by: String,
     /// Its name on the command line.
     pub command: String,
-    /// What they said for it; may be empty.
+    /// The reason that was given; may be empty.
     pub reason: String,
-    /// The same number is the same command.
+    /// The request's id. Commands with the same id are the same command.
     pub request: u64,
 }
 
@@ -124,14 +126,14 @@ impl FromStr for Ballot {
     }
 }
 
-/// A try to acquire.
+/// An attempt to acquire a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acquiring {
-    /// The round in which.
+    /// The ballot of the attempt.
     pub ballot: Ballot,
 }
 
-/// A tenure.
+/// Identifies a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenDetail {
     /// Its token.
@@ -141,7 +143,7 @@ pub struct TokenDetail {
 /// A fence that has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
-    /// The token of the tenure.
+    /// The token of the lease.
     pub token: Token,
     /// Whether the service was found running after its receipt, or without a ticket.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -174,28 +176,28 @@ impl From<Deadline> for Until {
     }
 }
 
-/// A tenure that is held.
+/// A lease that is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Armed {
     /// When it ends if it is not renewed; none in journals of old versions.
     #[serde(flatten)]
     pub until: Option<Until>,
-    /// How far away that was, ms.
+    /// The time until the deadline, in ms.
     #[serde(default)]
     pub remaining_ms: u64,
     /// Its token.
     pub token: Token,
 }
 
-/// A tenure that is given up.
+/// A lease that is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivingUp {
-    /// The deadline in force: until then it is held, whenever this is read.
+    /// The deadline in force, which is the latest end of the lease.
     #[serde(flatten)]
     pub until: Option<Until>,
     /// Its token.
     pub token: Token,
-    /// Why; none in journals of old versions.
+    /// The reason; none in journals of old versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<GiveUp>,
     /// Whether it only follows the ticket that it is held with. `why` is then `Vacate`, which earlier versions can read.
@@ -206,46 +208,46 @@ pub struct GivingUp {
     pub before_reset: bool,
 }
 
-/// Whether anybody should hold a ticket.
+/// Whether a ticket is granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Wanted {
-    /// Somebody should.
+    /// Some site should hold the ticket.
     Managed,
-    /// Nobody should.
+    /// No site should hold the ticket.
     Revoked,
 }
 
-/// What is wanted for a ticket.
+/// A ticket's desired state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intent {
-    /// An operator vouches that nothing runs under a token up to this one.
+    /// An operator has attested that nothing runs under a token up to this one.
     pub attested: Option<Token>,
     /// Who changed it last.
     #[serde(default)]
     pub by: String,
-    /// No new tenure.
+    /// Whether acquisition is paused.
     #[serde(default)]
     pub paused: bool,
-    /// Who rather.
+    /// The preferred site.
     pub preferred: Option<String>,
-    /// Why.
+    /// The reason that was given.
     #[serde(default)]
     pub reason: String,
-    /// The holder of a token up to this one gives it up.
+    /// The holder of a token up to this one must give the ticket up.
     pub vacate: Option<Token>,
     /// Grows with every change.
     pub version: u64,
     /// The member that took the command.
     pub via: Option<String>,
-    /// Whether anybody should hold it; none in journals of old versions.
+    /// Whether the ticket is granted; none in journals of old versions.
     pub wanted: Option<Wanted>,
 }
 
-/// A guarded lease.
+/// A lease that a candidate waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parked {
-    /// How long it is guarded yet, ms.
+    /// How much longer this member protects the lease, in ms.
     pub remaining_ms: u64,
 }
 
@@ -261,7 +263,7 @@ pub struct Holders {
 pub struct FenceLevel {
     /// Which level, from 1.
     pub level: u32,
-    /// The tenure that is fenced.
+    /// The token of the lease that is fenced.
     pub token: Token,
 }
 
@@ -270,20 +272,20 @@ pub struct FenceLevel {
 pub struct Receipt {
     /// When the fence began.
     pub began: Option<Now>,
-    /// When the proof was in.
+    /// When the fence was proven.
     pub ended: Option<Now>,
-    /// The level that succeeded, from 1; none if killing its processes was all there was to do.
+    /// The level that succeeded, from 1; none if the plan only kills processes.
     pub level: Option<u32>,
     /// The largest token that it covers.
     pub token: Token,
 }
 
-/// Witnesses of a member that may have forgotten.
+/// The peers of a member that is recovering its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witnesses {
-    /// How many had answered.
+    /// How many peers had answered.
     pub answered: u8,
-    /// How many it takes.
+    /// How many peers are needed.
     pub needed: u8,
 }
 
@@ -294,14 +296,14 @@ pub struct EpochDetail {
     pub epoch: u64,
 }
 
-/// A life of a member.
+/// One start of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Life {
     /// Counts its starts.
     pub incarnation: Incarnation,
 }
 
-/// How far a clock runs off.
+/// The drift of a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offset {
     /// Parts per million.
@@ -311,14 +313,14 @@ pub struct Offset {
 /// A site's standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mode {
-    /// What it does about tickets.
+    /// The standby mode.
     pub standby: StandbyMode,
 }
 
-/// Why heartbeats stop.
+/// Why renewals are suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Silence {
-    /// Why.
+    /// The reason.
     pub bar: Bar,
 }
 

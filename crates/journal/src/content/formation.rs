@@ -40,13 +40,13 @@ pub struct ListedMember {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberState {
-    /// It will, once it has caught up.
+    /// The member will vote once it has caught up.
     Joining,
-    /// It counts towards quorums.
+    /// The member counts towards quorums.
     Voter,
-    /// It no longer does, and is about to be retired.
+    /// The member no longer votes, and is about to be retired.
     Leaving,
-    /// It was removed.
+    /// The member was removed.
     Retired,
 }
 
@@ -55,8 +55,8 @@ pub enum MemberState {
 pub struct Configured {
     /// Who applied it.
     pub by: String,
-    /// Why; may be empty.
+    /// The reason that was given; may be empty.
     pub reason: String,
-    /// Counts from 1.
+    /// The version's number, from 1.
     pub version: u64,
 }

@@ -7,13 +7,15 @@ use sitegate_protocol::{FreeReason, Incarnation, Token};
 
 use super::detail::{Ballot, ParseError, Wanted};
 
-/// A register of a member's acceptor, as it was committed: a promise, a vote, or what it took over from others.
+/// A register of a member's acceptor, as it was committed: a promise, a vote, or a value that it learned from
+/// others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vote {
-    /// A vote at that ballot.
+    /// The vote at the promised ballot, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Proposal>,
-    /// With a promise: the register has a receipt for this tenure. A vote that a promise follows in the same commit has no entry of its own.
+    /// With a promise: the register has a receipt for this lease. A vote that a promise follows in the same
+    /// commit has no entry of its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub freed: Option<Token>,
     /// A value that was taken over from others.
@@ -21,9 +23,9 @@ pub struct Vote {
     pub learnt: Option<Proposal>,
     /// The highest ballot promised.
     pub promised: Ballot,
-    /// Which.
+    /// The register.
     pub register: Register,
-    /// With a promise: the tenure that this member guards, and when it was renewed last.
+    /// With a promise: the lease that this member protects, and when it was last renewed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub renewed: Option<Renewal>,
 }
@@ -34,7 +36,7 @@ pub struct Vote {
 pub enum Register {
     /// Who holds a ticket.
     Ownership(String),
-    /// What is wanted for a ticket.
+    /// A ticket's desired state.
     Intent(String),
     /// Whether a site is on standby.
     Standby(String),
@@ -76,54 +78,55 @@ impl TryFrom<String> for Register {
 /// A value and its ballot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// In which it was proposed.
+    /// The ballot in which the value was proposed.
     pub ballot: Ballot,
-    /// What.
+    /// The value.
     pub value: Value,
 }
 
-/// The value of a register, as far as it is written down. Told apart by its fields: the order of these matters.
+/// The recorded part of a register's value. Variants are distinguished by their fields, so their order
+/// matters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Value {
     /// A site holds the ticket.
     Held {
-        /// A, ms.
+        /// `acquire-after`, in ms.
         #[serde(default)]
         acquire_after_ms: u64,
-        /// E, ms.
+        /// `expire`, in ms.
         #[serde(default)]
         expire_ms: u64,
-        /// Its name.
+        /// The holder's name.
         holder: String,
-        /// The life of the holder that renews it.
+        /// The incarnation of the holder that renews the lease.
         #[serde(default)]
         incarnation: Incarnation,
-        /// Since the last command.
+        /// The takeovers since the last command.
         #[serde(default)]
         takeovers: u32,
-        /// The tenure.
+        /// The lease's token.
         token: Token,
     },
     /// Nobody holds the ticket.
     Free {
         /// Always null.
         holder: (),
-        /// Why nothing of that runs any more.
+        /// Why the last holder's resources count as stopped.
         proof: FreeReason,
-        /// Of the last tenure.
+        /// The token of the last lease.
         token: Token,
     },
-    /// What is wanted for the ticket.
+    /// A ticket's desired state.
     Intent {
-        /// An operator vouches that nothing runs under a token up to this one.
+        /// An operator has attested that nothing runs under a token up to this one.
         attested: Option<Token>,
-        /// No new tenure.
+        /// Whether acquisition is paused.
         #[serde(default)]
         paused: bool,
         /// Grows with every change.
         version: u64,
-        /// Whether anybody should hold it.
+        /// Whether the ticket is granted.
         wanted: Wanted,
     },
     /// The identities of the members.
@@ -138,13 +141,13 @@ pub enum Value {
     },
 }
 
-/// The last renewal of a lease, by the guard's clocks.
+/// The last renewal of a lease, by the clocks of the member that protects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewal {
     /// `CLOCK_BOOTTIME`, ns.
     pub boot_ns: u64,
     /// `CLOCK_MONOTONIC_RAW`, ns.
     pub raw_ns: u64,
-    /// The tenure.
+    /// The lease's token.
     pub token: Token,
 }
