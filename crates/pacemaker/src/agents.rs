@@ -6,23 +6,23 @@ use crate::index::Index;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Agent {
-    /// `crm_resource` runs it.
+    /// `crm_resource` runs the agent.
     Script,
     /// systemd knows the state of this unit.
     Unit(String),
     /// Class `service`: an LSB script if there is one, or else this unit.
     Service(String),
-    /// It runs in the containers of this bundle.
+    /// The resource runs in the containers of this bundle.
     Bundled(String),
     /// A fence device. It exists only inside Pacemaker, so nobody can start it by hand.
     FenceDevice,
     /// The connection to the remote node of the same name, which nobody can start by hand either.
     Remote,
-    /// Its class, which nothing here can probe.
+    /// A resource of this class, which nothing here can probe.
     Unsupported(String),
 }
 
-/// By the id of the primitive.
+/// The agent of each primitive, by its id.
 pub(crate) fn agents(index: &Index<'_, '_>) -> BTreeMap<String, Agent> {
     let agents = index.all("primitive").map(|(id, primitive)| {
         let definition = index.template(primitive).unwrap_or(primitive);

@@ -1,6 +1,8 @@
-//! This site's attributes of tickets, in their `ticket_state`: for agents and people who ask `crm_ticket`.
+//! Copies this site's ticket attributes into the CIB's `ticket_state`, for agents and people who use
+//! `crm_ticket`.
 //!
-//! Merged into the CIB, as `crm_ticket` does not: that writes back the whole state as it has read it, also a grant that was revoked meanwhile.
+//! They are merged into the CIB directly, because `crm_ticket` writes back the whole state as it has read it,
+//! including a grant that was revoked meanwhile.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,13 +17,15 @@ use crate::cib::{ATTRIBUTE_NAMES, TicketState};
 use crate::error::ToolError;
 use crate::tools::Tools;
 
-/// The least time between two writes. Each has Pacemaker think about all tickets again, and no proof is had meanwhile.
+/// The least time between two writes. Each makes Pacemaker schedule all tickets again, and no proof is
+/// possible meanwhile.
 const PAUSE: Duration = Duration::from_secs(5);
-/// How often the CIB is read without news: a cluster that was down as a whole has forgotten all.
+/// How often the CIB is read without a change here: a cluster that was completely down has lost all
+/// attributes.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 /// About the most bytes in one write, so that it stays below the 128 KiB that Pacemaker's daemons send uncompressed.
 const BYTES_MAX: usize = 100 * 1024;
-/// How many names a ticket may have had.
+/// How many attribute names a ticket may have had.
 const NAMES_MAX: usize = 64;
 
 type Attributes = BTreeMap<String, String>;
@@ -37,7 +41,7 @@ impl AttributeWriter {
         Self(sender)
     }
 
-    /// From now on these are the attributes of `ticket`.
+    /// Sets the attributes of `ticket`.
     pub(crate) fn set(&self, ticket: Name, attributes: Attributes) {
         self.0.send_if_modified(|all| all.insert(ticket, attributes.clone()) != Some(attributes));
     }
@@ -63,7 +67,7 @@ async fn write(tools: Tools, mut wanted: watch::Receiver<BTreeMap<Name, Attribut
     }
 }
 
-/// Writes what differs from the CIB, as much of it as one write takes. True if that was all.
+/// Writes the attributes that differ from the CIB, as many as one write takes. True if none is left.
 async fn write_some(tools: &Tools, wanted: &BTreeMap<Name, Attributes>) -> Result<bool, ToolError> {
     let there = tools.tickets().await?;
     let nothing = TicketState::default();
@@ -81,7 +85,8 @@ async fn write_some(tools: &Tools, wanted: &BTreeMap<Name, Attributes>) -> Resul
     Ok(states.next().is_none())
 }
 
-/// What has to be merged into a `ticket_state`, if anything. Nothing can be taken away like that: a deleted attribute is left empty.
+/// The XML to merge into a `ticket_state`, if anything differs. A merge cannot remove an attribute, so a
+/// deleted one is left empty.
 fn state(ticket: &Name, wanted: &Attributes, there: &Attributes) -> Option<String> {
     let mut all: Attributes = there.keys().map(|name| (name.clone(), String::new())).collect();
     for (name, value) in wanted.iter().filter(|(name, value)| !is_foreign(name) && survives(name, value)) {
@@ -97,7 +102,7 @@ fn state(ticket: &Name, wanted: &Attributes, there: &Attributes) -> Option<Strin
     let mut state = format!("<ticket_state id=\"{ticket}\" {ATTRIBUTE_NAMES}=\"{}\"", names.join(" "));
     for (name, value) in &all {
         let value = crate::xml::escaped(value);
-        // A String takes all.
+        // Writing to a `String` cannot fail.
         let _ = write!(state, " {name}=\"{value}\"");
     }
     Some(state + "/>")

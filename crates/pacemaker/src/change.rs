@@ -1,8 +1,8 @@
-//! What is written into the CIB: any number of changes in one write, on the condition that no other of sitegate's has come between it and
-//! what it was decided on.
+//! Writes to the CIB. One write carries any number of changes, on the condition that no other write of
+//! sitegate has come since the state that they were decided on.
 //!
-//! So no late fence touches a later tenure. And a revoke leaves up to which token it holds (`sitegate-revoked`): a grant that was on its way
-//! when a fence began cannot arrive after it.
+//! So a late fence never touches a later lease. A revoke also records the token up to which it holds
+//! (`sitegate-revoked`), so a grant that was in flight when a fence began cannot take effect after it.
 
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_mutant::planted;
@@ -10,11 +10,12 @@ use sitegate_mutant::planted;
 use crate::cib::{ARMED, TicketState};
 use crate::gates::Gates;
 
-/// Tokens of one formation only grow.
+/// The advice for a CIB with a higher token. The tokens of one formation only grow, so that is left over from
+/// another.
 const CLEAN_UP: &str =
     "if that token is from another formation, clear it with `crm_ticket --ticket NAME --cleanup --force`";
 
-/// One for a ticket.
+/// A change of one ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) ticket: Name,
@@ -24,15 +25,16 @@ pub(crate) struct Change {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum What {
-    /// Grants it, to this site. `again`: only if the cluster has forgotten it.
+    /// Grants the ticket to this site. With `again`, only if the cluster has forgotten the grant.
     Grant { owner: String, node: String, expires: u64, gates: Gates, again: bool },
-    /// Tells until when the lease is good now, in Unix seconds, and what it gates.
+    /// Records the lease's new end, in Unix seconds, and the resources that the ticket gates.
     Renew { node: String, expires: u64, gates: Gates },
-    /// Says that a node keeps its deadline.
+    /// Records that a node keeps the ticket's deadline.
     Armed { node: String },
-    /// Has Pacemaker stop what it gates as a stop in order, whatever the loss policy.
+    /// Puts the ticket on standby, so that Pacemaker stops its resources gracefully, whatever the loss
+    /// policy.
     Standby,
-    /// Takes it away, up to the token.
+    /// Revokes the ticket, up to the token.
     Revoke,
 }
 
@@ -44,7 +46,7 @@ impl Change {
         self.what == What::Revoke && state.is_some_and(is_revoked)
     }
 
-    /// Why it must not be written any more, if so.
+    /// Why the change must no longer be written, if so.
     pub(crate) fn overtaken(&self, state: Option<&TicketState>) -> Option<String> {
         let state = state?;
         let TicketState { granted, token, revoked, .. } = state;
@@ -65,7 +67,7 @@ impl Change {
         Some(format!("ticket {ticket} is revoked up to token {revoked}: {CLEAN_UP}"))
     }
 
-    /// About how many it takes in a write.
+    /// About how many bytes the change takes in a write.
     pub(crate) fn bytes(&self) -> usize {
         self.state(0, "").len()
     }
@@ -92,10 +94,12 @@ impl Change {
     }
 }
 
-/// An XPath that finds the CIB as long as its tickets are as they were read, and what is merged into it then. `read`: the mark of the write before,
-/// `mark`: that of this one. A revoke raises the epoch: else a half of a split cluster that has written more brings the grant back when they meet.
+/// An XPath that matches the CIB only while its tickets are as they were read, and the XML to merge into it.
+/// `read` is the mark of the previous write, and `mark` that of this one. A revoke raises the epoch, or a
+/// half of a split cluster with more writes would bring the grant back when the halves rejoin.
 ///
-/// The new epoch is spelt out, on the condition that `epoch` is still current: `epoch++` is score arithmetic, which stops at 1 000 000.
+/// The new epoch is spelt out, on the condition that `epoch` is still current: `epoch++` is score arithmetic,
+/// which stops at 1 000 000.
 pub(crate) fn write(
     changes: &[Change],
     read: Option<&str>,
@@ -187,7 +191,7 @@ mod tests {
         let blank = TicketState { armed: [("paris2".to_owned(), 7)].into(), ..TicketState::default() };
         assert_eq!(again.overtaken(None), None);
         assert_eq!(again.overtaken(Some(&blank)), None);
-        // Somebody has it stop, or has taken it away by hand.
+        // The ticket is on standby, or was revoked by hand.
         for state in [
             TicketState { standby: true, ..TicketState::default() },
             TicketState { token: Some(7), ..TicketState::default() },

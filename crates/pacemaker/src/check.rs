@@ -1,4 +1,5 @@
-//! What in a cluster's configuration would keep a ticket from gating, or a fence from succeeding, with the lines that mend it.
+//! Finds settings of a cluster that would keep a ticket from gating or a fence from succeeding, and suggests
+//! the fixes.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -27,7 +28,8 @@ pub fn forbids_start(warning: &str) -> bool {
     [UNCHECKED, UNENFORCED, UNGATED].iter().any(|phrase| warning.contains(phrase))
 }
 
-/// Asks the cluster about all tickets of a configuration; blocks, for at most some five seconds. Without any, nobody is asked.
+/// Checks all tickets of a configuration against the cluster, and blocks for about five seconds at most. Does
+/// nothing without tickets.
 pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<String> {
     let tickets: BTreeMap<Name, Name> =
         usages.iter().map(|usage| (usage.resource.clone(), usage.settings.ticket.clone())).collect();
@@ -47,7 +49,7 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<
         unsupported = version.ok().and_then(|version| version::warning_of(&version));
         Cib::parse_with(&text?, Stops::new)
     };
-    // A thread of its own, since the caller's may be one of a runtime.
+    // On a separate thread, since the caller's may belong to a runtime.
     let asked = thread::scope(|scope| scope.spawn(ask).join());
     let (cib, stops) = match asked.unwrap_or(Err(ToolError::Bug("the check panicked: this is a bug"))) {
         Ok(read) => read,
@@ -86,7 +88,7 @@ fn of_cluster(cib: &Cib) -> Option<String> {
     })
 }
 
-/// A node without a fence daemon keeps no deadline.
+/// Warns of cluster nodes without a fence daemon, which keep no deadline.
 fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
     let names = || cib.nodes.iter().filter(|node| !node.remote).map(|node| &node.name);
     let without: Vec<&str> =
@@ -100,7 +102,7 @@ fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
     })
 }
 
-/// A node that has just joined the cluster keeps no deadline yet.
+/// Warns if gated resources may start on a node that has just joined the cluster, and keeps no deadline yet.
 fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
     let gates = &cib.gated.get(ticket.as_str())?.gates;
     let free = gates.primitives.keys().filter(|id| cib.waiting.of(id).is_none());
@@ -121,7 +123,8 @@ fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
     ))
 }
 
-/// What would keep the ticket from gating its resources, or a fence from proving that they are stopped.
+/// The settings that would keep the ticket from gating its resources, or a fence from proving that they are
+/// stopped.
 pub(crate) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
     let Some(Gated { gates, constraints }) = cib.gated.get(ticket.as_str()) else {
         return vec![format!(
@@ -153,7 +156,8 @@ pub(crate) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
     warnings
 }
 
-/// `level`: the limit of the level that has Pacemaker stop the ticket's resources.
+/// Warns if stopping the ticket's resources may take longer than `level`, the limit of the level that waits
+/// for it.
 fn too_slow(cib: &Cib, stops: &Stops, ticket: &Name, level: Duration) -> Option<String> {
     let (time, id) = stops.slowest(cib.gated.get(ticket.as_str())?).filter(|(time, _)| *time > level)?;
     let (stop, level) = (time.as_millis().div_ceil(1000), level.as_secs());
@@ -183,8 +187,9 @@ fn without_probes(cib: &Cib) -> Option<String> {
     })
 }
 
-/// What Pacemaker stops for one ticket holds up the proof of all that are lost with it: it is idle only after that. `levels`: resources, with
-/// their tickets and the limits of their levels `pacemaker`.
+/// Warns of tickets that delay each other. Pacemaker is idle only after it has stopped the resources of all
+/// lost tickets, so each proof waits for the slowest. `levels` are the resources, with their tickets and the
+/// limits of their `pacemaker` levels.
 fn together<'t>(
     cib: &Cib,
     stops: &Stops,
@@ -193,7 +198,7 @@ fn together<'t>(
     let gates = |ticket: &Name| cib.gated.get(ticket.as_str()).map(|gated| &gated.gates);
     let (timeout, id) =
         levels.clone().filter_map(|(_, ticket, _)| stops.slowest(cib.gated.get(ticket.as_str())?)).max()?;
-    // Its own ticket has a warning of its own.
+    // A ticket that is too slow by itself has its own warning.
     let others = |ticket| {
         gates(ticket).is_none_or(|gates| !gates.primitives.contains_key(id) && !gates.bundles.contains(id))
     };

@@ -19,7 +19,7 @@ const FENCING: [&str; 2] = ["fencing-enabled", "stonith-enabled"];
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cib {
-    /// What a change of the configuration raises.
+    /// The version of the configuration.
     pub(crate) epoch: Epoch,
     pub(crate) has_quorum: bool,
     /// The name of the node that decides (the designated controller), if there is one.
@@ -30,7 +30,7 @@ pub(crate) struct Cib {
     /// The mark of sitegate's last write.
     pub(crate) mark: Option<String>,
     pub(crate) gated: BTreeMap<String, Gated>,
-    /// What starts only on nodes that keep the deadlines.
+    /// The resources that start only on nodes that keep the deadlines.
     pub(crate) waiting: Gates,
     pub(crate) nodes: Vec<NodeState>,
     /// All configured primitives.
@@ -39,13 +39,13 @@ pub(crate) struct Cib {
     pub(crate) skips_probes: bool,
 }
 
-/// `admin_epoch` and `epoch`: where two halves of a cluster meet, the higher one wins.
+/// `admin_epoch` and `epoch`. When two halves of a cluster rejoin, the higher one wins.
 pub(crate) type Epoch = (u64, u64);
 
-/// The same with `num_updates`, which a change of status raises.
+/// The epoch with `num_updates`, which a change of status raises.
 pub(crate) type Version = (Epoch, u64);
 
-/// By name.
+/// The tickets, by name.
 pub(crate) type Tickets = BTreeMap<String, TicketState>;
 
 /// A `ticket_state`.
@@ -62,7 +62,7 @@ pub(crate) struct TicketState {
     pub(crate) last_granted: u64,
     /// The node that has granted or renewed it last.
     pub(crate) node: Option<String>,
-    /// What it gated when it was granted.
+    /// The resources that the ticket gated when it was granted.
     pub(crate) gates: Gates,
     /// Under which token each node keeps its deadline.
     pub(crate) armed: BTreeMap<String, u64>,
@@ -71,51 +71,53 @@ pub(crate) struct TicketState {
 }
 
 impl TicketState {
-    /// Whether nothing is left of any tenure.
+    /// Whether no trace of any lease is left.
     pub(crate) const fn is_blank(&self) -> bool {
         !self.granted && !self.standby && self.token.is_none() && self.revoked.is_none()
     }
 }
 
-/// A node of the cluster, and what ran there.
+/// A node of the cluster, and the history of its resources.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeState {
     pub(crate) name: String,
-    /// Its controller takes part in the cluster.
+    /// Whether the node's controller takes part in the cluster.
     pub(crate) online: bool,
-    /// It runs no cluster software of its own: of what it left running only its history tells.
+    /// Whether the node runs no cluster software of its own, so that only its history shows which resources
+    /// it left running.
     pub(crate) remote: bool,
-    /// Pacemaker knows that it is down: it left in order, or its fencing was confirmed.
+    /// Whether Pacemaker knows that the node is down: it left cleanly, or its fencing was confirmed.
     pub(crate) expected_down: bool,
-    /// It keeps the deadlines, as the agent of the site says.
+    /// Whether the node keeps the deadlines, according to the site's resource agent.
     pub(crate) ready: bool,
     pub(crate) history: Vec<History>,
 }
 
-/// What was done last with a resource on a node.
+/// The last operations on a resource on one node.
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     pub(crate) resource: String,
-    /// An operation under way that starts or stops it.
+    /// A pending operation that starts or stops the resource.
     pub(crate) pending: Option<String>,
-    /// Whether the last one has left it stopped.
+    /// Whether the last operation has left the resource stopped.
     pub(crate) stopped: bool,
-    /// The last one, if it has failed. What runs since then is not known, whatever the status shows.
+    /// The last operation, if it has failed. The resource's state is then unknown, whatever the status shows.
     pub(crate) failed: Option<String>,
     /// When a start failed last, in Unix seconds.
     pub(crate) start_failed: u64,
 }
 
-/// How long after `expires` a lease that nobody renews is over: it is told every ten seconds at most, and clocks differ.
+/// How long after `expires` an unrenewed lease counts as over. The CIB is updated every ten seconds at most,
+/// and clocks differ.
 const OVERDUE_S: u64 = 30;
 
 impl Cib {
-    /// Whether Pacemaker may start somewhere what waits for a node that keeps the deadlines.
+    /// Whether any node keeps the deadlines, so that Pacemaker may start the resources that wait for one.
     pub(crate) fn has_ready_node(&self) -> bool {
         self.nodes.iter().any(|node| node.online && node.ready)
     }
 
-    /// Whether nobody has renewed the lease that a ticket was granted with; by hand it was granted with none.
+    /// Whether the lease of a granted ticket has not been renewed. A grant by hand has no lease.
     pub(crate) fn is_over(&self, state: &TicketState, now: u64) -> bool {
         let seat_lives = state.node.as_ref().is_some_and(|node| self.is_online(node));
         state.token.is_none() || state.expires + if seat_lives { OVERDUE_S } else { 0 } < now
@@ -157,7 +159,7 @@ impl Cib {
                 Some((node.attribute("uname").or(id)?, node))
             })
             .collect();
-        // This cluster has not seen it yet, so nobody knows what runs there.
+        // This cluster has not seen such a node yet, so it is unknown what runs there.
         let known = named.values().copied().filter(|name| !states.contains_key(name));
         let unseen = known.map(|name| NodeState { name: name.to_owned(), ..NodeState::default() });
         let seen = states.iter().map(|(name, state)| node_state(name, *state));
@@ -180,14 +182,14 @@ impl Cib {
     }
 }
 
-/// Of its root element alone.
+/// Parses the version from the root element alone.
 pub(crate) fn parse_version(text: &str) -> Result<Version, ToolError> {
     let document = document(text)?;
     let cib = document.root_element();
     Ok((epoch(cib), number(cib, "num_updates").unwrap_or(0)))
 }
 
-/// Of the element `tickets` alone.
+/// Parses the tickets from the element `tickets` alone.
 pub(crate) fn parse_tickets(text: &str) -> Result<Tickets, ToolError> {
     Ok(tickets(document(text)?.root_element()))
 }
@@ -233,16 +235,16 @@ fn tickets(tickets: Node<'_, '_>) -> Tickets {
 
 /// The attribute that lists the names of the site's attributes.
 pub(crate) const ATTRIBUTE_NAMES: &str = "sitegate-said";
-/// How the attributes begin by which nodes say that they keep a deadline.
+/// The prefix of the attributes in which nodes record that they keep a deadline.
 pub(crate) const ARMED: &str = "sitegate-armed-";
 
 /// Operations that change whether a resource runs.
 const MOVES: [&str; 6] = ["start", "stop", "promote", "demote", "migrate_to", "migrate_from"];
 /// `op-status` of an operation that has not ended.
 const PENDING: &str = "-1";
-/// Its `rc-code`.
+/// The `rc-code` of an operation that has not ended.
 const PENDING_CODE: &str = "193";
-/// `rc-code` of an agent, or of what it needs, that is not there.
+/// The `rc-code` for a missing agent, or a missing dependency of it.
 const NOT_INSTALLED_CODE: &str = "5";
 
 fn node_state(name: &str, state: Node<'_, '_>) -> NodeState {

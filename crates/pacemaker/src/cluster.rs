@@ -1,4 +1,4 @@
-//! The operations on a ticket of Pacemaker and all that it gates.
+//! The operations on a Pacemaker ticket and the resources that it gates.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -25,7 +25,7 @@ use crate::watch::Watch;
 use crate::writer::{Unwritten, Writer};
 use crate::{check, drain};
 
-/// How long to wait before looking again at what is on its way.
+/// The polling interval while the cluster is in transition.
 const POLL: Duration = Duration::from_millis(50);
 
 /// The cluster that this host is a node of.
@@ -37,9 +37,9 @@ pub(crate) struct PacemakerCluster {
     monitored: CachedView,
     watch: Watch,
     attributes: AttributeWriter,
-    /// `sitegated` runs on another node: then a fence ends with proof for this one.
+    /// Whether `sitegated` runs on another node. A fence then needs proof only for this one.
     is_deputy: bool,
-    /// The file that says that this node was drained before its Pacemaker stopped.
+    /// The file that records that this node was drained before its Pacemaker stopped.
     drained: PathBuf,
 }
 
@@ -98,8 +98,8 @@ impl PacemakerCluster {
         }
     }
 
-    /// The level, with the sentence for its receipt. `stray`: what runs is not armed here, so any grant is revoked, not only those up
-    /// to the token.
+    /// Runs the level, and returns the sentence for its receipt. With `stray`, the resource is not armed
+    /// here, so any grant is revoked, not only those up to the token.
     pub(crate) async fn level(
         &self,
         mut tenure: Tenure,
@@ -124,7 +124,8 @@ impl PacemakerCluster {
         }
     }
 
-    /// Grants `tenure`'s ticket to `owner` for `resource`, and waits until the cluster has started what it gates.
+    /// Grants `tenure`'s ticket to `owner` for `resource`, and waits until the cluster has started the gated
+    /// resources.
     pub(crate) async fn grant(
         &self,
         tenure: &Tenure,
@@ -148,7 +149,7 @@ impl PacemakerCluster {
         .await
     }
 
-    /// Has the cluster stop what the ticket gates in order, and takes the ticket away when that is done.
+    /// Makes the cluster stop the gated resources gracefully, and then revokes the ticket.
     pub(crate) async fn stop(&self, tenure: &Tenure, until: Instant) -> Result<String, PacemakerError> {
         within(until, async |why| {
             self.write(tenure, What::Standby, None, why).await?;
@@ -168,7 +169,7 @@ impl PacemakerCluster {
         .await
     }
 
-    /// Takes the ticket away, and proves that nothing that it gates runs any more in `scope`.
+    /// Revokes the ticket, and proves that no gated resource runs any more in `scope`.
     pub(crate) async fn fence(
         &self,
         tenure: &Tenure,
@@ -179,7 +180,8 @@ impl PacemakerCluster {
         within(until, async |why| {
             let (mut gates, mut probed) = (Gates::default(), None);
             match self.write(tenure, What::Revoke, None, why).await {
-                // Granted again: only after proof for all nodes that this tenure was over.
+                // The ticket was granted again, which the seat does only after proof for all nodes that this
+                // lease was over.
                 Err(_) if self.is_deputy => return Ok(Proven { gates, policies: Vec::new() }),
                 written => written?,
             }
@@ -187,7 +189,7 @@ impl PacemakerCluster {
                 let view = self.look(why).await;
                 gates.join(&view.gates_of(&tenure.ticket));
                 if view.cib.tickets.get(tenure.ticket.as_str()).is_some_and(|state| state.granted) {
-                    // By hand, or by a half of the cluster that has come back.
+                    // The ticket was granted again by hand, or by a half of the cluster that has come back.
                     *why = PacemakerError::GrantedAgain;
                     self.write(tenure, What::Revoke, None, why).await?;
                     continue;
@@ -195,7 +197,7 @@ impl PacemakerCluster {
                 let quiet = is_proven(&view, &tenure.ticket, &gates, scope)
                     .and_then(|()| gates_something(&tenure.ticket, &gates, rules.allow_empty));
                 let probe = rules.probe || is_unwatched(&view, &gates);
-                // What was probed counts if the next look finds nothing new.
+                // A probe counts if the next view shows no change.
                 if quiet.is_ok() && (!probe || probed == Some(view.cib.epoch)) {
                     return Ok(Proven { gates, policies: policies(&view, &tenure.ticket) });
                 }
@@ -213,7 +215,7 @@ impl PacemakerCluster {
         .await
     }
 
-    /// What of the ticket's resources runs, or is allowed to; nothing if none does.
+    /// Describes the ticket's resources that run or are allowed to; `None` if there are none.
     pub(crate) async fn running(
         &self,
         ticket: &Name,
@@ -222,7 +224,8 @@ impl PacemakerCluster {
         within(until, async |_| {
             let view = self.viewer.look().await?;
             if let Some(state) = view.cib.tickets.get(ticket.as_str()).filter(|state| state.granted) {
-                // What the seat has granted may run here; its deadline is about to be kept here too.
+                // Resources that the seat has granted may run here, because this node is about to keep their
+                // deadline too.
                 let by_seat = self.is_deputy && !view.cib.is_over(state, unix_ms() / 1000);
                 return Ok((!by_seat).then(|| format!("ticket {ticket} is granted in the CIB")));
             }
@@ -236,7 +239,7 @@ impl PacemakerCluster {
         .await
     }
 
-    /// Whether the cluster still runs what the granted ticket gates.
+    /// Whether the cluster still runs the resources of the granted ticket.
     pub(crate) async fn health(&self, tenure: &Tenure, until: Instant) -> Result<Health, PacemakerError> {
         within(until, async |_| {
             Ok(health(&*self.monitored.get(&self.tools).await?, &tenure.ticket, tenure.token))
@@ -244,7 +247,7 @@ impl PacemakerCluster {
         .await
     }
 
-    /// What a fence would do.
+    /// Describes the effect that a fence would have.
     pub(crate) async fn test(
         &self,
         ticket: &Name,
@@ -278,7 +281,7 @@ impl PacemakerCluster {
         .await
     }
 
-    /// Writes until that has worked, or must not be any more.
+    /// Retries a write until it has succeeded, or must no longer be made.
     async fn write(
         &self,
         tenure: &Tenure,
@@ -297,7 +300,7 @@ impl PacemakerCluster {
         }
     }
 
-    /// Looks until something is seen.
+    /// Retries until a view of the cluster is available.
     async fn look(&self, why: &mut PacemakerError) -> Arc<View> {
         loop {
             match self.viewer.look().await {
@@ -309,7 +312,8 @@ impl PacemakerCluster {
     }
 }
 
-/// Does `work`, which says by its argument what it waits for; that is the reason if it does not end in time.
+/// Runs `work` with a time limit. `work` records its current obstacle in its argument, which becomes the
+/// error after a timeout.
 async fn within<T>(
     until: Instant,
     work: impl AsyncFnOnce(&mut PacemakerError) -> Result<T, PacemakerError>,

@@ -18,7 +18,7 @@ pub(crate) struct Constraint {
     pub(crate) ineffective: Option<&'static str>,
 }
 
-/// What a ticket gates, and by which constraints.
+/// The resources that a ticket gates, and the constraints that do so.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Gated {
     pub(crate) gates: Gates,
@@ -28,7 +28,7 @@ pub(crate) struct Gated {
 /// The attribute of nodes that keep the deadlines, as the agent of the site sets it.
 pub(crate) const READY: &str = "sitegate-ready";
 
-/// By ticket.
+/// The gated resources of each ticket.
 pub(crate) fn gated(index: &Index<'_, '_>) -> BTreeMap<String, Gated> {
     let mut gated: BTreeMap<String, Gated> = BTreeMap::new();
     for element in index.constraints("rsc_ticket") {
@@ -147,7 +147,7 @@ fn expand(index: &Index<'_, '_>, id: &str, gate: Gate, into: &mut Gates) -> Resu
     for id in index.untagged(id) {
         let primitives = index.primitives(id);
         primitives.iter().filter_map(|node| node.attribute("id")).for_each(|id| into.gate(id, gate));
-        // Its containers may go on where only the promoted role needs the ticket.
+        // A bundle's containers may keep running if only the promoted role needs the ticket.
         if gate == Gate::Running && index.get("bundle", id).is_some() {
             into.bundles.insert(id.to_owned());
         } else if primitives.is_empty() {
@@ -157,7 +157,7 @@ fn expand(index: &Index<'_, '_>, id: &str, gate: Gate, into: &mut Gates) -> Resu
     expanded
 }
 
-/// What may run only on nodes that are ready.
+/// The resources that may run only on nodes that are ready.
 pub(crate) fn waiting(index: &Index<'_, '_>) -> Gates {
     let waits = |rule: Node<'_, '_>| {
         let conditions: Vec<_> = rule.children().filter(Node::is_element).collect();
@@ -174,14 +174,14 @@ pub(crate) fn waiting(index: &Index<'_, '_>) -> Gates {
         let in_sets = index.resolved(location, "resource_set").flat_map(|set| children(set, "resource_ref"));
         for id in location.attribute("rsc").into_iter().chain(in_sets.filter_map(|node| node.attribute("id")))
         {
-            // What is missing here does not count as waiting, which is the safe side.
+            // A resource that cannot be resolved does not count as waiting, which is the safe side.
             let _ = expand(index, id, Gate::Running, &mut waiting);
         }
     }
     waiting
 }
 
-/// Of every other role nothing may run.
+/// The gate for a constraint's role. With any role but the promoted one, the resource must not run at all.
 fn gate(role: Option<&str>) -> Gate {
     match role {
         Some("Promoted" | "Master") => Gate::Promoted,

@@ -19,14 +19,15 @@ use crate::xml;
 
 /// The transient node attribute of a node that is about to stop.
 const LEAVING: &str = "sitegate-leaving";
-/// Interval between looks at the cluster.
+/// The interval between polls of the cluster.
 const POLL: Duration = Duration::from_millis(200);
 /// How long a cluster that is idle may go on running something gated on a node in standby.
 const STUCK_AFTER: Duration = Duration::from_secs(15);
 /// The most elements, attributes and texts in the status of the nodes.
 const ELEMENTS_MAX: u32 = 1_000_000;
 
-/// In the runtime directory. Written once the drain is proven, and removed before Pacemaker starts.
+/// The marker in the runtime directory. It is written once the drain is proven, and removed before Pacemaker
+/// starts.
 pub(crate) const FILE_NAME: &str = "drained";
 const PROOF: &str = "Pacemaker proved that nothing gated ran on this node before it was stopped here, and it has not been started since";
 /// The exit code of Pacemaker's tools if it is not running (`CRM_EX_DISCONNECT`).
@@ -64,8 +65,9 @@ impl<'a> Node<'a> {
         matches!(value.trim().to_lowercase().as_str(), "true" | "yes" | "y" | "on" | "1")
     }
 
-    /// Announces that this node leaves, and tells whether the site goes down with it. Each node reads only after its own
-    /// announcement is in the CIB, so of nodes that leave together at least one sees that nobody stays.
+    /// Announces that this node leaves, and returns whether the site goes down with it. Each node reads only
+    /// after its own announcement is in the CIB, so of nodes that leave together at least one sees that none
+    /// stays.
     ///
     /// # Errors
     /// Pacemaker does not answer by `until`.
@@ -93,10 +95,11 @@ impl<'a> Node<'a> {
         number("Total votes:").zip(number("Quorum:")).is_some_and(|(votes, quorum)| votes < quorum + leaving)
     }
 
-    /// Puts this node in standby until its Pacemaker restarts, waits for proof that nothing gated runs here, and records it.
+    /// Puts this node in standby until its Pacemaker restarts, waits for proof that nothing gated runs here,
+    /// and records it.
     ///
     /// # Errors
-    /// What still runs, or why that is unknown.
+    /// Names the resources that still run, or why that is unknown.
     pub async fn drain(&self, until: Instant) -> Result<(), PacemakerError> {
         self.set("standby", "on").await?;
         let mut progress = Instant::now();
@@ -170,9 +173,9 @@ impl<'a> Node<'a> {
 /// The cluster nodes that are online.
 #[derive(Debug, PartialEq, Eq)]
 struct Count {
-    /// Those that are about to stop.
+    /// The nodes that are about to stop.
     leaving: usize,
-    /// Those that can go on running resources.
+    /// The nodes that can go on running resources.
     staying: usize,
 }
 

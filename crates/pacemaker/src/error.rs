@@ -17,7 +17,7 @@ use crate::xml::XmlError;
 /// Why an operation has failed. If its time ran out, this is the last thing that it waited for.
 #[derive(Debug, thiserror::Error)]
 pub enum PacemakerError {
-    /// Not even the first answer has come.
+    /// Pacemaker has not answered at all.
     #[error("Pacemaker does not answer")]
     Silent,
     /// The cluster cannot be read.
@@ -26,13 +26,13 @@ pub enum PacemakerError {
     /// A change could not be written.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// A change must not be written any more, because of what this text says.
+    /// A change must no longer be written, for this reason.
     #[error("{0}")]
     Overtaken(String),
-    /// What Pacemaker knows does not prove that the resources have stopped.
+    /// Pacemaker's state does not prove that the resources have stopped.
     #[error(transparent)]
     Unproven(#[from] Unproven),
-    /// A probe does not prove it.
+    /// A probe does not prove that a resource has stopped.
     #[error(transparent)]
     Probe(#[from] ProbeError),
     /// The revoke was undone.
@@ -124,7 +124,7 @@ pub enum Unproven {
     GatesNothing(Name),
     #[error("this part of the cluster has no quorum")]
     NoQuorum,
-    /// Something that was decided earlier is under way.
+    /// An earlier transition is still under way.
     #[error("{0}")]
     Busy(String),
     #[error("this node, {0}, is not in the CIB")]
@@ -149,7 +149,7 @@ pub enum Unproven {
     Failed { operation: String, id: String, node: String },
     #[error("{id} was left running on {node} when that node left")]
     LeftRunning { id: String, node: String },
-    /// The resource, its role and its nodes.
+    /// A gated resource runs. The text has the resource, its role and its nodes.
     #[error("{0}")]
     Runs(String),
 }

@@ -11,7 +11,7 @@ pub(crate) const CIB: &str = include_str!("fixture/cib.xml");
 /// `crm_mon --output-as=xml` at the same time.
 pub(crate) const STATUS: &str = include_str!("fixture/status.xml");
 
-/// What `read` makes of the element `configuration`.
+/// Applies `read` to the element `configuration` of `text`.
 pub(crate) fn configuration<T>(text: &str, read: fn(&Index<'_, '_>) -> T) -> T {
     let document = xml::document(text, 100_000).unwrap();
     read(&Index::new(document.descendants().find(|node| node.has_tag_name("configuration")).unwrap()))

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// What must not be without the ticket.
+/// The state of a resource that needs the ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Gate {
-    /// It may run, but not be promoted.
+    /// Without the ticket, the resource may run, but must not be promoted.
     Promoted,
-    /// It must not run at all.
+    /// Without the ticket, the resource must not run at all.
     Running,
 }
 
@@ -19,7 +19,8 @@ pub(crate) struct Gates {
     pub(crate) bundles: BTreeSet<String>,
 }
 
-/// How the name of a bundle is written, and that of what only must not be promoted.
+/// The prefix of a bundle's name in the text form. The next constant marks resources that only must not be
+/// promoted.
 const BUNDLE: &str = "bundle:";
 const PROMOTED: &str = ":promoted";
 
@@ -36,7 +37,7 @@ impl Gates {
         self.primitives.is_empty() && self.bundles.is_empty()
     }
 
-    /// Both together: a constraint may have been deleted since the ticket was granted.
+    /// Adds the gates of `other`: a constraint may have been deleted since the ticket was granted.
     pub(crate) fn join(&mut self, other: &Self) {
         for (id, gate) in &other.primitives {
             self.gate(id, *gate);
@@ -49,7 +50,7 @@ impl Gates {
         *known = gate.max(*known);
     }
 
-    /// From what [`Display`](fmt::Display) has written.
+    /// Parses the text that [`Display`](fmt::Display) has written.
     pub(crate) fn parse(text: &str) -> Self {
         let mut gates = Self::default();
         for word in text.split_whitespace() {
@@ -70,7 +71,8 @@ pub(crate) fn primitive_of(id: &str) -> &str {
     id.split_once(':').map_or(id, |(id, _)| id)
 }
 
-/// What Pacemaker adds to a bundle's name for its containers, their addresses, and the nodes in them.
+/// Whether `rest` is a suffix that Pacemaker adds to a bundle's name for its containers, their addresses, or
+/// the nodes in them.
 fn is_of_bundle(rest: &str) -> bool {
     let kinds = ["-docker-", "-podman-", "-rkt-", "-ip-", "-"];
     kinds.iter().any(|kind| {

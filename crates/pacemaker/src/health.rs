@@ -1,5 +1,5 @@
-//! Whether the cluster still runs what a granted ticket gates. Pacemaker recovers its own resources, so only a state that it has
-//! settled on counts as down.
+//! Whether the cluster still runs the resources of a granted ticket. Pacemaker recovers its own resources, so
+//! only a state that it has settled on counts as down.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -135,7 +135,7 @@ pub(crate) fn children<'a, 'input>(
     parent.children().filter(move |node| node.has_tag_name(element))
 }
 
-/// As `crm_str_to_boolean` has it.
+/// Parses a boolean as `crm_str_to_boolean` does.
 pub(crate) fn is_true(value: &str) -> bool {
     ["true", "on", "yes", "y", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes))
 }

@@ -1,7 +1,8 @@
 //! The back end for Pacemaker, where a ticket gates resources of a cluster (docs/pacemaker.md).
 //!
-//! A grant, a stop and a fence are written into the cluster's CIB, and Pacemaker acts on them. A fence is over when everything that
-//! Pacemaker knows proves that nothing runs any more. Every call to Pacemaker is a process with a time limit.
+//! A grant, a stop and a fence are written into the cluster's CIB, and Pacemaker acts on them. A fence is
+//! over when Pacemaker's state proves that no gated resource runs any more. Every call to Pacemaker is a
+//! process with a time limit.
 //!
 //! | Job | Modules |
 //! |---|---|

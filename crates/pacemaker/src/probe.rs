@@ -19,7 +19,8 @@ const UNSUPPORTED: i32 = 3;
 const SYSTEMCTL: &str = "/bin/systemctl";
 const IP: &str = "/sbin/ip";
 
-/// Asks the agents of all resources whether they run on this node: the only way to see what was started by hand.
+/// Asks the agents of all resources whether they run on this node. That is the only way to find resources
+/// that were started by hand.
 pub(crate) async fn probe_all(tools: &Tools, view: &View, gates: &Gates) -> Result<(), ProbeError> {
     // Each instance of a unique clone has an id of its own; those of other clones share one.
     let mut probed = BTreeSet::new();

@@ -1,7 +1,7 @@
-//! Whether nothing that a ticket gates runs any more, by all that Pacemaker knows.
+//! Decides from Pacemaker's state whether all resources of a ticket have stopped.
 //!
-//! `crm_mon` alone does not tell: with stonith off a node that is cut off, and an unmanaged resource on a node that has left in
-//! order, are shown as stopped while they run.
+//! `crm_mon` alone is not enough. It shows running resources as stopped on a node that is cut off while
+//! stonith is disabled, and also unmanaged ones on a node that has left cleanly.
 
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_mutant::planted;
@@ -11,12 +11,12 @@ use crate::error::Unproven;
 use crate::gates::{Gate, Gates, primitive_of};
 use crate::view::{Resource, View};
 
-/// Where nothing may run.
+/// The nodes on which nothing may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// On no node of the cluster.
+    /// All nodes of the cluster.
     Cluster,
-    /// On this one.
+    /// Only this node.
     Here,
 }
 
@@ -34,10 +34,10 @@ pub(crate) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -
     Ok(())
 }
 
-/// Whether nothing of `gates` runs in `scope`, or is about to.
+/// Succeeds if no resource of `gates` runs in `scope`, or is about to.
 ///
 /// # Errors
-/// What still runs, or why that is not known.
+/// Names the resources that still run, or why that is unknown.
 fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), Unproven> {
     if !view.cib.has_quorum {
         return Err(Unproven::NoQuorum);
@@ -82,7 +82,7 @@ fn omitted(view: &View, gates: &Gates, in_scope: &dyn Fn(&str) -> bool) -> Resul
     Ok(())
 }
 
-/// Whether a node is down for certain, or is up and in touch.
+/// Whether a node is certainly down. Fails unless it is either that, or up and connected.
 fn is_down(view: &View, state: &NodeState) -> Result<bool, Unproven> {
     let name = &state.name;
     let Some(member) = view.members.iter().find(|member| member.name == *name) else {
@@ -108,7 +108,8 @@ fn is_down(view: &View, state: &NodeState) -> Result<bool, Unproven> {
     }
 }
 
-/// The status shows neither what is under way, nor what ran on a node that has left.
+/// Checks a node's history, because the status shows neither pending operations nor the resources of a node
+/// that has left.
 fn history(state: &NodeState, gates: &Gates, down: bool) -> Result<(), Unproven> {
     for history in &state.history {
         if gates.of(&history.resource).is_none() {
@@ -144,7 +145,7 @@ fn is_stopped(
     let Some(gate) = gates.of(&resource.id) else { return Ok(()) };
     let elsewhere = !resource.on.is_empty() && !resource.on.iter().any(in_scope);
     let stopped = !resource.active && resource.on.is_empty() && resource.role == "Stopped";
-    // After a demotion that failed it is shown as unpromoted, too.
+    // After a failed demotion, the resource is shown as unpromoted too.
     let demoted = gate == Gate::Promoted
         && matches!(resource.role.as_str(), "Unpromoted" | "Slave")
         && !resource.failed
@@ -152,14 +153,15 @@ fn is_stopped(
     if elsewhere || stopped || demoted { Ok(()) } else { Err(Unproven::Runs(shown(resource))) }
 }
 
-/// Whether somebody may have started what is shown as stopped: Pacemaker does not look after it.
+/// Whether a resource that is shown as stopped may have been started by hand, because Pacemaker does not
+/// monitor it.
 pub(crate) fn is_unwatched(view: &View, gates: &Gates) -> bool {
     view.cib.skips_probes
         || view.members.iter().any(|member| member.maintenance && member.name == view.here)
         || view.resources.iter().any(|resource| !resource.managed && gates.of(&resource.id).is_some())
 }
 
-/// Whether a resource does what needs its ticket.
+/// Whether a resource is in a state that needs its ticket.
 pub(crate) fn runs(resource: &Resource, gates: &Gates) -> bool {
     gates.of(&resource.id).is_some_and(|gate| match gate {
         Gate::Running => resource.active,
@@ -174,7 +176,7 @@ pub(crate) fn runs(resource: &Resource, gates: &Gates) -> bool {
     })
 }
 
-/// Where a resource runs, and what keeps Pacemaker from stopping it.
+/// Describes where a resource runs, and why Pacemaker does not stop it.
 pub(crate) fn shown(resource: &Resource) -> String {
     let Resource { id, role, failed, blocked, managed, on, .. } = resource;
     let notes = [(*failed, ", failed"), (*blocked, ", blocked"), (!managed, ", unmanaged")];
@@ -185,16 +187,16 @@ pub(crate) fn shown(resource: &Resource) -> String {
     )
 }
 
-/// What a fence has proven, and for what.
+/// The proof of a fence, and the resources that it covers.
 #[derive(Debug)]
 pub(crate) struct Proven {
     pub(crate) gates: Gates,
-    /// Of the constraints that name the ticket now.
+    /// The loss policies of the constraints that now name the ticket.
     pub(crate) policies: Vec<String>,
 }
 
 impl Proven {
-    /// As a sentence for a receipt.
+    /// The proof as a sentence for a receipt.
     pub(crate) fn sentence(&self, ticket: &Name, token: Token, scope: Scope) -> String {
         let gates = listed(&self.gates);
         let place = match scope {
@@ -207,7 +209,7 @@ impl Proven {
     }
 }
 
-/// What the constraints that name a ticket now do when it is lost.
+/// The loss policies of the constraints that now name a ticket.
 pub(crate) fn policies(view: &View, ticket: &Name) -> Vec<String> {
     let constraints = view.cib.gated.get(ticket.as_str()).into_iter().flat_map(|gated| &gated.constraints);
     constraints.map(|constraint| constraint.loss_policy.clone()).collect()

@@ -1,4 +1,4 @@
-//! Compares the tickets in the CIB with what is armed here.
+//! Compares the tickets in the CIB with the resources that are armed here.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use sitegate_mutant::planted;
 use crate::change::{Change, What};
 use crate::cib::{TicketState, Tickets};
 
-/// What is known here.
+/// The fence daemon's state, as far as the comparison needs it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
     /// The site's name, for people.
@@ -17,11 +17,12 @@ pub(crate) struct Known {
     pub(crate) tickets: BTreeMap<Name, Name>,
     /// Under which token resources are armed, or being fenced.
     pub(crate) open: BTreeMap<Name, Token>,
-    /// How often any of it has changed.
+    /// Counts the changes of the other fields.
     pub(crate) changes: u64,
 }
 
-/// What is open here, and was revoked under that very token. While it is being stopped or fenced here that is as it should be.
+/// The leases that are open here, and were revoked in the CIB under the same token. That is expected while
+/// they are being stopped or fenced here.
 pub(crate) fn taken(known: &Known, states: &Tickets) -> Vec<(Name, Token)> {
     let is_taken = |(resource, token): &(&Name, &Token)| {
         let state = known.tickets.get(*resource).and_then(|ticket| states.get(ticket.as_str()));
@@ -30,7 +31,7 @@ pub(crate) fn taken(known: &Known, states: &Tickets) -> Vec<(Name, Token)> {
     known.open.iter().filter(is_taken).map(|(resource, token)| (resource.clone(), *token)).collect()
 }
 
-/// What is open here, and the CIB does not know of any tenure: each resource with its ticket.
+/// The resources that are open here while the CIB has no trace of a lease, each with its ticket.
 pub(crate) fn forgotten(known: &Known, states: &Tickets) -> Vec<(Name, Name, Token)> {
     let is_blank = |ticket: &Name| states.get(ticket.as_str()).is_none_or(TicketState::is_blank);
     let open = known.open.iter().filter_map(|(resource, token)| {
@@ -40,21 +41,21 @@ pub(crate) fn forgotten(known: &Known, states: &Tickets) -> Vec<(Name, Name, Tok
     open.collect()
 }
 
-/// A grant that is not open here.
+/// A grant in the CIB whose lease is not open here.
 #[derive(Debug)]
 pub(crate) struct Stray {
     pub(crate) resource: Name,
     pub(crate) change: Change,
-    /// It was revoked, or never granted by sitegate.
+    /// Whether the ticket was granted by hand: sitegate has revoked it, or never granted it.
     pub(crate) by_hand: bool,
 }
 
-/// Which grants are to be taken back; and those that are open, with what is told of their leases.
+/// Returns the grants to revoke, and the grants that are open here, each with its lease's end in the CIB.
 pub(crate) fn judge(known: &Known, states: &Tickets) -> (Vec<Stray>, Vec<(Name, Change, u64)>) {
     let (mut strays, mut held) = (Vec::new(), Vec::new());
     for (resource, ticket) in &known.tickets {
         let Some(state) = states.get(ticket.as_str()).filter(|state| state.granted) else { continue };
-        // Without one the grant is older than any of ours.
+        // A grant without a token counts as older than any of ours.
         let token = Token(state.token.unwrap_or(0));
         let change = Change { ticket: ticket.clone(), token, what: What::Revoke };
         let by_hand = state.token.is_none() || state.revoked >= state.token;

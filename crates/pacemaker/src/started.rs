@@ -1,4 +1,4 @@
-//! Whether the cluster has started what a ticket gates.
+//! Whether the cluster has started the resources that a ticket gates.
 
 use sitegate_fence_client::wire::{Name, Token};
 
@@ -13,8 +13,8 @@ pub(crate) enum Started {
     Failed(String),
 }
 
-/// The cluster has done all that it wants to do. What it does not want to start, a clone say that an administrator has disabled, is
-/// its affair; what has failed and runs nowhere is not.
+/// Judges a cluster that is idle. A resource that it does not want to start, such as a disabled clone, is no
+/// failure. One that has failed and runs nowhere is.
 pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
     let state = view.cib.tickets.get(ticket.as_str());
     if !state.is_some_and(|state| state.granted && state.token == Some(token.0)) {
@@ -48,8 +48,8 @@ pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
     })
 }
 
-/// What was tried to be started since the ticket was granted, and runs nowhere. Pacemaker stops it then, and its status is that of any other
-/// resource that is stopped.
+/// A resource whose start has failed since the grant, and that runs nowhere. Pacemaker stops such a resource,
+/// so only its history distinguishes it from other stopped ones.
 fn failed<'a>(view: &'a View, gates: &Gates, since: u64) -> Option<&'a str> {
     let histories = view.cib.nodes.iter().flat_map(|node| &node.history);
     let failed = histories

@@ -15,7 +15,8 @@ const DEFAULT: Duration = Duration::from_secs(20);
 /// Pacemaker keeps a timeout in an `int` of milliseconds.
 const LONGEST: Duration = Duration::from_millis(i32::MAX as u64);
 
-/// By the id of a primitive or bundle. Each time includes the resources that have to stop first.
+/// The stop time of each primitive or bundle, by its id. Each time includes the resources that have to stop
+/// first.
 #[derive(Debug)]
 pub(crate) struct Stops {
     stop: BTreeMap<String, Duration>,

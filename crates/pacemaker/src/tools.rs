@@ -1,4 +1,5 @@
-//! The tools of Pacemaker, each run as a process of its own, with a limit: one that hangs is killed, and holds up nobody else.
+//! Runs Pacemaker's tools, each as a process with a time limit. A tool that hangs is killed, and delays
+//! nothing else.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -17,13 +18,13 @@ use crate::cib::{Cib, Tickets, Version, parse_tickets, parse_version};
 use crate::error::ToolError;
 use crate::while_armed::{Armed, TIMED_OUT};
 
-/// Where they are, in Debian, in RHEL and in SLES.
+/// The tools' directory in Debian, RHEL and SLES.
 const DIRECTORY: &str = "/usr/sbin";
-/// How long one may take. They take some 20 ms; with a frozen CIB manager or DC they hang.
+/// The time limit of a tool. They usually take about 20 ms, but hang if the CIB manager or the DC is frozen.
 const WITHIN: Duration = Duration::from_secs(5);
-/// The most that one may say, in bytes.
+/// The most output of a tool, in bytes.
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// What `cibadmin` exits with if nothing is where it should be (`CRM_EX_NOSUCH`).
+/// The exit code of `cibadmin` if the XPath matches nothing (`CRM_EX_NOSUCH`).
 const NO_SUCH: i32 = 105;
 
 #[derive(Clone, Debug)]
@@ -32,7 +33,7 @@ pub(crate) struct Tools {
     within: Duration,
 }
 
-/// What a tool has written, and how it has ended.
+/// A tool's output and exit status.
 #[derive(Debug)]
 pub(crate) struct Output {
     pub(crate) code: Option<i32>,
@@ -52,7 +53,7 @@ impl Tools {
         parse_on_thread(self.stdout("cibadmin", &["-Q"]).await?, Cib::parse).await
     }
 
-    /// The same from the copy of the node that decides: only what stands there has any effect.
+    /// The whole CIB, from the DC's copy, which is the only one that has any effect.
     ///
     /// Pacemaker 3.0.2 deprecates `-N` without a replacement, which is why `check` warns of later series.
     pub(crate) async fn cib_of(&self, dc: &str) -> Result<Cib, ToolError> {
@@ -64,7 +65,7 @@ impl Tools {
         Ok(self.stdout("crm_node", &["-n"]).await?.trim().to_owned())
     }
 
-    /// What any change of the CIB raises, in this node's copy.
+    /// The version of this node's copy of the CIB, which every change raises.
     pub(crate) async fn version(&self) -> Result<Version, ToolError> {
         parse_version(&self.stdout("cibadmin", &["-Q", "-n"]).await?)
     }
@@ -78,7 +79,8 @@ impl Tools {
         }
     }
 
-    /// Merges `xml` into what `xpath` finds, if anything, as long as what `armed` names is armed. False if it finds nothing.
+    /// Merges `xml` into the element that `xpath` matches, as long as the resources in `armed` are armed.
+    /// False if nothing matches.
     pub(crate) async fn modify(
         &self,
         xpath: &str,
@@ -117,7 +119,7 @@ impl Tools {
         self.execute(tool, self.directory.join(tool), argv, stdin).await
     }
 
-    /// Whoever gives up waiting has it killed.
+    /// Runs a tool. Dropping the future kills it.
     async fn execute(
         &self,
         tool: &'static str,
@@ -126,7 +128,7 @@ impl Tools {
         stdin: &str,
     ) -> Result<Output, ToolError> {
         let (stdin, runtime) = (stdin.to_owned(), Handle::current());
-        // On a thread, as exec waits for the disk, and no deadline does.
+        // On a thread, because exec may wait for the disk, and deadlines must not.
         let begun = on_thread("pacemaker", move || {
             let _runtime = runtime.enter();
             begin(&program, &argv, &stdin)
@@ -154,9 +156,9 @@ impl Output {
     }
 }
 
-/// A tool that runs. It writes into memory, so that it never waits for a reader.
+/// A running tool. It writes into memory, so that it never waits for a reader.
 struct ToolRun {
-    /// None once it has ended.
+    /// The process; `None` once it has ended.
     running: Option<Running>,
     runtime: Handle,
     out: File,
@@ -216,7 +218,8 @@ fn read(from: &mut File, tool: &'static str) -> Result<String, ToolError> {
     Ok(text)
 }
 
-/// Parses what a tool has said, on a thread of its own: a large cluster takes some ten milliseconds, for which no deadline waits.
+/// Parses a tool's output on a separate thread. For a large cluster that takes tens of milliseconds, which
+/// must not delay a deadline.
 pub(crate) async fn parse_on_thread<T: Send + 'static>(
     output: String,
     parse: fn(&str) -> Result<T, ToolError>,
@@ -231,7 +234,8 @@ mod tests {
 
     use super::*;
 
-    /// Real tools are in the lab; these end in ways that take a broken cluster there.
+    /// Runs a fake `cibadmin`. The lab uses the real tools, which fail in these ways only on a broken
+    /// cluster.
     async fn tickets(body: &str) -> Result<Tickets, ToolError> {
         let dir = tempfile::tempdir().unwrap();
         programs::script(&dir.path().join("cibadmin"), body);

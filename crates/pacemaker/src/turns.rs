@@ -1,4 +1,4 @@
-//! One after the other, as long as none hangs.
+//! Runs work in sequence, but lets the next item start if one hangs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// How long the next one waits: what speaks to Pacemaker takes some 50 to 200 ms.
+/// How long the next item waits. A call to Pacemaker usually takes 50 to 200 ms.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Lets work begin when the work before it has ended, or takes long, but only so many at once.
@@ -20,9 +20,9 @@ impl Turns {
         Self { room: Arc::new(Semaphore::new(at_once)) }
     }
 
-    /// Begins `work` and comes back when the next one may begin.
+    /// Begins `work`, and returns when the next item may begin.
     pub(crate) async fn take(&self, work: impl Future<Output = ()> + Send + 'static) {
-        // It is never closed.
+        // The semaphore is never closed.
         let place = Arc::clone(&self.room).acquire_owned().await;
         let ended = tokio::spawn(async move {
             work.await;

@@ -1,4 +1,4 @@
-//! A look at the whole cluster: the CIB, and what Pacemaker concludes from it, while nothing is under way.
+//! A view of the whole cluster while it is idle: the CIB, and the status that Pacemaker derives from it.
 
 use std::sync::Arc;
 
@@ -19,10 +19,11 @@ const NODES_MAX: u32 = 20_000_000;
 
 #[derive(Clone, Debug)]
 pub(crate) struct View {
-    /// The name of this node. Asked each time: nobody tells if the cluster gives it another one.
+    /// The name of this node. It is queried each time, because the cluster may rename the node without
+    /// notice.
     pub(crate) here: String,
     pub(crate) cib: Cib,
-    /// Why this may be about to change, if so: something is under way that was decided earlier.
+    /// Why the view may be about to change, if an earlier transition is under way.
     pub(crate) busy: Option<String>,
     pub(crate) members: Vec<Member>,
     pub(crate) resources: Vec<Resource>,
@@ -42,7 +43,7 @@ pub(crate) struct Member {
 #[derive(Clone, Debug)]
 pub(crate) struct Resource {
     pub(crate) id: String,
-    /// As `class:provider:type`.
+    /// The resource's agent, as `class:provider:type`.
     pub(crate) agent: String,
     /// The id and the image of the bundle that it is a part of.
     pub(crate) bundle: Option<(String, String)>,
@@ -55,9 +56,9 @@ pub(crate) struct Resource {
 }
 
 impl View {
-    /// Looks. What this node sees must be what the DC sees, before the DC is asked whether it is idle and afterwards, and it must be idle before
-    /// the status is read and after it: then no start is under way that was decided earlier. The history alone does not tell
-    /// (`record-pending=false`).
+    /// Takes a view. This node's CIB must match the DC's before and after the DC is asked whether it is idle,
+    /// and the DC must be idle before and after the status is read. Then no start is under way that was
+    /// decided earlier. The history alone does not show that (`record-pending=false`).
     pub(crate) async fn take(tools: &Tools) -> Result<Self, ToolError> {
         let (here, cib) = try_join!(tools.node(), tools.cib())?;
         let dc = cib.dc.clone().ok_or(ToolError::NoController)?;
@@ -69,7 +70,7 @@ impl View {
         Ok(Self { here, cib, busy, members, resources })
     }
 
-    /// What a ticket gates now, and what it gated when it was granted.
+    /// The resources that a ticket gates now, and those that it gated when it was granted.
     pub(crate) fn gates_of(&self, ticket: &Name) -> Gates {
         let now = self.cib.gated.get(ticket.as_str()).map(|gated| gated.gates.clone());
         let mut gates = now.unwrap_or_default();
@@ -91,7 +92,7 @@ impl View {
     }
 }
 
-/// A revoke raises the epoch, so a DC with the same one has it.
+/// Why the DC is not idle at `epoch`. A revoke raises the epoch, so a DC with the same epoch has the revoke.
 async fn why_unsettled(tools: &Tools, dc: &str, epoch: Epoch) -> Result<Option<String>, ToolError> {
     let of_dc = tools.stdout("cibadmin", &["-Q", "-n", "-N", dc]).await?;
     if parse_version(&of_dc)?.0 != epoch {
@@ -113,7 +114,7 @@ fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), ToolError> {
     let is = |node: Node<'_, '_>, attribute: &str| match node.attribute(attribute) {
         Some("true") => Ok(true),
         Some("false") => Ok(false),
-        // The only one that crm_mon's schema has as optional.
+        // This is the only attribute that crm_mon's schema makes optional.
         None if attribute == "blocked" => Ok(false),
         _ => Err(ToolError::NotBoolean {
             attribute: attribute.to_owned(),
@@ -153,18 +154,19 @@ fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), ToolError> {
     Ok((members.collect::<Result<_, ToolError>>()?, resources.collect::<Result<_, ToolError>>()?))
 }
 
-/// What came of a look.
+/// A view, or why none could be taken.
 pub(crate) type Viewed = Result<Arc<View>, ToolError>;
 
-/// Looks for all who ask: one look at a time as long as none hangs, begun after it was asked for.
+/// Takes views for all callers. Each view begins after it was requested, and only one runs at a time unless
+/// it hangs.
 #[derive(Clone, Debug)]
 pub(crate) struct Viewer {
     asked: mpsc::Sender<oneshot::Sender<Viewed>>,
 }
 
-/// How many may wait for a look.
+/// How many callers may wait for a view.
 const WAITING_MAX: usize = 1024;
-/// How many looks may hang before others have to wait.
+/// How many views may hang before others have to wait.
 const LOOKS_AT_ONCE: usize = 4;
 
 impl Viewer {
@@ -181,7 +183,7 @@ impl Viewer {
                 let look = async move {
                     let seen = View::take(&tools).await.map(Arc::new);
                     for one in all {
-                        // Who has given up does not care.
+                        // The caller may have stopped waiting.
                         let _ = one.send(seen.clone());
                     }
                 };

@@ -1,5 +1,5 @@
-//! The CIB is not believed: what is granted there and not armed here is taken back within two seconds. A half of a split cluster brings it
-//! back, or a restored CIB, or somebody with `crm_ticket -g`.
+//! Watches the CIB, and revokes within two seconds any grant that is not armed here. Such a grant can come
+//! from a half of a split cluster, a restored CIB, or `crm_ticket -g`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,11 +22,11 @@ use crate::tools::Tools;
 use crate::writer::{Unwritten, Writer, Written, expires_at, read_leases};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// `expires` in the CIB is for people and for tools that show it. It is told again when less than this is left, but not more often: each write
-/// has Pacemaker think again.
+/// `expires` in the CIB is only for people and tools. It is updated when less than this is left, and not more
+/// often, because each write makes Pacemaker schedule again.
 const RENEW_AT: Duration = Duration::from_secs(10);
 
-/// Says what is known here.
+/// The handle through which the daemon updates the watcher's state.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     known: Sender<Known>,
@@ -74,13 +74,14 @@ struct Watcher {
     tools: Tools,
     writer: Writer,
     leases: PathBuf,
-    /// Else another node grants the tickets, and this one says there that it keeps their deadlines.
+    /// Whether this node grants the tickets. Otherwise it only records in the CIB that it keeps their
+    /// deadlines.
     is_seat: bool,
     notify: Notify,
-    /// Which CIB was looked at last, after how many changes here, and when what is told of a lease there is over first. As long as nothing
-    /// changes there is nothing to see.
+    /// The last comparison: the CIB's version, the count of changes here, and the earliest `expires` in the
+    /// CIB. It need not be repeated until one of them matters.
     seen: Option<(Version, u64, u64)>,
-    /// When leases were told last.
+    /// When `expires` was last updated.
     renewed: Option<Instant>,
     /// Why Pacemaker cannot be asked, so that it is logged once.
     trouble: Option<WriteError>,
@@ -93,7 +94,7 @@ impl Watcher {
         while watched.wait_for(|known| !known.tickets.is_empty()).await.is_ok() {
             tokio::select! {
                 _ = ticks.tick() => {}
-                // A grant waits for it.
+                // The seat's grant waits for this node's confirmation.
                 _ = watched.changed(), if !self.is_seat => {}
             }
             let looked = self.look_if_changed(&watched).await;
@@ -116,22 +117,22 @@ impl Watcher {
         Ok(())
     }
 
-    /// Gives when what is told of a lease is over first.
+    /// Compares the CIB with the armed resources once. Returns the earliest `expires` in the CIB.
     async fn look(&mut self, watched: &Receiver<Known>) -> Result<u64, WriteError> {
         let states = self.tools.tickets().await?;
-        // Read after the CIB: what was granted there by then is open here by now, if it is ours.
+        // Read after the CIB, so that every grant of ours that the CIB showed is open here by now.
         let known = watched.borrow().clone();
         let (mut strays, held) = judge(&known, &states);
         let mut over = u64::MAX;
         strays.iter().for_each(|stray| (self.notify)(ClusterEvent::Granted(stray.resource.clone())));
         if !self.is_seat && !strays.is_empty() {
-            // As long as the seat lives, it watches over them.
+            // While the seat is alive, it deals with stray grants itself.
             let (cib, now) = (self.tools.cib().await?, unix_ms() / 1000);
             let state = |stray: &Stray| &states[stray.change.ticket.as_str()];
             over = strays.iter().map(|stray| state(stray).expires).min().unwrap_or(over);
             strays.retain(|stray| stray.by_hand || cib.is_over(state(stray), now));
         }
-        // All at once: that is one write.
+        // Submitted together, so that they share one write.
         let mut writes = JoinSet::new();
         for Stray { change, by_hand, .. } in strays {
             let writer = self.writer.clone();
@@ -141,7 +142,7 @@ impl Watcher {
             match written {
                 Ok((Ok(Written::Now), ticket, by_hand)) => complain(&ticket, by_hand),
                 Ok((Err(Unwritten::Failed(why)), ..)) => return Err(why),
-                // Revoked before, or a later tenure has begun meanwhile.
+                // The ticket was already revoked, or a later lease has begun meanwhile.
                 _ => {}
             }
         }
@@ -152,7 +153,7 @@ impl Watcher {
         let taken = taken(&known, &states);
         if !taken.is_empty() {
             (self.notify)(ClusterEvent::Revoked(taken));
-            // Looked at again, until it is over.
+            // The comparison is repeated until the stray grant is gone.
             return Ok(0);
         }
         let forgotten = forgotten(&known, &states);
@@ -164,7 +165,8 @@ impl Watcher {
         Ok(held.iter().map(|(.., expires)| *expires).min().unwrap_or(u64::MAX))
     }
 
-    /// Has the cluster go on with what was started, after it has lost its memory.
+    /// Grants the open tickets again after the cluster has lost its status, so that their resources keep
+    /// running.
     async fn grant_again(
         &self,
         forgotten: Vec<(Name, Name, Token)>,
@@ -197,7 +199,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// Says of all that is armed here that it is.
+    /// Records in the CIB that this node keeps the deadlines of the resources that are armed here.
     async fn confirm(&self, known: &Known, states: &Tickets) -> Result<(), WriteError> {
         let me = self.tools.node().await?;
         let mut writes = JoinSet::new();
@@ -213,12 +215,12 @@ impl Watcher {
         }
         match writes.join_all().await.into_iter().find_map(Result::err) {
             Some(Unwritten::Failed(why)) => Err(why),
-            // What is revoked needs no deadline any more.
+            // A revoked ticket needs no deadline any more.
             _ => Ok(()),
         }
     }
 
-    /// Tells until when the leases are good now, if any is about to seem over.
+    /// Updates `expires` for all leases, if any is about to look expired.
     async fn renew(&mut self, held: &[(Name, Change, u64)]) -> Result<(), WriteError> {
         let soon = unix_ms() / 1000 + RENEW_AT.as_secs();
         let is_due = held.iter().any(|(.., expires)| *expires < soon);
@@ -234,7 +236,7 @@ impl Watcher {
                 What::Renew { node: node.clone(), expires: expires_at(lease), gates: Gates::default() };
             writes.spawn(async move { writer.write(change, None).await });
         }
-        // One that fails is due again the next time.
+        // A failed write is retried at the next comparison.
         if writes.join_all().await.iter().all(Result::is_ok) {
             self.renewed = Some(Instant::now());
         }

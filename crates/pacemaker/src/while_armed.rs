@@ -1,7 +1,8 @@
-//! `sitegate-fenced while-armed …`: a program that grants tickets is begun only while all of them are armed, and killed at the first of their
-//! deadlines, also if the daemon is frozen.
+//! `sitegate-fenced while-armed …`: starts a program that grants tickets only while all of them are armed,
+//! and kills it at the first of their deadlines, even if the daemon is frozen.
 //!
-//! A CIB manager that hangs drops the requests of a process that has died. So no grant comes into the CIB when its lease is over.
+//! A CIB manager that hangs drops the requests of a process that has died. So no grant reaches the CIB after
+//! its lease has ended.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -16,10 +17,10 @@ use sitegate_host::clock::boot_id;
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "while-armed";
-/// What `timeout(1)` exits with when it has killed the program.
+/// The exit code of `timeout(1)` after it has killed the program.
 pub(crate) const TIMED_OUT: i32 = 137;
 
-/// What has to be armed.
+/// The leases that must be valid while a program runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Armed {
     /// The file with the leases.
@@ -29,13 +30,13 @@ pub(crate) struct Armed {
 }
 
 impl Armed {
-    /// As arguments, the subcommand among them; the program and its arguments come after them.
+    /// The subcommand and its arguments. The program and its own arguments follow them.
     pub(crate) fn arguments(&self) -> Vec<OsString> {
         let all = self.all.iter().map(|(resource, token)| format!("{resource}={token}").into());
         [SUBCOMMAND.into(), self.leases.clone().into()].into_iter().chain(all).chain(["--".into()]).collect()
     }
 
-    /// From those after the subcommand, up to the program.
+    /// Parses the arguments between the subcommand and the program.
     fn from_arguments(arguments: &mut impl Iterator<Item = OsString>) -> Option<Self> {
         let leases = arguments.next()?.into();
         let mut all = Vec::new();
@@ -49,7 +50,7 @@ impl Armed {
         }
     }
 
-    /// How long all of them are armed at least.
+    /// The time until the earliest of the deadlines.
     fn remaining(&self, leases: &Leases, now: Now) -> Result<Duration, String> {
         let mut least = Duration::MAX;
         for (resource, token) in &self.all {
@@ -61,7 +62,8 @@ impl Armed {
     }
 }
 
-/// Becomes the program that the arguments name (those after the subcommand), under `timeout(1)`. Comes back only if it must not, or cannot.
+/// Executes the program in the arguments under `timeout(1)`. Returns only if the program must not, or cannot,
+/// be run.
 #[must_use]
 pub fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(armed) = Armed::from_arguments(&mut arguments) else {
@@ -71,7 +73,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let read = boot_id().map_err(|error| format!("cannot read the boot id: {error}"));
     let read = read.and_then(|boot| leases::read(&armed.leases, &boot).map_err(|error| error.to_string()));
     let why = match read.and_then(|leases| armed.remaining(&leases, leases::now())) {
-        // In the foreground: it stays in the process group that the daemon kills.
+        // `--foreground` keeps the program in the process group that the daemon kills.
         Ok(left) => {
             let mut within = Command::new("timeout");
             within.args(["--foreground", "--signal=KILL", &left.as_secs_f64().to_string()]).args(arguments);

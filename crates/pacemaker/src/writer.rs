@@ -1,6 +1,8 @@
-//! One process at a time for all that is to be written, as long as Pacemaker answers. One that hangs holds up only what it carries.
+//! Batches changes into writes to the CIB, one process at a time as long as Pacemaker answers. A write that
+//! hangs delays only its own batch.
 //!
-//! A grant is written by a process that is killed when its lease is over, or when whoever wanted it has given up (`while_armed.rs`).
+//! The process that writes a grant is killed when the lease ends, or when the caller gives up
+//! (`while_armed.rs`).
 
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
@@ -23,11 +25,13 @@ use crate::tools::Tools;
 use crate::turns::Turns;
 use crate::while_armed::Armed;
 
-/// How long to wait for more after the first: what is lost at one moment is revoked by one write.
+/// How long to wait for further changes after the first, so that tickets that are lost together are revoked
+/// in one write.
 const GATHER: Duration = Duration::from_millis(20);
-/// How often to wait so long, if more come each time.
+/// How often that wait is repeated while further changes keep coming.
 const GATHERS_MAX: u32 = 10;
-/// About the most bytes in one write, before what it gates is filled in, so that it stays below the 128 KiB that Pacemaker's daemons send uncompressed: a thousand revokes.
+/// About the most bytes in one write, before the gated resources are filled in. It allows a thousand revokes,
+/// and stays below the 128 KiB that Pacemaker's daemons send uncompressed.
 const BYTES_MAX: usize = 100 * 1024;
 /// How often a write is tried again at once because another node's was faster.
 const TRIES: u32 = 5;
@@ -40,20 +44,20 @@ const WAITING_MAX: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Written {
     Now,
-    /// It stood there already.
+    /// The CIB had the change already.
     Before,
 }
 
 /// Why a change was not written.
 #[derive(Clone, Debug)]
 pub(crate) enum Unwritten {
-    /// It must not be any more: something later has happened.
+    /// The change must no longer be written, because a later one has overtaken it.
     Barred(String),
-    /// It could not be, this time.
+    /// The write has failed, and may be retried.
     Failed(WriteError),
 }
 
-/// Something to write, and who waits for it.
+/// A change to write, and the channel for its result.
 #[derive(Debug)]
 struct Request {
     change: Change,
@@ -83,7 +87,7 @@ impl Writer {
                     bytes += next.change.bytes();
                     batch.push(next);
                 }
-                // What takes away does not wait for a lease, and comes first.
+                // Revokes do not depend on a lease, and are written first.
                 let (rest, armed): (Vec<Request>, Vec<_>) =
                     batch.into_iter().partition(|one| one.armed.is_none());
                 for batch in [rest, armed].into_iter().filter(|batch| !batch.is_empty()) {
@@ -105,7 +109,7 @@ impl Writer {
     }
 }
 
-/// Waits for those that come with the first one, until no more do.
+/// Waits until no further requests arrive for the batch.
 async fn gather(waiting: &mpsc::Receiver<Request>) {
     let mut come = 0;
     for _ in 0..GATHERS_MAX {
@@ -124,7 +128,7 @@ struct BatchWriter {
     roster: Roster,
     /// Written as `booth-cfg-name`.
     cfg_name: Arc<str>,
-    /// So many so far: no two have the same mark.
+    /// The count of writes, which makes each mark unique.
     writes: Arc<AtomicU64>,
 }
 
@@ -139,9 +143,9 @@ impl BatchWriter {
         refuse(batch, &Unwritten::Failed(WriteError::Conflict));
     }
 
-    /// Gives back what has to be tried again: another write has come between.
+    /// Writes a batch. Returns the requests to retry because another write came first.
     async fn try_to_write(&self, batch: Vec<Request>) -> Vec<Request> {
-        // Who has given up is not waited for.
+        // Requests whose callers have given up are dropped.
         let batch: Vec<Request> = batch.into_iter().filter(|wanted| !wanted.answer.is_closed()).collect();
         let cib = match self.tools.cib().await {
             Ok(cib) => cib,
@@ -159,7 +163,7 @@ impl BatchWriter {
         let armed = armed(&batch).map(|all| Armed { leases: self.leases.clone(), all });
         let written = tokio::select! {
             written = self.tools.modify(&xpath, &xml, armed.as_ref()) => written.map_err(WriteError::Tool),
-            // A fence has begun: what is on its way to Pacemaker must not arrive after it.
+            // A fence has begun, so the pending grant must not reach Pacemaker after it.
             () = given_up(&mut batch) => Err(WriteError::BatchCancelled),
         };
         match written {
@@ -170,7 +174,8 @@ impl BatchWriter {
         Vec::new()
     }
 
-    /// Those that have not been done and that nothing has overtaken, grants with what they gate. The leases are read last.
+    /// The requests that are neither done nor overtaken, with the gated resources filled into grants. The
+    /// leases are read last.
     async fn still_wanted(&self, batch: Vec<Request>, cib: &Cib) -> Vec<Request> {
         let grants = batch.iter().any(|wanted| wanted.armed.is_some());
         let me = if grants { self.tools.node().await.unwrap_or_default() } else { String::new() };
@@ -181,7 +186,7 @@ impl BatchWriter {
             let ticket = one.change.ticket.as_str();
             let state = cib.tickets.get(ticket);
             if one.change.is_done(state) {
-                // Who has given up does not care.
+                // The caller may have stopped waiting.
                 let _ = one.answer.send(Ok(Written::Before));
                 continue;
             }
@@ -204,7 +209,7 @@ impl BatchWriter {
                 cib.gated.get(ticket).into_iter().for_each(|gated| gates.join(&gated.gates));
             }
             if let (What::Renew { gates, .. }, Some(state)) = (&mut one.change.what, state) {
-                // What ran under the ticket may go on without a constraint, if somebody has removed that.
+                // Resources that ran under the ticket may still run after their constraint was removed.
                 gates.join(&state.gates);
             }
             if let (What::Grant { node, expires, .. }, Some(resource)) = (&mut one.change.what, &one.armed) {
@@ -216,14 +221,14 @@ impl BatchWriter {
         wanted
     }
 
-    /// A node that could run what is granted, and would not take it away at the deadline.
+    /// A node that could run the granted resources, and would not fence them at the deadline.
     fn unarmed(&self, cib: &Cib, me: &str, grant: &Change) -> Option<&String> {
         let armed = cib.tickets.get(grant.ticket.as_str()).map(|state| &state.armed);
         let is_armed = |node: &String| armed.and_then(|armed| armed.get(node)) == Some(&grant.token.0);
         self.roster.nodes.iter().find(|node| *node != me && cib.is_online(node) && !is_armed(node))
     }
 
-    /// `cibadmin` reports success also with a frozen DC and without quorum.
+    /// Reads the grants back, because `cibadmin` also reports success with a frozen DC and without quorum.
     async fn read_back(&self, batch: Vec<Request>, dc: Option<&str>) {
         let grants = batch.iter().any(|wanted| matches!(wanted.change.what, What::Grant { .. }));
         let cib = match dc {
@@ -238,22 +243,22 @@ impl BatchWriter {
                 _ => Ok(()),
             };
             let result = result.map(|()| Written::Now);
-            // Who has given up does not care.
+            // The caller may have stopped waiting.
             let _ = answer.send(result);
         }
     }
 }
 
-/// What has to be armed as long as `batch` is being written, if anything.
+/// The leases that must be valid while `batch` is being written, if there are any.
 fn armed(batch: &[Request]) -> Option<Vec<(Name, Token)>> {
     let all = batch.iter().filter_map(|one| Some((one.armed.clone()?, one.change.token)));
     Some(all.collect::<Vec<_>>()).filter(|all| !all.is_empty())
 }
 
-/// Comes back when somebody does not wait any more for what has to be armed.
+/// Returns when the caller of a request that needs a lease has given up.
 async fn given_up(batch: &mut [Request]) {
     poll_fn(|context| {
-        // All are asked, so that each can wake this.
+        // All senders are polled, so that each can wake this task.
         let gone = batch.iter_mut().filter(|one| one.armed.is_some());
         let gone = gone.filter_map(|one| one.answer.poll_closed(context).is_ready().then_some(())).count();
         if gone > 0 { Poll::Ready(()) } else { Poll::Pending }
@@ -272,7 +277,7 @@ pub(crate) async fn read_leases(path: &Path) -> Result<Leases, ToolError> {
     read.await.unwrap_or(Err(ToolError::Bug("the leases were not read")))
 }
 
-/// When a lease is over, in Unix seconds, as far as it is known now.
+/// The lease's current end, in Unix seconds.
 pub(crate) fn expires_at(lease: &Lease) -> u64 {
     (unix_ms() + lease.deadline.remaining(leases::now()).as_nanos() / 1_000_000) / 1000
 }
@@ -288,10 +293,10 @@ fn is_granted(cib: &Cib, change: &Change) -> Result<(), WriteError> {
     }
 }
 
-/// Nothing of it is left to be tried.
+/// Fails all requests of `batch`, and returns an empty list of retries.
 fn refuse(batch: impl IntoIterator<Item = Request>, why: &Unwritten) -> Vec<Request> {
     for wanted in batch {
-        // Who has given up does not care.
+        // The caller may have stopped waiting.
         let _ = wanted.answer.send(Err(why.clone()));
     }
     Vec::new()

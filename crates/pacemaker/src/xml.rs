@@ -16,7 +16,8 @@ pub enum XmlError {
     Syntax(roxmltree::Error),
 }
 
-/// A document of at most `nodes_max` elements, attributes and texts, so that a million bytes do not become a hundred millions.
+/// Parses a document of at most `nodes_max` elements, attributes and texts, which bounds the memory that it
+/// takes.
 pub fn document(text: &str, nodes_max: u32) -> Result<Document<'_>, XmlError> {
     shallow(text)?;
     let options = ParsingOptions { allow_dtd: false, nodes_limit: nodes_max, ..ParsingOptions::default() };
@@ -28,7 +29,7 @@ pub fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;")
 }
 
-/// The parser calls itself for each element in an element: nothing is parsed that could exhaust the stack.
+/// Refuses deeply nested XML, because the parser is recursive and could exhaust the stack.
 fn shallow(text: &str) -> Result<(), XmlError> {
     let (mut depth, mut rest) = (0_usize, text);
     while let Some((_, markup)) = rest.split_once('<') {

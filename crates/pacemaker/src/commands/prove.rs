@@ -86,7 +86,7 @@ fn shown(gate: Gate) -> &'static str {
 async fn prove(arguments: &Arguments) -> Result<Proven, PacemakerError> {
     let &Arguments { ref ticket, token, within, node_only, probe, allow_empty } = arguments;
     let until = Instant::now() + within;
-    // No lease is asked for: nothing is granted.
+    // No lease is needed, because nothing is granted.
     let setup = ClusterSetup {
         config_file: PathBuf::new(),
         leases: PathBuf::new(),

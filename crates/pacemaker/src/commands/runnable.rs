@@ -33,7 +33,7 @@ struct Arguments {
 /// The most elements, attributes and texts of a simulation.
 const NODES_MAX: u32 = 20_000_000;
 
-/// Does what the command line says.
+/// Runs the program.
 #[must_use]
 pub fn run() -> ExitCode {
     let wanted = Arguments::parse().resources;
@@ -52,10 +52,11 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// Pacemaker's user. The files that lead to its daemons are his, and a root without `CAP_DAC_OVERRIDE`, as `sitegated` is, cannot open them.
+/// Pacemaker's user, who owns the files that lead to its daemons. A root without `CAP_DAC_OVERRIDE`, as
+/// `sitegated` is, cannot open them.
 const USER: &str = "hacluster";
 
-/// Where this is root, begins again as [`USER`].
+/// If this process is root, re-executes it as [`USER`].
 fn become_cluster_user() -> Result<(), String> {
     if !rustix::process::getuid().is_root() {
         return Ok(());
@@ -67,7 +68,7 @@ fn become_cluster_user() -> Result<(), String> {
     };
     let mut again = Command::new(OWN_PROGRAM);
     again.args(std::env::args_os().skip(1)).uid(uid).gid(gid);
-    // It only comes back if that fails.
+    // `exec` returns only on failure.
     Err(format!("cannot become {USER}: {}", again.exec()))
 }
 
@@ -84,7 +85,7 @@ async fn ask(wanted: &[String]) -> Result<(), Box<dyn std::error::Error>> {
     if !cib.has_quorum {
         return Err("this part of the cluster has no quorum: nothing would start".into());
     }
-    // Granting them all does no harm: what matters is what becomes of those that were asked for.
+    // Granting all tickets does no harm: only the outcome for the requested resources matters.
     let granted = with_grants(&text, cib.gated.keys())?;
     let simulated = tools.run("crm_simulate", &["--xml-pipe", "-S", "--output-as=xml"], &granted).await?;
     let found = resources(&simulated.success("crm_simulate")?)?;
@@ -108,7 +109,8 @@ fn with_grants<'t>(cib: &str, tickets: impl Iterator<Item = &'t String>) -> Resu
     Ok(format!("{configuration}<status>{before}<tickets>{}</tickets>{after}", states.concat()))
 }
 
-/// By the id of a resource and of everything that it is in: the roles of each primitive.
+/// The roles of each primitive, by the id of the resource and of every group, clone or bundle that contains
+/// it.
 type Roles = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 fn resources(text: &str) -> Result<Roles, String> {
