@@ -36,11 +36,12 @@ use report::{Finding, Reporter};
 use requests::Requests;
 use standby::Standby;
 
-/// The pause between two passes while nothing is changing. An asynchronous primary can exceed its lag limit for this long.
+/// The pause between two passes while nothing is changing. An asynchronous primary can exceed its lag limit
+/// for this long.
 const IDLE_EVERY: Duration = Duration::from_millis(200);
 const BUSY_EVERY: Duration = Duration::from_millis(40);
 const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
-/// Less than the unit's `TimeoutStopSec`.
+/// The time limit for stopping the standbys: less than the unit's `TimeoutStopSec`.
 const STOP_WITHIN: Duration = Duration::from_secs(7);
 
 /// A database of the configuration.
@@ -86,7 +87,8 @@ impl Tended for Database {
     }
 }
 
-/// The SIGTERM with which systemd ends what is left would have a server wait for its clients, and hold up the host's shutdown.
+/// Shuts the standbys down fast. On systemd's SIGTERM a server would wait for its clients, and hold up the
+/// host's shutdown.
 pub(crate) async fn stop_standbys(directory: &Path) -> Result<()> {
     for database in Loaded::<Database>::read(directory).await.servers {
         let server = Server::new(database.instance)?;
@@ -103,7 +105,7 @@ enum Duty<'a> {
 }
 
 impl Duty<'_> {
-    /// `None` if it has to wait.
+    /// Carries out an operator's request; `None` if it has to wait.
     async fn deal_with(&mut self, request: Request, server: &Server) -> Option<Result<()>> {
         let refuse = |why: &str| Some(Err(Error::Blocked(why.to_owned())));
         match (request, self) {
@@ -120,7 +122,8 @@ impl Duty<'_> {
     }
 }
 
-/// Reports, requests and reviews run beside the passes, so that none waits for another.
+/// Looks after one server. Reports, requests and reviews run beside the passes, so that none waits for
+/// another.
 async fn tend(server: &Server, password: &str) {
     let marks = server.instance.marks();
     let reporter = Reporter::new(server, &marks);

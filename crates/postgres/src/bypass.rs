@@ -49,7 +49,7 @@ pub(crate) async fn begin(server: &Server) -> Result<()> {
     server.start_standby("", None, &server.inherited_limits().await?).await
 }
 
-/// Does nothing if the archive is in use. Call it with the lock.
+/// Ends the bypass, if there is one. Call it with the lock.
 pub(crate) fn end(server: &Server) -> Result<()> {
     if is_on(server)? {
         server.write(AUTO_CONF, &without(&server.read(AUTO_CONF)?))?;

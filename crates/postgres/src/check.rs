@@ -59,12 +59,12 @@ const ALTER_SYSTEM: Rule = (
     "set it to on, because sitegate switches replication with it",
 );
 
-/// Sentences that each name their remedy.
+/// The results of a check, as sentences that each name their remedy.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// What breaks a promise, or keeps the pair from working.
+    /// Settings that break a promise, or keep the pair from working.
     pub problems: Vec<String>,
-    /// What may be meant.
+    /// Settings that may be intended.
     pub warnings: Vec<String>,
 }
 
@@ -150,7 +150,7 @@ async fn check_one(data_dir: &Path, options: &Options, is_new: bool, found: &mut
     check_access(&layout, &owner, found).await
 }
 
-/// What a standby would lose, or never replay.
+/// Checks for settings with which a standby would lose data, or never replay it.
 async fn check_recovery(layout: &Layout, owner: &Owner, major: u32, found: &mut Findings) -> Result<()> {
     let setting = async |name| layout.setting(owner, name).await;
     if setting("wal_level").await? == "logical" {
@@ -177,7 +177,8 @@ async fn check_recovery(layout: &Layout, owner: &Owner, major: u32, found: &mut 
     Ok(())
 }
 
-/// A tunnel or an included file may let the other site in, so these are warnings.
+/// Checks that the other site can connect. A tunnel or an included file may let it in, so these are only
+/// warnings.
 async fn check_access(layout: &Layout, owner: &Owner, found: &mut Findings) -> Result<()> {
     let addresses = layout.setting(owner, "listen_addresses").await?;
     if addresses.split(',').all(|address| matches!(address.trim(), "" | "localhost" | "127.0.0.1" | "::1")) {
@@ -257,7 +258,7 @@ fn competing_unit(data_dir: &Path) -> Option<String> {
     Some(format!("{unit} is enabled, and {WHY}: run `systemctl disable --now {unit}`"))
 }
 
-/// Its output; none on a host without systemd.
+/// The output of `systemctl`; empty on a host without systemd.
 fn systemctl(arguments: &[&str]) -> String {
     let output = Command::new("systemctl").args(arguments).output();
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()

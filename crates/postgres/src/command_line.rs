@@ -47,7 +47,7 @@ enum Arguments {
     Hook(Hook),
 }
 
-/// What the back end in `sitegate_backend::drivers::postgres` calls.
+/// The hooks that the back end in `sitegate_backend::drivers::postgres` calls.
 #[derive(Debug, Subcommand)]
 enum Hook {
     #[command(hide = true)]
@@ -76,7 +76,7 @@ struct Call {
     token: u64,
 }
 
-/// Does what the command line says. `version` is for `--version`.
+/// Runs the program. `version` is for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     let matches = Arguments::command().version(version).get_matches();

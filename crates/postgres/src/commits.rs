@@ -34,7 +34,7 @@ pub(crate) async fn are_stalled(server: &Server, session: &Session, within: Dura
     let row = session.run(&sql).await?;
     let Lsn(flushed) = row.require(0)?;
     if server.state.read(FLUSHED).ok().flatten() != Some(flushed) {
-        // A full /run says nothing about the server.
+        // A full /run is no fault of the server, so the error is ignored.
         let _ = server.state.write(FLUSHED, &flushed);
         return Ok(false);
     }

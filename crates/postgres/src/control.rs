@@ -46,7 +46,7 @@ impl Control {
         text.parse().map_err(|_| Error::Unexpected { what: name, text: text.to_owned() })
     }
 
-    /// The same in all copies of one cluster.
+    /// The system identifier, which is the same in all copies of one cluster.
     pub(crate) fn system(&self) -> Result<u64> {
         self.field("Database system identifier")
     }

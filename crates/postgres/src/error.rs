@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use sitegate_host::durable::DurableError;
 use sitegate_host::text::one_line;
 
-/// Each text stands alone, because it ends up in one line of a log or a problem.
+/// An error of a hook or the agent. Each text stands alone, because it ends up in one line of a log or a
+/// problem.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("cannot {operation} {}: {cause}", path.display())]
@@ -33,7 +34,7 @@ pub(crate) enum Error {
     Unexpected { what: &'static str, text: String },
     #[error(transparent)]
     Replica(#[from] sitegate_replica::error::Error),
-    /// The configuration or the state of the pair forbids it; the text says what to do.
+    /// The configuration or the state of the pair forbids the operation. The text names the remedy.
     #[error("{0}")]
     Blocked(String),
 }

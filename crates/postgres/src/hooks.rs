@@ -1,4 +1,5 @@
-//! What the daemons run: the hooks and the level of fenced.toml, and the check before a site acquires the ticket.
+//! The programs that the daemons run: the hooks and the level of fenced.toml, and the check before a site
+//! acquires the ticket.
 
 use std::path::Path;
 use std::time::Duration;
@@ -74,7 +75,8 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
     }
 }
 
-/// A server that waits for its disk cannot be killed, so stopping it may reset the host. Only a failover is worth that.
+/// The answer for a primary whose disk hangs. Such a server cannot be killed, so stopping it may reset the
+/// host. Only a failover is worth that.
 async fn stalled(server: &Server) -> Result<Answer> {
     let why = "no commit succeeds, because PostgreSQL's disk does not complete writes".to_owned();
     let view = server.instance.marks().view().await;

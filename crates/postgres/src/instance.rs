@@ -36,7 +36,8 @@ pub(crate) struct Instance {
     /// This server's port, and the other one's until that has reported its own.
     pub(crate) port: u16,
     pub(crate) password_file: PathBuf,
-    // The rest is documented in `Options`. An agent of an earlier release writes only those without a default.
+    // This field and the next are documented in `Options`. An agent of an earlier release writes only those
+    // without a default.
     pub(crate) max_lag: Option<u64>,
     #[serde(default)]
     pub(crate) is_strict: bool,
@@ -50,7 +51,8 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    /// `None` if the ticket is not in the formation yet, or this site may never hold it.
+    /// The instance for a level; `None` if the ticket is not in the formation yet, or this site may never
+    /// hold it.
     pub(crate) async fn new(
         member: &Configuration,
         ticket: &Name,

@@ -3,7 +3,7 @@
 use crate::error::{Error, Result};
 use crate::wal::Lsn;
 
-/// How far a server has come, and by which way.
+/// A server's timeline history and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Lineage {
     /// Its earlier timelines, oldest first, each with the position at which the next one forked off.
@@ -27,7 +27,8 @@ pub(crate) enum Relation {
 }
 
 impl Lineage {
-    /// `history` is the text of the timeline's history file; the first timeline has none.
+    /// Parses a lineage. `history` is the text of the timeline's history file, which the first timeline does
+    /// not have.
     pub(crate) fn new(timeline: u32, history: &str, end: Lsn) -> Result<Self> {
         let fork = |line: &str| {
             let mut words = line.split_whitespace();
@@ -59,7 +60,8 @@ impl Lineage {
         }
     }
 
-    /// Another server, which has come the same way as far as `timeline`, and there to `end`.
+    /// The lineage of another server that shares this history as far as `timeline`, and has reached `end`
+    /// there.
     pub(crate) fn at(&self, timeline: u32, end: Lsn) -> Self {
         let forks = self.forks.iter().copied().filter(|(earlier, _)| *earlier < timeline).collect();
         Self { forks, timeline, history: String::new(), end }

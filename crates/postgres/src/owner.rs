@@ -74,7 +74,7 @@ impl Owner {
         let group = Pid::from_child(&child);
         let waiting = tokio::task::spawn_blocking(|| child.wait_with_output());
         let Ok(ended) = tokio::time::timeout(within, waiting).await else {
-            // It has just ended if this fails.
+            // This fails only if the process has just ended.
             let _ = kill_process_group(group, Signal::KILL);
             return Err(Error::Silent(program));
         };

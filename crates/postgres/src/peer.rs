@@ -67,7 +67,8 @@ impl Peer<'_> {
         self.0.state.read(PORT_FILE).ok().flatten().unwrap_or(self.0.instance.port)
     }
 
-    /// For the standby. The primary ends a connection that hangs, which would keep the slot busy.
+    /// The connection string for the standby's streaming. The primary ends a connection that hangs, which
+    /// would keep the slot busy.
     pub(crate) fn for_streaming(self) -> String {
         let timeout_ms =
             (self.0.instance.standby_timeout * 2).as_millis().min(i32::MAX.unsigned_abs().into());
@@ -77,7 +78,7 @@ impl Peer<'_> {
         )
     }
 
-    /// For anything else, which must not pass for the synchronous standby.
+    /// The connection string for other programs, which must not pass for the synchronous standby.
     pub(crate) fn for_programs(self) -> String {
         let instance = &self.0.instance;
         let passfile = self.0.state.runtime_file(PASSWORD_FILE).display().to_string();

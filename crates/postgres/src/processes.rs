@@ -19,7 +19,7 @@ use crate::error::{Error, Result};
 
 const KILL_AGAIN_AFTER: Duration = Duration::from_millis(2);
 
-/// A directory by its inode, which tells it from the same path in a container.
+/// Identifies a directory by its inode, which distinguishes it from the same path in a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DirectoryId {
     device: u64,
@@ -27,7 +27,7 @@ pub(crate) struct DirectoryId {
 }
 
 impl DirectoryId {
-    /// `None` if there is no such directory.
+    /// The id of the directory at `path`; `None` if there is none.
     pub(crate) fn of(path: &Path) -> Result<Option<Self>> {
         match path.metadata() {
             Ok(found) => Ok(Some(Self { device: found.dev(), inode: found.ino() })),
@@ -98,7 +98,7 @@ pub(crate) fn is_alive(process: Process) -> bool {
     process::stat(process.pid).is_some_and(|stat| stat.process == process && stat.alive())
 }
 
-/// A process that has ended is no error.
+/// Sends a signal. A process that has ended is no error.
 pub(crate) fn signal(process: Process, signal: Signal) -> Result<()> {
     let sent =
         process::hold(process).and_then(|held| held.map_or(Ok(()), |held| process::signal(&held, signal)));

@@ -1,4 +1,4 @@
-//! What the local server knows of replication.
+//! The state of replication, as the local server reports it.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ pub(crate) fn leftover_slots_sql() -> String {
     )
 }
 
-/// As a primary sees it.
+/// The state of replication at a primary.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sending {
     /// Whether this session's configuration makes commits wait for the standby.
@@ -35,7 +35,8 @@ pub(crate) struct Sending {
 }
 
 impl Sending {
-    /// A diverged standby reports a position in its own WAL, so what it was not sent does not count.
+    /// Queries the primary. A diverged standby reports a position in its own WAL, so WAL that it was not sent
+    /// does not count.
     pub(crate) async fn of(session: &Session) -> Result<Self> {
         let sql = format!(
             "WITH slot AS (SELECT * FROM pg_replication_slots WHERE slot_name = '{NAME}'),
@@ -64,7 +65,7 @@ impl Sending {
     }
 }
 
-/// As a standby sees it.
+/// The state of replication at a standby.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Receiving {
     pub(crate) is_streaming: bool,
@@ -82,7 +83,7 @@ pub(crate) struct Receiving {
 }
 
 impl Receiving {
-    /// A standby that has replayed beyond what it receives is on another timeline.
+    /// Queries the standby. One that has replayed beyond what it receives is on another timeline.
     pub(crate) async fn of(session: &Session) -> Result<Self> {
         let targets = RECOVERY_TARGETS.map(|name| format!("current_setting('{name}')")).join(" || ");
         let sql = format!(

@@ -30,13 +30,13 @@ use crate::wal::{Lsn, split_name};
 
 pub(crate) const AUTO_CONF: &str = "postgresql.auto.conf";
 const TIMELINE_OPTION: &str = "--recovery_target_timeline=";
-/// The pause between two looks at a server for which a client is waiting.
+/// The polling interval while a client is waiting for the server.
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
 /// How often a shutdown is checked for having written its checkpoint.
 const SHUTDOWN_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// How long the archiver may take for a segment before it counts as stuck.
 pub(crate) const ARCHIVE_WITHIN: Duration = Duration::from_secs(30);
-/// Four WAL segments of the usual size.
+/// The least free space for a promotion: four WAL segments of the usual size.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 /// How long a standby in recovery must refuse sessions before it is promoted without one.
 const CLOSED_AFTER: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ impl Server {
         })
     }
 
-    /// As the agent has described it.
+    /// The server that the agent has published for `data_dir`.
     pub(crate) fn published(data_dir: &Path) -> Result<Self> {
         Self::new(Instance::published(&State::of(data_dir))?)
     }
@@ -74,7 +74,7 @@ impl Server {
         self.owner.command(&self.instance.layout.bin_dir.join(program))
     }
 
-    /// Does something with a file of the data directory, as its owner.
+    /// Accesses a file of the data directory as its owner.
     pub(crate) fn with_file<T: Send>(
         &self,
         operation: &'static str,
@@ -85,7 +85,7 @@ impl Server {
         self.owner.act(|| work(&path)).map_err(Error::file(operation, &path))
     }
 
-    /// A file that does not exist is empty.
+    /// Reads a file of the data directory. One that does not exist counts as empty.
     pub(crate) fn read(&self, name: &str) -> Result<String> {
         self.with_file("read", name, |path| match fs::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
@@ -94,7 +94,7 @@ impl Server {
         })
     }
 
-    /// The reverse of [`read`](Self::read).
+    /// Writes a file of the data directory, in the encoding of [`read`](Self::read).
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<()> {
         let bytes: Vec<u8> = text.chars().filter_map(|c| u8::try_from(c).ok()).collect();
         self.with_file("write", name, |path| {
@@ -102,7 +102,7 @@ impl Server {
         })
     }
 
-    /// A file that does not exist is no error.
+    /// Removes a file of the data directory, if it exists.
     pub(crate) fn remove(&self, name: &str) -> Result<()> {
         self.with_file("remove", name, |path| match fs::remove_file(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -167,7 +167,7 @@ impl Server {
         ))
     }
 
-    /// `replayed` is the position of a running standby.
+    /// The server's lineage. `replayed` is the position of a running standby.
     pub(crate) fn lineage(&self, control: &Control, replayed: Option<Lsn>) -> Result<Lineage> {
         let (timeline, reached) = control.reached()?;
         let end = replayed.unwrap_or(reached);
@@ -195,7 +195,7 @@ impl Server {
         Ok(options.split_once(TIMELINE_OPTION).and_then(|(_, rest)| rest.split('"').next()?.parse().ok()))
     }
 
-    /// The lines of the pid file are listed in PostgreSQL's `pidfile.h`.
+    /// Connects to the socket that the pid file names. PostgreSQL's `pidfile.h` lists that file's lines.
     pub(crate) async fn connect(&self) -> Result<Session> {
         let pid_file = self.read("postmaster.pid")?;
         let [_, _, _, port, directory, _, _, _, ..] = pid_file.lines().collect::<Vec<_>>()[..] else {
@@ -375,7 +375,7 @@ impl Server {
         Ok(None)
     }
 
-    /// Has a running standby stream from `upstream`. Returns whether that is a change.
+    /// Makes a running standby stream from `upstream`. Returns whether that is a change.
     pub(crate) fn attach(&self, upstream: &str) -> Result<bool> {
         let is_changed = self.configure(upstream)?;
         if is_changed {
@@ -384,7 +384,7 @@ impl Server {
         Ok(is_changed)
     }
 
-    /// Has a server that runs read its configuration files again.
+    /// Makes a running server read its configuration files again.
     pub(crate) fn reload(&self) -> Result<()> {
         self.postmaster()?.map_or(Ok(()), |postmaster| processes::signal(postmaster, Signal::HUP))
     }

@@ -8,7 +8,8 @@ use crate::error::Result;
 use crate::sql::Session;
 
 const READ_EVERY: Duration = Duration::from_secs(2);
-/// A setting that waits for a restart "could not be applied" too. The sessions of the agent have their own `synchronous_commit`.
+/// The query for the settings. A setting that waits for a restart "could not be applied" too, and the agent's
+/// sessions have their own `synchronous_commit`.
 const QUERY: &str = "
     WITH files AS (SELECT * FROM pg_file_settings)
     SELECT (SELECT coalesce(sourcefile || ':' || sourceline || ': ', '') || error FROM files
@@ -19,7 +20,7 @@ const QUERY: &str = "
             AND current_setting('archive_mode') <> 'off' AND NOT pg_is_in_recovery()),
         (SELECT string_agg(name, ', ' ORDER BY name) FROM pg_settings WHERE pending_restart)";
 
-/// What was wrong at the last reading.
+/// The faults that the last reading of the settings has found.
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     read_at: Option<Instant>,
@@ -37,7 +38,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Reads them again if that is due.
+    /// Reads the settings again if that is due.
     pub(crate) async fn refresh(&mut self, session: &Session) -> Result<()> {
         if self.read_at.is_some_and(|at| at.elapsed() < READ_EVERY) {
             return Ok(());
@@ -59,7 +60,7 @@ impl Settings {
         Ok(())
     }
 
-    /// What an operator has to correct at either server.
+    /// A setting that an operator has to correct at either server.
     pub(crate) fn problem(&self) -> Option<String> {
         let fsync = || {
             self.lacks_fsync.then(|| "fsync is off, so a power cut loses commits; set it to on".to_owned())

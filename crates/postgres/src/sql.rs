@@ -18,7 +18,8 @@ pub(crate) const ARCHIVE_SLOT: &str = "sitegate_archive";
 pub(crate) const AWAITED_SLOTS: &str = "synchronized_standby_slots";
 /// How long the server may take to accept a session, or for a statement that does little.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(4);
-/// These sessions must work while commits wait for the standby, and whatever the defaults of the database are.
+/// The options of the agent's sessions. They must work while commits wait for the standby, whatever the
+/// database's defaults are.
 const OPTIONS: &str = "-c synchronous_commit=local -c search_path=pg_catalog -c statement_timeout=0 -c idle_session_timeout=0 \
                        -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed -c log_statement=none";
 
@@ -64,7 +65,7 @@ impl Session {
         Ok(first.unwrap_or_default())
     }
 
-    /// Has no time limit.
+    /// Runs a checkpoint, without a time limit.
     pub(crate) async fn checkpoint(&self) -> Result<()> {
         Ok(self.0.batch_execute("CHECKPOINT").await?)
     }
@@ -92,7 +93,7 @@ impl Session {
         self.run("SELECT pg_reload_conf()").await.map(drop)
     }
 
-    /// Replaces a slot that has lost its WAL.
+    /// Creates a slot if it is missing, and replaces one that has lost its WAL.
     pub(crate) async fn ensure_slot(&self, name: &str) -> Result<()> {
         let own = format!("FROM pg_replication_slots WHERE slot_name = '{name}'");
         self.run(&format!(
@@ -104,7 +105,8 @@ impl Session {
     }
 }
 
-/// A server that stops drops the connections that it has not accepted yet, and ends the sessions that are starting.
+/// Whether the server has ended the connection because it is stopping. It then drops connections that it has
+/// not accepted, and ends sessions that are starting.
 fn is_cut_off(error: &tokio_postgres::Error) -> bool {
     error.is_closed()
         || error.code() == Some(&SqlState::ADMIN_SHUTDOWN)
@@ -116,7 +118,7 @@ impl Row {
         self.0.get(index).is_some_and(|value| value.as_deref() == Some("t"))
     }
 
-    /// `None` for null.
+    /// The value in this column; `None` for null.
     pub(crate) fn get<T: FromStr>(&self, index: usize) -> Option<T> {
         self.0.get(index)?.as_ref()?.parse().ok()
     }

@@ -14,7 +14,7 @@ use crate::server::{AUTO_CONF, Server};
 use crate::sql::Session;
 
 const TAIL_BYTES: u64 = 16 << 10;
-/// A reload only logs these mistakes, and a start fails on them.
+/// Finds the mistakes that a reload only logs, and on which a start fails.
 const FATAL_AT_START: &str = "
     SELECT coalesce(
         (SELECT format('%s:%s: %s', current_setting('hba_file'), line_number, error) FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1),
@@ -47,7 +47,8 @@ pub(crate) async fn test(server: &Server, session: Option<&Session>, name: &str)
     mistake.map_or(Ok(()), |mistake| Err(Error::WouldNotStart(one_line(mistake.trim()).into_owned())))
 }
 
-/// The log's words on why the last recorded start has failed. With `logging_collector`, only the earliest errors are on standard error.
+/// The log's message on why the last recorded start has failed. With `logging_collector`, only the earliest
+/// errors are on standard error.
 pub(crate) fn failure(server: &Server) -> Option<String> {
     let collected = || {
         let files = server.read("current_logfiles").ok()?;
@@ -72,7 +73,7 @@ fn cause(log: &str) -> Option<String> {
     let lines: Vec<&str> = log.lines().filter(|line| !line.contains("the database system is")).collect();
     let at = lines.iter().rposition(|line| after(&["FATAL: ", "PANIC: "], line).is_some())?;
     let fatal = after(&["FATAL: ", "PANIC: "], lines[at])?;
-    // These only sum up the lines before them.
+    // These messages only sum up the lines before them.
     let is_summary =
         fatal.ends_with("contains errors") || fatal.starts_with("could not load") && fatal.ends_with(".conf");
     let detail = lines[..at].iter().rev().find_map(|line| after(&["LOG: "], line)).filter(|_| is_summary);

@@ -1,4 +1,5 @@
-//! What the hooks and the agent keep about a data directory on this host: files in `/run` and `/var/lib`, under the directory's own path.
+//! The state that the hooks and the agent keep about a data directory: files in `/run` and `/var/lib`, under
+//! the directory's own path.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,7 +26,7 @@ pub(crate) const RECOVERY_SIGNAL: &str = "recovery.signal";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Gate {
     pub(crate) token: u64,
-    /// Saves the fence from touching the data's disk, which may hang.
+    /// The data directory's id, so that the fence need not touch the data's disk, which may hang.
     pub(crate) directory: DirectoryId,
 }
 
@@ -38,7 +39,8 @@ pub(crate) enum Flag {
     Rewinding,
     /// The directory holds nothing but an unfinished base backup.
     Cloning,
-    /// It has run as a primary without the ticket. Without a promotion, no timeline shows where its WAL departs from the real primary's.
+    /// The server has run as a primary without the ticket. Without a promotion, no timeline shows where its
+    /// WAL departs from the real primary's.
     Strayed,
     /// An operator has asked to leave the server alone.
     Maintenance,
@@ -128,7 +130,8 @@ impl State {
         Ok(true)
     }
 
-    /// A primary has run without the ticket. Nobody knows what it has acknowledged.
+    /// Records that a primary has run without the ticket. It may have acknowledged commits that no other
+    /// server has.
     pub(crate) fn note_stray(&self) -> Result<()> {
         self.set(Flag::Replicated, false)?;
         self.set(Flag::Strayed, true)

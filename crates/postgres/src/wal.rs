@@ -13,7 +13,7 @@ impl Lsn {
         format!("{:08X}{:08X}", self.0 >> 32, (self.0 & u64::from(u32::MAX)) / segment_bytes.max(1))
     }
 
-    /// The reverse of [`segment`](Self::segment): where it begins.
+    /// The position at which a segment begins: the reverse of [`segment`](Self::segment).
     pub(crate) fn of_segment(segment: &str, segment_bytes: u64) -> Option<Self> {
         let number = u64::from_str_radix(segment, 16).ok()?;
         Some(Self((number >> 32 << 32) + (number & u64::from(u32::MAX)) * segment_bytes))

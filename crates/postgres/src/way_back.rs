@@ -28,7 +28,7 @@ impl Unpromoted {
     }
 }
 
-/// Call it before the other site's `yes` is replaced.
+/// Records the directory's state before a promotion. Call it before the other site's `yes` is replaced.
 pub(crate) fn open(server: &Server) -> Result<()> {
     let path = server.state.durable_file(FILE);
     let bytes = serde_json::to_vec(&Unpromoted::of(server)?);
@@ -43,14 +43,15 @@ pub(crate) fn is_pending(server: &Server) -> bool {
     server.state.durable_file(FILE).exists()
 }
 
-/// Whether it was opened, and no promotion has begun a timeline since.
+/// Whether a way back was recorded, and no promotion has begun a timeline since.
 pub(crate) fn is_open(server: &Server) -> Result<bool> {
     let stored = durable::read(&server.state.durable_file(FILE))?;
     let before: Option<Unpromoted> = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
     Ok(before.is_some() && before == Some(Unpromoted::of(server)?))
 }
 
-/// Call it with the lock, while the gate is closed. Returns whether the other site may take over again.
+/// Gives the other site its `yes` back, and returns whether it may take over again. Call it with the lock,
+/// while the gate is closed.
 pub(crate) async fn take(server: &Server, marks: &Marks) -> Result<bool> {
     let is_given_back = is_open(server)? && marks.give_back().await?;
     if is_given_back {

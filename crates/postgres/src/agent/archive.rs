@@ -34,7 +34,8 @@ struct Archive<'a> {
     segment_bytes: u64,
 }
 
-/// One round. A primary begins with the files of its predecessor, unless an earlier round `has_succeeded`.
+/// One round of keeping the archive complete. A primary begins with the files of its predecessor, unless an
+/// earlier round `has_succeeded`.
 pub(super) async fn keep(
     server: Server,
     session: Session,
@@ -89,7 +90,7 @@ pub(super) async fn keep(
     archive.shrink_gap(stored_gap(&server)?).await
 }
 
-/// For a server without an archive, or with new data.
+/// Deletes the stored position, for a server without an archive or with new data.
 pub(super) fn forget_position(server: &Server) -> Result<()> {
     server.state.remove_durable(POSITION)
 }
@@ -129,8 +130,8 @@ impl Archive<'_> {
         Ok(waiting.unwrap_or(current).min(if is_unmarked { last } else { current }))
     }
 
-    /// The primary's position. Before it, this server may have files from its own time as primary that the other one never had, so it
-    /// archives those itself.
+    /// The first unarchived position at a standby, which is the primary's. Before it, this server may have
+    /// files from its own time as primary that the other one never had, so it archives those itself.
     async fn unarchived_at_standby(&self, stored: Option<Lsn>) -> Result<Lsn> {
         if !Receiving::of(self.session).await?.is_streaming {
             return Err(Error::NotReady);
@@ -165,7 +166,8 @@ impl Archive<'_> {
         Ok(waiting)
     }
 
-    /// Has the archiver store the files of earlier timelines, `from` that position on. Repeating it does no harm.
+    /// Makes the archiver store the files of earlier timelines, `from` that position on. Repeating it does no
+    /// harm.
     async fn complete(&self, from: Lsn) -> Result<()> {
         let sql = "SELECT pg_current_wal_lsn(), ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint";
         let row = self.session.run(sql).await?;
@@ -222,19 +224,20 @@ impl Archive<'_> {
         self.server.remove(&status(name, old))
     }
 
-    /// Many archive commands fail for ever on a file that is there already, so only missing ones may be repeated.
+    /// Whether the archive has the file. Many archive commands fail for ever on a file that exists already,
+    /// so only missing ones may be archived again.
     async fn has(&self, name: &str) -> Result<bool> {
         let is_found = self.run("restore_command", &filled_in(&self.restore_command, name, PROBE)).await;
         self.server.remove(PROBE).and(is_found)
     }
 
-    /// False without a command, as with `archive_library`.
+    /// Runs `archive_command` for the file. False if there is no such command, as with `archive_library`.
     async fn store(&self, name: &str) -> Result<bool> {
         let line = filled_in(&self.archive_command, name, &format!("pg_wal/{name}"));
         Ok(!line.is_empty() && self.run("archive_command", &line).await?)
     }
 
-    /// Returns whether the command has succeeded.
+    /// Runs a shell command of `setting`, and returns whether it has succeeded.
     async fn run(&self, setting: &'static str, line: &str) -> Result<bool> {
         let server = self.server;
         let mut command = server.owner.command("/bin/sh".as_ref());

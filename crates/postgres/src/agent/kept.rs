@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
 
-/// Of the directory that is kept only while its replacement is cloned.
+/// The suffix of the directory that is kept only while its replacement is cloned.
 pub(super) const STALE_SUFFIX: &str = ".stale";
 const DIVERGED_SUFFIX: &str = ".diverged-";
-/// More would fill the disk unnoticed.
+/// The most diverged directories that are kept. More would fill the disk unnoticed.
 const KEPT_MAX: usize = 3;
 
 /// The target of a data directory that is a link, even while that target does not exist.
@@ -23,7 +23,7 @@ pub(super) fn sibling(directory: &Path, suffix: &str) -> PathBuf {
     path.into()
 }
 
-/// Oldest first.
+/// The kept directories, oldest first.
 pub(super) fn list(directory: &Path) -> Vec<PathBuf> {
     let prefix = sibling(directory, DIVERGED_SUFFIX);
     let entries =
@@ -36,7 +36,7 @@ pub(super) fn list(directory: &Path) -> Vec<PathBuf> {
     kept
 }
 
-/// Where to keep another one.
+/// The path for the next kept directory.
 pub(super) fn new_path(directory: &Path) -> Result<PathBuf> {
     if list(directory).len() >= KEPT_MAX {
         let pattern = sibling(directory, DIVERGED_SUFFIX);

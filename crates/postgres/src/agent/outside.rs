@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 const TABLESPACES: &str = "pg_tblspc";
-/// What an empty file system has.
+/// The only entry of an empty file system.
 pub(super) const LOST_AND_FOUND: &str = "lost+found";
 
-/// It is stored while a base backup is unfinished, because the links are the last thing that the backup writes.
+/// The cluster's directories outside its data directory. They are recorded while a base backup is unfinished,
+/// because the backup writes the links last.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Outside {
     pub(super) wal: Option<PathBuf>,
@@ -39,7 +40,7 @@ impl Outside {
         Ok(Self { wal: target(&data_dir.join("pg_wal")), versions, filled: Vec::new() })
     }
 
-    /// What has to be deleted before a base backup.
+    /// The paths to delete before a base backup.
     pub(super) fn contents(&self) -> io::Result<Vec<PathBuf>> {
         let mut all = self.versions.clone();
         for directory in self.wal.iter().chain(&self.filled) {
@@ -49,7 +50,7 @@ impl Outside {
     }
 }
 
-/// What a directory holds, apart from `lost+found`; nothing if it does not exist.
+/// The entries of a directory, apart from `lost+found`; none if it does not exist.
 pub(super) fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let found: io::Result<Vec<PathBuf>> = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),

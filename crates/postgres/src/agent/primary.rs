@@ -34,7 +34,7 @@ pub(super) struct Primary<'a> {
     server: &'a Server,
     marks: &'a Marks,
     pub(super) gate: Gate,
-    /// Until the replication role has it.
+    /// The password to set for the replication role; `None` once it is set.
     password: Option<&'a str>,
     session: Option<Session>,
     settings: Settings,
@@ -112,7 +112,7 @@ impl<'a> Primary<'a> {
         }
     }
 
-    /// `None` until the promotion.
+    /// Connects to the primary; `None` until the promotion.
     async fn connect(&self) -> Result<Option<Session>> {
         let session = self.server.connect().await?;
         Ok((!session.is_in_recovery().await?).then_some(session))
@@ -165,14 +165,15 @@ impl<'a> Primary<'a> {
             session.run(&role_statements(password)).await?;
             session.run(&cluster::record_sql(cluster::system(self.server)?)).await?;
             bypass::end(self.server)?;
-            // An earlier release has left it after a restore.
+            // An earlier release has left this file after a restore.
             self.server.remove(RECOVERY_SIGNAL)?;
             self.password = None;
         }
         viewed
     }
 
-    /// Also restores this site's `yes`: a primary has every commit, whatever somebody has set.
+    /// Reads the marks again. Also restores this site's `yes`: a primary has every commit, whatever an
+    /// operator has set.
     async fn refresh_marks(&mut self) -> Result<()> {
         if self.mark.as_ref().is_some_and(|(_, at)| at.elapsed() < VIEW_EVERY) {
             return Ok(());
@@ -204,7 +205,8 @@ impl<'a> Primary<'a> {
         self.progress.has_stalled(Instant::now(), self.server.instance.standby_timeout)
     }
 
-    /// A primary that is crashing or shutting down closes the connection too, and then the standby has to stay in sync. Such a primary
+    /// Whether the standby's connection is closed while the primary works. A primary that is crashing or
+    /// shutting down closes the connection too, and the standby must then stay in sync. Such a primary
     /// accepts no session.
     async fn is_closed(&self) -> bool {
         !self.server.instance.is_strict
@@ -275,7 +277,8 @@ impl<'a> Primary<'a> {
     }
 }
 
-/// Returns [`last_unsynchronized`] once the other site itself says that it has come so far: any replica can have its name and its slot.
+/// Makes commits wait for the standby. Returns [`last_unsynchronized`] once the other site itself confirms
+/// that position, because any replica can have its name and its slot.
 async fn switch(server: Server) -> Result<Lsn> {
     let (position, began) = (last_unsynchronized(&server).await?, Instant::now());
     loop {

@@ -33,7 +33,8 @@ use crate::{bypass, processes};
 
 /// Marks the programs that write into a data directory, so that the next agent can end them.
 const JOB_VARIABLE: &str = "SITEGATE_POSTGRES_JOB";
-/// A job's duration depends on the data. A connection that dies ends it through TCP keepalives.
+/// The time limit of a job. Its duration depends on the data, and TCP keepalives end one whose connection has
+/// died.
 const JOB_WITHIN: Duration = Duration::from_secs(30 * 24 * 3600);
 pub(super) const SHUTDOWN_WITHIN: Duration = Duration::from_secs(60);
 /// `pg_rewind --progress` prints this before it changes the first file.
@@ -98,7 +99,7 @@ impl Rebuild<'_> {
         Ok(self.marks.change(Side::Own, None, Some(own), confirm).await?)
     }
 
-    /// Returns false if the directory needs a base backup instead.
+    /// Rewinds the directory. Returns false if it needs a base backup instead.
     async fn rewind(&self) -> Result<bool> {
         let (server, peer) = (self.server, Peer(self.server));
         self.reporter.set(Finding::new(ServerRole::Rewinding));
@@ -144,7 +145,8 @@ impl Rebuild<'_> {
         }
     }
 
-    /// A rewound directory replays from the last common checkpoint, which its `backup_label` names.
+    /// Whether the WAL that a rewound directory needs first is available. It replays from the last common
+    /// checkpoint, which its `backup_label` names.
     fn has_first_wal(&self) -> Result<bool> {
         let label = self.server.read("backup_label")?;
         let first = label.split_once("(file ").and_then(|(_, rest)| split_name(rest.split(')').next()?));
@@ -228,13 +230,14 @@ impl Rebuild<'_> {
         Ok(durable::write(&path, &bytes)?)
     }
 
-    /// Refuses before `pg_basebackup` would, which forces a checkpoint at the primary first. Returns what the clone will fill.
+    /// Checks the directories outside the data directory, and returns those that the clone will fill. It
+    /// refuses before `pg_basebackup` would, which forces a checkpoint at the primary first.
     async fn prepare_outside(&self) -> Result<Outside> {
         let server = self.server;
         let wal = self.stored_outside()?.and_then(|stored| stored.wal);
         let outside = Outside { wal, versions: Vec::new(), filled: Peer(server).tablespaces().await? };
         for directory in outside.filled.iter().chain(&outside.wal).chain([&self.directory()?]) {
-            // `fsck` creates it again.
+            // `fsck` creates `lost+found` again.
             let _ = server.owner.act(|| fs::remove_dir(directory.join(LOST_AND_FOUND)));
             let first = server
                 .owner
@@ -342,7 +345,8 @@ impl Rebuild<'_> {
         Ok(directory)
     }
 
-    /// The parent is not created: if it is missing, its file system is probably not mounted.
+    /// Creates the data directory, but not its parent: if that is missing, its file system is probably not
+    /// mounted.
     fn create(&self, path: &Path) -> Result<()> {
         let owner = &self.server.owner;
         let as_root = |_| {

@@ -98,7 +98,8 @@ impl<'a> Reporter<'a> {
         self.review.replace(review);
     }
 
-    /// A problem outlasts an attempt to remove it, so that one whose remedy keeps failing is reported.
+    /// Records a finding. A problem outlasts an attempt to remove it, so that one whose remedy keeps failing
+    /// is reported.
     pub(super) fn set(&self, mut finding: Finding) {
         let before = self.last.take().filter(|(before, _)| before.problem.is_some());
         let known = before.as_ref().and_then(|(before, _)| before.problem.clone());
@@ -186,7 +187,7 @@ impl<'a> Reporter<'a> {
                 wanted.push((name, Some((lag - lag % LAG_STEP_MIN).to_string())));
             }
         }
-        // It comes last, because a member of an earlier release refuses it.
+        // This attribute comes last, because a member of an earlier release refuses it.
         wanted.push((UNREADY, is_unready.then(|| "yes".to_owned())));
         for (name, value) in wanted.into_iter().filter(|(name, value)| stored(name) != value.as_deref()) {
             self.marks.report(name, value.clone()).await?;
@@ -198,7 +199,7 @@ impl<'a> Reporter<'a> {
     }
 }
 
-/// Tells the other members that nobody looks after this server.
+/// Reports to the other members that no agent looks after this server.
 pub(super) async fn goodbye(marks: &Marks) -> Result<()> {
     marks.report(READABLE, None).await?;
     marks

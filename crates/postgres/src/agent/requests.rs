@@ -1,4 +1,5 @@
-//! What `sitegate postgres` asks of this agent, and the replies. Both are attributes, so the command works from any member.
+//! The requests of `sitegate postgres` to this agent, and the replies. Both are attributes, so the command
+//! works from any member.
 
 use std::cell::RefCell;
 use std::time::Duration;

@@ -17,9 +17,9 @@ use crate::state::{Flag, Gate};
 use crate::{slots, startup};
 
 const EVERY: Duration = Duration::from_secs(5);
-/// After a failure, so that it is confirmed or cleared soon.
+/// The pause after a failure, so that it is confirmed or cleared soon.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// This test loads the server's libraries.
+/// The interval of the start test, which is costly because it loads the server's libraries.
 const TEST_START_EVERY: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
@@ -88,7 +88,7 @@ impl Reviewer {
         None
     }
 
-    /// In a task of its own, because the archive may hang.
+    /// Keeps the archive complete in a separate task, because the archive may hang.
     fn keep_archive(&mut self, server: &Server, session: Session) {
         match self.archiving.try_join_next() {
             Some(Ok(Ok(()))) => self.has_archived = true,

@@ -51,7 +51,7 @@ pub(super) struct Standby<'a> {
 
 #[derive(Default)]
 struct Memory {
-    /// Starts since the server last answered, and the log's words on the last one that failed.
+    /// Starts since the server last answered, and the log's message on the last one that failed.
     starts: Backoff,
     start_failure: Option<String>,
     /// Comparisons with the primary since the standby last streamed.
@@ -136,7 +136,8 @@ impl<'a> Standby<'a> {
         Ok(())
     }
 
-    /// A failure must not keep the standby from starting, so it is only logged.
+    /// Gives the other site its mark back after a failed promotion. A failure must not keep the standby from
+    /// starting, so it is only logged.
     async fn take_way_back(&self) {
         let Ok(Some(_lock)) = self.lock().await else { return };
         let peer = &self.server.instance.pair.peer;
@@ -147,13 +148,13 @@ impl<'a> Standby<'a> {
         }
     }
 
-    /// `None` while a hook is at work, and once the gate is open.
+    /// Takes the lock; `None` while a hook is at work, and once the gate is open.
     async fn lock(&self) -> Result<Option<Locked>> {
         let lock = self.server.state.lock(Duration::ZERO).await.ok();
         Ok(if self.server.state.gate()?.is_none() { lock } else { None })
     }
 
-    /// All that is done during maintenance.
+    /// The pass during maintenance, which only observes.
     async fn look_on(&mut self) -> Result<Finding> {
         if !self.server.is_standby() && !processes::of(self.server.data_dir())?.is_empty() {
             self.server.state.note_stray()?;
@@ -194,7 +195,8 @@ impl<'a> Standby<'a> {
         Ok(receiving)
     }
 
-    /// `asked` is `None` for a directory without data, and `view` while the member does not answer.
+    /// Observes the standby. `asked` is `None` for a directory without data, and `view` while the member does
+    /// not answer.
     async fn observe(&mut self, asked: Option<&Result<Receiving>>, view: Option<&View>) -> Result<Observed> {
         let server = self.server;
         let is_peer_holder =
@@ -242,7 +244,8 @@ impl<'a> Standby<'a> {
         })
     }
 
-    /// Replay pauses when the primary has raised a limit.
+    /// Whether the standby's limits differ from those that it needs. Replay pauses when the primary has
+    /// raised a limit.
     async fn has_wrong_limits(&self) -> Result<bool> {
         let Some(session) = &self.session else { return Ok(false) };
         let sql =
@@ -268,7 +271,7 @@ impl<'a> Standby<'a> {
         }
     }
 
-    /// `error` is why the server gave no answer.
+    /// The finding for `condition`. `error` is why the server gave no answer.
     fn finding(&self, condition: Condition, error: Option<Error>) -> Finding {
         let (standby, stopped) = (Finding::new(ServerRole::Standby), Finding::new(ServerRole::Stopped));
         let finding = match condition {
@@ -345,7 +348,7 @@ impl<'a> Standby<'a> {
         server.start_standby("", None, &limits).await
     }
 
-    /// With its present upstream, unless another is given. Call it with the lock.
+    /// Restarts the standby with its present upstream, unless another is given. Call it with the lock.
     async fn restart(&mut self, upstream: Option<&str>, timeline: Option<&Lineage>, why: &str) -> Result<()> {
         let server = self.server;
         info!("restarting the standby, because {why}");
@@ -360,7 +363,7 @@ impl<'a> Standby<'a> {
         Ok(())
     }
 
-    /// `None` while a hook is at work.
+    /// Restarts the standby for an operator; `None` while a hook is at work.
     pub(super) async fn restart_on_request(&mut self) -> Result<Option<()>> {
         startup::test(self.server, self.session.as_ref(), "request").await?;
         let Some(lock) = self.lock().await? else { return Ok(None) };

@@ -88,7 +88,8 @@ async fn record_claim(server: &Server, session: Option<&Session>, marks: &Marks,
     Ok(())
 }
 
-/// Waits without the lock, because the agent needs it to start the standby.
+/// Takes the lock once the standby works. It waits without the lock, because the agent needs that to start
+/// the standby.
 async fn lock_working_standby(server: &Server) -> Result<(Locked, Option<Session>)> {
     refuse_unusable(server)?;
     server.connect_when_up(AGENT_WITHIN).await?;
@@ -105,7 +106,8 @@ async fn lock_working_standby(server: &Server) -> Result<(Locked, Option<Session
     refuse_target(server, receiving).map(|()| (lock, session))
 }
 
-/// Only a restore may have a recovery target, and its promotion fails unless replay reaches that.
+/// Refuses a standby with a recovery target. Only a restore may have one, and its promotion fails unless
+/// replay reaches it.
 pub(super) fn refuse_target(server: &Server, receiving: Receiving) -> Result<()> {
     match receiving {
         Receiving { has_target: true, .. } if !server.is_restored() => {
@@ -131,7 +133,7 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
         Err(error) => return Err(retreat(&server, error).await),
     };
     way_back::close(&server)?;
-    // Beside standby.signal, PostgreSQL leaves it, and every clone would inherit it.
+    // Beside standby.signal, PostgreSQL leaves recovery.signal in place, and every clone would inherit it.
     server.remove(RECOVERY_SIGNAL)?;
     // Only a primary can start with lower limits than before.
     if has_inherited_limits {
@@ -145,7 +147,7 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
 /// Gives the other site its mark back before the start fails. The site then finds a successor, and does not try again itself.
 async fn retreat(server: &Server, error: Error) -> Error {
     let give_back = async {
-        // `take` looks again, when the server can no longer be promoted.
+        // `take` checks again once the server can no longer be promoted.
         Ok::<_, Error>(
             way_back::is_open(server)? && {
                 server.state.fence().await?;
@@ -183,7 +185,7 @@ async fn archive_hangs(server: &Server) {
     }
 }
 
-/// Returns whether the server runs with the limits of its last primary.
+/// Promotes the server. Returns whether it runs with the limits of its last primary.
 async fn end_recovery(server: &Server, absent_for: Duration) -> Result<bool> {
     Ok(match server.connect_when_up(absent_for).await? {
         Some(session) if !session.is_in_recovery().await? => false,
@@ -211,7 +213,7 @@ async fn promote_in(session: &Session, is_strict: bool) -> Result<bool> {
     loop {
         if Instant::now() >= dismiss_at {
             dismiss_at = Instant::now() + READERS_WITHIN;
-            // If it fails, the next look finds out why.
+            // If this fails, the next poll finds the cause.
             let _ = session.run(DISMISS_READERS).await;
         }
         match session.is_in_recovery().await {

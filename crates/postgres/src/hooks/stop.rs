@@ -19,7 +19,7 @@ use crate::sql::{ANSWER_WITHIN, NAME, Session};
 use crate::state::{Flag, State};
 use crate::{commits, processes};
 
-/// Longer than systemd takes to kill an agent that hangs.
+/// How long to wait for the lock: longer than systemd takes to kill an agent that hangs.
 const LOCK_WITHIN: Duration = Duration::from_secs(15);
 /// A lag that the standby makes up during the shutdown without a noticeable pause.
 const SMALL_LAG_BYTES: u64 = 1 << 20;
@@ -33,7 +33,7 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(2);
 const KILL_WITHIN: Duration = Duration::from_secs(3);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// Succeeds once the server has stopped. If the other site lacks WAL, it is not marked as in sync, and refuses to start.
+/// Shuts the primary down. If the other site lacks WAL, it is not marked as in sync, and refuses to start.
 pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     let state = State::of(data_dir);
     let Some(gate) = state.gate()? else {

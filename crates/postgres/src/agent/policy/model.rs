@@ -54,7 +54,7 @@ struct Pair {
     is_attached: bool,
     is_cut: bool,
     lacks_quorum: bool,
-    /// Writes that are on their way: the site, the version that they replace, and the mark.
+    /// The pending writes of marks: the site, the version that they replace, and the mark.
     delayed: Vec<(usize, u64, InSync)>,
     records: u32,
     /// The last acknowledged record.
@@ -74,7 +74,7 @@ impl Pair {
         }
     }
 
-    /// Returns whether the quorum has confirmed the write.
+    /// Writes a mark, and returns whether the quorum has confirmed the write.
     fn write(&mut self, site: usize, mark: InSync) -> bool {
         let write = (site, self.sites[site].version, mark);
         if self.lacks_quorum {

@@ -7,7 +7,8 @@ use tokio::time::Instant;
 use crate::replication::Sending;
 use crate::wal::Lsn;
 
-/// Longer than the pause between two passes, so that two of them see the connection closed.
+/// How long a connection must be closed to count: longer than the pause between two passes, so that two of
+/// them see it.
 const CLOSED_AFTER: Duration = Duration::from_millis(150);
 
 /// The standby as a series of observations shows it.

@@ -1,4 +1,4 @@
-//! Why a data directory is overwritten, and what is kept of it.
+//! Why a data directory is overwritten, and which part of it is kept.
 
 use std::fmt;
 
@@ -28,7 +28,7 @@ pub(crate) enum Remedy {
 }
 
 impl Reason {
-    /// `mark` is the site's own, from a quorum.
+    /// The remedy for this reason. `mark` is the site's own, from a quorum.
     pub(crate) fn remedy(self, mark: &InSync) -> Remedy {
         match self {
             _ if *mark == InSync::Diverged => Remedy::ReplaceDiverged,

@@ -1,4 +1,4 @@
-//! What the agent does about its standby: how it keeps it running, and how it gets it to follow the primary.
+//! The agent's decisions about its standby: how to keep it running, and how to make it follow the primary.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(crate) enum Local {
     Up(Receiving),
 }
 
-/// One look at the standby and its surroundings.
+/// One observation of the standby and its surroundings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) local: Local,
@@ -60,16 +60,17 @@ pub(crate) struct Observed {
     pub(crate) bypassed_for: Option<Duration>,
 }
 
-/// What keeps the standby running.
+/// An action that keeps the standby running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Upkeep {
     Start,
     /// The backends of a postmaster that was killed end by themselves, unless they hang.
     AwaitLeftovers,
     KillLeftovers,
-    /// Another cluster's server would keep the port after its directory is moved away.
+    /// Stop the server of another cluster, which would keep the port after its directory is moved away.
     Stop,
-    /// With too low limits a standby shuts down instead of being promoted, and it would pass too high ones on.
+    /// Restart with the primary's limits. With too low ones a standby shuts down instead of being promoted,
+    /// and it would pass too high ones on.
     AdaptLimits,
     BypassArchive,
     ResumeArchive,
@@ -143,12 +144,13 @@ impl Observed {
         }
     }
 
-    /// Without a primary there is nothing to follow, and the members report that themselves.
+    /// Whether to compare the standby with the primary. Without a primary there is nothing to follow, and the
+    /// members report that themselves.
     pub(crate) fn needs_comparison(&self) -> bool {
         self.is_peer_holder && self.condition() != Condition::Streaming
     }
 
-    /// The way to a standby that streams.
+    /// The next step towards a standby that streams.
     pub(crate) fn step(&self, compared: &Comparison) -> Step {
         let receiving = if let Local::Up(receiving) = self.local { Some(receiving) } else { None };
         let is_left_behind = compared.is_next_wal_deleted
@@ -157,7 +159,7 @@ impl Observed {
             && self.still_for > STUCK_AFTER[usize::from(compared.has_archive)];
         Step::Rebuild(match compared.relation {
             _ if compared.is_marked_diverged => Reason::MarkedDiverged,
-            // Until crash recovery has read all local WAL, nobody knows where that ends.
+            // Until crash recovery has read all local WAL, its end is unknown.
             _ if receiving.is_none() && !compared.has_read_own_wal && self.starts <= STARTS_MAX => {
                 return Step::Wait;
             }
@@ -176,14 +178,14 @@ impl Observed {
     }
 }
 
-/// A data directory beside the primary of its own cluster.
+/// A comparison of a data directory with the primary of its own cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Comparison {
     pub(crate) relation: Relation,
-    /// By a quorum.
+    /// Whether a quorum has the mark `diverged` for this site.
     pub(crate) is_marked_diverged: bool,
     pub(crate) has_read_own_wal: bool,
-    /// Such a server can neither start nor be rewound.
+    /// Whether the WAL with its last checkpoint is missing. Such a server can neither start nor be rewound.
     pub(crate) lacks_own_checkpoint: bool,
     pub(crate) has_strayed: bool,
     /// Whether it is pinned to another timeline than the primary's.
@@ -204,7 +206,7 @@ pub(crate) enum Step {
     Rebuild(Reason),
 }
 
-/// What is known of the cluster in the data directory, and of the one that belongs there.
+/// The identifiers of the cluster in the data directory, and of the one that belongs there.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Identity {
     pub(crate) cluster: Cluster,
@@ -217,7 +219,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The marked cluster is never foreign, not even beside another primary.
+    /// Whether the directory holds another cluster. The marked cluster is never foreign, not even beside
+    /// another primary.
     pub(crate) fn is_foreign(self) -> bool {
         self.marked != Some(self.cluster.system)
             && match self.primary {
