@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use sitegate_api::RefusalCode;
 use sitegate_host::durable::DurableError;
 
-/// Each text stands alone, because it ends up in one line of a log or a problem.
+/// An error of a hook or an agent. Each text stands alone, because it ends up in one line of a log or a
+/// problem.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Error {
@@ -18,10 +19,10 @@ pub enum Error {
     Refused { code: RefusalCode, text: String },
     #[error("no quorum has confirmed an attribute: {0}")]
     Unconfirmed(String),
-    /// `code` is `None` if the verb was killed.
+    /// A verb of the recipe has failed. `code` is `None` if it was killed.
     #[error("the recipe's `{verb}` failed: {why}")]
     Verb { verb: &'static str, code: Option<i32>, why: String },
-    /// The configuration or the state of the pair forbids the operation; the text says what to do.
+    /// The configuration or the state of the pair forbids the operation. The text names the remedy.
     #[error("{0}")]
     Blocked(String),
 }

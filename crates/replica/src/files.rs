@@ -36,7 +36,7 @@ pub fn write(path: &Path, value: &impl Serialize) -> Result<()> {
     Ok(durable::replace_with_mode(path, &bytes, PRIVATE_FILE)?)
 }
 
-/// Returns whether there was such a file.
+/// Removes a file, and returns whether it existed.
 pub fn remove(path: &Path) -> Result<bool> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),

@@ -82,14 +82,14 @@ impl View {
 }
 
 impl Marks {
-    /// `runtime` is a directory that no reboot survives.
+    /// The marks of `pair`. `runtime` is a directory that no reboot survives.
     #[must_use]
     pub fn new(pair: &Pair, names: &'static Names, runtime: &Path) -> Self {
         let Pair { ticket, site, peer, socket, .. } = pair.clone();
         Self { client: Client::unix(socket), ticket, site, peer, names, proven_no: runtime.join(PROVEN_NO) }
     }
 
-    /// Asks only the local member.
+    /// The ticket as the local member knows it, without asking a quorum.
     pub async fn view(&self) -> Result<View> {
         let mut status =
             self.client.status(&StatusQuery::matching(std::slice::from_ref(&self.ticket))).await?;
@@ -120,10 +120,10 @@ impl Marks {
         Ok((versioned(&self.site), versioned(&self.peer)))
     }
 
-    /// Replaces a mark by what `decide` makes of it, and returns the new one. `known` saves the first read.
+    /// Replaces a mark by the result of `decide`, and returns the new one. `known` saves the first read.
     ///
-    /// It writes even if the mark stays the same: only a write cancels the earlier writes that are still on their way. After an error
-    /// other than a refusal, this write may itself still take effect.
+    /// It writes even if the mark stays the same, because only a write cancels earlier writes that are still
+    /// pending. After an error other than a refusal, this write may itself still take effect.
     pub async fn change(
         &self,
         side: Side,

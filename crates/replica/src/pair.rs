@@ -24,7 +24,8 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// `None` if the ticket is not in the formation yet, or this site may never hold it.
+    /// This site's pair for `ticket`; `None` if the ticket is not in the formation yet, or this site may
+    /// never hold it.
     pub fn of(member: &Configuration, ticket: &Name) -> Result<Option<Self>> {
         let me = &member.local.name;
         let Some(terms) = member.formation.tickets.get(ticket).filter(|terms| !terms.never.contains(me))

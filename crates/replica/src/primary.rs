@@ -9,10 +9,10 @@ use crate::rules::may_take_over;
 /// The most bytes that a standby may lack when commits begin to wait for it: they stall until it has caught up.
 const JOIN_LAG_MAX: u64 = 4 << 20;
 
-/// What this agent has established since it started, or since the promotion.
+/// The agent's progress with the standby since it started, or since the promotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Nothing yet.
+    /// Nothing is established yet.
     Unknown,
     /// The quorum has stored `no`, and no `yes` has been sent since.
     Alone,
@@ -54,7 +54,7 @@ pub struct Facts {
 pub enum Action {
     /// Store `no`, and only then stop waiting for the standby. In strict mode, wait for it from then on.
     Disqualify,
-    /// The same for a standby whose `no` is proven, which needs no quorum.
+    /// Stop waiting for a standby whose `no` is proven, which needs no quorum.
     GoAlone,
     /// Make commits wait for the standby.
     Switch,
@@ -65,7 +65,7 @@ pub enum Action {
 }
 
 impl Facts {
-    /// `None` if nothing is to be done.
+    /// The primary's next step; `None` if nothing is to be done.
     #[must_use]
     pub fn action(&self) -> Option<Action> {
         match self.wanted()? {
@@ -109,7 +109,8 @@ impl Facts {
         }
     }
 
-    /// A standby qualifies at half of the limit, so that one at the limit does not flap.
+    /// The next step in asynchronous mode. A standby qualifies at half of the limit, so that one at the limit
+    /// does not flap.
     fn asynchronous(&self, limit: u64) -> Option<Action> {
         match self.mark {
             Some(InSync::Yes) => self.is_synchronous.then_some(Action::Release),

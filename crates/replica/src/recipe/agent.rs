@@ -31,7 +31,7 @@ use standby::Standby;
 const TICK: Duration = Duration::from_millis(100);
 /// The pause between two passes while the pair is in sync and nothing changes.
 const PAUSE: Duration = Duration::from_secs(1);
-/// In asynchronous mode, the pause is this part of the lag limit if that is longer.
+/// In asynchronous mode, the pause is the lag limit divided by this number, if that is longer.
 const PASSES_PER_MAX_LAG: u32 = 10;
 const VIEW_WITHIN: Duration = Duration::from_secs(1);
 
@@ -131,7 +131,8 @@ impl Context {
         }
     }
 
-    /// A pass that has taken long, such as a copy of many files, is followed by a longer pause.
+    /// The pause after a pass. One that has taken long, such as a copy of many files, is followed by a longer
+    /// pause.
     fn pause(&self, took: Duration) -> Duration {
         let share = self.server.options.max_lag.unwrap_or_default() / PASSES_PER_MAX_LAG;
         took.clamp(share, 2 * share).max(PAUSE)

@@ -61,7 +61,7 @@ enum Hook {
     Test,
 }
 
-/// Does what the command line says. `version` is for `--version`.
+/// Runs the program. `version` is for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     let matches = Arguments::command().version(version).get_matches();

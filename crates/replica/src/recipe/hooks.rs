@@ -1,4 +1,5 @@
-//! What the daemons run: the hooks and the level of fenced.toml, and the check before a site acquires the ticket.
+//! The programs that the daemons run: the hooks and the level of fenced.toml, and the check before a site
+//! acquires the ticket.
 
 use std::time::Duration;
 
@@ -71,7 +72,8 @@ fn not_running() -> Error {
     Error::Blocked("the server does not run; see `journalctl -u sitegate-replica`".to_owned())
 }
 
-/// Fails if the server cannot be what its mark says. `marked` is the data set of the marks. Returns the data set of the directory.
+/// Fails if the server does not match its mark. `marked` is the data set of the marks. Returns the data set
+/// of the directory.
 async fn refuse_unfit(server: &Server, marked: Option<u64>, is_forced: bool) -> Result<Option<u64>> {
     let role = server.recipe.role(QUICK).await?;
     let data_set = server.data_set()?;

@@ -1,4 +1,5 @@
-//! One site's copy of the data: its recipe, and what the hooks and the agent keep about it in `/run` and `/var/lib`.
+//! One site's copy of the data: its recipe, and the state that the hooks and the agent keep about it in
+//! `/run` and `/var/lib`.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -181,7 +182,7 @@ impl Server {
         if self.has(Flag::Copying) { Ok(None) } else { files::read(&self.directory.join(IDENTIFIER)) }
     }
 
-    /// Without `identifier`, it draws one. Returns the identifier.
+    /// Stores the identifier of the data set, or a new random one without `identifier`, and returns it.
     pub(super) fn name_data_set(&self, identifier: Option<u64>) -> Result<u64> {
         let identifier = identifier.unwrap_or_else(|| RandomState::new().hash_one(jiff::Timestamp::now()));
         durable::write(&self.directory.join(IDENTIFIER), format!("{identifier}\n").as_bytes())?;

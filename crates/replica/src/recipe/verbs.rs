@@ -110,7 +110,7 @@ impl Recipe {
         Ok((code, tail(output)?, tail(complaint)?))
     }
 
-    /// Returns false if the verb exits with [`CANNOT`].
+    /// Runs a verb, and returns false if it exits with [`CANNOT`].
     pub(super) async fn can(&self, verb: &'static str, within: Duration) -> Result<bool> {
         match self.run(verb, &[], within).await {
             Err(Error::Verb { code: Some(CANNOT), .. }) => Ok(false),
@@ -171,7 +171,7 @@ struct Group(Option<Pid>);
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // It has just ended if this fails.
+        // This fails only if the group has just ended.
         let _ = self.0.map(|group| kill_process_group(group, Signal::KILL));
     }
 }

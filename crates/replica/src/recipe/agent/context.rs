@@ -1,4 +1,4 @@
-//! What the passes of the primary and of the standby share.
+//! The state that the passes of the primary and of the standby share.
 
 use sitegate_api::postgres::{Names, ServerRole};
 
@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::marks::{Marks, REPLY_BYTES_MAX, View, fitted, value};
 use crate::recipe::server::{Instance, Server};
 
-/// All that a pass works with.
+/// The inputs of a pass.
 pub(super) struct Context {
     pub(super) instance: Instance,
     pub(super) server: Server,

@@ -30,7 +30,7 @@ impl Primary {
         Self { token, phase: Phase::Unknown, mark: None, lag: Lag::new(Instant::now()) }
     }
 
-    /// `None` while a hook is at work.
+    /// One pass at the primary; `None` while a hook is at work.
     pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<Report> {
         let _lock = context.server.lock(Duration::ZERO).await.ok()?;
         context.server.gate().ok()?.filter(|token| *token == self.token)?;
@@ -88,7 +88,8 @@ impl Primary {
         Ok(Report::failing(ServerRole::Primary, &problem))
     }
 
-    /// Takes up what operators and the standby have set. A primary has every write, so it restores its own `yes`.
+    /// Applies the marks that operators and the standby have set. A primary has every write, so it restores
+    /// its own `yes`.
     async fn follow(&mut self, context: &Context, view: &View) -> Result<()> {
         self.mark.clone_from(&view.peer);
         if view.own != Some(InSync::Yes) {
@@ -163,7 +164,8 @@ impl Primary {
     }
 }
 
-/// Rounded down to a power of two of seconds, because each change of a problem's text is a round of the whole formation.
+/// An age rounded down to a power of two of seconds, because each change of a problem's text is a round of
+/// the whole formation.
 fn rounded_ms(age: Duration) -> u64 {
     1000 << age.as_secs().max(1).ilog2()
 }

@@ -49,7 +49,8 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    /// A problem outlasts an attempt to remove it, so that one whose remedy keeps failing is reported.
+    /// Records a report. A problem outlasts an attempt to remove it, so that one whose remedy keeps failing
+    /// is reported.
     pub(super) fn set(&self, mut report: Report) {
         let before = self.last.take();
         if before.as_ref().is_none_or(|(before, _)| before.role != report.role) {

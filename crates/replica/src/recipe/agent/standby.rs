@@ -27,7 +27,7 @@ pub(super) struct Standby {
 }
 
 impl Standby {
-    /// `None` while a hook is at work.
+    /// One pass at the standby; `None` while a hook is at work.
     pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<Report> {
         let server = &context.server;
         let _lock = server.lock(Duration::ZERO).await.ok()?;
@@ -160,7 +160,7 @@ impl Standby {
     }
 }
 
-/// Returns false if the server needs a copy instead.
+/// Runs `rejoin`. Returns false if the server needs a copy instead.
 async fn rejoin(context: &Context) -> Result<bool> {
     let server = &context.server;
     withdraw(context).await?;
@@ -176,7 +176,7 @@ async fn rejoin(context: &Context) -> Result<bool> {
     Ok(true)
 }
 
-/// Has a quorum store that this site is not in sync. Fails unless the other site has every write.
+/// Stores with a quorum that this site is not in sync. Fails unless the other site has every write.
 async fn withdraw(context: &Context) -> Result<()> {
     let (own, peer) = context.marks.read().await?;
     let given_up = |mark: Option<&InSync>| {
