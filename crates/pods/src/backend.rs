@@ -20,7 +20,7 @@ use crate::groups::Groups;
 use crate::mounts::{await_unmounted, first_mounted};
 use crate::volumes::{Volumes, pod_of};
 
-/// How often `stop` looks whether the pods have ended.
+/// The polling interval of `stop` while pods are ending.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Opens and shuts ticket volumes in the daemon's loop, so that no late `start` can overtake a fence. They are in memory.
@@ -30,7 +30,7 @@ pub struct KubernetesBackend;
 impl Backend for KubernetesBackend {
     type Settings = Kubernetes;
 
-    /// Refuses on a node whose pods could not be proven dead.
+    /// Opens the ticket's volume. Refuses on a node whose pods could not be proven dead.
     fn start(&self, hook: &Kubernetes, attempt: Attempt) -> Outcome<()> {
         if attempt.environment.deadline.has_passed(leases::now()) {
             return Box::pin(ready(Err(BackendError::Cancelled)));

@@ -12,17 +12,17 @@ pub enum Error {
     /// A file operation has failed.
     #[error("cannot {operation} {}: {cause}", path.display())]
     File {
-        /// What was tried.
+        /// The operation.
         operation: &'static str,
-        /// With which file.
+        /// The file.
         path: PathBuf,
-        /// Why it has failed.
+        /// The cause.
         cause: io::Error,
     },
     /// The daemon does not know its own pod.
     #[error("{POD_UID_VARIABLE} is not set: the driver works only in the chart's node pod")]
     NoPod,
-    /// Without it, a group that is not found could be anywhere.
+    /// This pod's own control group was not found, so the absence of another pod's would prove nothing.
     #[error("this pod's own control group is not in the cgroup v2 tree under {}, so no pod can be proven dead", .0.display())]
     OwnGroupMissing(PathBuf),
     /// The kernel is too old.
@@ -34,7 +34,7 @@ pub enum Error {
     /// Process 1 is the pod's own.
     #[error("`unmounted` needs a node pod with hostPID, which it has only if a plan has a `reboot` level")]
     NoHostProcesses,
-    /// These pods, by UID, are not empty.
+    /// The pods with these UIDs still have processes.
     #[error("processes are left in the pods {0}")]
     Survivors(String),
 }

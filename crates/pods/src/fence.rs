@@ -24,7 +24,7 @@ pub fn fence(
     if !planted!(KilledBeforeShut) {
         volumes.shut(ticket)?;
     }
-    // Its failure must not spare a pod either.
+    // A failure to void the volumes must not spare a pod either.
     let voided = volumes.void(ticket);
     let mut left: Vec<String> = volumes.of_pods(ticket)?.iter().map(|volume| pod_of(volume)).collect();
     let (count, groups) = (left.len(), groups()?);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::Error;
 
-/// `None` if the file is not there.
+/// Turns the error for a missing file into `None`.
 pub(crate) fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     // A control group that is removed while one of its files is open answers ENODEV.
     const NO_DEVICE: i32 = 19;

@@ -29,7 +29,7 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// As the node pod finds them under the node's `/sys/fs/cgroup`.
+    /// Finds the groups under the node's `/sys/fs/cgroup`, as the node pod mounts it.
     pub fn find(cgroup_dir: &Path) -> Result<Self, Error> {
         Self::around(cgroup_dir, &std::env::var(POD_UID_VARIABLE).map_err(|_| Error::NoPod)?)
     }
@@ -89,7 +89,7 @@ impl Groups {
         Ok(!self.events(pod)?.is_empty())
     }
 
-    /// Whether a process may be in one of the pod's groups: only `populated 0` says that none is.
+    /// Whether a process may be in one of the pod's groups. Only `populated 0` proves that none is.
     pub fn is_populated(&self, pod: &str) -> Result<bool, Error> {
         Ok(self.events(pod)?.iter().any(|events| !events.lines().any(|line| line == "populated 0")))
     }

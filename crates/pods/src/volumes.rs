@@ -25,7 +25,7 @@ use crate::files::{if_there, names_in};
 pub struct Volumes(pub PathBuf);
 
 impl Volumes {
-    /// The directory of the tenure while it is open.
+    /// The directory of a lease's volumes while it is open.
     #[must_use]
     pub fn open_path(&self, ticket: &Name, token: Token) -> PathBuf {
         self.path("open", ticket).join(token.to_string())
@@ -49,7 +49,7 @@ impl Volumes {
         create(&open)
     }
 
-    /// The token of the open tenure.
+    /// The token of the open lease.
     pub fn token(&self, ticket: &Name) -> Result<Option<Token>, Error> {
         Ok(names_in(&self.path("open", ticket))?.iter().filter_map(|name| name.parse().ok()).max().map(Token))
     }
@@ -76,7 +76,8 @@ impl Volumes {
                 let file = file?;
                 fs::copy(file.path(), spare.join(file.file_name()))?;
             }
-            // The note that the pod exists is never missing.
+            // The exchange is atomic, so the pod's volume, which records that the pod exists, is never
+            // missing.
             renameat_with(CWD, &spare, CWD, volume, RenameFlags::EXCHANGE)?;
             fs::remove_dir_all(&spare)
         };
@@ -100,15 +101,15 @@ impl Volumes {
         Ok(volumes)
     }
 
-    /// Deletes the shut tenures that have no pods left.
+    /// Deletes the directories of shut leases that have no pods left.
     pub fn tidy(&self, ticket: &Name) -> Result<(), Error> {
         let shut = self.path("shut", ticket);
-        // It fails on those that are not empty.
+        // Removing fails on directories that are not empty, which is intended.
         names_in(&shut)?.into_iter().for_each(|token| drop(fs::remove_dir(shut.join(token))));
         Ok(())
     }
 
-    /// The tickets that have had a tenure since the boot.
+    /// The tickets that have had a lease since the boot.
     pub fn tickets(&self) -> Result<Vec<Name>, Error> {
         Ok(names_in(&self.0.join("open"))?.iter().filter_map(|name| Name::new(name).ok()).collect())
     }
