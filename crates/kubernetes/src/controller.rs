@@ -1,4 +1,5 @@
-//! `sitegate-controller`: removes the scheduling gates of pods whose ticket runs here, deletes those of ended tenures, and mirrors tickets.
+//! `sitegate-controller`: removes the scheduling gates of pods whose ticket runs here, deletes the pods of
+//! ended leases, and mirrors tickets.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -66,7 +67,7 @@ impl Site {
     }
 }
 
-/// Does what the command line says. `version` is for `--version`.
+/// Runs the program. `version` is for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     program::main(version, async |arguments| match arguments {

@@ -50,7 +50,7 @@ enum Command {
     Canary(canary::Step),
 }
 
-/// Does what the command line says. `version` is for `--version`.
+/// Runs the program. `version` is for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     program::main(version, async |Arguments { config, command }| match command {

@@ -1,4 +1,4 @@
-//! What both programs do to start and to end.
+//! The start and the exit that both programs share.
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -40,7 +40,7 @@ pub(crate) fn main<A: Parser>(
     }
 }
 
-/// The first process of a container ignores SIGTERM unless it asks for it.
+/// Listens for SIGTERM, which the first process of a container otherwise ignores.
 pub(crate) fn termination() -> Result<Signal, Fatal> {
     Ok(signal(SignalKind::terminate())?)
 }

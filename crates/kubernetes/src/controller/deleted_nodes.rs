@@ -17,7 +17,8 @@ use super::trouble::Trouble;
 use crate::program::Fatal;
 
 const RETRY_AFTER: Duration = Duration::from_secs(2);
-/// The seat refuses while the node is in contact, or is not on the roll.
+/// How often an attestation is tried. The seat refuses it while the node is in contact, or is not on the
+/// roll.
 const ATTEMPTS: usize = 30;
 
 pub(super) async fn attest(cluster: kube::Client, socket: PathBuf) {

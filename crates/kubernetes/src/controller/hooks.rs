@@ -1,4 +1,5 @@
-//! What the seat's hooks ask of the controller. They run in other containers, so it answers through files in a shared directory.
+//! The seat's hooks, and the controller's answers to them. They run in other containers, so it answers
+//! through files in a shared directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,12 +23,13 @@ use super::trouble::{Trouble, request};
 use crate::program::{Fatal, NotRunning};
 
 pub(super) const SHARED: &str = "/run/sitegate-controller";
-/// For each ticket whose pods could not start, why. It is written again after each look.
+/// The file that lists why each ticket's pods could not start. It is rewritten after each check.
 const OBSTACLES: &str = "obstacles.json";
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const VALID_FOR: Duration = Duration::from_secs(7);
 
-/// Of one namespace: for each ticket that has pods, whether all of them are stuck, before the scheduler or after their tenure.
+/// For each ticket with pods in one namespace, whether all of them are stuck: before the scheduler, or after
+/// their lease.
 pub(super) type Stuck = BTreeMap<String, bool>;
 
 /// When a request to the API server last failed.
@@ -55,7 +57,8 @@ pub(super) fn ready() -> Result<(), Fatal> {
     obstacle.map_or(Ok(()), |why| Err(format!("no pod could start: {why}").into()))
 }
 
-/// Without a token, the fence daemon looks for something that runs without its ticket, and nothing runs at the seat.
+/// The `status` hook. Without a token, the fence daemon is looking for a resource that runs without its
+/// ticket, and nothing runs at the seat.
 pub(super) fn status() -> Result<(), Fatal> {
     if std::env::var("SITEGATE_TOKEN").ok().is_none_or(|token| token == "0") {
         return Err(NotRunning("this site does not hold the ticket").into());
@@ -68,7 +71,7 @@ pub(super) fn status() -> Result<(), Fatal> {
     Ok(())
 }
 
-/// Whether that holds in every namespace in which the ticket has pods.
+/// Whether the ticket's pods are stuck in every namespace in which it has any.
 fn is_stuck() -> Result<bool, Fatal> {
     let files = fs::read_dir(SHARED)?
         .flatten()
@@ -105,7 +108,8 @@ pub(super) async fn keep_ready(cluster: &kube::Client, tickets: &Tickets, outage
     }
 }
 
-/// A list without a version needs etcd's quorum, which the API server's own version does not.
+/// Tests the API server with a list without a version, which needs etcd's quorum. Asking for the server's own
+/// version would not.
 async fn probe(cluster: &kube::Client, namespace: &str) -> Result<(), Fatal> {
     let pods = Api::<Pod>::namespaced(cluster.clone(), namespace);
     request(pods.list_metadata(&ListParams::default().labels(TICKET_KEY).limit(1))).await?;

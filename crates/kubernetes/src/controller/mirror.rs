@@ -1,4 +1,5 @@
-//! The `Ticket` objects: what the seat knows of each ticket, for `kubectl get` and `kubectl wait`. Nothing reads them back.
+//! The `Ticket` objects, which show the seat's view of each ticket to `kubectl get` and `kubectl wait`.
+//! Nothing reads them back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +35,7 @@ struct Shown {
     ticket: String,
     /// Empty if the ticket is free.
     holder: String,
-    /// A string, because Kubernetes has no unsigned 64-bit numbers.
+    /// The token, as a string, because Kubernetes has no unsigned 64-bit numbers.
     token: String,
     held_here: bool,
 }
@@ -130,7 +131,8 @@ impl Mirror {
     }
 }
 
-/// The names of objects take fewer characters than those of tickets. A checksum keeps the changed ones apart.
+/// The object name for a ticket. Object names allow fewer characters, so a checksum keeps changed names
+/// apart.
 fn object_name(ticket: &str) -> String {
     let name: String = ticket
         .chars()

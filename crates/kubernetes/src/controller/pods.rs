@@ -29,16 +29,16 @@ const TOKEN_KEY: &str = "sitegate.internal/token";
 const REVIEW_EVERY: Duration = Duration::from_secs(3);
 /// A short pause: when the API server returns, a ticket may be waiting for its pods.
 const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(500);
-/// For so long after a tenure has begun, only the newest version of a Deployment starts. Then a rollout is stuck, and the old one is
-/// better than none.
+/// For this long after a lease has begun, only the newest version of a Deployment starts. After that the
+/// rollout counts as stuck, and the old version is better than none.
 const NEWEST_FIRST_FOR: Duration = Duration::from_secs(60);
-/// How long the pods of a tenure may take to reach the scheduler, and to be replaced after it.
+/// How long the pods of a lease may take to reach the scheduler, and to be replaced after the lease.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
 /// For so long after an outage of the API server, the kubelets and the control plane may still be backing off.
 const CATCH_UP_FOR: Duration = Duration::from_secs(60);
 const REQUESTS_AT_ONCE: usize = 16;
 
-/// What matters of a pod that has not finished.
+/// The relevant state of a pod that has not finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Known {
     uid: String,
@@ -77,7 +77,8 @@ impl Known {
         })
     }
 
-    /// A gate cannot be put back, so a pod of an ended tenure is deleted, and its owner makes a gated one.
+    /// The action that a pod needs. A gate cannot be put back, so a pod of an ended lease is deleted, and its
+    /// owner makes a gated one.
     fn action(&self, tenure: Tenure) -> Option<Action> {
         match (tenure, self.is_gated) {
             (Tenure::Open(token), true) => Some(Action::Ungate(token)),
@@ -88,18 +89,19 @@ impl Known {
     }
 }
 
-/// What is known of one namespace.
+/// The state of one namespace.
 #[derive(Default)]
 struct Namespace {
     pods: BTreeMap<String, Known>,
     /// The pods of a list that is still being read. Until it is complete, the old ones are the better guess.
     listed: BTreeMap<String, Known>,
     outdated: Outdated,
-    /// The token of each open tenure, and since when it is known.
+    /// The token of each open lease, and since when it is known.
     opened: BTreeMap<String, (Token, Instant)>,
-    /// The tickets whose tenure is over.
+    /// The tickets whose lease is over.
     over: BTreeSet<String>,
-    /// Since when no pod of a ticket has reached the scheduler, or, if its tenure is over, waits for the next one.
+    /// Since when no pod of a ticket has reached the scheduler, or, if its lease is over, waits for the next
+    /// one.
     waiting: BTreeMap<(String, bool), Instant>,
 }
 
@@ -203,7 +205,8 @@ impl Namespace {
         pod.action(tenure).filter(|_| !(is_new && is_among(&self.outdated.superseded)))
     }
 
-    /// Those of the waiting pods. While one of them is a `ReplicaSet`, all of those count: the newest may have no pod that waits.
+    /// The owners of the waiting pods. While one of them is a `ReplicaSet`, all of those count: the newest
+    /// may have no pod that waits.
     fn owners(&self) -> BTreeSet<&Owner> {
         let owned = || {
             self.pods
@@ -244,7 +247,8 @@ impl Namespace {
     }
 }
 
-/// The UID keeps either from hitting a later pod of the same name.
+/// Opens a pod's gate or deletes the pod. The UID keeps either action from hitting a later pod of the same
+/// name.
 async fn carry_out(api: Api<Pod>, name: String, uid: String, action: Action) -> Result<(), Fatal> {
     match action {
         Action::Ungate(token) => {

@@ -12,7 +12,7 @@ use tracing::info;
 use super::trouble::request;
 use crate::program::Fatal;
 
-/// What has made a pod.
+/// The controller that has made a pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
     StatefulSet { name: String, revision: String },
@@ -38,9 +38,9 @@ impl Owner {
 
 #[derive(Debug, Default)]
 pub(super) struct Outdated {
-    /// If their pods are deleted, they make current ones.
+    /// The owners that make current pods once their old ones are deleted.
     pub(super) replaceable: BTreeSet<Owner>,
-    /// They would only make old ones again, but a newer ReplicaSet has pods too.
+    /// The owners that would only make old pods again, while a newer ReplicaSet has pods too.
     pub(super) superseded: BTreeSet<Owner>,
 }
 
@@ -84,7 +84,7 @@ fn rolled_out_revision(set: StatefulSet) -> Option<String> {
     set.status?.update_revision.filter(|_| !is_staged)
 }
 
-/// Its Deployment, and which revision of that it is.
+/// The Deployment of a `ReplicaSet`, and which of its revisions the set is.
 fn revision_of(set: &ReplicaSet) -> Option<(String, u64)> {
     Some((
         set.owner_references().first()?.uid.clone(),
@@ -92,7 +92,8 @@ fn revision_of(set: &ReplicaSet) -> Option<(String, u64)> {
     ))
 }
 
-/// A waiting Job keeps a CronJob with `Forbid` from making a current one.
+/// Deletes a waiting Job whose CronJob has changed, because it keeps a CronJob with `Forbid` from making a
+/// current one.
 async fn review_job(cluster: &kube::Client, namespace: &str, name: &str) -> Result<(), Fatal> {
     let jobs = Api::<Job>::namespaced(cluster.clone(), namespace);
     let Some(job) = request(jobs.get_opt(name)).await? else { return Ok(()) };

@@ -22,24 +22,27 @@ use super::tenures::Tickets;
 use super::trouble::{Trouble, request};
 use crate::program::Fatal;
 
-/// The chart's names.
+/// The names of the chart's objects.
 const SET: &str = "sitegate";
 const POD: &str = "sitegate-0";
 /// This ConfigMap exists once the installation has had a store. The init container has it at the path below.
 const HAD_STORE: &str = "sitegate-had-store";
 const HAD_STORE_FILE: &str = "/etc/sitegate-had-store/yes";
-/// The pods' own stop takes up to 45 s. The chart's grace period is longer than both limits together.
+/// The time limit of the hand-over. The pods' own stop takes up to 45 s, and the chart's grace period is
+/// longer than both limits together.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(75);
 const PODS_GONE_WITHIN: Duration = Duration::from_secs(30);
-/// Kubelet begins the hooks of all containers at once, so a controller that has not begun by then is down.
+/// How long the controller's hook may take to begin. Kubelet begins the hooks of all containers at once, so a
+/// later one means that the controller is down.
 const BEGINS_WITHIN: Duration = Duration::from_secs(5);
 const LEAVES_WITHIN: Duration = Duration::from_secs(140);
-/// The kubelet begins to stop pods while it still sends its node's status.
+/// How long the node's status may lag: the kubelet begins to stop pods while it is still sending it.
 const NODE_STATUS_TRAILS: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// A tool that only renders the chart cannot tell an installation from an upgrade, and a lost store must not become an empty one.
+/// Creates the store, unless the installation has had one. A tool that only renders the chart cannot
+/// distinguish an installation from an upgrade, and a lost store must not become an empty one.
 pub(super) fn init() -> Result<(), Fatal> {
     if Path::new(HAD_STORE_FILE).exists() {
         return Ok(());
@@ -47,7 +50,8 @@ pub(super) fn init() -> Result<(), Fatal> {
     Err(Command::new("/usr/sbin/sitegate").arg("init").exec().into())
 }
 
-/// The note belongs to the StatefulSet, so it goes with the installation.
+/// Records that the seat has a store. The record belongs to the StatefulSet, so it goes with the
+/// installation.
 pub(super) async fn note_store(cluster: kube::Client) {
     let mut trouble = Trouble::new("cannot note that the seat has a store");
     let note = async || {
@@ -66,7 +70,8 @@ pub(super) async fn note_store(cluster: kube::Client) {
     }
 }
 
-/// Without this, the nodes would kill their pods at the deadline, and the other site would wait for it.
+/// Hands the tickets over. Otherwise the nodes would kill their pods at the deadline, and the other site
+/// would wait for that.
 pub(super) async fn leave(tickets: &Tickets, member: &sitegate_api::Client) -> Result<(), Fatal> {
     File::create(Path::new(SHARED).join("leaving"))?;
     let hand_over = async {
@@ -104,7 +109,7 @@ pub(super) async fn await_leave() -> Result<(), Fatal> {
     Ok(())
 }
 
-/// Never fails, because that would keep the chart from being uninstalled.
+/// Stops the seat. It never fails, because that would keep the chart from being uninstalled.
 pub(super) async fn retire() -> Result<(), Fatal> {
     let stop = async {
         let cluster = kube::Client::try_default().await?;
@@ -130,7 +135,8 @@ async fn is_restart(cluster: &kube::Client) -> Result<bool, Fatal> {
     Ok(!is_evicted && takes_pods(&node) && set.spec.and_then(|spec| spec.replicas) != Some(0))
 }
 
-/// At a graceful shutdown, the kubelet reports its node as not ready at once, but marks a pod as disrupted only after it has ended.
+/// Whether the node still accepts pods. At a graceful shutdown, the kubelet reports its node as not ready at
+/// once, but marks a pod as disrupted only after it has ended.
 fn takes_pods(node: &Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let is_cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));

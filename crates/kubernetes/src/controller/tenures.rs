@@ -1,4 +1,5 @@
-//! Which tickets run at this site. The seat's fence daemon tells, because it also knows while `sitegated` restarts.
+//! Which tickets run at this site. The source is the seat's fence daemon, which also knows while `sitegated`
+//! restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,14 +22,14 @@ pub(super) enum Tenure {
     Open(Token),
     /// No pod may run, or go on running.
     Over,
-    /// It is about to be one or the other.
+    /// The lease is about to open or end.
     Unsettled,
 }
 
-/// `None` while the seat does not answer.
+/// The lease of each ticket; `None` while the seat does not answer.
 pub(super) type Tenures = Option<BTreeMap<String, Tenure>>;
 
-/// Asks for the whole status only when its revision has changed.
+/// Polls the seat, and requests the whole status only when its revision has changed.
 pub(super) async fn follow(member: &sitegate_api::Client, known: watch::Sender<Tenures>) {
     let (mut trouble, mut revision) = (Trouble::new("cannot ask the seat"), None);
     loop {

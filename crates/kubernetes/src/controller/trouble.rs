@@ -1,4 +1,4 @@
-//! Requests that may fail, again and again.
+//! Requests to the API server, and the logging of their repeated failures.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(super) async fn request<T>(call: impl Future<Output = kube::Result<T>>) -> R
     Ok(timeout(REQUEST_WITHIN, call).await??)
 }
 
-/// Logs a failure that repeats only once.
+/// Logs a repeated failure only once.
 pub(super) struct Trouble {
     what: &'static str,
     pub(super) last: Option<String>,

@@ -13,7 +13,7 @@ use sitegate_host::outln;
 use super::settings::Settings;
 use crate::program::{Fatal, termination};
 
-/// A test that is abandoned ends by itself then.
+/// The canary's lease, after which an abandoned test ends by itself.
 const LEASE: Span = Span::from_secs(300);
 
 #[derive(Clone, Copy, Debug, Subcommand)]

@@ -26,7 +26,8 @@ use super::publish::{Publisher, Wish};
 use super::settings::Settings;
 use crate::program::{Fatal, termination};
 
-/// Kubelet's plugin watcher sends the percent-encoded path as the `:authority` of HTTP/2. That is valid only before an `@`.
+/// The plugin's socket. Kubelet's plugin watcher sends the percent-encoded path as the `:authority` of
+/// HTTP/2, which is valid only before an `@`.
 const SOCKET: &str = "plugins_registry/ticket@sitegate.sock";
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
 
@@ -84,7 +85,7 @@ pub(super) async fn serve(settings: Settings, kubelet_dir: PathBuf) -> Result<()
     let publisher = Arc::new(Publisher { settings, pods_dir: kubelet_dir.join("pods") });
     let serving = async {
         loop {
-            // A plugin that was killed has left one.
+            // A plugin that was killed has left its socket.
             let _ = std::fs::remove_file(&socket);
             let listener = modes::listen(&socket, PRIVATE_FILE)
                 .map_err(|error| format!("cannot listen on {}: {error}", socket.display()))?;

@@ -16,7 +16,7 @@ use tracing::error;
 const RESTART_AFTER: Duration = Duration::from_millis(50);
 /// The pause of a program that keeps ending at once.
 const RESTART_FAILING_AFTER: Duration = Duration::from_secs(1);
-/// Then it is killed.
+/// How long a program may take to stop before it is killed.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
 /// A fence daemon that has not answered for this long is killed.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ pub(super) fn command(program: &str, arguments: &[&OsStr]) -> Command {
 }
 
 impl Daemon {
-    /// `fence_socket` is where it has to answer, if it is the fence daemon.
+    /// Starts a program. For the fence daemon, `fence_socket` is where it has to answer.
     pub(super) fn start(mut command: Command, fence_socket: Option<PathBuf>) -> Self {
         let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
@@ -66,7 +66,7 @@ impl Daemon {
         Self { stop, task }
     }
 
-    /// Returns when the program has ended.
+    /// Stops the program, and returns when it has ended.
     pub(super) async fn stop(self) {
         drop(self.stop);
         // A task that has panicked has killed its program.
@@ -76,7 +76,7 @@ impl Daemon {
 
 async fn terminate(mut child: Child) {
     if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-        // Until it is waited for, it is there.
+        // The child is not reaped yet, so its pid is still valid.
         let _ = kill_process(pid, Signal::TERM);
     }
     if timeout(STOP_WITHIN, child.wait()).await.is_err() {
@@ -84,13 +84,14 @@ async fn terminate(mut child: Child) {
     }
 }
 
-/// Whether a fence daemon's loop turns.
+/// Whether a fence daemon's loop answers.
 pub(super) async fn answers(socket: &std::path::Path) -> bool {
     let asked = timeout(ASK_EVERY, async { Client::open(socket).await?.deadlines().await }).await;
     asked.is_ok_and(|answer| answer.is_ok())
 }
 
-/// Returns once the fence daemon has been silent for too long. It counts questions, because this process may stand still as well.
+/// Returns once the fence daemon has been silent for too long. It counts unanswered requests and not time,
+/// because this process may be paused too.
 async fn silence(socket: Option<PathBuf>) {
     let Some(socket) = socket else { return std::future::pending().await };
     let mut unanswered = 0;

@@ -23,11 +23,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(super) struct Publisher {
     pub(super) settings: Settings,
-    /// Kubelet's.
+    /// Kubelet's directory of pods.
     pub(super) pods_dir: PathBuf,
 }
 
-/// What kubelet asks for.
+/// Kubelet's request for a volume.
 pub(super) struct Wish<'a> {
     pub(super) ticket: &'a str,
     /// The pod's UID.
@@ -39,10 +39,12 @@ pub(super) struct Wish<'a> {
 }
 
 impl Publisher {
-    /// A pod belongs to one token. If it has a link already, as after a reboot, only that token will do.
+    /// Links a pod to its ticket's volume. A pod belongs to one token, so if it has a link already, as after
+    /// a reboot, only that token will do.
     ///
-    /// Every refusal is `UNAVAILABLE`. After an error that it deems final, kubelet removes the link and its own record of the
-    /// volume. The pod could then get a newer token, and a restarted kubelet would never finish deleting it.
+    /// Every refusal is `UNAVAILABLE`. After an error that it deems final, kubelet removes the link and its
+    /// own record of the volume. The pod could then get a newer token, and a restarted kubelet would never
+    /// finish deleting it.
     pub(super) async fn publish(&self, wish: &Wish<'_>) -> Result<(), Status> {
         self.link(wish).await.map_err(|error| Status::unavailable(error.to_string()))
     }
@@ -105,7 +107,7 @@ impl Publisher {
         (is_uid && parts.all(|part| matches!(part, Component::Normal(_)))).then_some(pod)
     }
 
-    /// Only removes the link. The volume stays until the pod's control group is gone.
+    /// Removes a pod's link. The volume stays until the pod's control group is gone.
     pub(super) fn unpublish(&self, target: &Path) -> Result<(), Status> {
         if self.pod_at(target).is_some() && target.is_symlink() {
             fs::remove_file(target)?;
@@ -113,7 +115,8 @@ impl Publisher {
         Ok(())
     }
 
-    /// A marker points at the directory that kubelet keeps for as long as the pod needs the volume.
+    /// Removes the markers and volumes of pods that are gone. A marker points at the directory that kubelet
+    /// keeps for as long as the pod needs the volume.
     pub(super) fn sweep(&self) -> Result<(), Fatal> {
         let volumes = &self.settings.volumes;
         for ticket in fs::read_dir(volumes.wanted()).into_iter().flatten() {
@@ -122,7 +125,7 @@ impl Publisher {
                 let marker = marker?.path();
                 (!marker.try_exists()?).then(|| fs::remove_file(marker)).transpose()?;
             }
-            // It fails while a pod is left.
+            // Removing fails while a pod is left, which is intended.
             let _ = fs::remove_dir(ticket);
         }
         for ticket in volumes.tickets()? {
@@ -142,7 +145,7 @@ impl Publisher {
     }
 }
 
-/// Never creates the tenure's directory: if that is gone, the ticket has just been fenced.
+/// Creates a pod's volume, but never the lease's directory: if that is gone, the ticket has just been fenced.
 fn fill(volume: &Path, ticket: &Name, token: Token) -> io::Result<()> {
     create_directory(volume, PUBLIC_DIRECTORY)
         .or_else(|error| if error.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })?;

@@ -1,4 +1,4 @@
-//! What the node pod takes from fenced.toml.
+//! The node pod's settings from fenced.toml.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -17,7 +17,7 @@ use super::daemon::{Daemon, answers, command};
 use super::settings::Settings;
 use crate::program::{Fatal, termination};
 
-/// In a directory that each pod has for itself.
+/// The readiness marker, in a directory that each pod has for itself.
 const READY_FILE: &str = "/tmp/ready";
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// How long the successor's fence daemon may take to answer.
@@ -108,7 +108,7 @@ async fn until_answered(socket: &Path) {
     }
 }
 
-/// Whatever the fence daemon has or has not done, nothing may run once this pod is gone.
+/// Fences all pods directly: whatever the fence daemon has done, nothing may run once this pod is gone.
 fn fence_all(settings: &Settings) -> Result<(), Fatal> {
     let (volumes, until) = (&settings.volumes, (Instant::now() + LAST_FENCE_WITHIN).into_std());
     let fence = |ticket| sitegate_pods::fence(volumes, || Groups::find(&settings.cgroup_dir), &ticket, until);
