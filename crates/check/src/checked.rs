@@ -1,4 +1,4 @@
-//! What was found, as types.
+//! The results of a check.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde::Serialize;
 use sitegate_protocol::TicketName;
 
-/// A configuration that could be loaded. In JSON with the names of the fields; times are in milliseconds.
+/// The results for a configuration that could be loaded. The JSON has the same field names, and times are in
+/// milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Checked {
     /// The name of the formation.
@@ -29,19 +30,19 @@ pub struct Checked {
     pub recovery_wait_ms: u64,
     /// Every ticket, by name.
     pub tickets: Vec<CheckedTicket>,
-    /// What breaks a promise: the configuration should not be used as it is.
+    /// Settings that break a promise: the configuration should not be used as it is.
     pub problems: Vec<String>,
-    /// What deserves a look.
+    /// Settings that deserve a look.
     pub warnings: Vec<String>,
-    /// Those of the problems that would make a receipt untrue, each with its ticket.
+    /// The problems that would make a receipt untrue, each with its ticket.
     #[serde(skip)]
     pub voiding: Vec<(TicketName, String)>,
-    /// The warnings that a caller may know better about.
+    /// The warnings that a caller may drop because it knows more, each with its topic.
     #[serde(skip)]
     pub topics: Vec<(Topic, String)>,
 }
 
-/// What a warning is about.
+/// The topic of a warning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Topic {
     /// The formation has two members.
@@ -80,35 +81,35 @@ impl Checked {
 pub struct CheckedTicket {
     /// Its name.
     pub name: String,
-    /// E.
+    /// E: `expire`.
     pub expire_ms: u64,
-    /// A.
+    /// A: `acquire-after`.
     pub acquire_after_ms: u64,
     /// `timed` or `confirmed`.
     pub takeover: String,
     /// All sites, best first.
     pub order: Vec<String>,
-    /// Inequality 1.
+    /// The check that the lease can be renewed in time.
     pub renewal: CheckedRenewal,
-    /// Inequality 2; none where this host has no fence plan for the ticket.
+    /// The check that fencing ends in time; none if this host has no fence plan for the ticket.
     pub fencing: Option<CheckedFencing>,
     /// Whether this site may hold the ticket but has no fence plan for it. JSON has this among the problems.
     #[serde(skip)]
     pub lacks_plan: bool,
     /// The longest from losing the holder to the first in the order holding it, where takeover is `timed`.
     pub failover_ms: Option<u64>,
-    /// The same where only the last in the order is willing.
+    /// The longest failover if only the last site in the order is willing.
     pub failover_last_ms: Option<u64>,
-    /// The same where, in addition, the holder can send but not receive.
+    /// The longest failover if, in addition, the holder can send but not receive.
     pub deaf_failover_ms: Option<u64>,
 }
 
 /// Inequality 1: `(k+1)·P + 2·RTT + margin ≤ E(1−ρ)`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CheckedRenewal {
-    /// Its left side for the least k.
+    /// The inequality's left side, for the smallest allowed k.
     pub needed_ms: u64,
-    /// Its right side.
+    /// The inequality's right side.
     pub available_ms: u64,
     /// How many heartbeats in a row can be lost.
     pub lost_heartbeats: u32,
@@ -119,13 +120,13 @@ pub struct CheckedRenewal {
 pub struct CheckedFencing {
     /// The longest that the plan takes.
     pub plan_ms: u64,
-    /// Its left side.
+    /// The inequality's left side.
     pub needed_ms: u64,
-    /// Its right side.
+    /// The inequality's right side.
     pub available_ms: u64,
-    /// The least acquire-after with which it holds.
+    /// The least `acquire-after` that satisfies the inequality.
     pub acquire_after_min_ms: u64,
-    /// Whether it holds. It need not where takeover is `confirmed`.
+    /// Whether the inequality holds. It need not if takeover is `confirmed`.
     pub holds: bool,
     /// Whether the levels fit, and only the watchdog's reset after them would come too late.
     #[serde(skip)]

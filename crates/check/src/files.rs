@@ -14,7 +14,7 @@ use sitegate_host::diagnostic::{ConfigError, Diagnostics, Source};
 pub(crate) struct Files {
     pub(crate) formation: Formation,
     pub(crate) local: Option<Local>,
-    /// What overrides formation.toml on this host.
+    /// The committed state that overrides formation.toml on this host.
     pub(crate) committed: Committed,
     pub(crate) outdated: Option<Outdated>,
     pub(crate) fence: Option<(FenceConfig, Source)>,
@@ -67,7 +67,7 @@ impl Files {
     }
 }
 
-/// A dangling symbolic link counts as a file that is there and cannot be read.
+/// Reads a file if it exists. A dangling symbolic link counts as a file that cannot be read.
 pub(crate) fn read_if_there(file: &Path) -> Result<Option<Source>, ConfigError> {
     file.symlink_metadata().is_ok().then(|| Source::read(file)).transpose()
 }

@@ -1,8 +1,8 @@
-//! `sitegate check`: whether a configuration is right, and what its times mean, without asking any daemon.
+//! `sitegate check`: validates a configuration and works out its times, without asking any daemon.
 //!
-//! A file that cannot be loaded is a [`ConfigError`] with everything that is wrong. Otherwise a [`Checked`] says, for every
-//! ticket, how the inequalities of `docs/dev/protocol.md` come out and how long a failover takes at most; what breaks a promise
-//! is in [`Checked::problems`], what merely deserves a look in [`Checked::warnings`].
+//! A file that cannot be loaded gives a [`ConfigError`] with all its faults. Otherwise a [`Checked`] has, for
+//! every ticket, the inequalities of `docs/dev/protocol.md` and the longest failover. Settings that break a
+//! promise are in [`Checked::problems`], and those that merely deserve a look in [`Checked::warnings`].
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -36,8 +36,8 @@ use checked::millis;
 pub use checked::{Checked, CheckedFencing, CheckedRenewal, CheckedTicket, Topic};
 use files::{Files, read_if_there};
 
-/// Checks the files in a directory: formation.toml, and member.toml and fenced.toml if they are there. `path` may also be one of the
-/// files, or a draft of one. The error holds everything that is wrong with any of them.
+/// Checks the files in a directory: formation.toml, and member.toml and fenced.toml if they exist. `path` may
+/// also be one of the files, or a draft of one. The error lists the faults of all of them.
 pub fn check(path: &Path) -> Result<Checked, ConfigError> {
     Files::load(path, &registry()).map(|files| check_files(&files))
 }
@@ -53,7 +53,7 @@ fn check_files(Files { formation, local, committed, outdated, fence }: &Files) -
     checked
 }
 
-/// The same of files that are not written yet.
+/// Like [`check`], for files that are not written yet.
 pub fn check_sources(
     formation: &Source,
     member: Option<&Source>,
@@ -66,8 +66,8 @@ pub fn check_sources(
     Ok(Host::new(&formation, local.as_ref(), fence.as_ref()).check().without(Topic::MissingPackage))
 }
 
-/// The same of what a daemon has loaded from there. Without `looks_at_host` the warnings are incomplete, but no program or user is
-/// looked up, which may hang.
+/// Like [`check`], for the configuration that a daemon has loaded. Without `looks_at_host` the warnings are
+/// incomplete, but no program or user is looked up, which may hang.
 pub fn check_loaded(
     directory: &Path,
     configuration: &Configuration,
@@ -94,9 +94,11 @@ fn parse_fenced(source: &Source) -> Result<FenceConfig, ConfigError> {
     sitegate_backend::config::parse(source, &registry())
 }
 
-/// [`check`] on the host itself, where `backends` ask the services that they drive. Waits some seconds at most for their answers.
+/// [`check`] on the host itself, where `backends` query the services that they drive. Waits a few seconds at
+/// most for their answers.
 ///
-/// `workloads` adds what it finds about the gated services, but only on the host that the files are installed on.
+/// `workloads` adds its findings about the gated services, but only on the host that the files are installed
+/// on.
 pub fn check_on_host(
     path: &Path,
     backends: &Registry,
@@ -110,7 +112,7 @@ pub fn check_on_host(
         if files.formation.members.iter().any(|it| it.name == local.name && it.role == Role::Site) {
             checked.problems.extend(other_socket(local, fence));
         }
-        // What `sitegate-fenced --check` and its reload refuse.
+        // These are the errors for which `sitegate-fenced --check` and a reload refuse the file.
         let unusable: BTreeSet<String> = unusable_programs(fence).map(|(text, _)| text).collect();
         checked.warnings.retain(|warning| !unusable.contains(warning));
         checked.problems.extend(unusable);
@@ -148,7 +150,7 @@ fn unusable_programs(fence: &FenceConfig) -> impl Iterator<Item = (String, Spawn
     fence.unusable_programs().into_iter().map(|(name, error)| (format!("resource {name}: {error}"), error))
 }
 
-/// What was loaded for one host.
+/// The loaded configuration of one host.
 struct Host<'a> {
     formation: &'a Formation,
     local: Option<&'a Local>,
@@ -170,7 +172,7 @@ impl<'a> Host<'a> {
         checked
     }
 
-    /// What follows from the files alone.
+    /// The results that follow from the files alone.
     fn judge(&self) -> Checked {
         let formation = self.formation;
         let mut checked = Checked {
@@ -231,7 +233,7 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// Inequality 2 if all tickets are lost at once; none without a plan for this one.
+    /// The fencing inequality if all tickets are lost at once; none without a plan for this ticket.
     fn fencing(&self, ticket: &Name, terms: &Terms) -> Option<CheckedFencing> {
         let fence = self.fence?;
         let plan = &fence.resources.get(ticket)?.plan;
@@ -253,7 +255,8 @@ impl<'a> Host<'a> {
         })
     }
 
-    /// Only a takeover that waits by the clock trusts a silent node anyway.
+    /// Checks `trust-silence`, which is safe only with a timed takeover, since that trusts a silent node
+    /// anyway.
     fn check_silence(&self, checked: &mut Checked) {
         let resources = self.fence.into_iter().flat_map(|fence| &fence.resources);
         let is_timed = |terms: &Terms| {
@@ -280,7 +283,7 @@ impl<'a> Host<'a> {
         !is_excluded && self.fence.is_some_and(|fence| !fence.resources.contains_key(ticket))
     }
 
-    /// Inequality 2, and that every ticket has a plan and every plan a ticket.
+    /// Checks that fencing ends in time, that every ticket has a plan, and that every plan has a ticket.
     fn check_fencing(&self, checked: &mut Checked) {
         for ticket in checked.tickets.iter().filter(|ticket| ticket.takeover == "timed") {
             if let Some(fencing) = ticket.fencing.as_ref().filter(|fencing| !fencing.holds) {
@@ -363,13 +366,13 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// Programs that could not run here. Elsewhere than on the host itself, that means nothing.
+    /// Reports programs that could not run here. That matters only on the host that the files are for.
     fn check_programs(&self, checked: &mut Checked) {
         let mut unusable = Vec::new();
         let warnings = &mut checked.warnings;
         for (name, ticket) in self.local.iter().flat_map(|local| &local.tickets) {
             let checks = ticket.checks.iter().map(|check| &check.hook);
-            // One that runs again is the same.
+            // A hook that is also a repeated check counts once.
             let hooks: BTreeSet<&Vec<String>> =
                 ticket.before_acquire.iter().chain(checks).map(|hook| &hook.command).collect();
             for command in hooks {
@@ -398,8 +401,8 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// What the daemon would refuse to start with is a problem; but certificates that are not here may well be on the host that this
-    /// is for, and only root may read its key.
+    /// Reports certificates that the daemon would refuse to start with. Missing ones are no problem: they may
+    /// be on the host that the files are for, and only root may read its key.
     fn check_certificates(&self, checked: &mut Checked) {
         let Some(local) = &self.local else { return };
         let files = &local.tls;

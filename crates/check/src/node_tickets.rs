@@ -79,7 +79,8 @@ fn of_plan(resource: &Resource) -> [(bool, &'static str); 3] {
     ]
 }
 
-/// On the host: without `wait_for_all`, a node that is back from its reset fences the survivor.
+/// Checks corosync.conf on the host: without `wait_for_all`, a node that is back from its reset fences the
+/// survivor.
 pub(crate) fn check_corosync(formation: &Formation, checked: &mut Checked) {
     if node_tickets(formation).next().is_some()
         && std::fs::read_to_string(COROSYNC_FILE).is_ok_and(|it| fences_in_turns(&it))
@@ -88,7 +89,8 @@ pub(crate) fn check_corosync(formation: &Formation, checked: &mut Checked) {
     }
 }
 
-/// `two_node` turns `wait_for_all` on, unless the file says otherwise.
+/// Whether two nodes could fence each other in turns. `two_node` turns `wait_for_all` on, unless the file
+/// sets it.
 fn fences_in_turns(corosync: &str) -> bool {
     let has =
         |setting: &str| corosync.lines().any(|line| line.split_whitespace().collect::<String>() == setting);

@@ -1,4 +1,5 @@
-//! What the formation must say about a ticket that gates a primary with a standby: PostgreSQL, or a recipe.
+//! The settings that the formation needs for a ticket that gates a primary with a standby: PostgreSQL, or a
+//! recipe.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -97,7 +97,7 @@ fn fmt_fencing(fencing: &CheckedFencing, ticket: &CheckedTicket, f: &mut fmt::Fo
     )
 }
 
-/// What broke inequality 2.
+/// The problem's text if the fence plan does not fit `acquire-after`.
 pub(super) fn fence_too_long(ticket: &CheckedTicket, fencing: &CheckedFencing) -> String {
     format!(
         "ticket {}: fencing may take {} ({} plan + {} margin), longer than acquire-after·(1−drift) = {}; raise acquire-after to {} \
@@ -122,7 +122,7 @@ pub(super) fn in_one_line(diagnostic: &Diagnostic) -> String {
     format!("{}: {}{advice}", diagnostic.file().display(), diagnostic.cause())
 }
 
-/// As in "45s", "59.94s" or "300ms"; minutes and hours only where they are whole.
+/// Formats a time as in "45s", "59.94s" or "300ms". Minutes and hours are used only if they are whole.
 fn length(millis: u64) -> String {
     if millis >= 1000 && !millis.is_multiple_of(1000) {
         let decimals = format!("{}.{:03}", millis / 1000, millis % 1000);
