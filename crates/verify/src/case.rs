@@ -1,4 +1,4 @@
-//! One ticket's facts of all members, and what of them bears on one tenure following another.
+//! All members' facts about one ticket, and those that bear on one lease following another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
@@ -10,13 +10,14 @@ use crate::fact::{Chosen, Fact, Vote, What};
 use crate::index::Index;
 use crate::quorum::{Epoch, Voters};
 
-/// How many facts before and after those of the two tenures are looked at too: rounds that tell how clocks lie.
+/// How many facts before and after those of the two leases are considered too. Their rounds relate the
+/// members' clocks.
 const AROUND: usize = 32;
-/// How many facts of one member are looked at for one succession. A tenure that was proposed anew thousands of times loses
-/// those in the middle: fewer facts prove less, never more.
+/// How many facts of one member are considered for one succession. A lease that was proposed again thousands
+/// of times loses those in the middle: fewer facts prove less, never more.
 const FACTS_MAX: usize = 2000;
 
-/// What one member's journal says about one ticket.
+/// One member's journal entries about one ticket.
 #[derive(Clone, Debug)]
 pub(crate) struct Witness<'a> {
     pub(crate) name: &'a str,
@@ -28,14 +29,14 @@ pub(crate) struct Witness<'a> {
     pub(crate) reboots: &'a [crate::fact::Stamp],
     /// The epochs that it has lived in.
     pub(crate) epochs: &'a [Epoch],
-    /// Whether every entry is there, but for the oldest.
+    /// Whether every entry is present, apart from the oldest.
     pub(crate) whole: bool,
 }
 
 impl Witness<'_> {
-    /// Whether what this member did about the ballot of `token` would stand here: something older does, and it did not
-    /// begin anew between that and whatever is newer. A process that is killed may take its last entries along, and a disk
-    /// that was lost or put back in time some more.
+    /// Whether this journal would show the member's part in the ballot of `token`: it has an older entry, and
+    /// the member did not restart between that and the next. A killed process may lose its last entries, and
+    /// a lost or restored disk loses more.
     fn covers(&self, token: Token) -> bool {
         let Some(older) = self.index.last_before(token).map(|at| self.facts[at].seq) else { return false };
         let newer = self.index.first_from(token).map_or(u64::MAX, |at| self.facts[at].seq);
@@ -45,7 +46,7 @@ impl Witness<'_> {
     }
 }
 
-/// A ticket's tenures and all that is known of them.
+/// A ticket's leases, and all facts about them.
 #[derive(Clone, Debug)]
 pub(crate) struct Case<'a> {
     /// The voters of all epochs. More than one entry only if the members have changed.
@@ -60,7 +61,7 @@ pub(crate) const fn site_of(token: Token) -> u8 {
 }
 
 impl<'a> Case<'a> {
-    /// The epochs in which a ballot may have been used; none if no journal says.
+    /// The epochs in which a ballot may have been used; none if no journal shows that.
     fn epochs_of(&self, ownership: bool, ballot: Ballot) -> impl Iterator<Item = &'a Epoch> {
         self.witnesses.iter().flat_map(move |witness| {
             let places = witness.index.epochs.get(&(ownership, ballot)).cloned().unwrap_or_default();
@@ -71,19 +72,20 @@ impl<'a> Case<'a> {
         })
     }
 
-    /// `found`, or all voters that there ever were if that tells nothing.
+    /// The voters in `found`, or those of all epochs if it is empty.
     fn or_any(&self, found: impl Iterator<Item = &'a Voters>) -> BTreeSet<&'a Voters> {
         let found: BTreeSet<&Voters> = if self.voters.len() > 1 { found.collect() } else { BTreeSet::new() };
         if found.is_empty() { self.voters.iter().collect() } else { found }
     }
 
-    /// Whose majority a ballot needed: one of these.
+    /// The sets of voters of which a ballot needed the majority of one.
     fn voters_of(&self, ownership: bool, ballot: Ballot) -> BTreeSet<&'a Voters> {
         self.or_any(self.epochs_of(ownership, ballot).map(|epoch| &epoch.voters))
     }
 
-    /// All whose majority a lease may have rested on when tenure `next` began: the voters of its epoch, those before if the change
-    /// was not settled, and those of the epoch after, which the holder may have reached first (docs/dev/membership.md).
+    /// All sets of voters whose majority a lease may have rested on when the lease `next` began: those of its
+    /// epoch, those before if the change was not settled, and those of the epoch after, which the holder may
+    /// have reached first (docs/dev/membership.md).
     pub(crate) fn supporters_before(&self, next: Token) -> BTreeSet<&'a Voters> {
         let all = || self.witnesses.iter().flat_map(|witness| witness.epochs);
         let epochs = self.epochs_of(true, Ballot::of(next));
@@ -91,7 +93,7 @@ impl<'a> Case<'a> {
         self.or_any(near.flat_map(|epoch| epoch.before.iter().chain([&epoch.voters])))
     }
 
-    /// Whether survivors continued without a majority between the beginnings of two tenures.
+    /// Whether survivors continued without a majority between the beginnings of two leases.
     pub(crate) fn is_recovered_between(&self, from: Token, to: Token) -> bool {
         let mut all = self.witnesses.iter().flat_map(|witness| witness.epochs);
         let earlier = self.epochs_of(true, Ballot::of(from)).map(Epoch::recoveries).min().unwrap_or(0);
@@ -103,7 +105,7 @@ impl<'a> Case<'a> {
         self.witnesses.iter().find(|witness| witness.id == Some(site_of(token)))
     }
 
-    /// The tokens of all tenures that began as far as anybody knows, in their order.
+    /// The tokens of all leases that any journal shows to have begun, in order.
     pub(crate) fn tenures(&self) -> Vec<Token> {
         let mut votes: BTreeMap<Token, BTreeMap<Ballot, Vec<Option<u8>>>> = BTreeMap::new();
         let mut tenures: Vec<Token> = Vec::new();
@@ -122,14 +124,14 @@ impl<'a> Case<'a> {
                     }
                     _ => {}
                 }
-                // Ballots only grow: older ones do not come again.
+                // Ballots only grow, so older ones can be forgotten.
                 if voted.len() > AROUND {
                     voted.remove(0);
                 }
             }
         }
         for (token, ballots) in votes {
-            // A tenure that its own site does not know never took effect, unless a majority voted for it.
+            // A lease that its own site does not know never took effect, unless a majority voted for it.
             let is_majority = |voters: &Voters, votes: &[Option<u8>]| {
                 let given = self.witnesses.iter().filter(|witness| voters.has(witness.id)).count();
                 let unseen =
@@ -148,18 +150,18 @@ impl<'a> Case<'a> {
         tenures
     }
 
-    /// E and A of a tenure: the longest that it ever had.
+    /// The longest `expire` and `acquire-after` that a lease ever had.
     pub(crate) fn terms(&self, token: Token) -> Option<(i128, i128)> {
         let all = self.witnesses.iter().filter_map(|witness| witness.index.terms.get(&token).copied());
         all.max_by_key(|(expire, acquire_after)| expire + acquire_after)
     }
 
-    /// Whether an operator vouched for the end of a tenure.
+    /// Whether an operator has attested the end of a lease.
     pub(crate) fn is_attested(&self, token: Token) -> bool {
         self.witnesses.iter().any(|witness| Some(token) <= witness.index.attested)
     }
 
-    /// Everything between the beginnings of two tenures, and around, with what orders it.
+    /// The facts between and around the beginnings of two leases, with the constraints that order them.
     pub(crate) fn scene(&self, from: Token, to: Token) -> Scene<'a> {
         let mut order = Chronology::new(self.drift_ppm);
         let mut facts: Vec<Vec<(Node, &'a Fact)>> = Vec::new();
@@ -177,14 +179,14 @@ impl<'a> Case<'a> {
             rebooted.push(witness.reboots.iter().map(|at| (order.moment(Some(*at)), *at)).collect());
         }
         let mut scene = Scene { order, facts, rebooted, begin: None };
-        // Where facts were left out, nobody is known to have done nothing.
+        // If facts were left out, no member is known to have done nothing.
         let silent = |token: Token| if cut { 0 } else { self.silent(token) };
         self.order_rounds(&mut scene, from..=to, &silent);
         scene.begin = self.begin(&mut scene, to, silent(to));
         scene
     }
 
-    /// Members of which it is known if they did nothing about the ballot of `token`: a set of bits.
+    /// The members whose journals would show any part in the ballot of `token`, as a set of bits.
     fn silent(&self, token: Token) -> u64 {
         let covering = self.witnesses.iter().enumerate().filter(|(_, witness)| witness.covers(token));
         covering.map(|(index, _)| bit(index)).sum()
@@ -194,7 +196,7 @@ impl<'a> Case<'a> {
         self.witnesses.iter().position(|witness| witness.id == Some(id))
     }
 
-    /// Rounds: what was voted for came after its proposer's promise, and after those of enough others
+    /// Orders the rounds: a vote came after its proposer's promise, and after those of enough others
     /// (docs/dev/protocol.md, "Messages": a proposer's own promise is durable before its Accept leaves).
     fn order_rounds(
         &self,
@@ -228,7 +230,7 @@ impl<'a> Case<'a> {
             next_promise.extend(round.promised.clone());
         }
         for ((ownership, ballot), round) in &rounds {
-            // Of other rounds only what happens to be near is looked at.
+            // Of other rounds, only the nearby entries are in the scene.
             let token = ballot.token();
             let known = *ownership && tokens.contains(&token);
             self.order_round(scene, (*ownership, *ballot), round, if known { silent(token) } else { 0 });
@@ -255,7 +257,7 @@ impl<'a> Case<'a> {
             }
             scene.order.enough(enough.clone(), node);
         }
-        // A receipt is known before it is reported: by the site that the token names, to everybody else.
+        // A receipt exists before it is reported, at the site that the token names.
         if let Some(token) = round.receipt
             && let Some(site) = self.index_of(site_of(token))
         {
@@ -269,8 +271,9 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Enough of all voters but the proposer: with its own, which counts if it is a voter, a majority. Those in `silent` that did nothing
-    /// were not among them. `did` has no moment for a member that took part at an unknown time.
+    /// The rule that enough voters took part to form a majority with the proposer, who counts if it is a
+    /// voter. Members in `silent` without an entry did not take part. `did` has no moment for a member that
+    /// took part at an unknown time.
     fn enough(
         &self,
         did: &BTreeMap<usize, Option<Node>>,
@@ -291,7 +294,7 @@ impl<'a> Case<'a> {
         self.voters_of(ownership, ballot).into_iter().map(among).collect()
     }
 
-    /// The moment at which tenure `token` began: its site's entry, or what must have come before it.
+    /// The moment at which the lease `token` began: its site's entry, or an event that must have preceded it.
     fn begin(&self, scene: &mut Scene<'a>, token: Token, silent: u64) -> Option<Node> {
         let index = self.index_of(site_of(token));
         let own = index.map(|index| &scene.facts[index][..]).unwrap_or_default();
@@ -322,22 +325,22 @@ const fn bit(index: usize) -> u64 {
     if index < u64::BITS as usize { 1 << index } else { 0 }
 }
 
-/// Whether this is a vote in the very ballot that began tenure `token`.
+/// Whether this is a vote in the very ballot that began the lease `token`.
 pub(crate) fn is_vote_for(what: &What, token: Token) -> bool {
     matches!(what, What::Vote(Vote { accepted: Some((ballot, Chosen::Held { token: t, .. })), .. })
         if *t == token && *ballot == Ballot::of(token))
 }
 
-/// What members did about one ballot.
+/// The members' promises and votes for one ballot.
 #[derive(Debug, Default)]
 struct Round {
-    /// None where the promise was committed before the entries that are in view.
+    /// Each member's promise; `None` if it was committed before the entries that are in view.
     promised: BTreeMap<usize, Option<Node>>,
     /// Each member's next promise, for a later ballot.
     overtaken: BTreeMap<usize, Option<Node>>,
     accepted: BTreeMap<usize, Node>,
     learnt: Vec<(usize, Node)>,
-    /// The token whose receipt it reports.
+    /// The token whose receipt the round reports.
     receipt: Option<Token>,
 }
 
@@ -345,10 +348,10 @@ struct Round {
 #[derive(Clone, Debug)]
 pub(crate) struct Scene<'a> {
     pub(crate) order: Chronology,
-    /// By witness.
+    /// The facts of each witness.
     pub(crate) facts: Vec<Vec<(Node, &'a Fact)>>,
     /// First readings after reboots, by witness.
     pub(crate) rebooted: Vec<Vec<(Node, crate::fact::Stamp)>>,
-    /// When the later tenure began.
+    /// When the later lease began.
     pub(crate) begin: Option<Node>,
 }

@@ -1,10 +1,10 @@
-//! What can be said about when things happened, from clocks that agree about nothing but how fast they run.
+//! Bounds on the order of events, from clocks that agree only on their rate.
 //!
-//! Each fact that orders two moments is a bound on their difference in true time: two readings of one clock, by its rate; a
-//! message that one must have led to the other; enough of several messages; a time of day, if those are believed. The
-//! tightest bound that follows is a shortest path (difference constraints; Cormen et al., Introduction to Algorithms,
-//! "Difference constraints and shortest paths"), but for the rule about several messages, which is as monotonic as the
-//! others, so that repeating all of them until nothing changes finds the tightest bound here as well.
+//! Each fact that orders two moments bounds their difference in true time: two readings of one clock, a
+//! message from one to the other, enough of several messages, or times of day if those are trusted. The
+//! tightest bound is a shortest path (Cormen et al., Introduction to Algorithms, "Difference constraints and
+//! shortest paths"). The rule about several messages is no edge, but it is monotonic too, so applying all
+//! rules until nothing changes still finds the tightest bound.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +18,20 @@ const MILLION: i128 = 1_000_000;
 /// A moment.
 pub(crate) type Node = usize;
 
-/// Moments, and what is known about them.
+/// Moments, and the constraints between them.
 #[derive(Clone, Debug)]
 pub(crate) struct Chronology {
-    /// The bound on how far any clock's rate lies from that of true time.
+    /// The bound on the difference between any clock's rate and true time.
     drift_ppm: i128,
     stamps: Vec<Option<Stamp>>,
-    /// The first led to the second.
+    /// Pairs of moments in which the first caused the second.
     led: Vec<(Node, Node)>,
     /// Moments, each with rules of which at least one holds for it.
     enough: Vec<(Vec<Enough>, Node)>,
 }
 
-/// At least `least` of all members' moments came before another moment; those of `known` are known, of `unknown` more they are not.
+/// The rule that at least `least` members' moments came before another moment. Those in `known` are known,
+/// and `unknown` more are not.
 #[derive(Clone, Debug)]
 pub(crate) struct Enough {
     pub(crate) known: Vec<Node>,
@@ -38,11 +39,11 @@ pub(crate) struct Enough {
     pub(crate) least: usize,
 }
 
-/// For a moment: by how much it is later than each other one, at most, in ns.
+/// For one moment, the most by which it is later than each other moment, in ns.
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
     later: Vec<Option<i128>>,
-    /// The facts cannot all be true.
+    /// Whether the facts cannot all be true.
     pub(crate) contradicted: bool,
 }
 
@@ -58,7 +59,7 @@ impl Chronology {
         Self { drift_ppm: drift_ppm as i128, stamps: Vec::new(), led: Vec::new(), enough: Vec::new() }
     }
 
-    /// A moment that a clock has read, or one of which only others are known.
+    /// Adds a moment, with its clock reading if it has one.
     pub(crate) fn moment(&mut self, stamp: Option<Stamp>) -> Node {
         self.stamps.push(stamp);
         self.stamps.len() - 1
@@ -68,16 +69,16 @@ impl Chronology {
         self.led.push((first, second));
     }
 
-    /// One of `rules` holds for `then`; which, depends on who the voters were.
+    /// Adds that one of `rules` holds for `then`. Which one depends on who the voters were.
     pub(crate) fn enough(&mut self, rules: Vec<Enough>, then: Node) {
         self.enough.push((rules, then));
     }
 
-    /// What follows about `from`. With `wall_within_ns`, each time of day is believed to be right to within that.
+    /// The bounds that follow for `from`. With `wall_within_ns`, each time of day is trusted to within that.
     pub(crate) fn bounds(&self, from: Node, wall_within_ns: Option<i128>) -> Bounds {
         let mut later = vec![None; self.stamps.len()];
         later[from] = Some(0);
-        // True time itself, as the times of day have it: one more moment, at 0.
+        // With times of day, true time is one more moment, at 0.
         let mut later_than_epoch = None;
         let clocks = self.by_clock();
         for _ in 0..ROUNDS_MAX {
@@ -121,7 +122,7 @@ impl Chronology {
         clocks
     }
 
-    /// From reading to reading of one clock, there and back.
+    /// Propagates bounds between consecutive readings of one clock, in both directions.
     fn along(&self, nodes: &[Node], later: &mut [Option<i128>]) -> bool {
         let read = |node: Node| self.stamps[node].map_or(0, |stamp| stamp.boot_ns);
         let mut changed = false;
@@ -158,18 +159,19 @@ impl Chronology {
         ns * MILLION / (MILLION + self.drift_ppm)
     }
 
-    /// The most.
+    /// The most true time in which a clock can go on by `ns`.
     const fn passed_at_most(&self, ns: i128) -> i128 {
         (ns * MILLION + MILLION - self.drift_ppm - 1) / (MILLION - self.drift_ppm)
     }
 }
 
 impl Enough {
-    /// Whoever they were, the `least` of which least is known were among them at worst.
+    /// The bound that holds whichever members took part. At worst, they were the `least` with the weakest
+    /// bounds.
     fn bound(&self, later: &[Option<i128>]) -> Option<i128> {
         let mut bounds: Vec<Option<i128>> = self.known.iter().map(|&node| later[node]).collect();
         bounds.extend(std::iter::repeat_n(None, self.unknown));
-        // Largest first, and what is not bounded at all before that.
+        // Sorted with the unbounded first, and then the largest.
         bounds.sort_by(|a, b| match (a, b) {
             (None, None) => std::cmp::Ordering::Equal,
             (None, Some(_)) => std::cmp::Ordering::Less,

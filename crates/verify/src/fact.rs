@@ -1,4 +1,4 @@
-//! What the entries of a journal say that a proof can use.
+//! The facts in a journal's entries that a proof can use.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,25 +12,25 @@ use crate::quorum::Epoch;
 /// A point in time as one journal has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// Which clock read it.
+    /// The number of the clock that was read.
     pub(crate) clock: usize,
-    /// What it read, ns.
+    /// The reading of the boot clock, in ns.
     pub(crate) boot_ns: i128,
-    /// The other clock of the two, ns.
+    /// The reading of the raw clock, in ns.
     pub(crate) raw_ns: i128,
     /// The time of day, ns since 1970; none if it cannot be read.
     pub(crate) wall_ns: Option<i128>,
 }
 
 impl Stamp {
-    /// So much earlier by the same clocks.
+    /// The stamp `ns` earlier on the same clocks.
     fn earlier(self, ns: i128) -> Self {
         let wall_ns = self.wall_ns.map(|wall| wall - ns);
         Self { boot_ns: self.boot_ns - ns, raw_ns: self.raw_ns - ns, wall_ns, ..self }
     }
 }
 
-/// One entry, read.
+/// One parsed entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Fact {
     pub(crate) seq: u64,
@@ -38,25 +38,27 @@ pub(crate) struct Fact {
     pub(crate) what: What,
 }
 
-/// What it says.
+/// The content of a fact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum What {
     Vote(Vote),
     Acquired(Token),
-    /// It held it at that moment, which was before the deadline in force: an entry may be written after it has passed.
+    /// The site held the lease at this moment, which is no later than the deadline in force. The entry itself
+    /// may be written after the deadline.
     Holds(Token),
-    /// It had it, or had had it: taken up again, given up.
+    /// The site had the lease at some time: it has resumed it or given it up.
     Had(Token),
     Lost(Token),
     /// The member knows of a receipt that covers the token.
     Fenced(Token),
-    /// The fence daemon's receipt, at the time at which its proof was in.
+    /// The fence daemon's receipt, at the time of its proof.
     Receipt(Token),
     Released(Token),
     Intent(Wish),
-    /// The member restarted: what happened meanwhile is not written down here, nor perhaps what happened just before.
+    /// The member restarted. Events during its absence are not in this journal, and its last entries before
+    /// may be lost.
     Began,
-    /// A fence daemon answers: receipts that it gave before are not written down here.
+    /// A fence daemon has connected. Receipts that it gave before are not in this journal.
     FenceBegan,
 }
 
@@ -72,15 +74,16 @@ pub(crate) struct Vote {
     pub(crate) accepted: Option<(Ballot, Chosen)>,
     /// A value that was taken over from others, and its ballot.
     pub(crate) learnt: Option<Ballot>,
-    /// With a promise: the tenure that is guarded, and when it was last renewed by the two clocks.
+    /// With a promise: the lease that the member protects, and its last renewal on both clocks.
     pub(crate) renewed: Option<(Token, i128, i128)>,
-    /// With a promise: the tenure whose receipt the register has.
+    /// With a promise: the lease whose receipt the register has.
     pub(crate) freed: Option<Token>,
-    /// The member's epochs that it may have been given in, as places in [`Read::epochs`]. Empty if the journal does not say.
+    /// The member's epochs in which the vote may have been given, as indices into [`Read::epochs`]. Empty if
+    /// the journal does not show them.
     pub(crate) epochs: Range<usize>,
 }
 
-/// A value.
+/// The value of a register.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Chosen {
     Held { token: Token, expire_ns: i128, acquire_after_ns: i128 },
@@ -89,16 +92,16 @@ pub(crate) enum Chosen {
     Other,
 }
 
-/// What is wanted for a ticket.
+/// A ticket's desired state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wish {
     pub(crate) version: u64,
-    /// Whether it forbids new tenures; none if the entry does not say.
+    /// Whether it forbids new leases; none if the entry does not show that.
     pub(crate) barred: Option<bool>,
     pub(crate) attested: Option<Token>,
 }
 
-/// Numbers clocks by what the journals say of them.
+/// Numbers the clocks by their ids in the journals.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks(BTreeMap<String, usize>);
 
@@ -109,18 +112,18 @@ impl Clocks {
     }
 }
 
-/// One member's journal, read.
+/// One member's parsed journal.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Read {
-    /// By ticket. What is about none stands with every ticket that is asked for.
+    /// The facts of each ticket. Facts about no ticket are listed with every ticket that is checked.
     pub(crate) facts: BTreeMap<String, Vec<Fact>>,
     /// Starts of the member and of its fence daemon.
     pub(crate) starts: Vec<Fact>,
     /// The first reading after each reboot.
     pub(crate) reboots: Vec<Stamp>,
-    /// All members with their numbers, as the newest start says.
+    /// All members with their numbers, from the newest start.
     pub(crate) members: BTreeMap<String, u8>,
-    /// The member's own number, if a start says it.
+    /// The member's own number, if a start records it.
     pub(crate) id: Option<u8>,
     /// The names in its memberships, by number.
     pub(crate) listed: BTreeMap<u8, String>,
@@ -131,7 +134,7 @@ pub(crate) struct Read {
     pub(crate) max_clock_drift_ppm: Option<u64>,
     /// How many entries were never written.
     pub(crate) lost: u64,
-    /// Entries that this version cannot read: their numbers, and their kinds with why.
+    /// The entries that this version cannot read: their numbers, and their kinds with the reason.
     pub(crate) unread: Vec<(u64, String)>,
 }
 
@@ -153,7 +156,7 @@ pub(crate) fn read(member: &str, entries: &[Entry], clocks: &mut Clocks) -> Read
         if start.is_some() || entry.boot_ns < last_ns {
             epoch += 1;
             let named = start.and_then(|start| start.clock.as_deref());
-            // A start that does not say which clock it reads may be after a reboot.
+            // A start that does not name its clock may follow a reboot.
             clock = clocks.number(named.map_or_else(|| format!("{member} {epoch}"), str::to_owned));
             let next = named.and_then(|clock| clock.split('/').next()).map(str::to_owned);
             if boot.is_some() && next.is_some() && boot != next || entry.boot_ns < last_ns {
@@ -177,7 +180,7 @@ pub(crate) fn read(member: &str, entries: &[Entry], clocks: &mut Clocks) -> Read
 
 /// Sets [`Vote::is_promise`] in the facts of one ticket.
 fn mark_promises(facts: &mut [Fact], gaps: &[u64]) {
-    // By register: its last promise, and how many gaps lie before that.
+    // For each register: its last promise, and how many gaps precede that.
     let mut last: [Option<(Ballot, usize)>; 2] = [None; 2];
     for fact in facts {
         let What::Vote(vote) = &mut fact.what else { continue };
@@ -191,18 +194,19 @@ fn mark_promises(facts: &mut [Fact], gaps: &[u64]) {
 }
 
 impl Read {
-    /// Whether nothing of what was written is missing.
+    /// Whether no entry is missing or unreadable.
     pub(crate) const fn is_whole(&self) -> bool {
         self.lost == 0 && self.unread.is_empty()
     }
 
-    /// Its epochs, if it has ever voted or had a membership. A host that never joined knows only what its file said.
+    /// The member's epochs, if it has ever voted or had a membership. A host that never joined knows only the
+    /// members in its file.
     pub(crate) fn lived_in(&self) -> &[Epoch] {
         if self.commits.is_empty() && self.listed.is_empty() { &[] } else { &self.epochs }
     }
 
-    /// Sets [`Vote::epochs`]. A membership is written down after the votes of the commit that brought it, so it may hold for any vote
-    /// of the last commit before its entry.
+    /// Sets [`Vote::epochs`]. A membership is recorded after the votes of the commit that brought it, so it
+    /// may apply to any vote of the last commit before its entry.
     fn mark_epochs(&mut self) {
         for fact in self.facts.values_mut().flatten() {
             let What::Vote(vote) = &mut fact.what else { continue };
@@ -234,7 +238,7 @@ impl Read {
         self.listed.extend(list.members.into_iter().map(|member| (member.id, member.name)));
     }
 
-    /// Every kind of entry stands here, so that a new one cannot be forgotten.
+    /// The match lists every kind of entry, so that a new one cannot be forgotten.
     fn take(&mut self, entry: &Entry, content: Content, at: Stamp) {
         let fact = |what| Fact { seq: entry.seq, at, what };
         let (at, what) = match content {
@@ -261,7 +265,8 @@ impl Read {
             Content::Fenced(of) => (at, What::Fenced(of.token)),
             Content::Receipt(receipt) => (ended(at, receipt.ended), What::Receipt(receipt.token)),
             Content::Released(of) => (at, What::Released(of.token)),
-            // Nothing that a proof could use: tries, wishes that are not chosen yet, failures, and members among themselves.
+            // No proof uses these: attempts, desired states that are not chosen yet, failures, and entries
+            // about members.
             Content::Stopped(_)
             | Content::Reloaded(_)
             | Content::ClockLeap(_)
@@ -321,7 +326,7 @@ fn stamp(entry: &Entry, clock: usize) -> Stamp {
     }
 }
 
-/// When the fence daemon had its proof: before the member heard of it.
+/// The time of the fence daemon's proof, which precedes the member's entry for it.
 fn ended(at: Stamp, ended: Option<Now>) -> Stamp {
     match ended.map(|ended| i128::from(ended.boot.0)) {
         // Later readings are of an earlier boot.
@@ -330,7 +335,8 @@ fn ended(at: Stamp, ended: Option<Now>) -> Stamp {
     }
 }
 
-/// It was held at that moment, or when the deadline in force passed, if that was before the entry was written.
+/// The last moment at which the lease was certainly held: that of the entry, or the deadline in force if that
+/// came first.
 fn holds(at: Stamp, token: Token, until: Option<Until>) -> (Stamp, What) {
     let Some(until) = until else { return (at, What::Had(token)) };
     let over =
@@ -338,7 +344,7 @@ fn holds(at: Stamp, token: Token, until: Option<Until>) -> (Stamp, What) {
     (at.earlier(over.max(0)), What::Holds(token))
 }
 
-/// Votes about tickets; nothing of those about members.
+/// Parses a vote about a ticket; `None` for votes about members.
 fn vote(vote: content::Vote) -> Option<Vote> {
     let ownership = match vote.register {
         Register::Ownership(_) => true,
@@ -386,8 +392,9 @@ impl Wish {
     }
 }
 
-/// Whether the turn that `facts` begin with also votes for a later wish than `version` that allows a tenure. A turn's votes stand in
-/// the order of their registers, ownership first, whichever was given first.
+/// Whether the turn that `facts` begin with also votes for a desired state after `version` that allows a
+/// lease. A turn's votes are listed in the order of their registers, ownership first, whichever was given
+/// first.
 pub(crate) fn is_lifted(version: u64, facts: &[Fact]) -> bool {
     facts.iter().take_while(|fact| fact.at.boot_ns == facts[0].at.boot_ns).any(|fact| match &fact.what {
         What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), .. }) => {

@@ -11,11 +11,11 @@ use crate::fact::{Chosen, Fact, Vote, What};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Index {
     places: BTreeMap<Token, Places>,
-    /// The tenures that the member acquired.
+    /// The leases that the member acquired.
     pub(crate) acquired: BTreeSet<Token>,
-    /// The longest `expire` and `acquire-after` that it voted for in each tenure, in ns.
+    /// The longest `expire` and `acquire-after` that it voted for in each lease, in ns.
     pub(crate) terms: BTreeMap<Token, (i128, i128)>,
-    /// The latest tenure whose end an operator attested.
+    /// The latest lease whose end an operator attested.
     pub(crate) attested: Option<Token>,
     /// For each ballot, of ownership or of the intent: the epochs in which the member may have promised it or voted in it.
     pub(crate) epochs: BTreeMap<(bool, Ballot), Range<usize>>,
@@ -97,7 +97,8 @@ impl Index {
     }
 }
 
-/// The token that a fact is about, or that of the tenure that its ballot would begin. It grows over a ticket's facts.
+/// The token that a fact is about, or that of the lease that its ballot would begin. It grows over a ticket's
+/// facts.
 fn reach(what: &What) -> Option<Token> {
     match what {
         What::Vote(vote) if vote.ownership => Some(vote.promised.token()),

@@ -1,4 +1,4 @@
-//! A ticket, judged: every succession of its tenures, its tokens, its releases, and the wishes about it.
+//! Judges a ticket: every succession of its leases, its tokens, its releases, and its desired states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,125 +10,126 @@ use crate::fact::{Chosen, Fact, Vote, What, Wish, is_lifted};
 use crate::quorum::Epoch;
 use crate::succession::{Basis, Relation, relate};
 
-/// What is shown of a ticket, worst last.
+/// The verdict on a ticket, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// Every succession of tenures was disjoint.
+    /// No lease overlapped the next.
     Proven,
-    /// Nothing contradicts that, and something is missing to prove it.
+    /// No overlap was found, but facts are missing to prove that there was none.
     Consistent,
-    /// Tenures overlapped, or another check failed.
+    /// Leases overlapped, or another check failed.
     Violated,
 }
 
-/// A ticket.
+/// The results for one ticket.
 #[derive(Clone, Debug, Serialize)]
 pub struct Judged {
     /// Its name.
     pub ticket: String,
-    /// All in all.
+    /// The overall verdict.
     pub verdict: Verdict,
-    /// How many there were.
+    /// The number of leases.
     pub tenures: usize,
-    /// Who held it.
+    /// The sites that held the ticket.
     pub sites: Vec<String>,
-    /// How many tenures ended by loss.
+    /// How many leases ended by a loss.
     pub losses: usize,
-    /// Successions that are disjoint by what must have led to what.
+    /// The successions that are proven by causal order.
     pub by_order: usize,
-    /// Those that are by the times of day.
+    /// The successions that are proven by the times of day.
     pub by_clocks: usize,
-    /// Those that are not proven.
+    /// The successions that are not proven.
     pub consistent: usize,
-    /// The shortest time between two tenures that is shown, ms.
+    /// The shortest proven gap between two leases, in ms.
     pub gap_min_ms: Option<f64>,
-    /// One tenure after another.
+    /// Each lease with the next.
     pub successions: Vec<Succeeded>,
-    /// What somebody should look at.
+    /// The findings that an operator should look at.
     pub findings: Vec<Finding>,
 }
 
-/// One tenure following another.
+/// One lease following another.
 #[derive(Clone, Debug, Serialize)]
 pub struct Succeeded {
-    /// The earlier one.
+    /// The earlier lease.
     pub from: TenureId,
-    /// The later one.
+    /// The later lease.
     pub to: TenureId,
     /// `disjoint`, `consistent` or `overlap`.
     pub verdict: &'static str,
-    /// What ended the earlier one: `receipt`, `reboot`, `lapse`, `guards`, …
+    /// How the earlier lease ended: `receipt`, `reboot`, `lapse`, `guards`,
     pub by: Option<&'static str>,
-    /// `order` or `clocks`.
+    /// The basis of the proof: `order` or `clocks`.
     pub basis: Option<&'static str>,
-    /// How long nobody held it at least, ms; negative where they overlapped.
+    /// The least time for which no site held the ticket, in ms; negative if the leases overlapped.
     pub gap_ms: Option<f64>,
-    /// What is missing to prove it.
+    /// The facts that are missing for a proof.
     pub why: Option<String>,
 }
 
-/// Which tenure.
+/// Identifies a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TenureId {
     /// Its token.
     pub token: Token,
-    /// Whose it was.
+    /// Its holder.
     pub site: String,
 }
 
-/// Something that somebody should look at.
+/// A violation or oddity that an operator should look at.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// What.
+    /// The kind of finding.
     pub what: Kind,
-    /// The same in a sentence.
+    /// The finding in a sentence.
     pub text: String,
-    /// Whose entry it shows in, and which: for the lines around it.
+    /// The member and the number of each entry that shows it.
     #[serde(skip)]
     pub at: Vec<(String, u64)>,
-    /// Those lines.
+    /// The entries around those that show it.
     pub lines: Vec<Line>,
 }
 
 /// An entry that is shown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Line {
-    /// Whose.
+    /// The member whose journal has the entry.
     pub member: String,
     /// Its number.
     pub seq: u64,
     /// The time of day that it has.
     pub at: String,
-    /// What it says.
+    /// The entry's text.
     pub text: String,
 }
 
-/// What was found.
+/// The kinds of findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// Two tenures overlapped.
+    /// Two leases overlapped.
     Overlap,
     /// A token was used twice, or by another site than it names, or did not grow.
     Token,
     /// A ticket was released without a receipt.
     Release,
-    /// A member voted for a tenure against a wish that it knew.
+    /// A member voted for a lease against a desired state that it knew.
     Wish,
-    /// A receipt came after the next tenure had begun. Breaks nothing that the protocol promises, and may still matter.
+    /// A receipt came after the next lease had begun. That breaks no promise of the protocol, but may still
+    /// matter.
     LateReceipt,
 }
 
 impl Kind {
-    /// Whether something that sitegate promises did not hold.
+    /// Whether the finding breaks a promise of sitegate.
     #[must_use]
     pub const fn is_violation(self) -> bool {
         !matches!(self, Self::LateReceipt)
     }
 }
 
-/// Judges one ticket. `name` knows members by their number.
+/// Judges one ticket. `name` maps a member's number to its name.
 pub(crate) fn judge(
     ticket: &str,
     case: &Case<'_>,
@@ -203,7 +204,7 @@ impl Finding {
     }
 }
 
-/// To the microsecond.
+/// Converts to milliseconds, rounded down to the microsecond.
 #[expect(clippy::cast_precision_loss, reason = "for people")]
 fn milliseconds(ns: i64) -> f64 {
     (ns / 1000) as f64 / 1000.0
@@ -217,7 +218,7 @@ fn losses(case: &Case<'_>) -> usize {
     case.witnesses.iter().flat_map(|w| w.facts).filter_map(lost).collect::<BTreeSet<Token>>().len()
 }
 
-/// Entries of the site of `token` that say something.
+/// The entries of the site of `token` that `says` selects.
 fn entries_of(case: &Case<'_>, token: Token, says: &dyn Fn(&What) -> bool) -> Vec<(String, u64)> {
     let Some(witness) = case.witness_of(token) else { return Vec::new() };
     let said = witness.facts.iter().filter(|fact| says(&fact.what));
@@ -240,7 +241,7 @@ fn overlap(case: &Case<'_>, succeeded: &Succeeded, by_ns: i128) -> Finding {
     Finding::new(Kind::Overlap, text, at)
 }
 
-/// Tokens of one member: its own, and growing.
+/// Checks that one member's tokens are its own, and grow.
 fn tokens(name: &str, id: Option<u8>, facts: &[Fact]) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut last: Option<Token> = None;
@@ -261,7 +262,7 @@ fn tokens(name: &str, id: Option<u8>, facts: &[Fact]) -> Vec<Finding> {
     found
 }
 
-/// Tokens that two members acquired under.
+/// Finds tokens under which two members acquired the ticket.
 fn shared_tokens(case: &Case<'_>) -> Vec<Finding> {
     let mut by_token: BTreeMap<Token, BTreeMap<&str, u64>> = BTreeMap::new();
     for witness in &case.witnesses {
@@ -282,7 +283,8 @@ fn shared_tokens(case: &Case<'_>) -> Vec<Finding> {
         .collect()
 }
 
-/// What was released had a receipt. One that was given while the member or its fence daemon did not run is not written down.
+/// Checks that every release had a receipt. A receipt that was given while the member or its fence daemon was
+/// down is not in the journal.
 fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
     let mut acquired: BTreeMap<Token, u64> = BTreeMap::new();
     let mut receipt: Option<Token> = None;
@@ -305,8 +307,9 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
     found
 }
 
-/// No vote for the beginning of a tenure against a wish that the member knew
-/// (docs/dev/protocol.md, "Confirming a command"). Votes of one turn are written down together: what came with the vote was not known before it.
+/// Checks that the member never voted for a new lease against a desired state that it knew
+/// (docs/dev/protocol.md, "Confirming a command"). The votes of one turn are recorded together, so a desired
+/// state that came with the vote was not known before it.
 fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Finding> {
     let mut epochs = epochs.iter().filter(|epoch| epoch.rank.is_some()).peekable();
     let mut known: Option<(Wish, i128)> = None;
@@ -322,7 +325,8 @@ fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Finding> {
             What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), ownership: false, .. }) => {
                 Some(*wish)
             }
-            // What was taken over from others is not told here: nothing is known of the wish any more.
+            // The entry omits a value that was learned from others, so the desired state is unknown from here
+            // on.
             What::Vote(Vote { ownership: false, learnt: Some(_), .. }) => {
                 known = None;
                 None

@@ -1,10 +1,9 @@
-//! Proves from the members' journals that no two tenures of a ticket overlapped, or shows where they did. `sitegate verify` is the
-//! command line of it.
+//! Proves from the members' journals that no two leases of a ticket overlapped, or shows where they did.
+//! `sitegate verify` is its command line.
 //!
-//! [`source`] reads journals and checks their chains, `fact` takes from their entries what a proof can use, `quorum` says whose votes
-//! counted, `order` what
-//! follows from that about when things happened, `case` is one ticket, `succession` one tenure after another, [`judge`] the
-//! verdict. All but the reading is pure.
+//! [`source`] reads journals and checks their chains, and `fact` extracts the facts that a proof can use.
+//! `quorum` works out whose votes counted, and `chronology` orders the facts in time. `case` is one ticket,
+//! `succession` one lease after another, and [`judge`] gives the verdict. Only the reading does I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,50 +29,50 @@ use fact::Clocks;
 use index::Index;
 use quorum::Voters;
 
-/// The bound on rates of clocks where no journal says which was configured: the default of `max-clock-drift`.
+/// The bound on clock drift if no journal records one: the default of `max-clock-drift`.
 const DRIFT_PPM_DEFAULT: u64 = 1000;
-/// How wrong a time of day is taken to be if nobody says: what NTP keeps, and more.
+/// The default error bound for times of day, which is more than NTP needs.
 pub const UNCERTAINTY_DEFAULT: Duration = Duration::from_secs(1);
-/// Lines of each member that are shown before and after what was found.
+/// How many lines of each member are shown before a finding. The next constant is for those after it.
 const LINES_BEFORE: usize = 6;
 const LINES_AFTER: usize = 2;
 
-/// Everything that is said.
+/// The whole result of a verification.
 #[derive(Debug, Serialize)]
 pub struct Verification {
-    /// Of the worst ticket.
+    /// The verdict of the worst ticket.
     pub verdict: Verdict,
     /// How wrong a time of day may have been.
     pub clock_uncertainty_ms: u64,
-    /// What was given.
+    /// The journals that were given.
     pub journals: Vec<About>,
-    /// What was not, or is not in what was.
+    /// The journals or entries that are missing.
     pub missing: Vec<String>,
-    /// By name.
+    /// The tickets, sorted by name.
     pub tickets: Vec<Judged>,
 }
 
 /// A journal that was given.
 #[derive(Debug, Serialize)]
 pub struct About {
-    /// Whose.
+    /// The journal's member.
     pub member: String,
     /// Where it came from.
     pub source: String,
-    /// How many.
+    /// The number of entries.
     pub entries: usize,
-    /// The number of the first.
+    /// The number of the first entry.
     pub first: Option<u64>,
-    /// The number of the last.
+    /// The number of the last entry.
     pub last: Option<u64>,
     /// `whole`, `rotated`, `partial` or `broken`.
     pub chain: &'static str,
-    /// Why it is broken.
+    /// Why the chain is broken, if it is.
     pub why: Option<String>,
 }
 
-/// Judges what journals say: of all tickets, or of one. Each time of day is taken to be right to within `uncertainty`; zero means
-/// not to use them.
+/// Verifies all tickets, or one, from `journals`. Each time of day is trusted to within `uncertainty`, and
+/// with zero they are not used.
 #[must_use]
 pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -> Verification {
     let uncertainty_ns = u64::try_from(uncertainty.as_nanos()).unwrap_or(u64::MAX);
@@ -118,7 +117,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     let whole: Vec<Option<u8>> = whole.map(|(journal, _)| numbers.get(&journal.member).copied()).collect();
     let mut missing = missing(journals, &read, &numbers, &voters);
     let mut worst = judged.iter().map(|judged| judged.verdict).max().unwrap_or(Verdict::Consistent);
-    // A tenure that only the others have voted for would not show at all.
+    // Otherwise a lease that only the missing members voted for would not show at all.
     for voters in voters.iter().filter(|it| whole.iter().filter(|id| it.has(**id)).count() < it.blocking()) {
         let whose = match voters {
             Voters::All(_) => "members".to_owned(),
@@ -150,8 +149,8 @@ fn voters(read: &[fact::Read], members: usize) -> BTreeSet<Voters> {
     epochs.flat_map(|epoch| epoch.before.iter().chain([&epoch.voters])).cloned().collect()
 }
 
-/// The members with their numbers: as they say themselves, else by the tokens and ballots of their own. Members that share a name
-/// are told apart by their numbers.
+/// The members with their numbers: from their start entries, or else from their own tokens and ballots.
+/// Members that share a name are distinguished by their numbers.
 fn numbers(journals: &[Journal], read: &[fact::Read]) -> BTreeMap<String, u8> {
     let mut names: BTreeMap<u8, &String> =
         read.iter().flat_map(|it| &it.listed).map(|(id, name)| (*id, name)).collect();
@@ -204,7 +203,7 @@ impl About {
     }
 }
 
-/// What was not given, or is not in what was given.
+/// Describes the journals and entries that are missing.
 fn missing(
     journals: &[Journal],
     read: &[fact::Read],
@@ -290,7 +289,7 @@ impl Verification {
         }
     }
 
-    /// The first thing that is wrong, if any.
+    /// The first violation, if there is one.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let findings = self.tickets.iter().flat_map(|judged| &judged.findings);

@@ -1,4 +1,5 @@
-//! Whose votes counted when. The voters change from epoch to epoch, and each journal says in which epoch its member voted.
+//! Whose votes counted when. The voters change from epoch to epoch, and each journal records in which epoch
+//! its member voted.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +9,10 @@ use sitegate_protocol::majority;
 /// The voters of one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Voters {
-    /// So many, and every journal is of one of them: the members never changed. Old journals do not have their numbers.
+    /// This many voters, and every journal is of one of them: the members never changed. Old journals do not
+    /// have their numbers.
     All(usize),
-    /// These, by number.
+    /// The voters with these numbers.
     Listed(BTreeSet<u8>),
 }
 
@@ -43,7 +45,7 @@ impl Voters {
 /// An epoch that a member has lived in, from one entry of its journal on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Epoch {
-    /// The entry that tells of it.
+    /// The number of the entry that records the epoch.
     pub(crate) seq: u64,
     /// The count of recoveries and the epoch's number; none while the members are those of the bootstrap.
     pub(crate) rank: Option<(u32, u64)>,
@@ -55,7 +57,7 @@ pub(crate) struct Epoch {
 }
 
 impl Epoch {
-    /// By the members that a process started with.
+    /// The epoch of the members that a process started with.
     pub(crate) fn original(seq: u64, members: impl Iterator<Item = u8>) -> Self {
         Self { seq, rank: None, voters: Voters::Listed(members.collect()), before: None, floor: 0 }
     }

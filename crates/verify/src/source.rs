@@ -1,4 +1,5 @@
-//! Journals as they were given: found, read, put together by member, and each entry checked against the one before it.
+//! Finds and reads the given journals, groups them by member, and checks each entry against the one before
+//! it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -12,23 +13,23 @@ use sitegate_journal::{Chain, Content, Entry, History};
 const FILE_BYTES_MAX: u64 = 1 << 30;
 /// The longest line, in bytes. An answer of `GET /v1/history` is one line with many entries.
 const LINE_BYTES_MAX: u64 = 32 << 20;
-/// What the files of a journal's directory end in.
+/// The extension of a journal's files.
 const SUFFIX: &str = "jsonl";
 
 /// One member's journal.
 #[derive(Clone, Debug)]
 pub struct Journal {
-    /// Whose. If several members have had the name, it is followed by the number: `lyon#2`.
+    /// The journal's member. If several members have had the name, it is followed by the number: `lyon#2`.
     pub member: String,
     /// Where it came from.
     pub source: String,
-    /// Oldest first.
+    /// The entries, oldest first.
     pub entries: Vec<Entry>,
-    /// What can be said for them.
+    /// How complete and intact the entries are.
     pub condition: Condition,
 }
 
-/// What can be said for a journal itself.
+/// How complete and intact a journal is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// Every entry from the first on.
@@ -37,19 +38,19 @@ pub enum Condition {
     Rotated,
     /// Not every entry could be checked: some were left out of the export.
     Partial,
-    /// What follows does not follow. Entries from there on are not used.
+    /// The chain is broken, for this reason. Entries from there on are not used.
     Broken(String),
 }
 
-/// Why what was given cannot be used.
+/// Why a given path cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
-    /// The machine's fault, or a path that there is not.
+    /// The path does not exist, or cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
-        /// What.
+        /// The path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// A directory without a journal.
@@ -77,13 +78,13 @@ impl Journal {
         self.entries.binary_search_by_key(&seq, |entry| entry.seq).ok().map(|at| &self.entries[at])
     }
 
-    /// Whether every entry from the first that there is to the last is there.
+    /// Whether no entry is missing between the first and the last.
     pub(crate) fn is_whole(&self) -> bool {
         matches!(self.condition, Condition::Whole | Condition::Rotated)
     }
 }
 
-/// A file, read.
+/// One parsed file.
 #[derive(Debug)]
 struct Piece {
     member: String,
@@ -95,16 +96,16 @@ struct Piece {
 
 #[derive(Debug)]
 enum Line {
-    /// As it lies on the disk.
+    /// A line as it is stored.
     Stored(String),
-    /// As the API gives it.
+    /// An entry as the API returns it.
     Exported(Box<Entry>),
 }
 
-/// Reads what was given, each argument `PATH` or `NAME=PATH`.
+/// Reads the journals in `arguments`, each of which is `PATH` or `NAME=PATH`.
 ///
 /// # Errors
-/// It cannot be read, or is no journal.
+/// If a path cannot be read, or is no journal.
 pub fn read(arguments: &[String]) -> Result<Vec<Journal>, SourceError> {
     let mut named: BTreeMap<String, Vec<Piece>> = BTreeMap::new();
     for argument in arguments {
@@ -142,7 +143,7 @@ fn namesakes(name: &str, pieces: Vec<Piece>) -> Vec<Journal> {
     members.into_iter().map(|(id, journal)| Journal { member: label(id), ..journal }).collect()
 }
 
-/// What a member is called where another has had the same name.
+/// The name of a member whose name another has also had.
 pub(crate) fn numbered(name: &str, id: u8) -> String {
     format!("{name}#{id}")
 }
@@ -153,7 +154,7 @@ pub(crate) fn id_of(start: &Process) -> Option<u8> {
 }
 
 fn pieces(argument: &str) -> Result<Vec<Piece>, SourceError> {
-    // A path that there is comes first, whatever is in its name.
+    // An existing path wins, even if its name contains `=`.
     let (name, path) = match argument.split_once('=') {
         Some((name, path)) if !Path::new(argument).exists() => (Some(name), path),
         _ => (None, argument),
@@ -170,7 +171,7 @@ fn pieces(argument: &str) -> Result<Vec<Piece>, SourceError> {
         let member = member.unwrap_or_else(|| name_of(file));
         pieces.push(Piece { member, id, source: argument.to_owned(), lines });
     }
-    // The oldest file of a directory may be from before the first start that says whose it is.
+    // The oldest file of a directory may precede the first start that names its member.
     if let Some(member) = pieces.last().map(|piece| piece.member.clone()).filter(|_| path.is_dir()) {
         let id = pieces.iter().find_map(|piece| piece.id);
         pieces.iter_mut().for_each(|piece| (piece.member, piece.id) = (member.clone(), id));
@@ -254,7 +255,8 @@ fn start_of(entry: &Entry) -> Option<Process> {
     }
 }
 
-/// For journals that do not say whose they are: the file's name, or that of the directory around `journal`.
+/// The member's name for a journal that does not record one: the file's name, or that of the directory around
+/// `journal`.
 fn name_of(file: &Path) -> String {
     let is_number = |name: &str| name.bytes().all(|byte| byte.is_ascii_digit());
     let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or("unnamed");
@@ -288,7 +290,7 @@ fn put_together(member: String, mut pieces: Vec<Piece>) -> Journal {
         }
     }
     let condition = match entries.first() {
-        // The first of an export has nothing before it that it could be checked against.
+        // The first entry of an export has no predecessor to be checked against.
         _ if unchecked > 1 => Condition::Partial,
         Some(entry) if entry.seq > 1 => Condition::Rotated,
         _ => Condition::Whole,

@@ -1,4 +1,4 @@
-//! Whether one tenure of a ticket had ended when the next began.
+//! Whether one lease of a ticket had ended when the next began.
 
 use sitegate_protocol::Token;
 
@@ -7,36 +7,37 @@ use crate::chronology::{Bounds, Node};
 use crate::fact::{Chosen, Fact, Vote, What};
 use crate::quorum::Voters;
 
-/// The result of comparing two tenures, one after the other.
+/// The result of comparing two consecutive leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Relation {
     /// The first had ended at least `gap_ns` before the next began.
     Disjoint { by: End, basis: Basis, gap_ns: i128 },
-    /// Nothing contradicts that, and something is missing to show it.
+    /// No overlap was found, but facts are missing to prove that there was none.
     Consistent { why: String },
     /// The first was still held when the next had begun, `by_ns` before.
     Overlap { basis: Basis, by_ns: i128 },
 }
 
-/// What a proof rests on.
+/// The basis of a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Basis {
-    /// What must have led to what, and rates of clocks.
+    /// Causal order, and the rates of clocks.
     Chronology,
     /// The times of day as well.
     Clocks,
 }
 
-/// How a tenure ended.
+/// How a lease ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// The fence daemon proved that nothing ran.
     Receipt,
     /// The machine rebooted.
     Reboot,
-    /// Acquire-after had passed since its site had lost it.
+    /// `acquire-after` had passed since the holder lost the lease.
     Lapse,
-    /// So many members had not heard it be renewed for expire and acquire-after that no majority can have renewed it.
+    /// So many members had seen no renewal for `expire` plus `acquire-after` that no majority can have
+    /// renewed the lease.
     Guards,
 }
 
@@ -60,7 +61,7 @@ impl End {
     }
 }
 
-/// One tenure and the next.
+/// One lease and the next.
 pub(crate) struct Succession<'c, 'a> {
     case: &'c Case<'a>,
     from: Token,
@@ -68,12 +69,12 @@ pub(crate) struct Succession<'c, 'a> {
     scene: Scene<'a>,
     begin: Node,
     wall_within_ns: Option<i128>,
-    /// Which witness is the first tenure's site.
+    /// The index of the witness that held the first lease.
     holder: Option<usize>,
 }
 
-/// Looks at tenure `from` and the one after it. Times of day are believed to within `wall_within_ns`, if at all. The second
-/// part says so where the first tenure's receipt came after the next had begun.
+/// Compares the lease `from` with the next. Times of day are trusted to within `wall_within_ns`, if that is
+/// given. The second result describes a receipt that came after the next lease had begun.
 pub(crate) fn relate(
     case: &Case<'_>,
     from: Token,
@@ -121,18 +122,20 @@ impl Succession<'_, '_> {
         self.holder.map(|index| &self.scene.facts[index][..]).unwrap_or_default()
     }
 
-    /// By how much the first tenure certainly still ran after the next had begun.
+    /// How long the first lease certainly still ran after the next had begun.
     fn held_after(&self, after: &Bounds) -> Option<i128> {
-        // Without its site's own word, the next tenure may have begun at any time after its votes.
+        // Without its holder's own entry, the next lease may have begun at any time after its votes.
         let next = self.case.witness_of(self.to)?;
         next.index.acquired.get(&self.to)?;
-        // Entries are written when what they tell of is durable, and may come late: only those count that show their deadline.
+        // Entries are written once their event is durable, which may be late. So only those that show their
+        // deadline count.
         let held = self.of_holder().iter().rfind(|(_, fact)| fact.what == What::Holds(self.from));
         let last = held.map(|(node, _)| *node);
         after.later_than(last?).filter(|later| *later < 0).map(|later| -later)
     }
 
-    /// That the receipt came when the next tenure had begun: what ran until then ran beside it.
+    /// Describes a receipt that came after the next lease had begun, so that resources may have run at both
+    /// sites.
     fn late_receipt(&self, after: &Bounds) -> Option<String> {
         let held = self.of_holder().iter().find(|(_, fact)| fact.what.is_held(self.from))?.1;
         let (node, receipt) =
@@ -148,7 +151,7 @@ impl Succession<'_, '_> {
         ))
     }
 
-    /// How the first tenure had certainly ended when the next began, and how long before at least.
+    /// How the first lease had certainly ended when the next began, and how long before at least.
     fn ended(&self, basis: Basis) -> Option<(End, i128)> {
         let facts = self.of_holder();
         let since = facts.iter().position(|(_, fact)| fact.what.is_held(self.from));
@@ -160,7 +163,7 @@ impl Succession<'_, '_> {
         if let Some(gap) = since.and_then(|since| self.reboot_after(facts[since].1, basis)) {
             return Some((End::Reboot, gap));
         }
-        // An attestation lets the next tenure begin before anything of this has come to pass.
+        // An attestation lets the next lease begin before any of these ends.
         if attested {
             return None;
         }
@@ -172,7 +175,8 @@ impl Succession<'_, '_> {
         self.guarded(expire + acquire_after, basis).map(|gap| (End::Guards, gap))
     }
 
-    /// Moments at which there was a receipt: its own, that the site knew of it, that a member voted for what tells of it, or had.
+    /// The moments by which there was a receipt: its own entry, the site's knowledge of it, and votes for
+    /// values that report it.
     fn receipts(&self) -> impl Iterator<Item = Node> {
         let known = self.of_holder().iter().find(|(_, fact)| match fact.what {
             What::Receipt(token) | What::Fenced(token) => token >= self.from,
@@ -200,7 +204,8 @@ impl Succession<'_, '_> {
         let index = self.holder?;
         let starts = self.case.witnesses[index].starts;
         let reboots = &self.scene.rebooted[index];
-        // A reboot after it was held: the start that first read the new clock comes later in the journal.
+        // A reboot counts only after the lease was held: the start that first read the new clock must come
+        // later in the journal.
         let (node, _) = reboots.iter().find(|(_, at)| {
             at.clock != held.at.clock
                 && starts.iter().any(|start| start.seq > held.seq && start.at.clock == at.clock)
@@ -208,14 +213,14 @@ impl Succession<'_, '_> {
         self.gap_after(*node, basis)
     }
 
-    /// The proof of docs/dev/protocol.md, "Claim", from what the acceptors wrote down: each of enough members to meet every
-    /// majority had promised the ticket to somebody else before the next tenure began, and not before expire and
-    /// acquire-after had passed since the holder's last renewal had arrived there. So whatever majority the holder's
-    /// deadline rested on, acquire-after had passed since that.
+    /// The proof of docs/dev/protocol.md, "Claim", from the acceptors' journals. Enough members to meet every
+    /// majority had promised the ticket to another site before the next lease began, each at least `expire`
+    /// plus `acquire-after` after the holder's last renewal reached it. So whatever majority the holder's
+    /// deadline rested on, `acquire-after` had passed since that deadline.
     fn guarded(&self, lease_ns: i128, basis: Basis) -> Option<i128> {
         let order = &self.scene.order;
         if self.case.is_recovered_between(self.from, self.to) {
-            // The survivors are too few to tell what the lost majority did.
+            // The survivors are too few to show what the lost majority did.
             return None;
         }
         let mut gaps: Vec<(i128, Option<u8>)> = Vec::new();
@@ -228,7 +233,8 @@ impl Succession<'_, '_> {
                     other.then_some((*node, fact.at, boot_ns, raw_ns))
                 })
             };
-            // The first promise since the last renewal that it ever heard: from then on it supported the holder no more.
+            // The first promise after the last renewal that the member received. From then on it no longer
+            // supported the holder.
             let renewed = promises().next_back().map(|(_, _, boot_ns, _)| boot_ns);
             let Some((node, at, boot_ns, raw_ns)) = promises().find(|p| Some(p.2) == renewed) else {
                 continue;
@@ -239,7 +245,7 @@ impl Succession<'_, '_> {
             }
         }
         gaps.sort_unstable();
-        // The best that are enough; of those the worst counts.
+        // Takes the best members that are enough, of which the worst counts.
         let among = |voters: &Voters| {
             let mut best = gaps.iter().rev().filter(|(_, id)| voters.has(*id));
             best.nth(voters.blocking().checked_sub(1)?).map(|(gap, _)| *gap)
@@ -247,7 +253,7 @@ impl Succession<'_, '_> {
         self.case.supporters_before(self.to).into_iter().map(among).min().flatten()
     }
 
-    /// What a proof lacks, in a sentence.
+    /// The facts that a proof lacks, in a sentence.
     fn missing(&self, contradicted: bool) -> String {
         if contradicted {
             return "the timestamps of the entries contradict each other".to_owned();

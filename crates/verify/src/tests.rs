@@ -1,4 +1,4 @@
-//! Deployments as their journals tell of them: orderly ones, and ones with something planted.
+//! Tests with synthetic journals of correct deployments, and of some with a planted fault.
 
 use std::time::Duration;
 
@@ -13,18 +13,18 @@ const PARIS: usize = 0;
 const LYON: usize = 1;
 const TIEBREAK: usize = 2;
 const NAMES: [&str; 3] = ["paris", "lyon", "tiebreak"];
-/// How far the clocks of the three lie from true time, and from each other.
+/// The offsets of the three members' clocks from true time.
 const AHEAD_MS: [u64; 3] = [1_000_000, 77_000, 5_000_000];
-/// E and A.
+/// `expire` and `acquire-after`.
 const EXPIRE_MS: u64 = 3000;
 const ACQUIRE_AFTER_MS: u64 = 2000;
 const FIRST: u64 = 257;
 const SECOND: u64 = 514;
 
-/// Three members that write down what a test says, at a true time.
+/// Three members whose journals a test writes, at given true times.
 struct Deployment {
     entries: [Vec<Entry>; 3],
-    /// How wrong each one's time of day is.
+    /// The error of each member's time of day.
     wall_off_ms: [i64; 3],
     /// Whether they read one clock, as members on one machine do.
     one_clock: bool,
@@ -177,7 +177,7 @@ fn free(token: u64) -> Value {
 
 const ALL: [usize; 3] = [PARIS, LYON, TIEBREAK];
 
-/// Paris holds, gives up on a receipt, and lyon takes over: what one tells the other orders all of it.
+/// Paris holds the ticket, releases it with a receipt, and lyon takes over. Their messages order all events.
 fn moved() -> Deployment {
     let mut d = Deployment::new();
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
@@ -189,7 +189,7 @@ fn moved() -> Deployment {
     d
 }
 
-/// Paris falls silent at 1000; the others let its guard end, and lyon takes over.
+/// Paris falls silent at 1000 ms. The others wait for its lease to expire, and lyon takes over.
 fn failed_over(promised_at_ms: u64) -> Deployment {
     failed_over_after(promised_at_ms, |_| {})
 }
@@ -235,7 +235,8 @@ fn with_slow_proposer(d: &mut Deployment, site: usize, ms: u64, ballot: &str, va
     d.accept(site, ms + 5, ballot, value);
 }
 
-/// Only the entries around a succession are looked at, and their edge may fall between a promise and its vote.
+/// Only the entries around a succession are considered, and their edge may fall between a promise and its
+/// vote.
 #[test]
 fn moves_are_proven_wherever_the_entries_in_view_begin() {
     for padding in 0..12 {
@@ -275,7 +276,7 @@ fn nothing_is_proven_without_who_knew() {
     let found = moved().verify(&[LYON], 0);
     assert_eq!(found.verdict, Verdict::Consistent, "{found:?}");
     assert_eq!(found.missing.len(), 3, "{found:?}");
-    // What the others heard of the receipt is enough.
+    // The other members' records of the receipt are enough.
     assert_eq!(moved().verify(&[LYON, TIEBREAK], 0).verdict, Verdict::Proven);
 }
 
@@ -284,10 +285,10 @@ fn a_failover_is_proven_by_those_who_let_the_guard_end() {
     let lease = EXPIRE_MS + ACQUIRE_AFTER_MS;
     let found = failed_over(1000 + lease + 100).verify(&ALL, 0);
     assert_eq!((found.verdict, by(&found)), (Verdict::Proven, (Some("guards"), Some("order"))), "{found:?}");
-    // The dead site's journal is at the bottom of the sea: it may have voted for lyon, for all that can be shown.
+    // The dead site's journal is lost, so it may have voted for lyon.
     let without = failed_over(1000 + lease + 100).verify(&[LYON, TIEBREAK], 0);
     assert_eq!(without.verdict, Verdict::Consistent, "{without:?}");
-    // Promised too soon: nothing shows that paris had ended.
+    // If the members promised too soon, nothing shows that the lease of paris had ended.
     let soon = failed_over(1000 + lease - 100).verify(&ALL, 0);
     assert_eq!(soon.verdict, Verdict::Consistent, "{soon:?}");
 }
@@ -296,13 +297,13 @@ fn a_failover_is_proven_by_those_who_let_the_guard_end() {
 fn a_loss_that_was_noticed_ends_after_acquire_after() {
     let mut d = Deployment::new();
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
-    // Hours later the clocks may have gone apart by seconds: only the time of day can tell.
+    // Hours later the clocks may have drifted apart by seconds, so only the time of day gives a proof.
     d.about(PARIS, 10_003_200, "lost", FIRST);
     d.acquire(LYON, 10_005_400, "2.2", SECOND, &[LYON, TIEBREAK]);
     assert_eq!(by(&d.verify(&ALL, 0)), (None, None));
     assert_eq!(by(&d.verify(&ALL, 50)), (Some("lapse"), Some("clocks")));
     assert_eq!(by(&d.verify(&ALL, 500)), (None, None));
-    // Soon after they had all met, that tells how their clocks lie.
+    // Soon after the bootstrap, its messages still relate the members' clocks.
     let mut d = Deployment::new();
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
     d.about(PARIS, 3200, "lost", FIRST);
@@ -326,7 +327,7 @@ fn an_overlap_is_found_by_order_alone() {
     let mut d = Deployment::new();
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
     d.acquire(LYON, 1000, "2.2", SECOND, &[LYON, TIEBREAK]);
-    // Paris still gives it up after it has learnt of lyon's tenure, which lyon had begun before.
+    // Paris gives the ticket up only after it has learned of lyon's lease, which had begun before.
     d.round(LYON, 1500, "3.2", &held(LYON, SECOND), &ALL);
     d.about(PARIS, 3000, "relinquishing", FIRST);
     let found = d.verify(&ALL, 0);
@@ -372,7 +373,7 @@ fn an_overlap_by_the_time_of_day_must_be_larger_than_that_is_wrong() {
 #[test]
 fn wrong_times_of_day_prove_nothing_and_hide_nothing() {
     let mut d = moved();
-    // Lyon's clock is set a minute back after all that: its times contradict what it must have heard.
+    // Lyon's clock is set back by a minute, so its times contradict the order of the messages.
     d.wall_off_ms[LYON] = -60_000;
     d.round(LYON, 2000, "3.2", &held(LYON, SECOND), &ALL);
     assert_eq!(d.verify(&ALL, 100).verdict, Verdict::Proven);
@@ -406,7 +407,7 @@ fn no_release_without_a_receipt() {
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
     d.about(PARIS, 1000, "released", FIRST);
     assert_eq!(kinds(&d.verify(&ALL, 0)), [Kind::Release]);
-    // While it did not run, the fence daemon may have given one.
+    // The fence daemon may have given a receipt while the member was down.
     let mut d = Deployment::new();
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
     d.start(PARIS, 900, "first");
