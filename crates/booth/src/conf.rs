@@ -13,18 +13,18 @@ use crate::ticket::{Draft, Ticket};
 /// The most members that booth takes.
 const PEERS_MAX: usize = 16;
 
-/// What booth reads from its file.
+/// The parsed content of a booth.conf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conf {
     /// `name`, or that of the file.
     pub name: String,
     /// UDP for the daemons, TCP for clients.
     pub port: u16,
-    /// Sites and arbitrators, as they stand in the file.
+    /// The sites and arbitrators, in the order of the file.
     pub peers: Vec<Peer>,
-    /// Likewise.
+    /// The tickets, in the order of the file.
     pub tickets: Vec<Ticket>,
-    /// Every line that says something: its number, key, value, and whether it stands below `__defaults__`.
+    /// Every line with a setting.
     pub(crate) said: Vec<Said>,
 }
 
@@ -33,11 +33,11 @@ pub struct Conf {
 pub struct Peer {
     /// Whether it may hold tickets.
     pub is_site: bool,
-    /// Where it is.
+    /// Its address.
     pub host: Host,
 }
 
-/// A line that says something.
+/// A line with a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Said {
     pub(crate) line: usize,
@@ -47,7 +47,7 @@ pub(crate) struct Said {
     pub(crate) ticket: Option<TicketName>,
 }
 
-/// Keys that are no ticket's.
+/// The keys that belong to no ticket.
 const GLOBAL: [&str; 14] = [
     "transport",
     "port",
@@ -77,7 +77,7 @@ const OF_TICKETS: [&str; 9] = [
 ];
 
 impl Conf {
-    /// Where the key of all members is.
+    /// The path of the key that all members share.
     #[must_use]
     pub fn authfile(&self) -> Option<&str> {
         self.said.iter().find(|said| said.key == "authfile").map(|said| said.value.as_str())
@@ -108,9 +108,9 @@ struct Reading<'s> {
     diagnostics: Diagnostics,
     conf: Conf,
     defaults: Draft,
-    /// The ticket that lines are about now, if it is not the defaults.
+    /// The ticket that the following lines belong to; `None` for the defaults.
     ticket: Option<Draft>,
-    /// Whether there was a line `ticket` before.
+    /// Whether a `ticket` line has been read.
     begun: bool,
     names: BTreeSet<TicketName>,
 }
@@ -157,7 +157,7 @@ impl<'s> Reading<'s> {
                 let cause = format!("invalid transport protocol \"{}\"", entry.value.escape_debug());
                 return Err(at(cause).hint("write UDP, or remove the line"));
             }
-            // What stands behind the number is overlooked.
+            // Like booth, this ignores anything after the number.
             "port" => match entry.value[..digits(entry.value)].parse() {
                 Ok(port @ 1..) => self.conf.port = port,
                 _ => {
@@ -177,7 +177,7 @@ impl<'s> Reading<'s> {
 
     fn add_peer(&mut self, entry: &Entry<'_>, is_site: bool) -> Result<(), Diagnostic> {
         let at = |cause: String| Diagnostic::at(self.source, entry.value_at.clone(), cause);
-        // A port of its own is nothing that booth knows.
+        // booth has no ports for single members.
         let host = match Address::from_str(entry.value) {
             Ok(address) if !entry.value.contains('[') && entry.value.matches(':').count() != 1 => {
                 address.host
@@ -213,7 +213,7 @@ impl<'s> Reading<'s> {
             .filter(|_| entry.value.len() < 64 && entry.value.chars().all(valid));
         let Some(name) = name else {
             let cause = format!("ticket name \"{}\" invalid", entry.value.escape_debug());
-            // Lines that follow are about it; they are read all the same.
+            // The following lines belong to this invalid ticket, and are still checked.
             self.ticket = TicketName::new("invalid")
                 .ok()
                 .map(|name| Draft::begin(&self.defaults, name, entry.value_at.clone()));

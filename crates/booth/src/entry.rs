@@ -7,10 +7,10 @@ use sitegate_host::diagnostic::{Diagnostic, Source, find_lookalike};
 /// The longest key or value, in bytes: as long as a whole line of booth's.
 const LENGTH_MAX: usize = 1024;
 
-/// A key and its value, with where they stand in the file.
+/// A key and its value, with their places in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry<'s> {
-    /// From 1.
+    /// The line's number, from 1.
     pub(crate) line: usize,
     pub(crate) key: &'s str,
     pub(crate) key_at: Range<usize>,
@@ -18,7 +18,7 @@ pub(crate) struct Entry<'s> {
     pub(crate) value_at: Range<usize>,
 }
 
-/// All lines that say something; each that says it wrongly as an error.
+/// All lines with a setting, or an error for each malformed one.
 pub(crate) fn entries(source: &Source) -> impl Iterator<Item = Result<Entry<'_>, Diagnostic>> {
     let mut begin = 0;
     let lines = source.text().split_inclusive('\n').enumerate();

@@ -7,21 +7,21 @@ use sitegate_protocol::{Asked, Comparison, Prerequisite, TicketName};
 
 use crate::import::RUNNABLE;
 
-/// booth's own program for the same.
+/// booth's equivalent of `sitegate-runnable`.
 const SERVICE_RUNNABLE: &str = "/usr/share/booth/service-runnable";
 
 const AUTHFILE: &str = "/etc/booth/authkey";
 
-/// A booth.conf, and what booth cannot do.
+/// A booth.conf, and the features that it cannot express.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exported {
     /// The file.
     pub conf: String,
-    /// A sentence each.
+    /// One sentence for each feature that is lost.
     pub lost: Vec<String>,
 }
 
-/// Writes `formation` for booth; `local` is what a site's member.toml says.
+/// Writes `formation` for booth. `local` is a site's member.toml.
 #[must_use]
 pub fn export(formation: &Formation, local: Option<&Local>) -> Exported {
     let mut writing = Exported { conf: String::new(), lost: Vec::new() };
@@ -81,7 +81,7 @@ impl Exported {
         }
         self.say("expire", &time(terms.expire.as_millis()));
         self.say("acquire-after", &time(terms.acquire_after.as_millis()));
-        // It resends less than half of `expire`.
+        // The number of retries, chosen so that booth's resending takes less than half of `expire`.
         const RETRIES: u128 = 5;
         let resend = (terms.expire.as_millis() / 2).saturating_sub(1) / (RETRIES + 1);
         self.say("timeout", &time(resend.clamp(1, 5000)));

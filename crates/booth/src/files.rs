@@ -8,7 +8,7 @@ use sitegate_protocol::TicketName;
 
 use crate::conf::Peer;
 
-/// A member with what it is called here.
+/// A member with its name in sitegate.
 pub(crate) struct Named<'c> {
     pub(crate) peer: &'c Peer,
     pub(crate) name: MemberName,
@@ -83,7 +83,7 @@ pub(crate) fn formation(
     Ok(text)
 }
 
-/// Its paths are relative, so it works in the directory of any instance.
+/// The text of a member.toml. Its paths are relative, so it works in the directory of any instance.
 pub(crate) fn member(
     Named { peer, name }: &Named<'_>,
     handlers: &[Handler<'_>],
@@ -108,7 +108,7 @@ pub(crate) fn member(
 }
 
 pub(crate) fn fenced(tickets: &[&TicketName], stop_within: Period) -> Result<String, fmt::Error> {
-    /// As many plans run at once unless the file says otherwise; with fewer than tickets, `acquire-after` has to be longer.
+    /// The default `concurrency`. With more tickets than that, `acquire-after` has to be longer.
     const AT_ONCE: usize = 32;
     let mut text = String::from(
         "# How this site fences: revoke the ticket in Pacemaker, and reboot this host unless Pacemaker confirms in time that\n\

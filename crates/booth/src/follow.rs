@@ -20,11 +20,12 @@ pub struct HostFiles {
     pub fenced: Option<Source>,
 }
 
-/// Brings the tickets in `files` up to what `conf` says of them, and tells each change. What booth does not know stays as it is, comments too:
-/// fence plans, `order`, a longer `acquire-after`. Members are not taken over: new ones need certificates.
+/// Updates the tickets in `files` from `conf`, and reports each change. Settings that booth does not know are
+/// kept, with their comments: fence plans, `order`, a longer `acquire-after`. Members are not taken over,
+/// because new ones need certificates.
 ///
 /// # Errors
-/// What booth.conf says cannot be had here, or does not go with the rest of the files.
+/// If booth.conf asks for something that sitegate cannot do, or that conflicts with the rest of the files.
 pub fn follow(
     source: &Source,
     conf: &Conf,
@@ -74,7 +75,7 @@ fn document(source: &Source) -> Result<DocumentMut, ConfigError> {
         .map_err(|error| Diagnostic::of_file(source.file(), error.message().to_owned()).into())
 }
 
-/// Tickets in formation.toml.
+/// Updates the tickets in formation.toml.
 fn terms(have: &mut Table, wanted: &Table) -> Vec<String> {
     let mut changes = Vec::new();
     for name in gone(have, wanted) {
@@ -104,7 +105,8 @@ fn terms(have: &mut Table, wanted: &Table) -> Vec<String> {
     changes
 }
 
-/// Programs that are asked before acquiring, in member.toml. One that booth.conf has no longer stays: it may be the host's own.
+/// Updates the `before-acquire` hooks in member.toml. One that booth.conf no longer has stays, because it may
+/// be the host's own.
 fn programs(have: &mut Table, wanted: &Table) -> Vec<String> {
     const KEY: &str = "before-acquire";
     let mut changes = Vec::new();
@@ -122,7 +124,7 @@ fn programs(have: &mut Table, wanted: &Table) -> Vec<String> {
     changes
 }
 
-/// Fence plans, in fenced.toml.
+/// Updates the fence plans in fenced.toml.
 fn plans(have: &mut Table, wanted: &Table) -> Vec<String> {
     let mut changes = Vec::new();
     for name in gone(have, wanted) {
@@ -147,7 +149,7 @@ fn set(table: &mut dyn TableLike, key: &str, value: Option<&Item>) {
     }
 }
 
-/// A value as written, without what stands around it.
+/// A value as written, without surrounding space and comments.
 fn text(item: Option<&Item>) -> String {
     item.map(|item| item.to_string().trim().to_owned()).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! What a booth.conf becomes here.
+//! Converts a booth.conf into sitegate's files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,12 +15,12 @@ use crate::conf::{Conf, Peer, Said};
 use crate::files::{self, Handler, Named, Terms};
 use crate::ticket::Ticket;
 
-/// What booth.conf does not say.
+/// The choices that booth.conf leaves open.
 #[derive(Clone, Debug)]
 pub struct Choices {
-    /// What members are called; those that are not here get numbers.
+    /// The members' names. Members that are not listed get numbers.
     pub names: BTreeMap<Host, MemberName>,
-    /// How long Pacemaker may take to stop what a ticket gates.
+    /// How long Pacemaker may take to stop a ticket's resources.
     pub stop_within: Period,
 }
 
@@ -29,16 +29,16 @@ pub struct Choices {
 pub struct Imported {
     /// `formation.toml`.
     pub formation: String,
-    /// What each member has of its own.
+    /// Each member's own files.
     pub members: Vec<MemberFiles>,
-    /// What each line has become.
+    /// The conversion of each line.
     pub became: Vec<Became>,
 }
 
 /// The files of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberFiles {
-    /// Which.
+    /// The member's name.
     pub name: MemberName,
     /// `member.toml`.
     pub member: String,
@@ -46,16 +46,16 @@ pub struct MemberFiles {
     pub fenced: Option<String>,
 }
 
-/// A line of booth.conf, and what has become of it.
+/// A line of booth.conf, and its conversion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Became {
-    /// From 1.
+    /// The line's number, from 1.
     pub line: usize,
-    /// As written, but for quotes.
+    /// The line as written, without quotes.
     pub said: String,
-    /// What it is now, or why it is not kept.
+    /// Its equivalent in sitegate, or why it is not kept.
     pub now: String,
-    /// Whether somebody should look at it.
+    /// Whether an operator should look at it.
     pub attention: bool,
 }
 
@@ -64,7 +64,7 @@ const RTT_MAX: Duration = Duration::from_millis(250);
 /// Makes the files from `conf`, which was read from `source`.
 ///
 /// # Errors
-/// What cannot be done here.
+/// The settings that sitegate cannot reproduce.
 pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Imported, ConfigError> {
     let mut diagnostics = Diagnostics::new();
     let file = source.file();
@@ -94,7 +94,7 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
             conf.tickets.iter().map(|ticket| terms(ticket, acquire_after(ticket))).collect();
         files::formation(&conf.name, heartbeat, conf.port, &named, &tickets).expect(WRITES)
     };
-    // The fence plan says how long others have to wait.
+    // The fence plan determines how long other sites have to wait.
     let least = match &fenced {
         Some(fenced) => least_acquire_after(&formation(&|_| Period::from_secs(3600)), fenced)?,
         None => BTreeMap::new(),
@@ -201,7 +201,7 @@ fn handlers<'c>(conf: &'c Conf, member: &Named<'_>) -> Vec<Handler<'c>> {
     tickets.map(handler).collect()
 }
 
-/// booth lets it run for as long as the ticket is good.
+/// The handler's time limit. booth lets it run for as long as the ticket is valid.
 fn handler_within(ticket: &Ticket) -> Period {
     let half = u64::try_from(ticket.renewal.get().as_millis() / 2).unwrap_or(u64::MAX);
     Period::from_millis(half).min(Period::from_secs(60))
@@ -211,7 +211,8 @@ fn is_usable(handler: &[String]) -> bool {
     handler.first().is_some_and(|path| path.starts_with('/'))
 }
 
-/// booth's own program never succeeds with Pacemaker 2.1: ours takes its place.
+/// The handler's command. booth's `service-runnable` never succeeds with Pacemaker 2.1, so sitegate's
+/// replaces it.
 fn command(handler: &[String]) -> Vec<String> {
     let mut command = handler.to_vec();
     if is_service_runnable(handler) {

@@ -1,7 +1,8 @@
-//! For those who come from booth: its configuration, read as booth reads it, and what it becomes here.
+//! Migration from booth: reads its configuration as booth does, and converts it.
 //!
-//! [`Conf::parse`] accepts what booth accepts, and does not check values that sitegate discards. [`import`] makes the files of a
-//! formation from it, which pass `sitegate check`, and says of every line what it has become. [`export`] is the way back. [`follow`] takes over what changes in a booth.conf later.
+//! [`Conf::parse`] accepts what booth accepts, and does not check values that sitegate discards. [`import`]
+//! makes the files of a formation, which pass `sitegate check`, and reports the conversion of every line.
+//! [`export`] is the way back. [`follow`] applies later changes of a booth.conf.
 
 mod conf;
 mod entry;

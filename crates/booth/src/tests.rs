@@ -1,5 +1,5 @@
-//! Files as people have them: each becomes a formation that passes `sitegate check`, and comes back with the same meaning; or what is wrong is
-//! said with its line and what to do.
+//! Tests with realistic files. Each valid one becomes a formation that passes `sitegate check`, and exports
+//! with the same meaning. Each invalid one gets an error with its line and a hint.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use crate::{Choices, Conf, Imported, export, import};
 const GOOD: &str = include_str!("tests/good.txt");
 const BROKEN: &str = include_str!("tests/broken.txt");
 
-/// Files between lines `=== NAME`.
+/// Splits `text` into the files between lines of the form `=== NAME`.
 fn files(text: &str) -> Vec<(&str, &str)> {
     let parts = text.split("=== ").skip(1).map(|part| part.split_once('\n').unwrap());
     parts.collect()

@@ -7,7 +7,7 @@ use sitegate_protocol::{TicketName, is_foreign};
 
 use crate::entry::Entry;
 
-/// What booth knows of a ticket.
+/// A ticket's settings in booth.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     /// Its name.
@@ -16,15 +16,15 @@ pub struct Ticket {
     pub expire: Period,
     /// How much longer others wait.
     pub acquire_after: Period,
-    /// How often it is renewed; half of `expire` unless written.
+    /// The interval of renewals; half of `expire` by default.
     pub renewal: Period,
     /// The program before acquiring, and its arguments.
     pub handler: Vec<String>,
-    /// As written: `auto NAME eq VALUE`.
+    /// The prerequisites as written: `auto NAME eq VALUE`.
     pub prerequisites: Vec<String>,
-    /// Granted and revoked by people only.
+    /// Whether only operators grant and revoke the ticket.
     pub manual: bool,
-    /// Where its name stands in the file.
+    /// The place of its name in the file.
     pub(crate) at: Range<usize>,
 }
 
@@ -54,8 +54,8 @@ impl Draft {
         }
     }
 
-    /// A ticket that begins with `defaults`, which hand on less than one might think. `acquire-after` is handed on here: more of it is
-    /// never wrong.
+    /// A new ticket with `defaults`, of which booth passes on only some. `acquire-after` is passed on here
+    /// too, because a longer one is always safe.
     pub(crate) fn begin(defaults: &Self, name: TicketName, at: Range<usize>) -> Self {
         Self {
             name: Some((name, at)),
@@ -66,7 +66,7 @@ impl Draft {
         }
     }
 
-    /// Takes a key over; `Ok(false)` if tickets have none of that name.
+    /// Sets a key; `Ok(false)` if tickets have no key of that name.
     pub(crate) fn set(&mut self, source: &Source, entry: &Entry<'_>) -> Result<bool, Diagnostic> {
         let wrong =
             |cause: String, hint: &str| Err(Diagnostic::at(source, entry.value_at.clone(), cause).hint(hint));
@@ -95,7 +95,7 @@ impl Draft {
             }
             "attr-prereq" => {
                 let words: Vec<&str> = entry.value.split_ascii_whitespace().collect();
-                // What stands behind the value is overlooked.
+                // Like booth, this ignores anything after the value.
                 if !matches!(words[..], ["auto" | "manual", name, "eq" | "ne", _, ..] if !is_foreign(name)) {
                     let cause = format!("`{}` is not a valid prerequisite", entry.value.escape_debug());
                     return wrong(
@@ -113,7 +113,7 @@ impl Draft {
         Ok(true)
     }
 
-    /// What it is, once all its keys are read; `None` of the defaults.
+    /// The finished ticket, once all its keys are read; `None` for the defaults.
     pub(crate) fn finish(self) -> Option<Ticket> {
         let (name, at) = self.name?;
         let renewal_ms = self.renewal_ms.unwrap_or(self.expire_ms / 2);
@@ -130,7 +130,7 @@ impl Draft {
     }
 }
 
-/// Whole seconds, or milliseconds with `ms` right behind.
+/// Parses whole seconds, or milliseconds with `ms` directly after the number.
 fn time_ms(text: &str) -> Option<u64> {
     let (number, unit) = match text.strip_suffix("ms") {
         Some(number) => (number, 1),
