@@ -69,7 +69,7 @@ impl Token {
     }
 }
 
-/// The middleware in front of all routing, so that only the comparison above ever sees a wrong token.
+/// The middleware in front of all routing, so that only `Token::admit` ever sees a wrong token.
 pub(crate) async fn guard(State(token): State<Arc<Token>>, request: Request, next: Next) -> Response {
     let mut response = match token.admit(&request) {
         Ok(()) => next.run(request).await,
@@ -79,7 +79,8 @@ pub(crate) async fn guard(State(token): State<Arc<Token>>, request: Request, nex
     response
 }
 
-/// Any other name could be a web site that resolves to loopback (DNS rebinding). Any port passes, because `ssh -L` changes it.
+/// Whether the `Host` header names loopback. Any other name could be a web site that resolves to loopback
+/// (DNS rebinding). Any port passes, because `ssh -L` changes it.
 fn is_loopback(host: &str) -> bool {
     let Ok(authority) = host.parse::<Authority>() else { return false };
     let name = authority.host();

@@ -59,7 +59,7 @@ pub(crate) struct Reply {
     pub(crate) stranded: Vec<TicketStatus>,
 }
 
-/// What the dashboard knows.
+/// The dashboard's latest knowledge of the formation.
 #[derive(Clone)]
 pub(crate) struct Latest {
     pub(crate) reply: Arc<Reply>,

@@ -1,4 +1,4 @@
-//! What the page requests. These routes are private to the page; programs use the members' API.
+//! The routes that the page requests. They are private to the page; programs use the members' API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -180,7 +180,7 @@ impl Shared {
     }
 }
 
-/// Every reply has its age, so that the page can tell stale data and correct its countdowns.
+/// Wraps a reply with its age, so that the page can detect stale data and correct its countdowns.
 fn aged(age: Duration, value: &Value) -> Json<Value> {
     Json(json!({ "age_ms": age.as_millis(), "value": value }))
 }

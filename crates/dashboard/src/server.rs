@@ -103,7 +103,7 @@ async fn accept(listener: TcpListener, routes: Router) {
             tokio::time::sleep(ACCEPT_AGAIN_AFTER).await;
             continue;
         };
-        // Without it, replies are only slower.
+        // If this fails, replies are only slower.
         let _ = stream.set_nodelay(true);
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(HEAD_WITHIN);
