@@ -18,8 +18,8 @@ use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};
 /// `WDIOC_SETTIMEOUT`, `_IOWR('W', 6, int)`.
 const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 
-/// Asks a watchdog for a time-out, in seconds; gives the one that it took, which may be another (Linux,
-/// Documentation/watchdog/watchdog-api.rst).
+/// Requests a timeout from a watchdog, in seconds, and returns the one that the device chose, which may
+/// differ (Linux, Documentation/watchdog/watchdog-api.rst).
 ///
 /// # Errors
 /// Those of `ioctl(2)`.
