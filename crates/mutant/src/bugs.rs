@@ -1,4 +1,4 @@
-//! Which bugs there are, and which of them is planted: part of mutant builds alone.
+//! The list of bugs, and the one that is planted. Only mutant builds contain this file.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Once;
@@ -11,7 +11,8 @@ macro_rules! mutants {
         mutants!(all $($mutant = $name: $bug;)* $($tested = $tested_name: $tested_bug;)*);
 
         impl Mutant {
-            /// Whether the simulator runs what it breaks. Else a test of the program sees it.
+            /// Whether the simulator runs the code that the bug breaks. Otherwise a test of the program finds
+            /// it.
             #[must_use]
             pub const fn is_simulated(self) -> bool {
                 !matches!(self, $(Self::$tested)|*)
@@ -26,16 +27,16 @@ macro_rules! mutants {
         }
 
         impl Mutant {
-            /// All there are.
+            /// All bugs.
             pub const ALL: &[Self] = &[$(Self::$mutant,)*];
 
-            /// What it is called.
+            /// The bug's name.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$mutant => $name,)* }
             }
 
-            /// What it does wrong.
+            /// A description of the bug.
             #[must_use]
             pub const fn bug(self) -> &'static str {
                 match self { $(Self::$mutant => $bug,)* }
@@ -138,7 +139,7 @@ mutants! {
         ReplyToAnother = "reply-to-another": "a reply to another process of this member counts";
         VoteOfAnotherLife = "vote-of-another-life": "a vote of a process that has ended since counts";
         LeapNotChecked = "leap-not-checked": "a round far above all that was seen is answered";
-        // Forgetting.
+        // Lost or stale state.
         ProofNotAsked = "proof-not-asked": "a disk is believed to be whole, whatever the proof says";
         RollbackNotSeen = "rollback-not-seen": "nobody says that a member has forgotten";
         RecoversTwice = "recovers-twice": "a member that has recovered starts again when a late word of an earlier life arrives";
@@ -180,7 +181,7 @@ mutants! {
         AwaitsLastHolder = "awaits-last-holder": "a site waits for the check of the site that has just given the ticket up";
         EffectsLate = "effects-late": "effects that a slow commit has overtaken are done all the same";
         ForeverHeld = "forever-held": "a holder does not look at its deadline";
-        // Wishes.
+        // Desired states.
         WishOverlooked = "wish-overlooked": "a holder that reads of a wish which may not be chosen leaves it at that";
         WishForgotten = "wish-forgotten": "a wish is lost once nobody remembers that it was chosen";
         ActsOnUnchosenWish = "acts-on-unchosen-wish": "a site acts on a wish that may get lost";
@@ -269,7 +270,7 @@ mutants! {
         KillNotVerified = "kill-not-verified": "what a level left running is not looked for";
         StartsAfterReceipt = "starts-after-receipt": "a program on its way to exec does not look at its lease";
         ArmedBeforeCommit = "armed-before-commit": "an arming is told before it is durable";
-        // What administrators do.
+        // Administrators' actions.
         MembersEdited = "members-edited": "a member starts with another member list than the formation was bootstrapped with";
         PlanInForceIgnored = "plan-in-force-ignored": "a lease gets an acquire-after that the fence plan in force does not fit";
         DeputyPlanIgnored = "deputy-plan-ignored": "acquire-after is shortened while a deputy may still use a longer plan";
@@ -326,17 +327,17 @@ mutants! {
 /// The place of the planted bug in [`Mutant::ALL`], from 1; 0 for none.
 static PLANTED: AtomicUsize = AtomicUsize::new(0);
 
-/// Plants the bug called `name`, and takes out any other. False if there is none of that name.
+/// Plants the bug called `name`, and removes any other. False if there is none of that name.
 pub fn plant(name: &str) -> bool {
     let found = Mutant::ALL.iter().position(|mutant| mutant.name() == name);
     PLANTED.store(found.map_or(0, |place| place + 1), Ordering::Relaxed);
     found.is_some()
 }
 
-/// Whether this very bug is planted: by [`plant`], or by the environment, for the whole process.
+/// Whether this bug is planted for the process, by [`plant`] or by the environment.
 ///
 /// # Panics
-/// If the environment names one that there is not.
+/// If the environment names an unknown bug.
 #[must_use]
 pub fn planted(mutant: Mutant) -> bool {
     static FROM_ENVIRONMENT: Once = Once::new();

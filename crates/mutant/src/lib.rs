@@ -1,8 +1,9 @@
-//! Planted bugs: proof that the checkers see. `cargo xtask mutants` plants one after the other and says what killed it.
+//! Planted bugs, which show that the checkers find faults. `cargo xtask mutants` plants one after the other,
+//! and reports the check that killed each.
 //!
-//! The places where they are planted stand in the code that they break, each as a [`planted!`] in an expression. Without
-//! `--cfg sitegate_mutants` that is `false` and this crate has nothing else: no list, no name, no state. A `cfg` and not a
-//! feature: features of one dependency tree are united, and one careless `cargo build` would ship them all.
+//! Each bug is a [`planted!`] in the code that it breaks. Without `--cfg sitegate_mutants` that is `false`,
+//! and this crate has no list, name or state. It is a `cfg` and not a feature, because cargo unifies the
+//! features of a dependency tree, and one careless `cargo build` would ship the bugs.
 
 #![cfg_attr(not(any(sitegate_mutants, test)), no_std)]
 #![forbid(unsafe_code)]
@@ -22,8 +23,8 @@ macro_rules! planted {
     };
 }
 
-/// Whether the bug of this name is planted, as `planted!(GuardIgnored)`: never, in a build like this one. That there is
-/// one of the name is checked by a mutant build.
+/// Whether the bug of this name is planted, as `planted!(GuardIgnored)`. In this build it never is. Only a
+/// mutant build checks that the name exists.
 #[cfg(not(sitegate_mutants))]
 #[macro_export]
 macro_rules! planted {
