@@ -24,14 +24,15 @@ pub struct FenceSite {
     daemon: Option<Child>,
 }
 
-/// A deadline so far from now.
+/// A deadline `ms` milliseconds from now.
 #[must_use]
 pub fn ahead(ms: u64) -> Deadline {
     Now { boot: Boot(boot_ns()), raw: Raw(raw_ns()) }.after(Span::from_millis(ms))
 }
 
 impl FenceSite {
-    /// `db` can be joined by us, `others` by somebody else, `web` by nobody. What has joined may take `within` to end.
+    /// A running site. This user may join `db`, another user `others`, and nobody `web`. Joined processes may
+    /// take `within` to end.
     #[must_use]
     pub fn new(within: &str) -> Self {
         let mut site = Self::down();
@@ -40,7 +41,7 @@ impl FenceSite {
         site
     }
 
-    /// Without a daemon.
+    /// A site whose daemon is not running.
     #[must_use]
     pub fn down() -> Self {
         Self { directory: tempfile::tempdir().unwrap(), daemon: None }
@@ -60,7 +61,7 @@ impl FenceSite {
 
     /// Starts the daemon.
     pub fn start(&mut self) {
-        // Where cargo puts tests is a directory below that of programs.
+        // Cargo puts tests one directory below the programs.
         let own = std::env::current_exe().unwrap();
         let programs = own.parent().unwrap().parent().unwrap();
         let program = program(programs, "sitegate-fenced");
@@ -78,7 +79,7 @@ impl FenceSite {
         daemon.wait().unwrap();
     }
 
-    /// As site paris, once it answers.
+    /// Connects as the site paris, once the daemon answers.
     pub async fn connect(&self) -> Client {
         let until = Instant::now() + SOON;
         loop {
@@ -102,7 +103,7 @@ impl FenceSite {
         self.directory.path()
     }
 
-    /// A path in it.
+    /// A path in the directory.
     #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir().join(name)
@@ -114,7 +115,7 @@ impl FenceSite {
         self.path("run/fenced.sock")
     }
 
-    /// What stands in a file; nothing if there is none.
+    /// The content of a file; empty if it does not exist.
     #[must_use]
     pub fn text(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap_or_default()

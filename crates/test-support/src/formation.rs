@@ -143,7 +143,7 @@ impl Formation {
         formation
     }
 
-    /// Does on a new `host` what `member add` asks for.
+    /// Sets up a new `host` as `member add` instructs.
     pub fn set_up(&mut self, host: &str, name: &str, role: &str, address: &str, text: &str) {
         self.ok("", &format!("pki issue --member {name}"));
         fs::create_dir(self.path(host)).unwrap();

@@ -11,9 +11,9 @@ use crate::wait::PATIENCE;
 /// An answer, whole.
 #[derive(Clone, Debug)]
 pub struct HttpReply {
-    /// Its code.
+    /// The status code.
     pub status: u16,
-    /// Without the head.
+    /// The body.
     pub body: String,
 }
 
@@ -36,16 +36,16 @@ impl HttpReply {
 pub struct Unix(PathBuf);
 
 impl Unix {
-    /// At that path.
+    /// The socket at `path`.
     #[must_use]
     pub fn new(path: &Path) -> Self {
         Self(path.to_path_buf())
     }
 
-    /// A connection of one's own.
+    /// Opens a raw connection.
     ///
     /// # Errors
-    /// Nobody listens.
+    /// If nobody listens.
     pub fn connect(&self) -> std::io::Result<UnixStream> {
         let stream = UnixStream::connect(&self.0)?;
         stream.set_read_timeout(Some(PATIENCE))?;
@@ -58,7 +58,7 @@ impl Unix {
         ask(self.connect().unwrap(), &get(path)).unwrap()
     }
 
-    /// `None` if nobody answers.
+    /// Like [`get`](Self::get), but `None` if nobody answers.
     #[must_use]
     pub fn try_get(&self, path: &str) -> Option<HttpReply> {
         ask(self.connect().ok()?, &get(path)).ok()
@@ -71,13 +71,13 @@ impl Unix {
     }
 }
 
-/// A request.
+/// The text of a GET request.
 #[must_use]
 pub fn get(path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
 }
 
-/// A request with a body.
+/// The text of a POST request.
 #[must_use]
 pub fn post(path: &str, body: &Value) -> String {
     let body = body.to_string();
@@ -90,7 +90,7 @@ pub fn post(path: &str, body: &Value) -> String {
 /// Sends a request and reads the answer to its end.
 ///
 /// # Errors
-/// Those of `stream`, and an answer that is none.
+/// Those of `stream`, or a malformed answer.
 pub fn ask(mut stream: impl Read + Write, request: &str) -> std::io::Result<HttpReply> {
     stream.write_all(request.as_bytes())?;
     let mut bytes = Vec::new();

@@ -1,4 +1,5 @@
-//! What the tests of several packages share. It panics where a test should fail, and is part of no program.
+//! Helpers that the tests of several packages share. They panic where a test should fail, and are part of no
+//! program.
 
 #![allow(
     missing_docs,

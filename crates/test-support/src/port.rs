@@ -5,14 +5,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use socket2::{Domain, Socket, Type};
 
-/// Where ports are looked for: below those that Linux hands out to outgoing connections, one of which could otherwise sit on the
-/// port of a daemon that is being restarted.
+/// The first port to try. The range lies below Linux's ephemeral ports, since an outgoing connection could
+/// otherwise take the port of a daemon that is being restarted.
 const FIRST: u32 = 10_000;
 const COUNT: u32 = 20_000;
-/// Processes that run side by side begin so far from each other.
+/// The distance between the first ports of processes that run side by side.
 const APART: u32 = 97;
 
-/// A port on which nobody listens. One process is given none twice, so that several may be asked for before the first is used.
+/// A port on which nobody listens. A process never gets the same port twice, so it may request several before
+/// it uses the first.
 ///
 /// # Panics
 /// If there is none.

@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::wait::wait_for;
 
-/// It is killed when dropped.
+/// A child process that is killed when dropped.
 #[derive(Debug)]
 pub struct Process(pub Child);
 
@@ -28,12 +28,12 @@ impl Process {
         wait_for("the end of a program", || self.0.try_wait().unwrap())
     }
 
-    /// SIGKILL, and its end.
+    /// Kills the process with SIGKILL, and waits for its end.
     pub fn kill(self) {
         drop(self);
     }
 
-    /// SIGHUP, which reloads a daemon.
+    /// Sends SIGHUP, which reloads a daemon.
     pub fn hang_up(&self) {
         self.signal(Signal::HUP);
     }
@@ -43,7 +43,7 @@ impl Process {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
 
-    /// SIGTERM, and its end.
+    /// Sends SIGTERM, and waits for the end.
     pub fn stop(self) -> ExitStatus {
         self.signal(Signal::TERM);
         self.wait()

@@ -23,10 +23,10 @@ pub fn program(directory: &Path, name: &str) -> PathBuf {
     path
 }
 
-/// Writes `text` as a shell script that can be run at once; its path.
+/// Writes `text` as an executable shell script, and returns its path.
 ///
-/// A process of its own writes it. What a test has open for writing is inherited by any program that another test starts at that
-/// moment, and until that has closed it the kernel refuses to run the file: "text file busy".
+/// A child process writes it. A file that a test has open for writing is inherited by any program that
+/// another test starts at that moment, and the kernel refuses to run it meanwhile: "text file busy".
 ///
 /// # Panics
 /// If it cannot be written.

@@ -1,4 +1,4 @@
-//! What tests of the fence daemon and of its clients speak of, and how they wait.
+//! Names and waits that the tests of the fence daemon and of its clients share.
 
 use std::time::{Duration, Instant};
 
@@ -7,19 +7,19 @@ use sitegate_host::process;
 
 /// How long a condition may take to hold on a busy machine before the test fails.
 pub const SOON: Duration = Duration::from_secs(60);
-/// Far enough ahead not to pass during a test.
+/// A deadline's distance that is too long to pass during a test.
 pub const FAR_MS: u64 = 3_600_000;
 
-/// A resource.
+/// The name of a resource.
 ///
 /// # Panics
-/// If it can have no such name.
+/// If the name is invalid.
 #[must_use]
 pub fn name(name: &str) -> Name {
     Name::new(name).unwrap()
 }
 
-/// The one that most tests are about.
+/// The resource that most tests are about.
 #[must_use]
 pub fn db() -> Name {
     name("db")
