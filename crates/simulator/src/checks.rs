@@ -1,9 +1,9 @@
-//! The observer: sees true time, every process that runs, every commit and every frame, and knows the invariants of
-//! docs/dev/protocol.md. It looks at disks and registers itself; of what a member says it believes only what it is about
-//! to act on.
+//! The observer, which checks the invariants of docs/dev/protocol.md. It sees true time, every running
+//! process, every commit and every frame. It reads disks and registers itself, and takes from a member only
+//! the state that the member is about to act on.
 //!
-//! What it has seen is kept here and in `ballots`, `renewals`, `standing` and `wishes`; none of these knows the world. The
-//! invariants are methods of the world: in the files below these, and in the other ones.
+//! Its records are kept here and in `ballots`, `renewals`, `standing` and `wishes`, none of which knows the
+//! world. The invariants are methods of the world, in the other files of this module.
 
 pub(crate) mod backing;
 pub(crate) mod ballots;
@@ -39,13 +39,13 @@ use starts::Starts;
 use voters::Memberships;
 use wishes::Wishes;
 
-/// What the observer has seen.
+/// The observer's records.
 pub(crate) struct Checks {
     violation: Option<Violation>,
     places: Places,
-    /// By node.
+    /// The records for each node.
     seen: Vec<Seen>,
-    /// The newest tenure under which something was started.
+    /// For each ticket, the newest lease under which a resource was started.
     newest: Table<TicketName, (Token, usize)>,
     proposals: Proposals,
     choices: Choices,
@@ -54,20 +54,20 @@ pub(crate) struct Checks {
     starts: Starts,
     pub(crate) wishes: Wishes,
     pub(crate) members: Memberships,
-    /// Manual tickets that somebody has granted without asking the other sites: they may run at two.
+    /// Manual tickets that were granted without asking the other sites, and so may run at two.
     pub(crate) unasked: BTreeSet<TicketName>,
-    /// What operators have vouched for.
+    /// For each ticket, the newest token that an operator has attested.
     pub(crate) attested: BTreeMap<TicketName, Token>,
-    /// What happens, happens to an old machine whose disk was cloned: another has its name.
+    /// Whether the current event happens to an old machine whose disk was cloned, while another has its name.
     pub(crate) haunted: bool,
     pub(crate) tenures: u64,
     pub(crate) losses: u64,
-    /// In scenes alone: to look at that costs more than all other checks together.
+    /// The check of snapshots. Only scenes run it, because it costs more than all other checks together.
     pub(crate) shown: Option<Shown>,
     n: usize,
 }
 
-/// What a reader of each member would have been shown so far; the process that showed it comes first.
+/// For each member, its process and the tickets that a reader would have been shown so far.
 pub(crate) type Shown = BTreeMap<usize, (u64, BTreeMap<TicketName, TicketView>)>;
 
 /// A site's right to run a ticket's resources.
@@ -80,21 +80,22 @@ pub(crate) struct Hold {
     receipted: bool,
 }
 
-/// Of which process of one machine everything was looked at, and what is to be looked at again.
+/// The observer's records for one process of one machine, and the tickets to check again.
 #[derive(Default)]
 struct Seen {
     process: u64,
-    /// The clocks of the machine run at other rates now: rights end at other times.
+    /// Whether the machine's clocks have changed their rates, so that its leases end at other true times.
     clocks_changed: bool,
     /// Tickets that are fenced to be given up.
     fencing: BTreeSet<usize>,
-    /// The newest bases of its process when those were last looked at.
+    /// The process's newest bases at the last check.
     bases: Vec<Option<Now>>,
-    /// By ticket, as all that follows: what its process said of the lease when it was last asked.
+    /// The process's view of each ticket's lease at the last check. This and the next fields are indexed by
+    /// ticket.
     leases: Vec<Option<LeaseView>>,
-    /// The span in which it may hold it.
+    /// The period in which the site may hold each ticket.
     holds: Vec<Option<Hold>>,
-    /// The latest deadline that its fence daemon has acknowledged, of the newest tenure.
+    /// The latest deadline that the fence daemon has acknowledged for the newest lease.
     acknowledged: Vec<Option<(Token, Deadline)>>,
     /// The lease that its fence daemon has published last; it may have been withdrawn since.
     published: Vec<Option<(Token, Deadline)>>,
@@ -117,9 +118,9 @@ impl Seen {
 pub struct Violation {
     /// Its number, as in docs/dev/protocol.md.
     pub invariant: &'static str,
-    /// When, in nanoseconds of true time.
+    /// The true time of the violation, in nanoseconds.
     pub at_ns: u64,
-    /// What was seen.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -157,12 +158,13 @@ impl Checks {
         self.seen.iter_mut().for_each(|seen| seen.leases.fill(None));
     }
 
-    /// Tokens need not be above those of an earlier formation: its sites have had no time to tell of their receipts.
+    /// Lets tokens be lower than those of an earlier formation, whose sites had no time to report their
+    /// receipts.
     pub(crate) fn excuse_tokens(&mut self) {
         self.newest = Table::new();
     }
 
-    /// The fence daemon of `i` tells of a deadline.
+    /// Records that the fence daemon of `i` has acknowledged a deadline.
     fn acknowledged(&mut self, i: usize, ticket: Option<usize>, token: Token, deadline: Deadline) {
         let Some(t) = ticket else { return };
         match &mut self.seen[i].acknowledged[t] {
@@ -186,7 +188,7 @@ impl Checks {
         self.violation.take()
     }
 
-    /// Rights of `i` end at other true times now.
+    /// Records that the leases of `i` now end at other true times.
     pub(crate) fn clocks_changed(&mut self, i: usize, clocks: Clocks, time: Time) {
         self.seen[i].clocks_changed = true;
         for hold in self.seen[i].holds.iter_mut().flatten().filter(|hold| hold.end > time) {

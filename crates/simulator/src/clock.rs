@@ -1,4 +1,4 @@
-//! True time, and the clocks of a machine that runs off it.
+//! True time, and the drifting clocks of a machine.
 
 use sitegate_protocol::{Boot, Deadline, Now, Raw};
 
@@ -17,7 +17,7 @@ const MILLION: i128 = 1_000_000;
 pub(crate) struct Clock {
     /// Since when it runs at its present rate.
     since: Time,
-    /// What it read then, in millionths of a nanosecond, so that a change of rate loses nothing.
+    /// Its reading at that time, in millionths of a nanosecond, so that a change of rate loses no precision.
     reading: i128,
     /// How far its rate lies off that of true time, in parts per million.
     ppm: i64,
@@ -34,15 +34,15 @@ impl Clock {
         if self.stands { 0 } else { MILLION + i128::from(self.ppm) }
     }
 
-    /// What it would read at `time`, in millionths of a nanosecond.
+    /// The clock's reading at `time`, in millionths of a nanosecond.
     fn exact(self, time: Time) -> i128 {
         self.reading + i128::from(time.saturating_sub(self.since)) * self.rate()
     }
 
-    /// What it reads at `time`.
+    /// The clock's reading at `time`.
     pub(crate) fn at(self, time: Time) -> u64 {
         let exact = self.exact(time);
-        // A run is short: this is far quicker, and fits.
+        // 64-bit division is much faster, and the values of a short run fit.
         match u64::try_from(exact) {
             Ok(exact) => exact / 1_000_000,
             Err(_) => u64::try_from(exact / MILLION).unwrap_or(0),
@@ -70,7 +70,7 @@ impl Clock {
         *self = Self { since: time, reading: self.exact(time), ppm, stands };
     }
 
-    /// From `time` on it runs at another rate.
+    /// Changes the clock's rate from `time` on.
     pub(crate) fn run_at(&mut self, time: Time, ppm: i64) {
         self.change(time, ppm, self.stands);
     }

@@ -1,5 +1,6 @@
-//! A disk is cloned: the old machine stands still, another with a copy of its disk takes its name, and then the old one
-//! goes on where it stood. What it says still reaches everybody; what the others say reaches the new one.
+//! A disk is cloned: the old machine is frozen, another with a copy of its disk takes its name, and then the
+//! old one resumes. The old machine's messages still reach everybody, while those of the others reach the new
+//! one.
 
 use sitegate_protocol::{Event, Frame};
 
@@ -8,9 +9,9 @@ use crate::node::OldMachine;
 use crate::world::{Happening, World, trace_seconds};
 
 impl World {
-    /// Only of a member that fences nothing: with the fence daemon's disk cloned, the copy would give receipts for what
-    /// the original runs, and only an operator can know of that. Nor while another's disk is lost, as the
-    /// copy has to recover.
+    /// Clones a member that fences nothing. With a clone of the fence daemon's disk, the copy would give
+    /// receipts for the original's resources, which only an operator could know. Nothing is cloned while
+    /// another disk is lost, because the copy has to recover.
     pub(crate) fn clone_machine(&mut self, i: usize, span: Time) -> bool {
         if self.nodes[i].is_site() || self.old_machine.is_some() || !self.runs(i) || !self.may_lose_power(i) {
             return false;
@@ -19,7 +20,7 @@ impl World {
         let node = &mut self.nodes[i];
         let (disk, generation) = (node.disk.clone(), node.generation);
         let Some(mut process) = node.process.take() else { return false };
-        // What the old machine was committing is on its own disk, if anywhere.
+        // The old machine's pending commit reaches only its own disk.
         process.frozen_until = self.time + span;
         process.wake = None;
         let until = process.frozen_until;
@@ -29,7 +30,7 @@ impl World {
         self.trace(i, || format!("cloned; the old one goes on at {}", trace_seconds(until)));
         self.schedule(until, Happening::Thaw { node: i, generation });
         self.schedule(until + span, Happening::EndOldMachine);
-        // Another machine, whose /run knows nothing.
+        // The clone is another machine, whose /run is empty.
         let node = &mut self.nodes[i];
         node.boot += 1;
         node.proof = None;
@@ -38,7 +39,7 @@ impl World {
         true
     }
 
-    /// Whether what happens to process `generation` of `i` happens to an old machine.
+    /// Whether the process `generation` of `i` runs on an old machine.
     pub(crate) fn is_old_machine(&self, i: usize, generation: u64) -> bool {
         self.old_machine
             .as_ref()
@@ -57,7 +58,7 @@ impl World {
         }
     }
 
-    /// Lets something happen on the old machine.
+    /// Delivers an event to the old machine.
     pub(crate) fn haunt(&mut self, happening: Happening) {
         let Some(old_machine) = self.old_machine.take() else { return };
         let OldMachine { node: i, generation, process, disk } = old_machine;
@@ -75,7 +76,7 @@ impl World {
         let node = &mut self.nodes[i];
         let old = (node.generation, node.process.take(), std::mem::replace(&mut node.disk, new.2));
         (node.generation, node.process, node.proof) = (new.0, new.1, new.3);
-        // A process that has ended is not started again: its operator reads why.
+        // A process that has ended is not started again: its operator would first read why.
         if let (generation, Some(process), disk) = old {
             self.old_machine = Some(OldMachine { node: i, generation, process, disk });
         }

@@ -1,5 +1,5 @@
-//! What the protocol costs, counted: one-way trips and commits in sequence, frames, and what 10 000 tickets change
-//! (docs/performance.md, "Counted"). Two runs that differ in one delay only tell how often it counts.
+//! Counts the protocol's costs: one-way trips and commits in sequence, frames, and the effect of 10 000
+//! tickets (docs/performance.md, "Counted"). Two runs that differ in only one delay show how often it counts.
 
 use sitegate_protocol::{Command, Note, TicketName};
 
@@ -15,7 +15,7 @@ pub struct Cost {
     pub commits: u64,
 }
 
-/// What a site says in one heartbeat period while nothing happens.
+/// The traffic of one heartbeat period in an idle formation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pulse {
     /// Frames of the whole formation.
@@ -24,12 +24,12 @@ pub struct Pulse {
     pub commits: u64,
 }
 
-/// What the failover of many tickets takes.
+/// The cost of a failover of many tickets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mass {
     /// Tickets that the other site holds in the end.
     pub held: u64,
-    /// Commits of the new holder from the end of the guard until it holds the last.
+    /// The new holder's commits from the lease's expiry until it holds the last ticket.
     pub commits: u64,
     /// From the first ticket held to the last, in true time.
     pub spread_ms: u64,
@@ -38,7 +38,7 @@ pub struct Mass {
 const ONE_WAY: Time = 5 * MS;
 const COMMIT: Time = MS;
 
-/// From a grant given to the site that it is for, to the ticket being acquired there.
+/// The cost from a grant at its own site until the ticket is acquired there.
 #[must_use]
 pub fn grant() -> Cost {
     count(|one_way, commit| {
@@ -47,7 +47,7 @@ pub fn grant() -> Cost {
     })
 }
 
-/// The same for a grant given to another member.
+/// The cost of a grant that is given to another member.
 #[must_use]
 pub fn grant_elsewhere() -> Cost {
     count(|one_way, commit| {
@@ -56,7 +56,7 @@ pub fn grant_elsewhere() -> Cost {
     })
 }
 
-/// From the end of the guard at the arbitrator to the ticket being acquired elsewhere.
+/// The cost from the lease's expiry at the arbitrator until another site has acquired the ticket.
 #[must_use]
 pub fn failover() -> Cost {
     count(|one_way, commit| {
@@ -84,7 +84,7 @@ pub fn pulse(n: usize) -> Pulse {
     Pulse { frames: (stage.world.frames - frames) / 10, commits: (stage.world.commits - commits) / 10 }
 }
 
-/// The holder of `n` tickets loses its power.
+/// The cost of the failover after the holder of `n` tickets loses power.
 #[must_use]
 pub fn mass_failover(n: usize) -> Mass {
     let mut stage = Stage::of(plan(tickets(n), ONE_WAY, COMMIT));
@@ -113,7 +113,8 @@ fn grant_all(stage: &mut Stage, n: usize) {
     stage.run(30 * SECOND);
 }
 
-/// When a ticket without a check was granted to paris, by a command given to `node`; and what happened.
+/// Grants a ticket without a check to paris, by a command at `node`. Returns the time of the command, and the
+/// members' notes.
 fn granted(node: usize, one_way: Time, commit: Time) -> (Time, Vec<(Time, usize, Note)>) {
     let mut stage = Stage::of(without_check(plan(tickets(1), one_way, commit)));
     stage.run(2 * SECOND);

@@ -1,4 +1,5 @@
-//! What runs have met: faults that struck, what members noted, said and refused. A sweep that meets too little proves little.
+//! The coverage of runs: the faults that struck, and the members' notes, messages and refusals. A sweep that
+//! covers too little proves little.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Write};
@@ -6,15 +7,17 @@ use std::mem::{Discriminant, discriminant};
 
 use sitegate_protocol::Body;
 
-/// How often each thing was met, by its kind and name.
+/// How often each case has occurred, by its kind and name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     counts: BTreeMap<&'static str, BTreeMap<String, u64>>,
-    /// What members said in a run that goes on, by its variant: so often that writing its name each time would show.
+    /// The messages of the current run, by variant. They are so frequent that formatting each name would be
+    /// slow.
     said: Vec<(Discriminant<Body>, String, u64)>,
 }
 
-/// What a sweep has to meet: every fault, and every branch of the protocol that is taken only when something goes wrong.
+/// The cases that a sweep must cover: every fault, and every branch of the protocol that only a fault leads
+/// to.
 const EXPECTED: [(&str, &[&str]); 9] = [
     (
         "members",
@@ -170,12 +173,12 @@ const EXPECTED: [(&str, &[&str]); 9] = [
 ];
 
 impl Coverage {
-    /// `what` was met; only the name of its variant counts.
+    /// Counts `what` under the name of its variant.
     pub(crate) fn met(&mut self, kind: &'static str, what: &impl Debug) {
         *self.counts.entry(kind).or_default().entry(Name::of(what)).or_default() += 1;
     }
 
-    /// A member said `body`.
+    /// Counts a message that a member has sent.
     pub(crate) fn said(&mut self, body: &Body) {
         let variant = discriminant(body);
         match self.said.iter_mut().find(|(known, ..)| *known == variant) {
@@ -184,7 +187,7 @@ impl Coverage {
         }
     }
 
-    /// The run is over: what was said counts by its name, like the rest.
+    /// Ends the run, and counts its messages by name like the rest.
     pub(crate) fn over(mut self) -> Self {
         let said = self.counts.entry("said").or_default();
         for (_, name, count) in self.said.drain(..) {
@@ -193,7 +196,7 @@ impl Coverage {
         self
     }
 
-    /// Adds what other runs have met.
+    /// Adds the coverage of other runs.
     pub fn add(&mut self, other: &Self) {
         for (kind, names) in &other.counts {
             let of_kind = self.counts.entry(kind).or_default();
@@ -203,14 +206,14 @@ impl Coverage {
         }
     }
 
-    /// Everything that was met, by kind and name.
+    /// All cases that have occurred, by kind and name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, &str, u64)> {
         self.counts
             .iter()
             .flat_map(|(kind, names)| names.iter().map(|(name, count)| (*kind, name.as_str(), *count)))
     }
 
-    /// What was to be met and was met less often than `least`.
+    /// The expected cases that have occurred less often than `least`.
     #[must_use]
     pub fn missing(&self, least: u64) -> Vec<String> {
         let met = |kind: &str, name: &str| {
@@ -225,14 +228,14 @@ impl Coverage {
     }
 }
 
-/// The first word of what is written to it, after which it takes no more: what follows can be long, and is met often.
+/// A writer that keeps only the first word, and then fails. The rest of a value's `Debug` text can be long.
 #[derive(Default)]
 struct Name(String);
 
 impl Name {
     fn of(what: &impl Debug) -> String {
         let mut name = Self::default();
-        // It ends with an error where the name of the variant does.
+        // The write fails on purpose at the end of the variant's name.
         let _ = write!(name, "{what:?}");
         name.0
     }

@@ -1,5 +1,6 @@
-//! Runs that bytes decide: which frames are held, in what order they are let through, what dies when, and what is asked
-//! for. Fuzzing makes up the bytes (docs/dev/testing.md, "Fuzzing"), the observer of every run looks on.
+//! Runs that are steered by bytes: which frames are held, the order of their delivery, which processes die
+//! when, and which commands are given. The fuzzer supplies the bytes (docs/dev/testing.md, "Fuzzing"), and
+//! the usual observer checks the run.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -18,15 +19,15 @@ use crate::world::{Happening, World};
 
 /// Members of the formation.
 const MEMBERS: usize = 3;
-/// Bytes before the first step: the kind of formation, the seed of what little chance there is, and a rate of each clock.
+/// The bytes before the first step: the kind of formation, the seed, and the rate of each clock.
 const HEAD: usize = 2 + MEMBERS;
-/// Steps beyond these are left out: what needs more is found by the simulator's own runs.
+/// The most steps of a run. Longer sequences are left to the simulator's own runs.
 const STEPS_MAX: usize = 512;
-/// Frames that are held at a time; the oldest of more are lost.
+/// The most frames that are held at a time. Beyond that, the oldest are lost.
 const HELD_MAX: usize = 64;
-/// A run that handles more events goes on without an end.
+/// A run that handles more events than this counts as endless.
 const EVENTS_MAX: u64 = 200_000;
-/// How long the formation is left alone at first: it meets.
+/// How long the formation is left alone at first, to bootstrap.
 const BIRTH: Time = 2 * SECOND;
 /// How long it is left alone in the end: longer than a lease.
 const REST: Time = 3 * SECOND;
@@ -37,7 +38,7 @@ const WITHOUT_ARBITRATOR: u8 = 0x01;
 const WITH_LOST_DISKS: u8 = 0x02;
 const WITH_CALM: u8 = 0x80;
 
-/// What a step may break at one machine.
+/// The faults that a step may inject at one machine.
 const FAULTS: [Fault; 19] = [
     Fault::Kill,
     Fault::Freeze,
@@ -60,22 +61,22 @@ const FAULTS: [Fault; 19] = [
     Fault::Clone,
 ];
 
-/// Its result.
+/// The result of a steered run.
 #[derive(Debug)]
 pub struct Driven {
     /// The first violation.
     pub violation: Option<Violation>,
-    /// How much happened.
+    /// The number of events.
     pub events: u64,
-    /// Tenures that began.
+    /// The number of leases that began.
     pub tenures: u64,
 }
 
-/// Two members, and what one said to the other.
+/// A held frame, with its sender and receiver.
 type Held = (usize, usize, Frame);
 
-/// Drives three members as `bytes` say: `HEAD` bytes about the formation, then two for each step. Prints what happens if
-/// `print`.
+/// Drives three members by `bytes`: `HEAD` bytes about the formation, then two for each step. Prints the
+/// events if `print`.
 #[must_use]
 pub fn drive(bytes: &[u8], print: bool) -> Driven {
     let (head, steps) = bytes.split_at(bytes.len().min(HEAD));
@@ -100,7 +101,7 @@ pub fn drive(bytes: &[u8], print: bool) -> Driven {
 
 struct Steering {
     world: World,
-    /// Frames that are under way for as long as the bytes want, oldest first.
+    /// The frames that are held until the bytes release them, oldest first.
     held: Rc<RefCell<Vec<Held>>>,
     /// A bit for each direction whose frames are held.
     holding: Rc<RefCell<u8>>,
@@ -171,7 +172,7 @@ impl Steering {
         self.world.command(via, command);
     }
 
-    /// One of the held frames, gone from there if `taken`.
+    /// One of the held frames, which is removed if `taken`.
     fn pick(&mut self, which: u8, taken: bool) -> Option<Held> {
         let mut held = self.held.borrow_mut();
         let at = usize::from(which).checked_rem(held.len())?;
@@ -205,7 +206,8 @@ fn member(i: usize) -> MemberId {
     MemberId::new(number).unwrap_or_else(|| unreachable!("numbers begin at 1"))
 }
 
-/// Times as short as the inequalities allow, so that little simulated time holds much.
+/// A formation whose times are as short as the inequalities allow, so that much happens in little simulated
+/// time.
 fn formation(head: [u8; HEAD]) -> Plan {
     let [kind, seed, rates @ ..] = head;
     let mut plan = plan(vec![db()], 5 * MS, MS);
@@ -259,7 +261,7 @@ fn formation(head: [u8; HEAD]) -> Plan {
 mod tests {
     use super::*;
 
-    /// Of a seed by which no start hook hangs.
+    /// A head with a seed under which no start hook hangs.
     const PLAIN: [u8; HEAD] = {
         let mut head = [0; HEAD];
         head[1] = 1;
@@ -277,7 +279,7 @@ mod tests {
         assert_eq!(driven(PLAIN, &[]).tenures, 0);
         assert!(driven(PLAIN, &[[7, 0], [1, 200]]).tenures > 0, "a grant");
         assert_eq!(driven(PLAIN, &[[2, 0x3f], [7, 0], [1, 100]]).tenures, 1, "held frames arrive in the end");
-        // Whichever site has it.
+        // The steps hit whichever site has the ticket.
         let (off, on, wait) = (|i| [11, i], |i| [12, i], [1, 255]);
         let steps = [[7, 0], wait, off(0), wait, wait, on(0), wait, off(1), wait, wait];
         assert!(driven(PLAIN, &steps).tenures > 1, "a failover");

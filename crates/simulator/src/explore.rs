@@ -1,9 +1,10 @@
-//! An exhaustive explorer: all states that a small world can get into, with the real member and the real deadman in it
+//! An exhaustive explorer of all states of a small world, with the real member and the real deadman
 //! (docs/dev/testing.md, "Exhaustive exploration").
 //!
-//! Time goes by in ticks, in which whole numbers of clock units pass, on each clock as many as its rate says. A [`World`] says
-//! who there is, what may go wrong how often, and for how many ticks it is looked at. Within these bounds *everything* that can
-//! happen is gone through: [`World::explore`] ends when nothing is left, or at the first violation, with what led to it.
+//! Time passes in ticks, in which each clock advances by a whole number of units, given by its rate. A
+//! [`World`] defines the members, how often each fault may happen, and the number of ticks. Within these
+//! bounds *everything* that can happen is explored. [`World::explore`] ends when no state is left, or at the
+//! first violation, with the trace that led to it.
 
 mod case;
 #[cfg(test)]

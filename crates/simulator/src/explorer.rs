@@ -1,4 +1,4 @@
-//! `sitegate-explorer`: goes through all states of small worlds.
+//! `sitegate-explorer`: visits all states of small worlds.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -43,17 +43,17 @@ struct Arguments {
     list: bool,
 }
 
-/// What is to be explored, and what should come of it.
+/// A world to explore, with its expected result.
 struct Task {
     name: &'static str,
     about: &'static str,
     ticks: u16,
-    /// Goes through its states, up to so many.
+    /// Explores the world, up to the given number of states.
     explore: Box<dyn Fn(u64) -> Outcome + Send + Sync>,
-    /// States and transitions; not known where something is planted.
+    /// The expected states and transitions. `None` for a world with a planted bug.
     expected: Option<(u64, u64)>,
     size: Size,
-    /// It is of the deadman alone.
+    /// Whether the world contains only the deadman.
     deadman: bool,
 }
 
@@ -124,7 +124,7 @@ fn run(arguments: &Arguments) -> ExitCode {
     if told.iter().all(|(well, _)| *well) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Tells what came of a world. True if it is as it should be.
+/// Prints the outcome for one world. Returns whether it is as expected, and its JSON form.
 fn tell(arguments: &Arguments, task: &Task, outcome: &Outcome, wall: f64) -> (bool, Value) {
     let Outcome { states, transitions, widest, tenures, complete, violation } = outcome;
     let (name, held) = (task.name, tenures.len());

@@ -1,4 +1,4 @@
-//! What goes wrong, and how long.
+//! The kinds of simulated faults, and how often each is drawn.
 
 mod administrator;
 mod disks;
@@ -10,91 +10,91 @@ mod site;
 use crate::clock::Time;
 use crate::plan::Theme;
 
-/// One thing that goes wrong.
+/// A simulated fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    /// Draws the next fault and strikes.
+    /// Draws and injects the next fault.
     Next,
     /// `kill -9` of a member.
     Kill,
-    /// A member's process is stopped (`SIGSTOP`), and goes on later.
+    /// A member's process is stopped (`SIGSTOP`), and continues later.
     Freeze,
     /// A machine is suspended.
     Suspend,
     /// A clock of a machine changes its rate.
     Drift,
-    /// A machine without power.
+    /// A machine loses power.
     Power,
-    /// All machines without power.
+    /// All machines lose power.
     Blackout,
-    /// One member hears nobody, or nobody hears it.
+    /// One member can no longer receive, or no longer send.
     CutOff,
-    /// Some directions of some links.
+    /// Some links are cut, each in one direction.
     Cuts,
     /// `kill -9` of a fence daemon.
     KillFenced,
-    /// A fence daemon's process is stopped, and goes on before any of its deadlines.
+    /// A fence daemon's process is stopped, and continues before its next deadline.
     FreezeFenced,
     /// The connection between the two daemons of a site breaks.
     BreakLine,
-    /// The leases cannot be published, for a while.
+    /// Publishing the leases fails for a while.
     Unpublished,
-    /// Publishing them takes long, for a while.
+    /// Publishing the leases is slow for a while.
     SlowRuntime,
-    /// The line between the two daemons of a site is slow.
+    /// The connection between the two daemons of a site is slow.
     SlowLine,
-    /// The disk of a machine is slow: longer than heartbeats, than repetitions, than a lease.
+    /// A machine's disk is slow. Writes may outlast a heartbeat period, a retry or a lease.
     SlowDisk,
     /// Start hooks, stop hooks and checks of a site fail.
     Ill,
     /// A health check has failed too often.
     Unhealthy,
-    /// A service dies under its ticket.
+    /// A service dies while its site holds the ticket.
     ServiceDies,
     /// All levels of a site's fence plans fail.
     Stuck,
-    /// An administrator edits the configuration of one member and has it read.
+    /// An administrator edits and reloads the configuration of one member.
     Reload,
-    /// Whoever gave a command goes away.
+    /// The client of a pending command disconnects.
     Abandon,
-    /// A member's shell suspects that its machine was put back in time.
+    /// A member's daemon suspects that its machine was restored from a snapshot.
     Suspect,
-    /// Somebody takes a backup of a disk.
+    /// A disk is backed up.
     Image,
-    /// A disk is put back in time, or lost.
+    /// A disk is rolled back or wiped.
     Disk,
     /// A machine is cloned.
     Clone,
-    /// The node of a site's cluster that has the member dies, and another one takes its place.
+    /// The cluster node that runs a site's member dies, and another node takes over.
     Seat,
     /// An administrator removes members from formation.toml on some machines, and restarts them.
     EditMembers,
-    /// A fence daemon gets a longer or a shorter plan, whatever formation.toml says.
+    /// A fence daemon gets a longer or a shorter plan, regardless of formation.toml.
     Replan,
-    /// A deputy hears nothing for a while, and keeps the deadlines and the plan that it has.
+    /// A deputy is cut off for a while, and keeps its current deadlines and plan.
     DeafDeputy,
-    /// An administrator rehearses the loss of a tenure, or cancels that.
+    /// An administrator starts or cancels a drill.
     Drill,
 }
 
-/// What follows from an administrator's action after a while.
+/// A delayed consequence of an administrator's action.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Sequel {
-    /// The member list of this machine is put right.
+    /// This machine's member list is corrected.
     RestoreMembers(usize),
-    /// The deputy of this site hears again.
+    /// This site's deputy reconnects.
     DeputyHears(usize),
-    /// A command times out, and its opposite is given.
+    /// A command times out, and the opposite command is issued.
     Reverse(sitegate_protocol::CommandId),
     /// The members or the configuration are changed.
     Reshape,
     /// A ticket is forgotten, or purged through the member that was asked to forget it.
     Purge(Option<usize>),
-    /// This machine's daemon puts this edition of the configuration into force, as this committed version.
+    /// This machine's daemon applies this edition of the configuration, as this committed version.
     Apply(usize, usize, u64),
 }
 
-/// Something takes unusually long, for a while.
+/// A temporary slowdown of some operation.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Slow {
     pub(crate) until: Time,
@@ -102,13 +102,13 @@ pub(crate) struct Slow {
 }
 
 impl Slow {
-    /// How long it takes at `time`, if that is not as usual.
+    /// The operation's duration at `time`, or `None` if the slowdown is over.
     pub(crate) fn at(self, time: Time) -> Option<Time> {
         (time < self.until).then_some(self.takes)
     }
 }
 
-/// How often each strikes.
+/// The relative frequency of each fault.
 const WEIGHTS: [(u64, Fault); 30] = [
     (18, Fault::Kill),
     (12, Fault::Freeze),
@@ -142,7 +142,7 @@ const WEIGHTS: [(u64, Fault); 30] = [
     (6, Fault::Drill),
 ];
 
-/// How many times as often a theme has it strike.
+/// The factor by which `theme` raises the frequency of `fault`.
 const fn emphasis(theme: Theme, fault: Fault) -> u64 {
     match (theme, fault) {
         (Theme::Memory, Fault::Image | Fault::Disk | Fault::Seat) => 8,

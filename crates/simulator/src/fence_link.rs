@@ -1,5 +1,5 @@
-//! The line between the two daemons of a site: a member's site pump at one end, a fence daemon's clients at the other. Messages take
-//! their time, connections break, and answers are lost with them.
+//! The connection between a member's site pump and its fence daemon. Messages are delayed, and replies are
+//! lost when the connection breaks.
 
 use sitegate_deadman::{Deadman, State};
 use sitegate_sans_io::site::{Line, SiteAction};
@@ -10,16 +10,16 @@ use crate::fence_request::{Message, Request, SITE_PUMP, ask};
 use crate::fenced::{Fencing, reports};
 use crate::world::{Happening, World};
 
-/// How long a site pump waits before it asks again how everything stands while an arming is being recorded.
+/// How long a site pump waits before it polls the fence daemon again while an arming is being recorded.
 const ARMING_PAUSE: Time = 10 * MS;
 
 impl World {
-    /// Does what the site pump of `i` wants done.
+    /// Carries out the pending actions of the site pump of `i`.
     pub(crate) fn work_site_pump(&mut self, i: usize) {
         let generation = self.nodes[i].generation;
         while let Some(action) = self.nodes[i].process.as_mut().and_then(|process| process.site_pump.next()) {
             match action {
-                // In a turn of its own.
+                // The member handles the event in a separate turn.
                 SiteAction::Tell(event) => {
                     self.schedule(self.time, Happening::Member { node: i, generation, event });
                 }
@@ -32,19 +32,19 @@ impl World {
                 SiteAction::Renew(line, renewals) => self.ask(i, line, Request::Renew(renewals)),
                 SiteAction::Check(ticket, check) => self.run_check(i, ticket, check),
                 SiteAction::Complain(order, why) => self.trace(i, || format!("{order:?}: {why}")),
-                // Whoever finds something ill asks whether it is watched.
+                // The simulated health check asks the pump whether a ticket is watched.
                 SiteAction::Watch(..) | SiteAction::Unwatch(..) | SiteAction::FailsOver(_) => {}
             }
         }
     }
 
-    /// The site pump of `i` calls its fence daemon: at once if that runs, else when it does.
+    /// Connects the site pump of `i` to its fence daemon, as soon as that daemon runs.
     pub(crate) fn connect(&mut self, i: usize, generation: u64, line: Line) {
         let node = &mut self.nodes[i];
         if node.generation != generation || node.process.as_ref().is_none_or(|p| p.site_pump.line() != line) {
             return;
         }
-        // Called twice, as a daemon that comes up answers at once whoever waits: one connection.
+        // A starting daemon also accepts waiting clients, so this may be called twice for one connection.
         if node.fence.line.connected == Some((generation, line)) {
             return;
         }
@@ -63,13 +63,13 @@ impl World {
                 return;
             }
             Some(_) => self.time + ARMING_PAUSE,
-            // Asked for again and again; only the time matters at which somebody answers.
+            // The real pump retries. Only the moment of success matters here.
             None => return,
         };
         self.schedule(at, Happening::Connect { node: i, generation, line });
     }
 
-    /// A fence daemon or a member has come up: whoever waits for the other gets through.
+    /// Connects the two daemons of `i` after either has started.
     pub(crate) fn connect_fenced(&mut self, i: usize) {
         let (node, takes) = (&self.nodes[i], self.time);
         let Some(process) = &node.process else { return };
@@ -77,10 +77,10 @@ impl World {
         self.schedule(takes, Happening::Connect { node: i, generation, line });
     }
 
-    /// The line is cut; whether there was one. What was under way may be lost on it.
+    /// Breaks the connection, which may lose messages in flight. Returns whether there was one.
     pub(crate) fn break_line(&mut self, i: usize) -> bool {
         let Some((generation, line)) = self.hang_up(i) else { return false };
-        // Who has not heard that it is connected does not hear that it is no more.
+        // A pump that has not yet seen the connection open is not notified that it closed.
         let linked = self.nodes[i]
             .process
             .as_ref()
@@ -103,7 +103,7 @@ impl World {
         self.schedule(at, Happening::Line { node: i, generation, line, message });
     }
 
-    /// The site pump of `i` hears something.
+    /// Delivers a message to the site pump of `i`.
     pub(crate) fn hear(&mut self, i: usize, generation: u64, line: Line, message: Message) {
         let node = &mut self.nodes[i];
         let Some(process) = node.process.as_mut().filter(|_| node.generation == generation) else { return };
@@ -152,7 +152,7 @@ impl World {
         if self.calm { most.min(30_000) } else { self.rng.range(10_000, most) }
     }
 
-    /// The connection has ended: nobody is answered any more.
+    /// Closes the connection. Pending requests get no reply.
     pub(crate) fn hang_up(&mut self, i: usize) -> Option<(u64, Line)> {
         let fence = &mut self.nodes[i].fence;
         if let Some(pump) = &mut fence.pump {

@@ -1,4 +1,4 @@
-//! What a member's site pump asks of the fence daemon and what it is told, in the words of each.
+//! Translates the site pump's requests for the fence daemon, and its replies for the site pump.
 
 use sitegate_protocol::{CheckId, CheckResult, FenceReport, Order, TicketName, Token};
 use sitegate_sans_io::FencePump;
@@ -6,14 +6,14 @@ use sitegate_sans_io::fence::{self, Asker, ClientId, Extended};
 use sitegate_sans_io::site::{Notice, OrderOutcome, Renewal, Renewed};
 use sitegate_types::{self as wire, Incarnation, Now};
 
-/// Who has asked, and for what.
+/// A request and its sender.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Asked {
     pub(crate) client: ClientId,
     pub(crate) request: Request,
 }
 
-/// What a site pump asks for.
+/// A request of the site pump.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Request {
     Order(Order),
@@ -23,15 +23,15 @@ pub(crate) enum Request {
 /// The site pump of the member on the same machine.
 pub(crate) const SITE_PUMP: ClientId = ClientId(0);
 
-/// The ticket whose resource has nothing to start, in runs with so many.
+/// The ticket whose resource has no start hook, in runs with that many tickets.
 const WITHOUT_START: &str = "t7";
 
-/// What a site pump is told.
+/// A message to the site pump.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Message {
     Linked(Vec<FenceReport>),
     Unlinked,
-    /// Other fence plans are in force.
+    /// The fence plans in force have changed.
     Replanned,
     Answer(Order, OrderOutcome),
     Renewed(Vec<Renewal>, Result<Renewed, String>),
@@ -47,7 +47,7 @@ impl Asker for Asked {
     }
 }
 
-/// The fence daemon does what the site pump asks for.
+/// Passes the site pump's request to the fence daemon.
 pub(crate) fn ask(pump: &mut FencePump<Asked>, now: Now, request: Request, incarnation: Incarnation) {
     let asker = Asked { client: SITE_PUMP, request: request.clone() };
     let order = match request {
@@ -72,7 +72,7 @@ pub(crate) fn ask(pump: &mut FencePump<Asked>, now: Now, request: Request, incar
     }
 }
 
-/// What the site pump is answered.
+/// Converts the fence daemon's reply for the site pump.
 pub(crate) fn answered(request: Request, answer: fence::FenceReply) -> Message {
     match (request, answer) {
         (Request::Renew(renewals), fence::FenceReply::Extended(Extended { refused, cohorts, unknown })) => {
@@ -102,7 +102,7 @@ fn answer_of(answer: fence::FenceReply) -> OrderOutcome {
     }
 }
 
-/// What the site pump is told without asking, if it concerns it.
+/// Converts a notice of the fence daemon, if it concerns the site pump.
 pub(crate) fn notice_of(notice: wire::Notice) -> Option<Notice> {
     match notice {
         wire::Notice::Receipt(receipt) => Some(Notice::Receipt(receipt.resource, receipt.token)),

@@ -1,4 +1,4 @@
-//! A fence daemon around the real deadman: its disk, its runtime directory, and what runs under it.
+//! A simulated fence daemon: the real deadman with a modelled disk, runtime directory and resources.
 
 mod actions;
 mod process;
@@ -16,84 +16,84 @@ use crate::clock::Time;
 use crate::fault::Slow;
 use crate::fence_request::{Asked, Request};
 
-/// What belongs to fencing on one machine.
+/// The fencing state of one machine.
 #[derive(Default)]
 pub(crate) struct FenceHost {
     pub(crate) pump: Option<FencePump<Asked>>,
     pub(crate) generation: u64,
     pub(crate) wake: Option<Time>,
     supervision: Supervision,
-    /// Its end of the line to the member's site pump.
+    /// The fence daemon's end of the connection to the site pump.
     pub(crate) line: FencedEnd,
-    /// Its process is stopped until then.
+    /// The fence daemon is frozen until this time.
     pub(crate) frozen_until: Time,
-    /// The leases cannot be published before that.
+    /// Publishing the leases fails until this time.
     pub(crate) unpublished_until: Time,
-    /// Nor withdrawn all at once.
+    /// Withdrawing all leases at once fails until this time.
     pub(crate) unwithdrawn_until: Time,
-    /// Publishing takes unusually long.
+    /// A slowdown of publishing.
     pub(crate) slow_runtime: Slow,
-    /// What the publication under way, or the next one, will make of the leases, if that is more than it was asked for.
+    /// The leases after the current or next publication, if it changes more than was requested.
     unpublished: Option<Leases>,
-    /// The line to the member's process is slow, for a while.
+    /// A slowdown of the connection to the member's process.
     pub(crate) slow_line: Slow,
-    /// Durable.
+    /// The records on disk.
     pub(crate) records: BTreeMap<Name, Record>,
-    /// Its disk is full: nothing more can be written.
+    /// Whether the disk is full, so that every write fails.
     pub(crate) full: bool,
-    /// On their way to the disk, in their order.
+    /// Records being written, in order.
     unwritten: VecDeque<Vec<(Name, Record)>>,
     written_at: Time,
-    /// In /run, of this boot.
+    /// The leases published in /run during this boot.
     pub(crate) leases: Leases,
-    /// What runs in truth, under which token.
+    /// The resources that are actually running, with their tokens.
     pub(crate) running: BTreeMap<Name, Token>,
-    /// What ran when the machine was suspended.
+    /// The resources that were running when the machine was suspended.
     pub(crate) dormant: BTreeMap<Name, Token>,
-    /// The fence daemon was killed in the middle of the plan that runs, or of one that is due.
+    /// Whether the fence daemon was killed while the current plan was running or due.
     interrupted: bool,
-    /// Plans fail, for a while, until somebody looks after what they should end.
+    /// Fence plans fail until this time, when an operator clears the obstacle.
     pub(crate) stuck_until: Time,
     /// In a scene: the ticket that only a reset stops. All levels end at once then.
     pub(crate) unstoppable: Option<Name>,
-    /// Start hooks that have not come to their exec yet: they outlive the fence daemon.
+    /// Start hooks that have not reached their exec yet. They outlive the fence daemon.
     pub(crate) starting: Vec<(RunId, Name, Token)>,
 }
 
 impl FenceHost {
-    /// How everything stands, while it runs.
+    /// The deadman, while the fence daemon is running.
     pub(crate) fn deadman(&self) -> Option<&Deadman> {
         self.pump.as_ref().map(FencePump::deadman)
     }
 }
 
-/// The fence daemon's end of its line to the member's site pump.
+/// The fence daemon's end of its connection to the site pump.
 #[derive(Default)]
 pub(crate) struct FencedEnd {
     /// The member's process and its connection.
     pub(crate) connected: Option<(u64, Line)>,
-    /// When the last message of each direction arrives: none overtakes another.
+    /// The arrival time of the last message in each direction, which keeps messages in order.
     pub(crate) to_fenced: Time,
     pub(crate) from_fenced: Time,
 }
 
-/// What the fence daemon waits for.
+/// An event that the fence daemon waits for.
 #[derive(Debug)]
 pub(crate) enum Fencing {
     Wake(Time),
     /// The monitor may have a check to run.
     Check,
     Saved(Vec<Saved>),
-    /// A publication has ended, or a withdrawal.
+    /// A publication or a withdrawal has finished.
     Published,
     Withdrawn,
     Killed(RunId, Name),
     Level(RunId, Name, usize),
     Start(RunId, Name, Token),
     Stop(RunId, Name),
-    /// A start hook has ended, and why it failed.
+    /// A start hook has ended, with its error if it failed.
     Started(RunId, Name, Option<String>),
-    /// A member's process asks for something on its line, in an incarnation.
+    /// A request arrives from one incarnation of the member.
     Asked {
         asker: u64,
         line: Line,
@@ -102,7 +102,7 @@ pub(crate) enum Fencing {
     },
 }
 
-/// How all resources stand, as the fence daemon says at every connection.
+/// The state of all resources, which the fence daemon sends on every new connection.
 pub(crate) fn reports(deadman: &Deadman) -> Vec<FenceReport> {
     deadman.views().map(|(name, view)| report(name, &view)).collect()
 }

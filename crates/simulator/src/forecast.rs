@@ -1,6 +1,7 @@
-//! What would happen to a given formation: how long failovers take, how often the network alone costs a ticket, and what
-//! each single failure does. The formation, its times and the conditions are the caller's; clocks run within ±ρ, and when
-//! things happen within a heartbeat is drawn from the seed. The observer watches these runs like any other.
+//! Simulations for a user's formation: how long failovers take, how often packet loss alone costs a ticket,
+//! and the effect of each single failure. The caller supplies the formation, timers and network. Clocks run
+//! within ±ρ, and the seed decides the timing within a heartbeat period. The observer checks these runs like
+//! any other.
 
 mod setup;
 mod watch;
@@ -15,45 +16,46 @@ use watch::Run;
 pub use setup::Setup;
 pub use watch::Ran;
 
-/// What became of one ticket whose holder lost its power.
+/// The result for one ticket whose holder lost power.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failover {
-    /// Which.
+    /// The ticket's name.
     pub ticket: TicketName,
-    /// From the loss until another site held it, ns; none if none did in four times as long as it should take at most.
+    /// Nanoseconds from the power loss until another site held the ticket. `None` if that took over four
+    /// times the expected maximum.
     pub took_ns: Option<u64>,
 }
 
-/// Something that fails for good.
+/// A permanent failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// A member loses its power.
+    /// A member loses power.
     Member(MemberId),
-    /// Two members lose their power at once.
+    /// Two members lose power at once.
     Members(MemberId, MemberId),
-    /// Two members hear each other no more.
+    /// The link between two members is cut.
     Link(MemberId, MemberId),
 }
 
-/// What a failure does to a ticket.
+/// The effect of a failure on a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Its holder keeps it.
+    /// The holder keeps the ticket.
     Stays(MemberId),
-    /// Another site holds it after a while without.
+    /// Another site takes over after a gap.
     Moves {
-        /// Who.
+        /// The new holder.
         to: MemberId,
-        /// For how long nobody held it, ns.
+        /// Nanoseconds without a holder.
         unheld_ns: u64,
     },
-    /// Nobody holds it any more.
+    /// No site takes over.
     Unheld,
-    /// Nobody held it before.
+    /// The ticket had no holder before the failure.
     NeverHeld,
 }
 
-/// One holder is lost, at some moment; what it held must go to others.
+/// Cuts one holder's power at a random moment, and measures the failover of its tickets.
 #[must_use]
 pub fn failover(setup: &Setup) -> (Vec<Failover>, Ran) {
     let mut run = Run::begin(setup, setup.loss_per_million);
@@ -62,7 +64,7 @@ pub fn failover(setup: &Setup) -> (Vec<Failover>, Ran) {
     if let Some(&lost) = holders.get(run.rng.index(holders.len())) {
         let wait = run.rng.range(0, setup.timing.heartbeat.as_nanos());
         run.pass(wait);
-        // Whatever moved meanwhile is not lost now.
+        // Tickets that have moved away meanwhile are not affected.
         let held: Vec<TicketName> =
             run.holders().into_iter().filter(|(_, site)| *site == lost).map(|(ticket, _)| ticket).collect();
         let since = run.world.time;
@@ -77,7 +79,7 @@ pub fn failover(setup: &Setup) -> (Vec<Failover>, Ran) {
     (failovers, run.end())
 }
 
-/// Nothing fails but frames, for `seconds`. Gives how often each ticket was lost all the same.
+/// Runs for `seconds` with packet loss as the only fault. Returns how often each ticket was lost.
 #[must_use]
 pub fn endure(setup: &Setup, seconds: u64) -> (BTreeMap<TicketName, u64>, Ran) {
     let mut run = Run::begin(setup, setup.loss_per_million);
@@ -94,7 +96,7 @@ pub fn endure(setup: &Setup, seconds: u64) -> (BTreeMap<TicketName, u64>, Ran) {
     (lost, run.end())
 }
 
-/// One failure, and nothing else: no frame is lost.
+/// Simulates one failure, without packet loss.
 #[must_use]
 pub fn outage(setup: &Setup, failure: Failure) -> (BTreeMap<TicketName, Outcome>, Ran) {
     let mut run = Run::begin(setup, 0);
@@ -132,7 +134,7 @@ pub fn outage(setup: &Setup, failure: Failure) -> (BTreeMap<TicketName, Outcome>
 }
 
 impl Failure {
-    /// Lets it happen.
+    /// Injects the failure.
     fn strike(self, run: &mut Run) {
         match self {
             Self::Member(member) => run.world.power_off(run.index(member)),

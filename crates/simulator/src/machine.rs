@@ -1,4 +1,4 @@
-//! Machines: power, sleep, and the clocks' rates.
+//! Machine faults: power cuts, suspension and clock rates.
 
 use sitegate_types::{Name, Token};
 
@@ -7,7 +7,7 @@ use crate::plan::draw_rate;
 use crate::world::{Happening, World, trace_seconds};
 
 impl World {
-    /// The power goes: nothing runs any more.
+    /// Cuts the power of `i`, which stops everything on it.
     pub(crate) fn power_off(&mut self, i: usize) {
         if !self.nodes[i].up {
             return;
@@ -37,7 +37,7 @@ impl World {
         self.schedule(at, Happening::StartMember { node: i });
     }
 
-    /// The machine is suspended: nothing on it runs, and only one of its clocks goes on.
+    /// Suspends the machine: nothing runs on it, and only one of its clocks advances.
     pub(crate) fn suspend(&mut self, i: usize, span: Time) -> bool {
         if !self.nodes[i].up || self.nodes[i].is_asleep(self.time) {
             return false;
@@ -48,7 +48,7 @@ impl World {
         let node = &mut self.nodes[i];
         node.asleep_until = until;
         node.fence.dormant = std::mem::take(&mut node.fence.running);
-        // Queued first at its time, so that whatever was put off until then finds the machine awake.
+        // The resume is queued first, so that events postponed to that time find the machine awake.
         self.schedule(until, Happening::Resume { node: i, at: until });
         true
     }
@@ -59,8 +59,9 @@ impl World {
         }
     }
 
-    /// What ran before runs again. Where the right to it ended meanwhile nothing could fence it: no protocol prevents
-    /// that it runs until the fence daemon has had its turn (docs/dev/protocol.md, "Assumptions"), so it does not count.
+    /// Resumes the machine and its resources. A resource whose lease ended meanwhile runs until the fence
+    /// daemon is scheduled. No protocol can prevent that (docs/dev/protocol.md, "Assumptions"), so it is not
+    /// a violation.
     fn wake_up(&mut self, i: usize) {
         if self.nodes[i].asleep_until == 0 {
             return;
@@ -73,7 +74,7 @@ impl World {
         self.trace(i, || "wakes".into());
     }
 
-    /// One of the clocks gets another rate, within what is promised.
+    /// Changes the rate of one clock, within ±ρ.
     pub(crate) fn change_rate(&mut self, i: usize) -> bool {
         if self.fences(i) {
             return false; // limits of programs that run are counted out already
@@ -87,7 +88,7 @@ impl World {
         true
     }
 
-    /// Changes how the clocks run; whatever waits for a reading waits until another time now.
+    /// Changes the clocks of `i`, and reschedules the timers that depend on them.
     pub(crate) fn change_clocks(&mut self, i: usize, change: impl FnOnce(&mut Clocks, Time)) {
         change(&mut self.nodes[i].clocks, self.time);
         self.checks.clocks_changed(i, self.nodes[i].clocks, self.time);
@@ -99,14 +100,15 @@ impl World {
         self.set_fence_timer(i);
     }
 
-    /// Whether the right of `i` to run `name` under `token` has not ended.
+    /// Whether `i` still has the right to run `name` under `token`.
     fn is_rightful(&self, i: usize, name: &Name, token: Token) -> bool {
         let hold = self.checks.hold(i, name);
         let lasts = hold.is_some_and(|hold| hold.token == token && hold.end > self.time);
         lasts || self.plan.settings.is_manual(name)
     }
 
-    /// A commit that was under way when its process ended is on the disk or is not; nobody was told in any case.
+    /// Decides at random whether the commit of a dying process reaches the disk. Its effects are never
+    /// released.
     pub(crate) fn leave_commit(&mut self, i: usize) {
         let Some(turn) = self.nodes[i].process.as_mut().and_then(|process| process.committing.take()) else {
             return;
@@ -120,7 +122,7 @@ impl World {
         }
     }
 
-    /// Whether the process of `i` runs and is not stopped.
+    /// Whether the process of `i` is running and not frozen.
     pub(crate) fn runs(&self, i: usize) -> bool {
         let node = &self.nodes[i];
         !node.is_asleep(self.time) && node.process.as_ref().is_some_and(|p| p.frozen_until <= self.time)

@@ -78,7 +78,7 @@ fn main() -> ExitCode {
     simulate(&arguments)
 }
 
-/// All runs together.
+/// The totals of all runs.
 #[derive(Default)]
 struct Sum {
     runs: u64,
@@ -113,7 +113,7 @@ impl Sum {
     }
 }
 
-/// Runs all seeds, until one violates something.
+/// Runs the seeds, and stops at the first violation.
 fn simulate(arguments: &Arguments) -> ExitCode {
     let began = Instant::now();
     let (next, sum) = (AtomicU64::new(0), Mutex::new(Sum::default()));

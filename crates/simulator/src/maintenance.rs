@@ -1,4 +1,4 @@
-//! What administrators do to a healthy formation, in the calm of a run: none of it may cost a ticket, or run one twice.
+//! Maintenance of a healthy formation during the calm phase. It must neither cost a ticket nor run one twice.
 
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use crate::clock::Time;
 use crate::plan::NetworkPlan;
 use crate::rng::Rng;
 
-/// Which directions are cut, until when.
+/// The network: which directions are cut, and until when.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     plan: NetworkPlan,
@@ -18,13 +18,13 @@ impl Network {
         Self { plan, n, cut_until: vec![0; n * n], calm: false }
     }
 
-    /// Cuts what goes from `from` to `to`.
+    /// Cuts the direction from `from` to `to`.
     pub(crate) fn cut(&mut self, from: usize, to: usize, until: Time) {
         let link = &mut self.cut_until[from * self.n + to];
         *link = until.max(*link);
     }
 
-    /// Everything is well from here on.
+    /// Ends all network faults.
     pub(crate) fn heal(&mut self) {
         self.cut_until.fill(0);
         self.calm = true;
@@ -34,7 +34,7 @@ impl Network {
         self.cut_until[from * self.n + to] > now
     }
 
-    /// When a frame that is sent now arrives; not at all, once, or twice.
+    /// The arrival times of a frame sent now: none if it is lost, two if it is duplicated.
     pub(crate) fn arrivals(&self, rng: &mut Rng, from: usize, to: usize, now: Time) -> [Option<Time>; 2] {
         let plan = &self.plan;
         if self.is_cut(from, to, now) || (!self.calm && rng.percent(plan.loss_percent)) {

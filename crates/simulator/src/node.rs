@@ -1,5 +1,4 @@
-//! One machine: disks that survive, a runtime directory that survives processes, the member's process, and the fence
-//! daemon's.
+//! One machine: its disks, its runtime directory, the member's process and the fence daemon.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,26 +18,26 @@ pub(crate) struct Node {
     pub(crate) role: Role,
     pub(crate) clocks: Clocks,
     pub(crate) disk: Disk,
-    /// What its files say.
+    /// The settings in the machine's files.
     pub(crate) settings: Settings,
-    /// Which boot the machine is in; a machine that is down is between two.
+    /// The number of the current boot. A machine that is down is between two boots.
     pub(crate) boot: u64,
     pub(crate) up: bool,
-    /// What /run says that the store has committed, and in which boot.
+    /// The store's last commit according to /run, and the boot that wrote it.
     pub(crate) proof: Option<(u64, u64)>,
     pub(crate) process: Option<Process>,
-    /// Counts processes: what was meant for an older one is lost with it.
+    /// Identifies the current process. Events for an earlier process are dropped.
     pub(crate) generation: u64,
     pub(crate) fence: FenceHost,
-    /// Nothing runs on it before that: it is suspended.
+    /// The machine is suspended until this time.
     pub(crate) asleep_until: Time,
-    /// Its disk is slow, for a while.
+    /// A slowdown of the disk.
     pub(crate) slow_disk: Slow,
-    /// Its resources fare badly, for a while: hooks and checks fail.
+    /// Hooks and checks fail more often until this time.
     pub(crate) ill_until: Time,
-    /// In scenes: its check before acquiring fails for certain until then.
+    /// In scenes: the check before acquiring always fails until this time.
     pub(crate) unready_until: Time,
-    /// What administrators have changed on it.
+    /// Administrators' changes to this machine.
     pub(crate) edits: Edits,
 }
 
@@ -50,21 +49,21 @@ pub(crate) fn machine_name(i: usize) -> String {
 /// How a machine differs from the formation's plan, because of administrators.
 #[derive(Default)]
 pub(crate) struct Edits {
-    /// In scenes: an error of its configuration voids its receipts.
+    /// In scenes: a configuration error voids the machine's receipts.
     pub(crate) is_void: bool,
-    /// The member list in its formation.toml, while that is not the formation's.
+    /// The member list in the machine's formation.toml, while it differs from the formation's.
     pub(crate) members: Option<BTreeMap<MemberId, Role>>,
     /// Whether the longer fence plan is in force.
     pub(crate) long_plan: bool,
-    /// Another node of its site that hears nothing at present.
+    /// Another node of the site that is currently cut off.
     pub(crate) deputy: Option<DeafDeputy>,
 }
 
 /// A deputy that misses reloads and renewals.
 pub(crate) struct DeafDeputy {
-    /// The fence plan that it has kept.
+    /// Whether the deputy has the longer fence plan.
     pub(crate) long_plan: bool,
-    /// The leases that it has kept, each with the true time by which it has fenced them.
+    /// The deputy's leases, each with the true time by which it will have fenced them.
     pub(crate) fenced_by: BTreeMap<TicketName, (Token, Time)>,
 }
 
@@ -73,25 +72,25 @@ pub(crate) struct DeafDeputy {
 pub(crate) struct Disk {
     pub(crate) durable: Durable,
     pub(crate) lsn: u64,
-    /// An older image of it.
+    /// A backup of the store.
     pub(crate) image: Option<Box<(Durable, u64)>>,
-    /// Whether some of it was lost since the member last voted.
+    /// Whether the store has lost state since the member last voted.
     pub(crate) suspect: bool,
 }
 
 /// The disk on the node to which a seat has moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// An older one. Nobody has said so.
+    /// An older store, not marked as such.
     Older,
-    /// An older one, marked by that node's deputy with the life that the member was in.
+    /// An older store, which the node's deputy has marked with the member's incarnation.
     Marked,
-    /// The newest one: it was handed over, and the one that was left is marked.
+    /// The newest store, which was handed over. The copy left behind is marked.
     Given,
 }
 
 impl Disk {
-    /// As `init` makes it; the first image is of that.
+    /// A store as `init` creates it, which is also the first backup.
     pub(crate) fn new(identity: Identity) -> Self {
         let durable = Durable::new(identity);
         Self { image: Some(Box::new((durable.clone(), 0))), durable, lsn: 0, suspect: false }
@@ -101,11 +100,11 @@ impl Disk {
 /// A running member.
 pub(crate) struct Process {
     pub(crate) pump: MemberPump,
-    /// What its orders go through.
+    /// Relays the member's orders to the fence daemon.
     pub(crate) site_pump: SitePump,
-    /// A commit that is under way.
+    /// The commit in progress.
     pub(crate) committing: Option<Turn>,
-    /// What has arrived and was not read, as the process is stopped or its queues are full.
+    /// Events not yet read, because the process is frozen or its queues are full.
     pub(crate) inbox: VecDeque<Event>,
     pub(crate) frozen_until: Time,
     pub(crate) wake: Option<Time>,
@@ -120,7 +119,7 @@ impl Process {
         self.pump.member()
     }
 
-    /// Something that happened; in its order.
+    /// Delivers an event, after any that are still waiting.
     pub(crate) fn hear(&mut self, event: Event) {
         if !self.inbox.is_empty() {
             return self.inbox.push_back(event);
@@ -130,8 +129,8 @@ impl Process {
         }
     }
 
-    /// Reads what has arrived, as far as there is room for it: connections with different kinds of frames do not wait for each
-    /// other.
+    /// Reads the waiting events that the queues have room for. Different kinds of frames use separate
+    /// connections, and do not block each other.
     pub(crate) fn read(&mut self) {
         for _ in 0..self.inbox.len() {
             let Some(event) = self.inbox.pop_front() else { return };
@@ -142,7 +141,7 @@ impl Process {
     }
 }
 
-/// An old machine whose name another has taken.
+/// The original of a cloned machine, still running under the same name.
 pub(crate) struct OldMachine {
     pub(crate) node: usize,
     pub(crate) generation: u64,

@@ -1,4 +1,4 @@
-//! What a seed decides before a run begins: the formation, its times, and how much goes wrong.
+//! The plan that a seed draws before a run: the formation, its timers and the fault rates.
 
 mod dependencies;
 mod fence;
@@ -22,7 +22,7 @@ use manual::draw_manual;
 pub(crate) use terms::KINDS_MAX;
 use terms::{draw_editions, draw_terms};
 
-/// What the caller decides.
+/// The options that the caller sets for a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The seed.
@@ -31,7 +31,7 @@ pub struct Options {
     pub members: Option<usize>,
     /// Tickets; drawn if not given.
     pub tickets: Option<usize>,
-    /// How long faults go on, in simulated seconds.
+    /// How long faults are injected, in simulated seconds.
     pub seconds: u64,
     /// Whether there are faults at all.
     pub faults: bool,
@@ -45,16 +45,16 @@ impl Options {
     }
 }
 
-/// Everything that a run is made of.
+/// All parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(crate) options: Options,
     pub(crate) members: Vec<MemberPlan>,
     pub(crate) tickets: Vec<TicketName>,
-    /// One more, that is a manual one.
+    /// An additional manual ticket.
     pub(crate) manual: Option<ManualPlan>,
     pub(crate) settings: Settings,
-    /// The tickets as the configuration had and will have them: other E, A and takeover.
+    /// Editions of the tickets' configuration, which differ in E, A and takeover.
     pub(crate) editions: Vec<Table<TicketName, Arc<TicketSettings>>>,
     pub(crate) network: NetworkPlan,
     pub(crate) fence: FencePlan,
@@ -68,19 +68,19 @@ pub(crate) struct MemberPlan {
     pub(crate) clocks: Clocks,
 }
 
-/// How the network behaves when it is well.
+/// The behaviour of the healthy network.
 #[derive(Clone, Debug)]
 pub(crate) struct NetworkPlan {
     pub(crate) delay_min: Time,
     pub(crate) delay_max: Time,
     pub(crate) loss_percent: u64,
     pub(crate) duplicate_percent: u64,
-    /// Rare delays up to this long: answers that nobody expects any more.
+    /// The longest of the rare delays that deliver a reply after its request was given up.
     pub(crate) straggler_max: Time,
     pub(crate) straggler_percent: u64,
 }
 
-/// How much goes wrong.
+/// The fault rates of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct FaultPlan {
     pub(crate) every: Time,
@@ -92,29 +92,29 @@ pub(crate) struct FaultPlan {
     pub(crate) check_max: Time,
     /// The longest stop hook.
     pub(crate) stop_max: Time,
-    /// The longest until a daemon is started.
+    /// The longest delay before a daemon is started.
     pub(crate) start_max: Time,
     pub(crate) commit_max: Time,
-    /// Rollbacks and wipes of disks happen too; then nobody trusts a disk.
+    /// Whether disks are also rolled back and wiped. If so, no member trusts an unproven disk.
     pub(crate) disks: bool,
     /// Members are added and removed, and the configuration is committed by the quorum.
     pub(crate) reshapes: bool,
-    /// What goes wrong more often than other things.
+    /// The kind of fault that this run favours.
     pub(crate) theme: Theme,
 }
 
-/// What the faults of a run are mostly about: bugs need several of a kind in a row.
+/// A kind of fault that a run favours, because bugs often need several of a kind in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Theme {
-    /// Everything, as it comes.
+    /// No preference.
     Mixed,
-    /// Disks and lives: what members forget.
+    /// Disks and restarts, which make members lose state.
     Memory,
-    /// Fence daemons, their plans, hooks, and the lines to them.
+    /// Fence daemons, their plans, hooks and connections.
     Fencing,
-    /// Links, clocks and terms: what leases rest on.
+    /// Links, clocks and lease terms.
     Leases,
-    /// Commands, and whoever is about to carry them out.
+    /// Commands, and the members that carry them out.
     Wishes,
 }
 
@@ -165,7 +165,7 @@ impl Plan {
             theme,
         };
         let mut editions = draw_editions(&mut rng, &tickets, &settings);
-        // The last edition is the one that goes with the longer plan.
+        // The last edition matches the longer fence plan.
         let long = Span::from_nanos(fence.stretched(true).within(drift_ppm) + 100);
         for ticket in editions.iter_mut().last().into_iter().flat_map(Table::values_mut) {
             if ticket.acquire_after < long {
@@ -177,7 +177,7 @@ impl Plan {
         Self { options, members, tickets, manual, settings, editions, network, fence, faults }
     }
 
-    /// What fence daemons know.
+    /// The tickets that the fence daemons know, including the manual one.
     pub(crate) fn resources(&self) -> impl Iterator<Item = &TicketName> {
         self.tickets.iter().chain(self.manual.as_ref().map(|manual| &manual.ticket))
     }
@@ -208,7 +208,7 @@ impl Plan {
     }
 }
 
-/// Rates are drawn from the edges of ±ρ more often than from between: that is where leases break.
+/// Draws a clock rate. The edges of ±ρ are favoured, because that is where leases break.
 pub(crate) fn draw_rate(rng: &mut Rng, drift_ppm: i64) -> i64 {
     match rng.range(0, 4) {
         0 => drift_ppm,
@@ -219,7 +219,7 @@ pub(crate) fn draw_rate(rng: &mut Rng, drift_ppm: i64) -> i64 {
 }
 
 fn draw_member(rng: &mut Rng, index: usize, sites: usize, drift_ppm: i64, extreme: bool) -> MemberPlan {
-    // Both clocks of a machine at the same edge: then neither covers for the other.
+    // Puts both clocks of a machine at the same edge, so that neither compensates for the other.
     let edge = extreme.then(|| if rng.percent(50) { drift_ppm } else { -drift_ppm });
     let mut clock = || {
         let ppm = edge.unwrap_or_else(|| draw_rate(rng, drift_ppm));
@@ -253,12 +253,12 @@ fn draw_settings(
         recovery_wait: Span::from_secs(10),
     };
     let sites: Vec<MemberId> = members.iter().filter(|m| m.role == Role::Site).map(|m| m.id).collect();
-    // Three lost heartbeats are survived (docs/dev/protocol.md, "Inequalities"), and hardly more.
+    // Just enough to survive three lost heartbeats (docs/dev/protocol.md, "Inequalities").
     let heartbeats = timing.heartbeat.times(4).plus(timing.rtt_max.times(2)).plus(Span::from_millis(50));
     let least = heartbeats.as_millis() * 1_000_000 / u64::try_from(1_000_000 - drift_ppm).unwrap_or(1) + 1;
     let ticket = |rng: &mut Rng| TicketSettings {
         expire: Span::from_millis(rng.range(least, least + 5_000)),
-        // No slack: what fencing may take at worst, and a nanosecond of rounding for each step.
+        // No slack: the worst-case fencing time, plus a nanosecond of rounding for each step.
         acquire_after: Span::from_nanos(fence.within(drift_ppm) + 100),
         takeover: if rng.percent(15) { Takeover::Confirmed } else { Takeover::Timed },
         order: if rng.percent(50) { sites.clone() } else { sites.iter().rev().copied().collect() },
@@ -275,7 +275,7 @@ fn draw_settings(
             check,
             check_repeats,
             check_hold: Span::from_secs(8),
-            // Only with these faults do seats move, and machines get cloned.
+            // Seats move and machines are cloned only in runs with disk faults.
             plans: sitegate_protocol::Plans { is_local: !disks, ..Default::default() },
         }
     };
@@ -292,18 +292,19 @@ fn draw_settings(
     }
 }
 
-/// The attribute that keeps a site from all tickets of some runs while it is [`OFF`] there.
+/// In some runs, a site may hold no ticket while this attribute is [`OFF`] there.
 pub(crate) const STATE: &str = "state";
 pub(crate) const OFF: &str = "off";
 
-/// What keeps sites from tickets. Chance has its own source here: all else goes as it would without.
+/// Draws the conditions that exclude sites. It uses its own random stream, so the rest of the plan is
+/// unaffected.
 fn draw_conditions(seed: u64, settings: &Settings) -> Option<Arc<Conditions>> {
     let mut rng = Rng::new(!seed);
     if !rng.percent(25) {
         return None;
     }
     let sites: Vec<MemberId> = settings.sites().collect();
-    // Should another site be lost, one has to be left.
+    // One eligible site must remain if another is lost.
     let never = if sites.len() > 2 && rng.percent(30) { vec![*rng.pick(&sites)] } else { Vec::new() };
     let (name, value) = (STATE.to_owned(), OFF.to_owned());
     let on =
@@ -311,7 +312,7 @@ fn draw_conditions(seed: u64, settings: &Settings) -> Option<Arc<Conditions>> {
     Some(Arc::new(Conditions { never, prerequisites: vec![on] }))
 }
 
-/// In some formations, holders run without a quorum. Chance has its own source here.
+/// Lets holders run without a quorum in some formations. It uses its own random stream.
 fn draw_without_quorum(seed: u64, settings: &mut Settings) {
     let mut rng = Rng::new(seed.rotate_left(8) ^ 0x616c);
     if !rng.percent(35) {

@@ -1,5 +1,5 @@
-//! P1, P2, P3: a member says where each ticket will run after a change, the change is made, and the two are compared
-//! (docs/dev/protocol.md, "Invariants").
+//! P1, P2, P3: a member predicts where each ticket will run after a change, the change is made, and the
+//! result is compared with the prediction (docs/dev/protocol.md, "Invariants").
 
 mod observe;
 
@@ -17,10 +17,10 @@ use crate::plan::{KINDS_MAX, OFF};
 use crate::workload::commands::state;
 use crate::world::World;
 
-/// How often the holders are noted.
+/// How often the holders are sampled.
 const LOOK: Time = 50 * MS;
 
-/// A change, as the simulator makes it.
+/// A change whose result is predicted.
 #[derive(Clone, Debug)]
 enum Trial {
     Nothing,
@@ -56,10 +56,10 @@ struct Prediction {
 }
 
 impl World {
-    /// Begins and ends with a calm formation in which every ticket is held.
+    /// Tests one prediction. The formation is calm, with every ticket held, before and after.
     pub(crate) fn test_predictions(&mut self) {
         let is_sound = self.nodes.iter().all(|node| node.votes() && !node.disk.suspect);
-        // A member can only predict what the others do if they agree with it on which tickets are manual.
+        // A member can only predict the others' behaviour if they agree on which tickets are manual.
         let manual = |i| {
             let settings = self.settings_in_use(i);
             Vec::from_iter(settings.tickets.keys().filter(|ticket| settings.is_manual(ticket)).cloned())
@@ -106,7 +106,7 @@ impl World {
         (i, self.nodes[i].id)
     }
 
-    /// Adds something that may keep a site from a ticket.
+    /// Adds an obstacle that may keep a site from a ticket.
     fn add_obstacle(&mut self) {
         let (via, (i, site)) = (self.draw_live(), self.draw_site());
         let ticket = self.rng.pick(&self.plan.tickets).clone();
@@ -225,7 +225,8 @@ impl World {
         None
     }
 
-    /// Lets the formation come to rest. Returns the first new holder of each ticket, and when it had the ticket.
+    /// Lets the formation settle. Returns the first new holder of each ticket, and when it acquired the
+    /// ticket.
     fn watch_starts(
         &mut self,
         predictions: &[Prediction],
@@ -251,10 +252,12 @@ impl World {
         }
     }
 
-    /// Compares one prediction with the ticket's first `start`. False if chance has had a part, so that dependent tickets may differ.
+    /// Compares one prediction with the ticket's first `start`. False if the result depended on chance, so
+    /// that dependent tickets may differ.
     fn compare(&mut self, prediction: &Prediction, start: Option<(usize, Time)>, trial: &Trial) -> bool {
         let Prediction { ticket, outcome, within, before } = prediction;
-        // A failback comes when it is due, and a ticket may get ahead of one that it waits for while that still runs.
+        // A failback happens whenever it is due, and a ticket may start before a prerequisite ticket has
+        // stopped.
         let is_open = match outcome {
             Outcome::Nowhere(Obstacle::Isolated) => true,
             Outcome::Nowhere(Obstacle::Waits(..)) => !matches!(trial, Trial::Lose(_) | Trial::Nothing),
@@ -292,14 +295,15 @@ impl World {
         holds
     }
 
-    /// Whether the preferred site is another than the one that has the ticket, or had it.
+    /// Whether the preferred site differs from the ticket's current or last holder.
     fn may_fail_back(&self, prediction: &Prediction) -> bool {
         let wanted = (0..self.nodes.len()).find_map(|i| self.sees(i, &prediction.ticket)?.0);
         let preferred = wanted.and_then(|wanted| wanted.preferred()).flatten();
         prediction.before.is_none_or(|(holder, _)| Some(self.nodes[holder].id) != preferred)
     }
 
-    /// A dry run that succeeds is a command that does. A move that is refused is refused for the reason that its dry run gives.
+    /// Checks that a command succeeds if its dry run did, and that a refused move gives the same reason as
+    /// its dry run.
     fn compare_dry_run(
         &mut self,
         command: &Command,

@@ -38,7 +38,7 @@ impl World {
         self.work_site_pump(i);
     }
 
-    /// A number for a process that no other has.
+    /// A unique number for a new process.
     pub(crate) const fn newest_generation(&mut self) -> u64 {
         self.generations += 1;
         self.generations
@@ -96,7 +96,7 @@ impl World {
         self.work(i);
     }
 
-    /// Lets the process of `i` work off what there is to do.
+    /// Lets the process of `i` handle all pending work.
     pub(crate) fn work(&mut self, i: usize) {
         let now = self.nodes[i].clocks.now(self.time);
         while !self.checks.is_violated() {
@@ -141,7 +141,7 @@ impl World {
         self.send_frames(i, frames);
     }
 
-    /// The turn is on the disk; tells its process, unless that dies just then.
+    /// Completes the commit and notifies the process, unless the process crashes at that moment.
     fn finish_commit(&mut self, i: usize, turn: Turn) {
         self.checks_commit(i, turn.records());
         let node = &mut self.nodes[i];
@@ -211,7 +211,7 @@ impl World {
         }
     }
 
-    /// Does what was durable before.
+    /// Carries out the effects of a durable commit.
     fn carry_out(&mut self, i: usize, effects: Effects) {
         if let Some(story) = &mut self.story {
             story.tell(self.time, self.nodes[i].id, &effects);

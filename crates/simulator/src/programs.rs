@@ -1,4 +1,4 @@
-//! What the programs of a fence daemon do: start and stop hooks, kills, and the levels of a plan.
+//! The programs that a fence daemon runs: start and stop hooks, kills, and the levels of a plan.
 
 use sitegate_deadman::{Directive, Phase, RunId, State, may_exec};
 use sitegate_protocol::{Takeover, Token};
@@ -12,9 +12,9 @@ use crate::world::{Happening, World};
 pub(crate) enum LevelEnd {
     Well,
     Failed,
-    /// Reports success, and what runs of the resource runs on.
+    /// The step reports success, but leaves the resource running.
     Leaves,
-    /// It has restarted the machine.
+    /// The step has rebooted the machine.
     Restarted,
 }
 
@@ -64,7 +64,7 @@ impl World {
         self.nodes[i].fence.starting.retain(|(r, ..)| *r != run);
     }
 
-    /// How long a step of the plan takes, in true time: at worst all that its limit allows on the machine's clock.
+    /// The duration of a plan's step in true time: at worst its whole limit on the machine's clock.
     fn fence_time(&mut self, i: usize, within: Time) -> Time {
         let worst = self.rng_percent(self.plan.fence.worst_percent);
         let local = if worst { within.saturating_sub(1_000) } else { self.rng_range(1_000, within) };
@@ -74,7 +74,8 @@ impl World {
         due.saturating_sub(self.time)
     }
 
-    /// A start hook comes to its exec: only if its lease is still published and lies ahead.
+    /// A start hook reaches its exec, which succeeds only if its lease is still published and has not
+    /// expired.
     pub(crate) fn exec_start(&mut self, i: usize, generation: u64, run: RunId, name: &Name, token: Token) {
         let node = &mut self.nodes[i];
         let now = node.clocks.now(self.time);
@@ -87,20 +88,20 @@ impl World {
             self.trace(i, || format!("{name} runs under {token}"));
             self.checks_started(i, name, token, before);
         }
-        // It leaves behind what it has started so far.
+        // A failed hook leaves behind the processes that it has started.
         let fails = allowed && (self.time < self.starts_fail_until || self.hook_fails(i, 3));
         let failed = if fails { Some("failed") } else { (!allowed).then_some("lease withdrawn") };
         let ended = Fencing::Started(run, name.clone(), failed.map(str::to_owned));
         self.on_fencing(i, generation, ended);
     }
 
-    /// Whether a hook of a site fails; more often while its resources are ill.
+    /// Whether a hook fails. Failures are more likely while the site's resources are unhealthy.
     pub(crate) fn hook_fails(&mut self, i: usize, percent: u64) -> bool {
         let ill = self.nodes[i].ill_until > self.time;
         !self.calm && self.rng.percent(if ill { 80 } else { percent })
     }
 
-    /// Whether a level of the plan does not end by itself. The last one of a ticket that others may take over does.
+    /// Whether a level of the plan hangs. The last level never does if other sites may take the ticket over.
     fn hangs(&mut self, i: usize, name: &Name, level: usize) -> bool {
         if self.may_stick(i, name) && self.rng_percent(50) {
             return true;
@@ -112,8 +113,8 @@ impl World {
         hangs
     }
 
-    /// How a level of the plan ends. The last one of a ticket that others may take over cannot fail, together with the kill
-    /// that follows: it restarts the machine.
+    /// The result of a level. If other sites may take the ticket over, the last level and the kill after it
+    /// cannot both fail: the machine reboots.
     pub(crate) fn level_end(&mut self, i: usize, name: &Name, level: usize, usual: bool) -> LevelEnd {
         match (self.is_last(level), self.is_stuck(i)) {
             (true, true) if self.is_confirmed(name) => LevelEnd::Failed,
@@ -135,8 +136,9 @@ impl World {
         leaves
     }
 
-    /// How a kill ends. That at the beginning of a plan does not see what the hooks have handed to others (a service manager),
-    /// which only a level ends. That after a level ends what it has left running; or it fails, but not after the last.
+    /// The result of a kill. The kill that opens a plan misses processes that hooks handed to a service
+    /// manager, which only a level stops. A kill after a level ends that level's leftovers. It may fail,
+    /// except after the last level.
     pub(crate) fn kill_end(&mut self, i: usize, name: &Name) -> LevelEnd {
         let view = self.nodes[i].fence.deadman().and_then(|deadman| deadman.view(name));
         let after = match view.map(|view| view.state) {
@@ -162,7 +164,7 @@ impl World {
         !self.calm && self.nodes[i].fence.stuck_until > self.time
     }
 
-    /// Whether the whole plan of `name` may fail at `i` now: nobody waits for it by the clock.
+    /// Whether the whole plan of `name` may fail at `i` now, because no site would take over on a timer.
     fn may_stick(&self, i: usize, name: &Name) -> bool {
         self.is_stuck(i) && self.is_confirmed(name)
     }

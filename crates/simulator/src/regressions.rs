@@ -1,5 +1,5 @@
-//! Situations in which something went wrong once, or might well: staged step by step, so that a change of the protocol or
-//! of chance does not turn them into others. The observer looks on in each, as in any run.
+//! Regression scenes: situations that once failed, or easily could. They are staged step by step, so that
+//! changes to the protocol or the random draws do not alter them. The observer checks each like any run.
 
 mod administrators;
 mod alone;
@@ -50,11 +50,11 @@ use crate::node::Process;
 use crate::plan::{MemberPlan, Plan};
 use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, member, plan, without_check};
 
-/// A scene that handles more events than this goes on without an end.
+/// A scene that handles more events than this is in an endless loop.
 const EVENTS_MAX: u64 = 100_000;
 
 impl Stage {
-    /// Paris, lyon and tiebreak have met. E is 5 s, A 2 s, a trip 5 ms, a commit 1 ms.
+    /// Paris, lyon and tiebreak have bootstrapped. E is 5 s, A 2 s, a one-way trip 5 ms, a commit 1 ms.
     fn born() -> Self {
         Self::born_with(plan(vec![db()], 5 * MS, MS))
     }
@@ -87,7 +87,7 @@ impl Stage {
         stage
     }
 
-    /// Lets time pass until something holds; how long that took.
+    /// Runs until `holds` is true, and returns how long that took.
     fn wait_for(&mut self, limit: Time, what: &str, holds: impl Fn(&Self) -> bool) -> Time {
         /// Shorter than any commit or trip.
         const STEP: Time = MS / 5;
@@ -110,7 +110,7 @@ impl Stage {
         self.cut(j, i, span);
     }
 
-    /// Neither hears nor is heard.
+    /// Cuts `i` off in both directions.
     fn isolate(&mut self, i: usize, span: Time) {
         for j in (0..self.world.nodes.len()).filter(|&j| j != i) {
             self.isolate_from(i, j, span);
@@ -124,7 +124,7 @@ impl Stage {
         self.world.start_member(i);
     }
 
-    /// Commits that begin from now on take so long, for a while.
+    /// Makes commits at `i` take `takes`, for that long from now.
     fn slow_disk(&mut self, i: usize, takes: Time) {
         self.world.nodes[i].slow_disk = Slow { until: self.world.time + takes, takes };
     }
@@ -133,7 +133,7 @@ impl Stage {
         self.world.nodes[i].process.as_ref().expect("it runs")
     }
 
-    /// What the process at `from` might say to the one at `to`.
+    /// A frame with `body`, as the process at `from` would send it to `to`.
     fn frame_of(&self, from: usize, to: usize, body: Body) -> Frame {
         let disk = &self.world.nodes[from].disk;
         let header = Header {
@@ -168,7 +168,7 @@ impl Stage {
         self.ticket(i).intent.expect("somebody wished for something")
     }
 
-    /// What stands on the disk of `i`, whether it runs or not.
+    /// The token stored on the disk of `i`, whether or not its process is running.
     fn written(&self, i: usize) -> Option<Token> {
         let register = self.world.nodes[i].disk.durable.registers.get(&Key::Ownership(db()))?;
         register.accepted()?.value.ownership()?.held().map(|tenancy| tenancy.token)
@@ -178,14 +178,14 @@ impl Stage {
         self.world.nodes[i].votes()
     }
 
-    /// The token under which `i` is before its deadline.
+    /// The token of the unexpired lease that `i` holds.
     fn token(&self, i: usize) -> Option<Token> {
         let node = &self.world.nodes[i];
         let (token, deadline) = node.process.as_ref()?.member().holds(&db())?;
         (!deadline.has_passed(node.now(self.world.time))).then_some(token)
     }
 
-    /// Who holds db, by its own account.
+    /// The site that believes it holds db.
     fn holder(&self) -> Option<usize> {
         (0..self.world.nodes.len()).find(|&i| self.token(i).is_some())
     }
@@ -198,7 +198,7 @@ impl Stage {
         self.world.command(via, command).expect("a member runs there")
     }
 
-    /// A command that the observer is not asked about.
+    /// Issues a command that the observer does not check.
     fn ask_unseen(&mut self, via: usize, command: Command) -> CommandId {
         let id = CommandId(1_000_000);
         let caller = Caller { who: "operator".into(), reason: "it is dead".into(), request: 77 };
@@ -206,20 +206,20 @@ impl Stage {
         id
     }
 
-    /// What a command was answered in the end.
+    /// The final reply to a command.
     fn answer(&self, id: CommandId) -> Option<&Reply> {
         let answers = self.world.answers.iter().rev();
         answers.filter(|(of, reply)| *of == id && *reply != Reply::Recorded).map(|(_, reply)| reply).next()
     }
 
-    /// Gives a command and waits for its final answer.
+    /// Issues a command and waits for its final reply.
     fn finish(&mut self, via: usize, command: Command) -> Reply {
         let id = self.ask(via, command);
         self.wait_for(30 * SECOND, "the command ends", |s| s.answer(id).is_some());
         self.answer(id).cloned().expect("it has ended")
     }
 
-    /// From now on a frame is lost if `lost` holds for its sender, its receiver and anything in it.
+    /// From now on, drops each frame for whose sender, receiver and any message `lost` is true.
     fn lose(&mut self, lost: impl Fn(usize, usize, &Body) -> bool + 'static) {
         self.world.lost =
             Some(Box::new(move |from, to, frame| frame.bodies.iter().any(|body| lost(from, to, body))));
@@ -230,7 +230,7 @@ impl Stage {
     }
 }
 
-/// What `from` says from now on, and `is` lets through.
+/// Records the messages from `from` that match `is`, from now on.
 fn overhear(
     s: &mut Stage,
     from: usize,
@@ -247,7 +247,7 @@ fn overhear(
     said
 }
 
-/// A ticket that is not like others.
+/// The usual plan, with `change` applied to its ticket.
 fn with_ticket(change: impl Fn(&mut TicketSettings)) -> Plan {
     let mut plan = plan(vec![db()], 5 * MS, MS);
     plan.settings.tickets.values_mut().map(Arc::make_mut).for_each(change);
@@ -260,7 +260,7 @@ fn five() -> Plan {
     with_arbitrators(2)
 }
 
-/// Paris, lyon, tiebreak and so many arbitrators more.
+/// Paris, lyon, tiebreak and `more` further arbitrators.
 fn with_arbitrators(more: u8) -> Plan {
     let mut plan = plan(vec![db()], 5 * MS, MS);
     let clocks = plan.members[TIEBREAK].clocks;
@@ -275,14 +275,14 @@ fn id_of(i: usize) -> MemberId {
     member(u8::try_from(i + 1).expect("few"))
 }
 
-/// Somebody at paris orders a fence of what it holds.
+/// An operator at paris fences db under its current token.
 fn fence(s: &mut Stage) -> Token {
     let token = s.token(PARIS).expect("it holds db");
     fence_token(s, token);
     token
 }
 
-/// Somebody at paris orders a fence of `token`.
+/// An operator at paris fences `token`.
 fn fence_token(s: &mut Stage, token: Token) {
     let now = s.world.nodes[PARIS].clocks.now(s.world.time);
     let pump = s.world.nodes[PARIS].fence.pump.as_mut().expect("it runs");

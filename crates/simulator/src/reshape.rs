@@ -1,4 +1,5 @@
-//! An administrator who changes members and configuration. Machines stay: one whose member was removed gets a new member later.
+//! An administrator who changes the members and the configuration. Machines are reused: one whose member was
+//! removed gets a new member later.
 
 mod calm;
 
@@ -21,7 +22,7 @@ impl World {
         self.schedule(at, Happening::Sequel(Sequel::Reshape));
     }
 
-    /// One thing that the administrator does, whatever else goes on.
+    /// Performs one random change, regardless of other faults.
     pub(crate) fn reshape(&mut self) {
         if self.calm {
             return;
@@ -78,7 +79,7 @@ impl World {
         Profile { name: machine_name(i), role: self.nodes[i].role, addresses: Vec::new() }
     }
 
-    /// The command that replaces the configuration that `via` knows. The text begins with the number of an edition.
+    /// The command that replaces the configuration known at `via`. Its text starts with an edition number.
     pub(crate) fn configure(&mut self, via: usize) -> Command {
         let known =
             self.nodes[via].process.as_ref().and_then(|process| process.member().view().revisions.pop());
@@ -90,7 +91,7 @@ impl World {
         }))
     }
 
-    /// The daemon at `i` puts a committed configuration into force.
+    /// The daemon at `i` applies a committed configuration.
     pub(crate) fn apply_revision(&mut self, i: usize, revision: &Revision) {
         if let Some(edition) = revision.text.split(' ').next().and_then(|number| number.parse().ok()) {
             self.schedule(self.time, Happening::Sequel(Sequel::Apply(i, edition, revision.version)));
@@ -129,7 +130,7 @@ impl World {
         self.schedule(self.time, Happening::Boot { node: i });
     }
 
-    /// Writes today's members into the file of `i`, if it is one of them. True if that changes the file.
+    /// Writes the current members into the file of `i`, if it is one of them. True if the file changed.
     fn refresh_member_list(&mut self, i: usize) -> bool {
         let Some(membership) = self.checks.members.newest.as_ref().filter(|_| !self.is_retired(i)) else {
             return false;
@@ -138,13 +139,13 @@ impl World {
         std::mem::replace(&mut self.nodes[i].settings.members, members) != self.nodes[i].settings.members
     }
 
-    /// Whether the member at `i` is a voter, by the newest members that any store has.
+    /// Whether the member at `i` is a voter, according to the newest membership in any store.
     pub(crate) fn is_voter(&self, i: usize) -> bool {
         let newest = self.checks.members.newest.as_ref();
         newest.is_none_or(|membership| membership.status(self.nodes[i].id) == Some(MemberStatus::Voter))
     }
 
-    /// Whether the formation could do without the memory of the member at `i`.
+    /// Whether the member at `i` was removed or replaced, so that its state no longer matters.
     pub(crate) fn is_retired(&self, i: usize) -> bool {
         self.checks.members.current_id(&self.nodes, i) != Some(self.nodes[i].id)
     }

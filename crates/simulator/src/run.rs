@@ -1,4 +1,4 @@
-//! One run: a stormy phase, in which safety must hold, and a calm one, in which progress must follow.
+//! One run: a fault phase, in which safety must hold, and a calm phase, in which progress must follow.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -12,33 +12,33 @@ use crate::node::Process;
 use crate::plan::{Options, Plan};
 use crate::world::{Happening, World};
 
-/// Commands that are given at once, to all members together: each takes 1024 at a time.
+/// The most commands issued at once across all members. Each member accepts 1024 at a time.
 const COMMANDS_AT_ONCE: usize = 256;
-/// As many tickets as a seed draws at most.
+/// The most tickets that a seed draws.
 const TICKETS_FEW: usize = 4;
 
-/// What a run came to.
+/// The results of a run.
 #[derive(Clone, Debug)]
 pub struct Results {
     /// Events handled.
     pub events: u64,
     /// Frames sent.
     pub frames: u64,
-    /// Messages that reached a member. A frame is one event, and has up to 1024 of them.
+    /// Messages that reached a member. A frame is one event, and carries up to 1024 messages.
     pub messages: u64,
     /// Commits of members.
     pub commits: u64,
     /// Simulated time, ns.
     pub simulated_ns: u64,
-    /// Tenures that began.
+    /// Leases that began.
     pub tenures: u64,
-    /// Leases that ran out.
+    /// Leases that expired.
     pub losses: u64,
-    /// Commands that were answered with what holds.
+    /// Commands that succeeded.
     pub commands_done: u64,
-    /// What it met.
+    /// The faults, refusals and rare messages that occurred.
     pub coverage: Coverage,
-    /// What was violated, if anything.
+    /// The violated invariant, if any.
     pub violation: Option<Violation>,
     /// The command that replays the run.
     pub replay: String,
@@ -52,7 +52,7 @@ pub fn run(options: Options, print: bool) -> Results {
     let storm = plan.options.seconds * SECOND;
     let faults = plan.options.faults;
     let mut world = World::new(plan, print);
-    // What asserts an invariant itself, in the protocol or the deadman, is told with its seed like any other violation.
+    // A failed assertion in the protocol or the deadman is reported with its seed, like any other violation.
     if catch_unwind(AssertUnwindSafe(|| world.play(storm, faults))).is_err() {
         world.checks.violate("assertion", world.time, "the panic above".into());
     }
@@ -98,7 +98,8 @@ impl World {
         }
     }
 
-    /// One member stays dead, deaf or mute; all others are well, and make a majority: what is wanted is held by them.
+    /// One member stays dead, or unable to receive or to send. The healthy majority must hold every granted
+    /// ticket.
     fn limp(&mut self) {
         let n = self.nodes.len();
         if n < 3 || self.plan.faults.disks || !self.plan.options.faults || self.rng.percent(50) {
@@ -117,7 +118,7 @@ impl World {
         self.expect_held_by(&sites, lame);
     }
 
-    /// From now on `i` is dead, deaf or mute; whether what it says still arrives.
+    /// From now on `i` is dead, or unable to receive or to send. Returns whether its frames still arrive.
     fn lame(&mut self, i: usize) -> bool {
         let others: Vec<usize> = (0..self.nodes.len()).filter(|&j| j != i).collect();
         let how = self.rng.range(0, 3);
@@ -133,7 +134,7 @@ impl World {
         how == 1
     }
 
-    /// Whatever is down comes back, but for who is dead for good.
+    /// Starts everything that is down, except a permanently dead machine.
     pub(crate) fn start_all(&mut self) {
         let dead = self.dead;
         for i in (0..self.nodes.len()).filter(|&i| dead != Some(i)) {
@@ -160,7 +161,7 @@ impl World {
         }
     }
 
-    /// Faults stop; whatever is down comes back; then everything must come right.
+    /// Ends the faults and restarts everything. The formation must then recover.
     pub(crate) fn calm_down(&mut self) {
         self.calm = true;
         self.dead = None;
@@ -200,7 +201,8 @@ impl World {
         self.revoke_all();
     }
 
-    /// A holder is lost for good, and comes back: its tickets fail over in time, and nobody loses one when it is back.
+    /// Takes a holder down and brings it back later. Its tickets must fail over in time, and its return must
+    /// cost no ticket.
     fn lose_holder(&mut self) {
         let majority_is_left = self.nodes.len() > 2 && self.rng.percent(50);
         let tenures: Vec<(TicketName, usize)> = self
@@ -235,7 +237,7 @@ impl World {
         self.expect_all_held(self.aftermath_within());
     }
 
-    /// Who holds what, but for `lost` and what goes back to another site by itself.
+    /// The leases of all sites except `lost`, without those that are due to fail back.
     fn tenures_elsewhere(&self, lost: usize) -> Vec<(TicketName, usize, Token)> {
         let tickets = self.plan.tickets.iter().filter(|ticket| !self.fails_back(ticket));
         let held = tickets
@@ -243,7 +245,7 @@ impl World {
         held.filter(|(_, site, _)| *site != lost).collect()
     }
 
-    /// Links and runtime directories are well again.
+    /// Ends the faults of links and runtime directories.
     fn heal(&mut self) {
         self.network.heal();
         for node in &mut self.nodes {
@@ -264,7 +266,7 @@ impl World {
         leases.max().unwrap_or(0) * 5 / 4
     }
 
-    /// Whoever lost its disk is readmitted by another member.
+    /// Readmits every member that has lost its disk.
     fn readmit_all(&mut self) {
         use sitegate_protocol::StandingView;
         for i in 0..self.nodes.len() {
@@ -283,8 +285,8 @@ impl World {
         }
     }
 
-    /// The lost host of `i` may have run tickets without a deadline. The operator makes sure that it does not, and says so. True if
-    /// there was such a ticket.
+    /// The lost host of `i` may have run tickets without a deadline. The operator verifies that it is dead,
+    /// and attests that. True if there was such a ticket.
     pub(crate) fn attest_lost_host(&mut self, via: usize, i: usize) -> bool {
         let (site, Some(process)) = (self.nodes[i].id, &self.nodes[via].process) else { return false };
         let Some(ticket) = process.member().outlasting_silence(site) else { return false };
@@ -312,7 +314,8 @@ impl World {
         }
     }
 
-    /// In groups: a member refuses more commands than it has room for.
+    /// Clears the attributes that exclude sites. Works in batches, since a member limits its pending
+    /// commands.
     fn turn_all_on(&mut self, via: usize) {
         let has_prerequisites = |ticket: &&TicketName| !self.plan.settings.prerequisites(ticket).is_empty();
         let tickets: Vec<_> = self.plan.tickets.iter().take_while(has_prerequisites).cloned().collect();
@@ -337,7 +340,7 @@ impl World {
         }
     }
 
-    /// Grants `ticket` to `site`, or a follower to whichever site it is not refused for.
+    /// Grants `ticket` to `site`. A follower is granted to the first site that accepts it.
     pub(crate) fn grant(&mut self, via: usize, ticket: &TicketName, site: MemberId) {
         let settings = &self.plan.settings;
         let follows = settings.dependencies.leader(ticket).is_some();
@@ -356,13 +359,13 @@ impl World {
         }
     }
 
-    /// Gives the commands of one group their time; with many groups no more of it than they take.
+    /// Waits for the replies to one batch of commands. With many batches, it waits no longer than necessary.
     fn wait_for_answers(&mut self) {
         let few = self.plan.tickets.len() <= TICKETS_FEW;
         self.until(5 * SECOND, |world| !few && world.workload.open.is_empty());
     }
 
-    /// How many tickets get their commands together: with few, each has its own turn.
+    /// The number of tickets in one batch of commands. With few tickets, each has its own batch.
     fn at_once(&self) -> usize {
         if self.plan.tickets.len() <= TICKETS_FEW { 1 } else { COMMANDS_AT_ONCE }
     }

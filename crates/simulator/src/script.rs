@@ -1,4 +1,5 @@
-//! Scenes: runs without chance, told as text. Each shows one exchange of the protocol (docs/dev/protocol.md).
+//! Scenes: deterministic runs rendered as text. Each shows one exchange of the protocol
+//! (docs/dev/protocol.md).
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ pub const SCENES: [&str; 11] = [
     "twice",
 ];
 
-/// What happened in a scene, as text.
+/// Plays a scene and returns its trace.
 ///
 /// # Panics
 /// If there is no scene of that name.
@@ -51,7 +52,7 @@ pub fn play(scene: &str) -> String {
     stage.text()
 }
 
-/// The same plan with no check before acquiring.
+/// `plan` without a check before acquiring.
 pub(crate) fn without_check(mut plan: Plan) -> Plan {
     plan.settings.local.values_mut().for_each(|local| local.check = None);
     plan
@@ -61,7 +62,7 @@ pub(crate) const PARIS: usize = 0;
 pub(crate) const LYON: usize = 1;
 pub(crate) const TIEBREAK: usize = 2;
 
-/// A world without chance.
+/// A world without randomness.
 pub(crate) struct Stage {
     pub(crate) world: World,
 }
@@ -84,7 +85,7 @@ impl Stage {
         assert!(violation.is_none(), "a scene breaks no invariant: {violation:?}");
     }
 
-    /// When the guard of `ticket` at `node` ends unless it is renewed, in true time.
+    /// The true time at which `node` stops waiting for the lease of `ticket`, unless the lease is renewed.
     pub(crate) fn guard_over(&self, node: usize, ticket: &TicketName) -> Time {
         let node = &self.world.nodes[node];
         let now = node.clocks.now(self.world.time);
@@ -101,7 +102,7 @@ impl Stage {
         text
     }
 
-    /// Only what happens from here on is told.
+    /// Runs `scene`, and starts the trace there.
     fn tell(&mut self, scene: impl FnOnce(&mut Self)) {
         self.world.story = Some(Story::default());
         scene(self);
@@ -159,7 +160,8 @@ impl Stage {
         });
     }
 
-    /// Both sites try at once: ranks keep them apart only as long as the network is in time; ballots decide.
+    /// Both sites try to acquire at once. Ranks separate them only on a punctual network; otherwise ballots
+    /// decide.
     fn duel(&mut self) {
         self.grant();
         self.command(PARIS, Command::Revoke(db()));
@@ -198,7 +200,7 @@ impl Stage {
         });
     }
 
-    /// A manual ticket is granted to a second site while nobody can ask the first one.
+    /// A manual ticket is granted to a second site while the first is unreachable.
     fn twice(&mut self) {
         self.tell(|s| {
             s.grant();
@@ -231,7 +233,7 @@ impl Stage {
     }
 }
 
-/// db is a manual ticket.
+/// A plan in which db is a manual ticket.
 pub(crate) fn manual() -> Plan {
     let mut plan = without_check(plan(vec![db()], 5 * MS, MS));
     for tickets in plan.editions.iter_mut().chain([&mut plan.settings.tickets]) {

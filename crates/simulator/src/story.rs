@@ -1,5 +1,5 @@
-//! A run told as text: what members say to each other, write down and order, one line each. Golden traces are made of
-//! it (tests/trace).
+//! Renders a run as text, with one line for each message, write and order. The golden traces in tests/trace
+//! use it.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use sitegate_protocol::{
 
 use crate::clock::{MS, Time};
 
-/// Tells what happens.
+/// Collects the lines of a trace.
 #[derive(Debug, Default)]
 pub(crate) struct Story {
     pub(crate) lines: Vec<String>,
-    /// Heartbeats and their answers are left out unless they are the story.
+    /// Whether to include heartbeats and their acks.
     pub(crate) pulse: bool,
 }
 
@@ -32,7 +32,7 @@ impl Story {
         self.lines.push(format!("{:>6} ms  {text}", time / MS));
     }
 
-    /// What `me` does at the end of a turn.
+    /// Records the effects of a turn of `me`.
     pub(crate) fn tell(&mut self, time: Time, me: MemberId, effects: &Effects) {
         for note in &effects.notes {
             if let Some(text) = note_text(note) {
@@ -50,7 +50,8 @@ impl Story {
         }
     }
 
-    /// What `me` says at one moment, once for all it is said to.
+    /// Records the messages that `me` sends at one moment, with one line for all recipients of the same
+    /// message.
     pub(crate) fn tell_frames(&mut self, time: Time, me: MemberId, frames: &[(MemberId, Frame)]) {
         let mut said: BTreeMap<(usize, String), Vec<&str>> = BTreeMap::new();
         for (to, frame) in frames {

@@ -1,4 +1,4 @@
-//! The commands that administrators have given, as far as nobody has answered them.
+//! The administrators' pending commands.
 
 mod attributes;
 pub(crate) mod commands;
@@ -13,7 +13,7 @@ use crate::clock::Time;
 #[derive(Default)]
 pub(crate) struct Workload {
     next: u64,
-    /// Given and not answered: the command, and where.
+    /// Pending commands, each with its member and when it was issued.
     pub(crate) open: BTreeMap<CommandId, (Command, usize, Time)>,
     pub(crate) done: u64,
 }

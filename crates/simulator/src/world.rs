@@ -1,4 +1,4 @@
-//! The world of a run: true time, the machines, and what happens next.
+//! The world of a run: true time, the machines, and the event queue.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -19,7 +19,7 @@ use crate::rng::Rng;
 use crate::story::Story;
 use crate::workload::Workload;
 
-/// Something that happens at a point in true time.
+/// An event at a point in true time.
 #[derive(Debug)]
 pub(crate) enum Happening {
     Frame {
@@ -32,13 +32,13 @@ pub(crate) enum Happening {
         generation: u64,
         event: Event,
     },
-    /// A site pump calls the fence daemon.
+    /// A site pump connects to the fence daemon.
     Connect {
         node: usize,
         generation: u64,
         line: Line,
     },
-    /// A site pump hears something.
+    /// A site pump receives a message.
     Line {
         node: usize,
         generation: u64,
@@ -71,7 +71,7 @@ pub(crate) enum Happening {
         node: usize,
         at: Time,
     },
-    /// Whoever cloned a machine switches the old one off.
+    /// The original of a cloned machine is switched off.
     EndOldMachine,
     Fenced {
         node: usize,
@@ -84,16 +84,16 @@ pub(crate) enum Happening {
     },
     Fault(Fault),
     Command,
-    /// Something that follows from what an administrator did.
+    /// A delayed consequence of an administrator's action.
     Sequel(Sequel),
-    /// An operator has seen that a site has no power, and vouches for it.
+    /// An operator has seen that a site has no power, and attests that it is dead.
     Attest {
         node: usize,
     },
 }
 
 impl Happening {
-    /// The machine that has to be awake for it, and the process it is meant for, if it is one.
+    /// The machine that must be awake for this event, and the process that it is meant for, if any.
     const fn place(&self) -> Option<(usize, Option<u64>)> {
         match self {
             Self::Frame { to: node, .. }
@@ -118,11 +118,11 @@ impl Happening {
     }
 }
 
-/// More events than this at one moment are a loop that does not let time go on. A member that has stood still for long works
-/// off some thousand.
+/// More events than this at one instant mean an endless loop. A member that was frozen for long handles a few
+/// thousand.
 const AT_ONCE_MAX: u64 = 100_000;
 
-/// Whether a frame is lost, by its sender, its receiver and what it says.
+/// Decides whether a frame is lost, from its sender, its receiver and its content.
 pub(crate) type Loss = Box<dyn Fn(usize, usize, &Frame) -> bool>;
 
 /// A run in progress.
@@ -132,39 +132,40 @@ pub(crate) struct World {
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
     pub(crate) rng: Rng,
-    /// What processes make up at their start: other draws do not move how their retries are spread.
+    /// A separate random stream for the seeds of new processes, so that other draws do not change their retry
+    /// jitter.
     pub(crate) births: Rng,
     pub(crate) checks: Checks,
     pub(crate) workload: Workload,
     pub(crate) events: u64,
-    /// A run that handles more goes on without an end.
+    /// A run that handles more events than this is in an endless loop.
     pub(crate) events_max: u64,
-    /// Events since time last went on.
+    /// Events since time last advanced.
     at_once: u64,
     pub(crate) frames: u64,
     pub(crate) messages: u64,
     pub(crate) commits: u64,
     pub(crate) coverage: Coverage,
     pub(crate) calm: bool,
-    /// In scenes that count on it: no start hook hangs.
+    /// In scenes: no start hook hangs.
     pub(crate) prompt_starts: bool,
-    /// Every start hook fails until then.
+    /// Every start hook fails until this time.
     pub(crate) starts_fail_until: Time,
-    /// A machine without power that nobody switches on again.
+    /// A machine that stays without power for good.
     pub(crate) dead: Option<usize>,
-    /// An old machine whose disk was cloned, and that goes on under the same name.
+    /// The original of a cloned machine, still running under the same name.
     pub(crate) old_machine: Option<OldMachine>,
     pub(crate) print: bool,
     pub(crate) story: Option<Story>,
-    /// Every note with its time and node, if somebody counts.
+    /// Every note with its time and node, if notes are being collected.
     pub(crate) noted: Option<Vec<(Time, usize, Note)>>,
-    /// What commands were answered with, in a scene.
+    /// In scenes: the replies to commands.
     pub(crate) answers: Vec<(sitegate_protocol::CommandId, sitegate_protocol::Reply)>,
-    /// Which frames are lost, in a scene.
+    /// In scenes: which frames are lost.
     pub(crate) lost: Option<Loss>,
-    /// Processes so far, of all members.
+    /// The number of processes started so far, across all members.
     pub(crate) generations: u64,
-    /// When what happens, in the order in which it was put there, and its place in `happenings`.
+    /// The event queue: each event's time, its sequence number and its index in `happenings`.
     queue: BinaryHeap<Reverse<(Time, u64, usize)>>,
     happenings: Vec<Option<Happening>>,
     vacant: Vec<usize>,
@@ -248,14 +249,14 @@ impl World {
         self.queue.push(Reverse((at.max(self.time), self.sequence, place)));
     }
 
-    /// Machine `i` has lost all its connections.
+    /// Drops the frames in flight to machine `i`, which has lost its connections.
     pub(crate) fn drop_frames_to(&mut self, i: usize) {
         for happening in &mut self.happenings {
             happening.take_if(|happening| matches!(happening, Happening::Frame { to, .. } if *to == i));
         }
     }
 
-    /// Lets everything happen up to `until`, or until something is violated.
+    /// Handles all events up to `until`, or until a violation.
     pub(crate) fn run_until(&mut self, until: Time) {
         while !self.checks.is_violated() && self.events < self.events_max {
             let Some(Reverse((at, _, place))) = self.queue.peek().copied() else { break };

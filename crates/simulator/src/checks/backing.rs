@@ -1,11 +1,11 @@
-//! I5: whatever a frame says of registers is on the sender's disk at the moment at which it leaves.
+//! I5: every register that a frame reports is on the sender's disk when the frame leaves.
 
 use sitegate_protocol::{Accepted, Ballot, Body, Durable, Epoch, Header, Key, MemberId, Register};
 
 use crate::world::World;
 
 impl World {
-    /// A body of a frame leaves `i` for `to`.
+    /// Checks a body of a frame that leaves `i` for `to`.
     pub(super) fn check_backed(&mut self, i: usize, to: usize, header: &Header, body: &Body) {
         let (me, disk) = (self.nodes[i].id, &self.nodes[i].disk.durable);
         let witnessed = !matches!(body, Body::RecoverPage { .. }) || self.has_written_down(i, to, header);
@@ -16,10 +16,10 @@ impl World {
     }
 }
 
-/// Whether what `me` says is on its disk.
+/// Whether the content of `body` is on the disk of `me`.
 pub(crate) fn is_backed(disk: &Durable, me: MemberId, header: &Header, body: &Body) -> bool {
     let backed = match body {
-        // The same turn may have purged what it speaks of.
+        // The same turn may have purged the register.
         Body::Chosen { key, .. } if is_purged(disk, key) => true,
         Body::Promise { key, ballot, accepted, context } => {
             promised(disk, key) >= *ballot
@@ -51,8 +51,8 @@ pub(crate) fn is_backed(disk: &Durable, me: MemberId, header: &Header, body: &Bo
 }
 
 impl World {
-    /// A witness has written down whom it tells, so that nobody counts the asker's older lives any more. Unless that one
-    /// is over too, by what it knows.
+    /// Whether a witness has recorded the incarnation of the member that it answers, so that nobody counts
+    /// that member's older incarnations any more. That is unnecessary if it knows an even later one.
     fn has_written_down(&self, i: usize, to: usize, header: &Header) -> bool {
         let asker = self.nodes[to].id;
         let written = self.nodes[i].disk.durable.lives.get(&asker).map(|life| life.nonce);
@@ -74,7 +74,7 @@ fn on_disk<'a>(disk: &'a Durable, key: &Key) -> Option<&'a Accepted> {
     disk.registers.get(key).and_then(Register::accepted)
 }
 
-/// What was said may be older than the disk: the same turn may have accepted more.
+/// Whether the disk has the reported vote or a later one, which the same turn may have added.
 fn has_accepted(disk: &Durable, key: &Key, said: &Accepted) -> bool {
     let is_number = |a: &Accepted| {
         let number = a.value.revision().map(|revision| revision.number_only());
@@ -88,7 +88,8 @@ fn has_accepted(disk: &Durable, key: &Key, said: &Accepted) -> bool {
     })
 }
 
-/// Whoever is told adopts it; whether it was a vote, the witness itself may have come to doubt in this very turn.
+/// Whether the disk has the reported register. The receiver only adopts the value, and the witness itself may
+/// have begun to doubt its vote in this very turn.
 fn has_register(disk: &Durable, key: &Key, said: &Register) -> bool {
     let told = said.accepted().map(|accepted| Accepted { adopted: true, ..accepted.clone() });
     is_purged(disk, key)

@@ -1,4 +1,4 @@
-//! What was proposed and what was voted for under every ballot, as the observer saw it.
+//! The observer's record of the proposals and votes under every ballot.
 
 mod attributes;
 mod choices;
@@ -20,11 +20,11 @@ use crate::clock::Time;
 pub(super) struct Proposals {
     /// One value per ballot.
     values: Table<Key, BTreeMap<Ballot, Value>>,
-    /// The terms of each tenure: the least A, and `Timed` if that was ever proposed.
+    /// The terms of each lease: the least A, and `Timed` if that was ever proposed.
     terms: Table<(TicketName, Token), (Time, Takeover)>,
     /// The installation that has proposed each value without a deadline, or claimed a manual ticket.
     hosts: Table<(Key, Ballot), Identity>,
-    /// Tenures that were freed, and by which proof.
+    /// The leases that were freed, each with its proof.
     freed: BTreeSet<(TicketName, Token, String)>,
 }
 
@@ -42,21 +42,21 @@ impl Proposals {
     }
 }
 
-/// All votes of a run, and what they have chosen.
+/// All votes of a run, and the values that they have chosen.
 #[derive(Default)]
 pub(super) struct Choices {
-    /// What each process has voted for and not committed: what is being committed now, and what comes after.
+    /// Each process's uncommitted votes: those being committed now, and those that follow.
     voting: BTreeMap<u64, [Vec<Vote>; 2]>,
     /// The voters of the epoch that each process is in.
     voters: BTreeMap<u64, Voters>,
     /// The ballots of the final values of purged registers.
     purged: Table<Key, Ballot>,
     votes: Table<Key, BTreeMap<Ballot, Votes>>,
-    /// Tenures that were proposed along with the wish that they rest on, and its ballot.
+    /// The leases that were proposed along with the desired state that they rest on, with its ballot.
     wishes: Table<(TicketName, Ballot), Ballot>,
     /// When each round about who holds a ticket was begun.
     begun: Table<(TicketName, Ballot), Time>,
-    /// The version of the configuration that was chosen by then, if one was.
+    /// The version of the configuration that was chosen when each such round began, if there was one.
     versions: Table<(TicketName, Ballot), u64>,
     /// Conditional writes and quorum reads of attributes, by request.
     accesses: BTreeMap<u64, Access>,
@@ -84,12 +84,12 @@ struct Vote {
 /// The votes for one proposal.
 struct Votes {
     value: Value,
-    /// Those of the epoch in which it was proposed.
+    /// The voters of the epoch in which it was proposed.
     voters: Voters,
     ever: Machines,
-    /// Those of `ever` whose disk has not been put back to before the vote.
+    /// The machines in `ever` whose disk has not been restored to before the vote.
     remembered: Machines,
-    /// A majority of `remembered`, when there first was one: chosen for certain and for good.
+    /// The first majority among `remembered`. From then on the value is chosen for good.
     chosen_by: Option<Machines>,
 }
 
@@ -99,7 +99,7 @@ impl Choices {
         votes.is_some_and(|votes| votes.remembered.contains(i))
     }
 
-    /// Whether a majority has ever voted for it.
+    /// Whether a majority has ever voted for the proposal.
     fn may_be_chosen(&self, key: &Key, ballot: Ballot) -> bool {
         let votes = self.votes.get(key).and_then(|votes| votes.get(&ballot));
         votes.is_some_and(|votes| votes.voters.has_majority(votes.ever))
@@ -117,7 +117,7 @@ impl Choices {
         .map(|(key, ballot, votes)| (key, ballot, votes.chosen_by.is_some() && !self.is_purged(key, ballot)))
     }
 
-    /// Members may delete these values and all before them, or keep them.
+    /// Records a purge: members may delete these values and all earlier ones, or keep them.
     pub(super) fn purged(&mut self, finals: &[(Key, Ballot)]) {
         finals.iter().for_each(|(key, ballot)| _ = self.purged.insert(key.clone(), *ballot));
     }
@@ -126,12 +126,13 @@ impl Choices {
         self.purged.get(key).is_some_and(|last| ballot <= *last)
     }
 
-    /// A process starts in an epoch with these voters.
+    /// Records that a process starts in an epoch with these voters.
     pub(super) fn started(&mut self, process: u64, voters: Voters) {
         self.voters.insert(process, voters);
     }
 
-    /// Votes among the records of one event. What it writes twice it votes for twice: each counts.
+    /// Records the votes among the records of one event. A register that is written twice has two votes, and
+    /// each counts.
     pub(super) fn voted<'a>(
         &mut self,
         i: usize,
@@ -168,7 +169,7 @@ impl Choices {
         self.voting.remove(&process);
     }
 
-    /// The disk of `i` was put back: what it does not know any more is no vote.
+    /// Records that the disk of `i` was restored, so that the votes it lacks no longer count.
     pub(super) fn forgotten(&mut self, i: usize, disk: &Durable) {
         for (key, votes) in self.votes.iter_mut() {
             let known = accepted(disk, key);
@@ -178,7 +179,7 @@ impl Choices {
         }
     }
 
-    /// The majority is gone, and with it whatever none of these disks knows.
+    /// Records the loss of the majority, and of all values that none of these disks has.
     pub(super) fn keep_only(&mut self, disks: &[&Durable]) {
         self.versions = Table::new();
         for (key, votes) in self.votes.iter_mut() {
@@ -187,7 +188,7 @@ impl Choices {
         }
     }
 
-    /// What was chosen with a vote that `i` has forgotten, and has not learnt again.
+    /// A value that was chosen with a vote that `i` has forgotten, and has not learned again.
     pub(super) fn not_made_up_for(&self, i: usize, disk: &Durable) -> Option<(&Key, Ballot)> {
         self.votes.iter().find_map(|(key, votes)| {
             let mut unknown = votes.range((Bound::Excluded(accepted(disk, key)), Bound::Unbounded));
@@ -203,8 +204,8 @@ fn accepted(disk: &Durable, key: &Key) -> Ballot {
     disk.registers.get(key).and_then(Register::accepted).map_or(Ballot::ZERO, |a| a.ballot)
 }
 
-/// Whether `later`, chosen at `ballot`, may come after `earlier`: whoever proposed it has seen `earlier`, or something
-/// that came of it.
+/// Whether `later`, chosen at `ballot`, may follow `earlier`: its proposer has seen `earlier`, or a value
+/// derived from it.
 pub(crate) fn follows(earlier: &Value, later: &Value, ballot: Ballot) -> bool {
     match (earlier, later) {
         (Value::Ownership(a), Value::Ownership(b)) if a.token() == b.token() => match (a.held(), b.held()) {

@@ -1,4 +1,5 @@
-//! I14, and I13 for commands about members and configuration: what is checked whenever a store has new members.
+//! I14, and I13 for commands about members and configuration. They are checked whenever a store has new
+//! members.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use crate::node::machine_name;
 use crate::world::World;
 
 impl World {
-    /// The store of `i` has committed something.
+    /// Checks the members after a commit of the store of `i`.
     pub(super) fn check_members(&mut self, i: usize) {
         let Some(next) = self.nodes[i].disk.durable.membership.clone() else { return };
         let before = self.checks.members.newest.clone();
@@ -44,14 +45,14 @@ impl World {
         self.checks.members.newest = Some(next);
     }
 
-    /// What earlier voters chose or proposed, and the majorities of `next` could miss.
+    /// A value that earlier voters chose or proposed, and that the majorities of `next` could miss.
     fn lost_by_change(&self, voters: Voters, next: &Membership) -> Option<String> {
         let earlier = self.checks.members.recovered_in..self.checks.members.voters_since;
         self.checks.choices.proposed_in(earlier).find_map(|(key, ballot, chosen)| {
             let knows = |i: &usize| {
                 let disk = &self.nodes[*i].disk;
                 let known = disk.durable.registers.get(key).and_then(Register::accepted);
-                // Whoever has forgotten recovers it before it votes.
+                // A member that has forgotten the value recovers it before it votes.
                 disk.suspect || known.is_some_and(|known| known.ballot >= ballot)
             };
             let knowing: Machines = (0..self.nodes.len()).filter(knows).collect();
@@ -62,7 +63,7 @@ impl World {
         })
     }
 
-    /// What still runs at a site that `next` retires.
+    /// A ticket that still runs at a site that `next` retires.
     fn run_by_retired(&self, before: Option<&Membership>, next: &Membership) -> Option<String> {
         let leaves = |id| {
             before.is_some_and(|all| all.status(id) == Some(MemberStatus::Leaving))
@@ -86,7 +87,7 @@ impl World {
         reused
     }
 
-    /// A command about members or configuration is reported as done.
+    /// Checks a command about members or configuration that is reported as done.
     pub(crate) fn check_change_report(&mut self, command: &Command, done: &Done) {
         let is_true = match (command, done) {
             (Command::Configure(draft), Done::Configured(version)) => {

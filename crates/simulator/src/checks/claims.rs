@@ -1,4 +1,4 @@
-//! L4: who holds a manual ticket, once all members hear each other.
+//! L4: the holders of a manual ticket, once all members reach each other.
 
 use sitegate_protocol::{Ballot, Claim, Key, MemberId, Register, TicketName, Twice};
 
@@ -7,7 +7,8 @@ use crate::node::{Node, Process};
 use crate::world::World;
 
 impl World {
-    /// I5: nobody has to vote for what a site says of a manual ticket; so it has written that down first.
+    /// I5: a site's claim on a manual ticket needs no votes, so it must be on the site's disk before it is
+    /// sent.
     pub(super) fn check_claimed(&mut self, i: usize, key: &Key, ballot: Ballot) {
         let node = &self.nodes[i];
         let written = node.disk.durable.registers.get(key).and_then(Register::accepted);
@@ -19,7 +20,8 @@ impl World {
         }
     }
 
-    /// Everybody shows every site that holds a manual ticket, also where two do; and if it is to be fenced then, one is left.
+    /// Expects every member to show every holder of a manual ticket, also if there are two. If the terms
+    /// require a fence then, one holder must be left.
     pub(crate) fn expect_claims_shown(&mut self) {
         let manual = self.plan.manual.as_ref().filter(|manual| !manual.turns);
         let Some(ticket) = manual.map(|manual| manual.ticket.clone()) else { return };
@@ -35,7 +37,8 @@ impl World {
         self.checks.violate("L4", self.time, what);
     }
 
-    /// A fence plan that still runs, another one for the lower token, and questions to all sites.
+    /// The time limit for that: a running fence plan, another for the lower token, and questions to all
+    /// sites.
     fn manual_within(&self) -> Time {
         let fencing = self.plan.settings.tickets.values().map(|t| t.acquire_after.as_nanos()).max();
         2 * fencing.unwrap_or(0) + 2 * self.plan.faults.stop_max + 10 * SECOND + 100 * MS
@@ -46,7 +49,8 @@ impl World {
         let first = nodes.next().unwrap_or_default();
         let holds = |node: &Node| first.iter().any(|(site, _)| *site == node.id);
         let runs = |node: &Node| node.fence.running.contains_key(ticket);
-        // One of two that had to stop it does not start it again beside the other: it waits until people say which.
+        // A site that had to stop the ticket does not start it again beside the other holder. It waits for an
+        // operator.
         let waits = |node: &Node| holds(node) && self.nodes.iter().any(runs);
         let as_run = self.nodes.iter().all(|node| runs(node) == holds(node) || waits(node));
         let alone = first.len() < 2 || self.plan.settings.granted_twice(ticket) != Some(Twice::Fence);

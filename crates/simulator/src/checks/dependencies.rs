@@ -6,7 +6,7 @@ use crate::plan::KINDS_MAX;
 use crate::world::World;
 
 impl World {
-    /// I17: `ticket` starts at `i`, and neither its leaders nor its followers run at another site.
+    /// I17: when `ticket` starts at `i`, neither its leaders nor its followers run at another site.
     pub(super) fn check_together(&mut self, i: usize, ticket: &TicketName, token: Token) {
         self.checks.starts.tokens.insert((i, ticket.clone()), token);
         let dependencies = &self.nodes[i].settings.dependencies;
@@ -48,8 +48,8 @@ impl World {
         }
     }
 
-    /// I19: a start is ordered only while its leader has started here, and while what it comes after has started somewhere, or
-    /// had within the lifetime of an answer.
+    /// I19: a start is ordered only while the ticket's leader has started here, and while the tickets in its
+    /// `after` have started somewhere, or had within the lifetime of an answer.
     pub(super) fn check_starts(&mut self, i: usize, now: Now, step: &Step) {
         let (node, starts) = (&self.nodes[i], &mut self.checks.starts);
         let Some(process) = node.process.as_ref().filter(|_| !node.settings.dependencies.is_empty()) else {

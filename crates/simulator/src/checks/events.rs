@@ -1,4 +1,4 @@
-//! What a member does, as the world tells the observer: which checks look at it.
+//! The world's calls to the observer for each action of a member, and the checks that they run.
 
 use sitegate_protocol::{Ballot, Body, Frame, Key, Note, Now, Record, Step, Value};
 
@@ -6,7 +6,7 @@ use super::voters::Voters;
 use crate::world::World;
 
 impl World {
-    /// A process of the member has started from its disk.
+    /// Called when a process of the member has started from its disk.
     pub(crate) fn checks_member_started(&mut self, i: usize) {
         let voters = Voters::of(self.nodes[i].disk.durable.membership.as_deref(), self.nodes.len());
         self.checks.choices.started(self.nodes[i].generation, voters);
@@ -15,7 +15,7 @@ impl World {
         }
     }
 
-    /// The process is gone, with all that it had not committed.
+    /// Called when the process has died, with all its uncommitted state.
     pub(crate) fn checks_member_killed(&mut self, i: usize) {
         self.checks.choices.lost(self.nodes[i].generation);
         if !self.checks.haunted {
@@ -23,7 +23,7 @@ impl World {
         }
     }
 
-    /// A member has handled one event at `now`: `step` is what came of it, nothing of it is durable.
+    /// Called when a member has handled one event at `now`. None of its result `step` is durable yet.
     pub(crate) fn checks_handled(&mut self, i: usize, now: Now, step: &Step) {
         self.checks.choices.voted(i, self.nodes[i].generation, self.nodes.len(), step.records());
         self.check_quorums(i, step);
@@ -36,13 +36,13 @@ impl World {
         }
     }
 
-    /// All that was handled so far is being committed.
+    /// Called when the commit of all handled events begins.
     pub(crate) fn checks_committing(&mut self, i: usize) {
         self.checks.choices.committing(self.nodes[i].generation);
         self.checks.standings.committing(i, self.time);
     }
 
-    /// `records` are about to be durable.
+    /// Called when `records` are about to be durable.
     pub(crate) fn checks_commit<'a>(&mut self, i: usize, records: impl Iterator<Item = &'a Record>) {
         for record in records {
             if let Record::Register(key, _) | Record::Purge(key) = record
@@ -72,7 +72,7 @@ impl World {
         self.check_recovered(i, note);
     }
 
-    /// A frame leaves for `to`; whether it arrives does not matter.
+    /// Called when a frame leaves for `to`, whether or not it arrives.
     pub(crate) fn checks_frame(&mut self, i: usize, to: usize, frame: &Frame) {
         for body in &frame.bodies {
             match body {

@@ -1,4 +1,4 @@
-//! I1, I2, I3, I9, I12: who holds, what runs, and until when the deadman waits.
+//! I1, I2, I3, I9 and I12: the holders, the running resources, and the deadman's deadlines.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::fence_request::Request;
 use crate::world::World;
 
 impl World {
-    /// I1, I12: after anything that a member may have done about ticket `t`.
+    /// Checks I1 and I12 after any action of a member that may concern ticket `t`.
     pub(super) fn check_hold(&mut self, i: usize, t: usize, lease: &LeaseView) {
         let (node, ticket) = (&self.nodes[i], self.checks.places.name(t));
         let Some(process) = &node.process else { return };
@@ -34,13 +34,13 @@ impl World {
         }
     }
 
-    /// The tenure that `i` believes to hold, and until when.
+    /// The lease that `i` believes it holds, and its deadline.
     pub(super) fn holds(&self, i: usize, t: usize) -> Option<(Token, Deadline)> {
         self.nodes[i].process.as_ref()?.member().holds(self.checks.places.name(t))
     }
 
-    /// I12: a site holds no longer than its fence daemon has ever said of this ticket: a lease that is shorter now was taken back
-    /// since.
+    /// I12: a site holds no longer than its fence daemon has ever acknowledged for this ticket. A lease that
+    /// is shorter now was shortened since.
     pub(super) fn check_acknowledged(&mut self, i: usize, t: usize, token: Token, deadline: Deadline) {
         let latest = self.checks.seen[i].acknowledged[t].filter(|(of, _)| *of == token);
         if !latest.is_some_and(|(_, latest)| deadline.no_later_than(latest)) {
@@ -53,7 +53,7 @@ impl World {
         }
     }
 
-    /// The fence daemon of `i` says this to its member.
+    /// Called when the fence daemon of `i` sends `event` to its member.
     pub(crate) fn checks_acknowledged(&mut self, i: usize, event: &FenceEvent) {
         match event {
             FenceEvent::Armed(arming) | FenceEvent::Ready(arming) => {
@@ -79,7 +79,7 @@ impl World {
         }
     }
 
-    /// I12: nothing is armed that is over already, however long the commit took that it waited for.
+    /// I12: no lease is armed that has already ended, however long its commit took.
     pub(crate) fn checks_order(&mut self, i: usize, order: &Order) {
         self.check_stop(i, order);
         let now = self.nodes[i].now(self.time);
@@ -92,7 +92,7 @@ impl World {
         }
     }
 
-    /// I12: after anything that the deadman of `i` was told, by which some of its leases have changed.
+    /// Checks I12 after an input has changed some leases in the deadman of `i`.
     pub(crate) fn checks_deadman(&mut self, i: usize, changes: &Changes) {
         let cohorts: Table<_> =
             changes.cohorts().filter_map(|(id, deadline)| deadline.map(|_| (id, ()))).collect();
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    /// The same of all leases that have `changed`.
+    /// Checks I12 for all leases that have `changed`.
     pub(crate) fn checks_leases(&mut self, i: usize, changed: impl Fn(&Lease) -> bool) {
         let now = self.nodes[i].now(self.time);
         let leases = self.nodes[i].fence.leases.iter().filter(|(_, lease)| changed(lease));
@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    /// I12: a site that goes by a deadline goes by one that the next start of its fence daemon finds.
+    /// I12: every deadline that a site relies on is one that the next start of its fence daemon finds.
     pub(crate) fn checks_told(&mut self, i: usize, request: &Request, answer: &FenceReply) {
         let (Request::Renew(renewals), FenceReply::Extended(extended)) = (request, answer) else { return };
         let refused = &extended.refused;
@@ -130,7 +130,7 @@ impl World {
             return;
         }
         let set = set.flat_map(|e| e.tickets.iter().map(|set| (set, e.deadline)));
-        // A ticket that has just left its cohort may be in it here, too: what comes last counts.
+        // A ticket that has just left its cohort may be listed in it too, so the last entry counts.
         let set: BTreeMap<&(TicketName, Token), Deadline> = set.collect();
         for ((ticket, token), told) in set {
             let name = ticket.clone();
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// Whether the last leases that were seen of all its tickets allow it, as they nearly always do.
+    /// Whether the last published leases of all its tickets cover `extension`, as they nearly always do.
     fn was_published(&mut self, i: usize, extension: &Extension) -> bool {
         let places = self.checks.places.of_all(&extension.tickets);
         places.iter().zip(extension.tickets.iter()).all(|(t, (_, token))| {
@@ -157,7 +157,7 @@ impl World {
         })
     }
 
-    /// I1: `i` holds ticket `t` until `deadline`, which passes at `end`.
+    /// Checks I1 for `i`, which holds ticket `t` until `deadline`, at the true time `end`.
     pub(super) fn check_held(&mut self, i: usize, t: usize, token: Token, deadline: Deadline, end: Time) {
         let known = &mut self.checks.seen[i].holds[t];
         if known.is_some_and(|known| known.token == token && known.receipted) {
@@ -169,8 +169,8 @@ impl World {
         }
     }
 
-    /// I12: the deadman's deadline is never later than a base of this very moment would allow under the E in force, nor
-    /// than the latest that the acks of this tenure have ever justified.
+    /// I12: the deadman's deadline is never later than a base of this very moment would allow under the E in
+    /// force, nor than the latest that the acks of this lease have ever justified.
     fn check_deadman(&mut self, i: usize, t: usize, (token, deadline): (Token, Deadline), now: Now) {
         let (node, seen) = (&self.nodes[i], &mut self.checks.seen[i]);
         seen.published[t] = Some((token, deadline));
@@ -207,7 +207,7 @@ impl World {
         self.checks.attested.get(ticket).is_some_and(|attested| token <= *attested)
     }
 
-    /// I2, I3, I9: something begins to run, where something of `before` ran already.
+    /// Checks I2, I3 and I9 when a resource starts at a site where it already ran under `before`.
     pub(crate) fn checks_started(
         &mut self,
         i: usize,
@@ -290,8 +290,8 @@ impl World {
         }
     }
 
-    /// Another node of the site runs what the lost one did, until its own fence daemon's deadline. I12: that is no later than `before`, when
-    /// the lost one's was.
+    /// Called when another node of the site takes over from a lost one, until its own fence daemon's
+    /// deadline. I12: that is no later than the lost node's, in `before`.
     pub(crate) fn checks_moved(&mut self, i: usize, before: &Leases) {
         let node = &self.nodes[i];
         self.checks.seen[i].published.fill(None);
@@ -315,7 +315,7 @@ impl World {
         }
     }
 
-    /// A machine without power runs nothing; its lease stands, since nobody knows.
+    /// Called when a machine loses power. It runs nothing, but its lease stands, since no other member knows.
     pub(crate) fn checks_powered_off(&mut self, i: usize) {
         for hold in self.checks.seen[i].holds.iter_mut().flatten() {
             hold.end = hold.end.min(self.time);

@@ -1,5 +1,6 @@
-//! Which tickets the observer looks at after an event of a site. Each deadline of each ticket is judged by itself, also where a cohort shares
-//! it; but of thousands the member is asked only what may have changed.
+//! Selects the tickets that the observer checks after an event of a site. Each ticket's deadline is judged
+//! separately, even in a cohort. With thousands of tickets, the member is asked only for those that may have
+//! changed.
 
 use sitegate_protocol::{Deadline, LeaseView, Step, Table, Tickets};
 
@@ -7,11 +8,11 @@ use super::Checks;
 use crate::plan::KINDS_MAX;
 use crate::world::World;
 
-/// The deadlines that a step orders and takes back in the same breath, by ticket.
+/// The deadlines that one step orders and then replaces, by ticket.
 struct Superseded(Table<usize, Vec<Deadline>>);
 
 impl World {
-    /// Site `i` has handled an event.
+    /// Checks the tickets after site `i` has handled an event.
     pub(super) fn look_at_tickets(&mut self, i: usize, step: &Step) {
         let (tickets, cohorts) = self.tickets_to_look_at(i);
         let superseded = Superseded::by(step, &mut self.checks);
@@ -40,7 +41,8 @@ impl World {
         }
     }
 
-    /// Nothing of these has changed but the deadlines that they share: the member is asked for those of the first.
+    /// Checks a cohort of which only the shared deadlines have changed. The member is asked only for those of
+    /// its first ticket.
     fn look_at_cohort(
         &mut self,
         i: usize,
@@ -76,13 +78,14 @@ impl World {
         }
     }
 
-    /// The tickets of which something that is checked after an event of site `i` may have changed. What is checked are its
-    /// leases and rights, by what its process says of them, its clocks, and what else was seen. Of tickets that the
-    /// process has not touched it says what it said before, unless they are fenced to be given up. What was seen
-    /// changes on its own only in ways that cannot make wrong what was right: time passes, answers justify later deadlines,
-    /// operators vouch for more; a right that begins elsewhere is compared with all others there.
+    /// The tickets to check after an event of site `i`, in order, and the large cohorts whose deadlines have
+    /// moved.
     ///
-    /// Gives them in order, and beside them the large cohorts whose deadlines have moved.
+    /// The checks depend on the process's view of its leases, on its clocks, and on the observer's other
+    /// records. The view of a ticket that the process has not touched is unchanged, unless it is being fenced
+    /// for a release. The other records change only in ways that cannot turn a passed check into a failure:
+    /// time passes, answers justify later deadlines, and operators attest more. A lease that begins elsewhere
+    /// is compared with all others there.
     fn tickets_to_look_at(&mut self, i: usize) -> (Vec<usize>, Vec<Tickets>) {
         let Some(process) = &self.nodes[i].process else { return Default::default() };
         let (member, generation) = (process.member(), self.nodes[i].generation);
@@ -95,7 +98,7 @@ impl World {
         if places.len() <= KINDS_MAX {
             tickets.extend(&seen.fencing);
         } else if !member.newest_bases().eq(seen.bases.iter().copied()) {
-            // An answer that is not the newest has the site look at them itself.
+            // An answer that is not the newest makes the site visit those tickets itself.
             seen.bases = member.newest_bases().collect();
             tickets.extend(&seen.fencing);
         }

@@ -1,4 +1,4 @@
-//! The tickets of a run, numbered: what the observer keeps of each lies in arrays.
+//! Numbers the tickets of a run, so that the observer can keep its records in arrays.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ type List = Arc<[Option<usize>]>;
 pub(super) struct Places {
     names: Vec<TicketName>,
     places: Table<TicketName, usize>,
-    /// The last list that began with each ticket: that of a cohort comes again with every heartbeat.
+    /// The last list that began with each ticket. A cohort's list recurs with every heartbeat.
     lists: Table<TicketName, (Tickets, List)>,
 }
 
 impl Places {
-    /// Those with the same E lie side by side, as they form cohorts.
+    /// Numbers the tickets so that those with the same E are adjacent, as they are in cohorts.
     pub(super) fn new(plan: &Plan) -> Self {
         let mut names = plan.tickets.clone();
         names.sort_by_cached_key(|name| {
@@ -41,17 +41,17 @@ impl Places {
         Key::Ownership(self.names[place].clone())
     }
 
-    /// None for the manual ticket, which has checks of its own.
+    /// The ticket's number; `None` for the manual ticket, which has its own checks.
     pub(super) fn of(&self, ticket: &TicketName) -> Option<usize> {
         self.places.get(ticket).copied()
     }
 
-    /// Of the ticket whose holder this register names.
+    /// The number of the ticket whose ownership register this is.
     pub(super) fn of_ownership(&self, key: &Key) -> Option<usize> {
         if let Key::Ownership(ticket) = key { self.of(ticket) } else { None }
     }
 
-    /// Of each of these, in their order.
+    /// The numbers of these tickets, in their order.
     pub(super) fn of_all(&mut self, tickets: &Tickets) -> List {
         let Some((first, _)) = tickets.first() else { return Arc::default() };
         let (known, places) = self.lists.or_default(first.clone());

@@ -1,4 +1,4 @@
-//! L1, L2, L3: what must come true once faults stop, and by when.
+//! L1, L2 and L3: the progress that must follow once faults stop, and its time limits.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -9,23 +9,23 @@ use sitegate_protocol::{Command, Ownership, Span, Takeover, Tenancy, TicketName,
 use crate::clock::{MS, SECOND, Time};
 use crate::world::World;
 
-/// How often the observer looks whether something has come true.
+/// How often the observer checks whether a condition has come true.
 const LOOK: Time = 50 * MS;
-/// What lies between being granted and holding: the fence daemon's record, and messages to it and back.
+/// The time from acquiring to holding: the fence daemon's record, and the messages to it and back.
 pub(crate) const ARMING: Time = 10 * MS;
-/// The longest pause after a lost round, in times of `Timing::retry`.
+/// The longest pause after a lost round, in multiples of `Timing::retry`.
 const PAUSE_MAX: u64 = 16;
-/// That, and the twelve times that a nacked proposal is repeated before it is given up.
+/// The longest pause, plus the twelve times that a nacked proposal is repeated before it is given up.
 const REPEATED_MAX: u64 = 12 + PAUSE_MAX;
-/// Duels in a row before the ticket is with somebody. No number of them is impossible: of 134 failovers with rivals 5
-/// took more than a lease longer than the bound, and none two.
+/// How many duels in a row are allowed before a site has the ticket. Any number is possible: of 134 failovers
+/// with rivals, 5 exceeded the bound by more than a lease, and none by two.
 const DUELS_MAX: u64 = 4;
 
-/// Who holds each ticket, where that is not to change by itself.
+/// The token of each ticket whose holder must not change by itself.
 pub(crate) type Tenures = Vec<(TicketName, Option<Token>)>;
 
 impl World {
-    /// Lets time pass until `come_true`, at most `within`. Whether it has.
+    /// Lets time pass until `come_true` holds, for at most `within`. Returns whether it does.
     pub(crate) fn until(&mut self, within: Time, come_true: impl Fn(&Self) -> bool) -> bool {
         let last = self.time + within;
         while !come_true(self) {
@@ -39,19 +39,21 @@ impl World {
 
     // Bounds.
 
-    /// How long a failover takes at most (docs/dev/protocol.md, "Inequalities"): from when the conditions hold to the ticket
-    /// being held elsewhere. A holder that still sends takes half of E to find out that nobody answers.
+    /// The longest failover (docs/dev/protocol.md, "Inequalities"), from when its conditions hold until
+    /// another site holds the ticket. A holder that still sends takes half of E to find out that nobody
+    /// answers.
     pub(crate) fn failover_within(&self, expire: Span, acquire_after: Span, sends: bool) -> Time {
         let settings = &self.plan.settings;
-        // Of the last one that is left when one is lost: the others may rest after a failed check.
+        // The rank of the last remaining site, since the others may be resting after a failed check.
         let rank = settings.sites().count() - 1;
         settings.timing.failover_max(expire, acquire_after, sends, rank, settings.tickets.len()).as_nanos()
     }
 
-    /// How long it takes at most, after faults have stopped and everybody votes, until what is wanted is held: a failover
-    /// from a lease that is guarded in full since somebody recovered, a fence plan that still has to end, and then what
-    /// the faults have left behind: a candidate of any rank that ran its check for nothing and tries again after two
-    /// seconds, two lost rounds with the longest pause after each, a rest after a failed health check.
+    /// The longest time until all granted tickets are held, after faults have stopped and every member votes.
+    /// It covers a failover from a lease that a recovered member protects in full, and a fence plan that
+    /// still has to end. It also covers the effects of the faults: a candidate of any rank that ran its check
+    /// in vain and retries after two seconds, two lost rounds with the longest pause after each, and a rest
+    /// after a failed health check.
     pub(crate) fn aftermath_within(&self) -> Time {
         let timing = &self.plan.settings.timing;
         let of_ticket = |t: &Arc<sitegate_protocol::TicketSettings>| {
@@ -72,11 +74,13 @@ impl World {
         1 + depths.max().unwrap_or(0) as u64
     }
 
-    /// What others add to a failover of such a lease. Where there is nobody to duel with, be it for a command that waits for a
-    /// round, or where no candidate needs another's vote, the guards of all acceptors end within one step, and the network is as
-    /// fast as configured: a round, for a command that nobody but its member knows of any more.
-    /// Elsewhere two may have a part of the votes each: one repeats its proposal until it gives up, pauses, and waits for
-    /// the end of the guards that the other's proposal has left.
+    /// The time that rivals add to a failover of such a lease.
+    ///
+    /// It is one round, for a command that only its member still knows of, if there is no duel: there is no
+    /// rival, or no candidate needs another's vote while all acceptors' waits end within one step and the
+    /// network is as fast as configured. Otherwise two candidates may split the votes. One then repeats its
+    /// proposal until it gives up, pauses, and waits out the lease that the other's proposal has left at the
+    /// acceptors.
     pub(crate) fn others_within(&self, expire: Span, acquire_after: Span) -> Time {
         let retry = self.plan.settings.timing.retry().as_nanos().max(2 * self.plan.network.delay_max);
         if self.do_ranks_decide(expire, acquire_after) && self.workload.open.is_empty() {
@@ -99,8 +103,8 @@ impl World {
         rivals == 0 || (votes_left && apart_within_step && round_trip <= timing.rtt_max.as_nanos())
     }
 
-    /// How long a revoke takes at most where nothing is lost: the wish, the stop hook, the fence plan, the release; each
-    /// of the two rounds may lose once to another.
+    /// The longest revoke without faults: the desired state, the stop hook, the fence plan and the release.
+    /// Each of the two rounds may lose once to another.
     fn revoke_within(&self) -> Time {
         let timing = &self.plan.settings.timing;
         let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
@@ -111,7 +115,8 @@ impl World {
 
     // L1.
 
-    /// Each of these tenures of `lost`, soonest first, is followed by another elsewhere in time.
+    /// Expects that each of these leases of `lost`, soonest first, is followed in time by one at another
+    /// site.
     pub(crate) fn expect_failover(&mut self, lost: usize, tenures: &[(TicketName, Tenancy)], sends: bool) {
         let began = self.time;
         let moved = |world: &Self, ticket: &TicketName, token: Token| {
@@ -134,7 +139,7 @@ impl World {
         }
     }
 
-    /// What `sites` can hold is held by them, within the bound of the aftermath.
+    /// Expects `sites` to hold all tickets that they can, within the bound of the aftermath.
     pub(crate) fn expect_held_by(&mut self, sites: &[usize], lame: usize) {
         let within = self.aftermath_within();
         let well = sites.to_vec();
@@ -162,7 +167,7 @@ impl World {
     fn cannot_be_held(&self, i: usize, ticket: &TicketName) -> bool {
         let wanted = self.sees(i, ticket);
         let managed = wanted.as_ref().is_some_and(|w| w.0.is_some_and(|wanted| wanted != Wanted::Revoked));
-        // A confirmed tenure of the lame site waits for what that cannot say.
+        // A confirmed lease of the lame site waits for a receipt that this site cannot send.
         let waits = wanted.is_some_and(|w| w.1.held().is_some_and(|t| t.takeover == Takeover::Confirmed));
         let mut needed = self.plan.settings.dependencies.needs(ticket).all();
         !managed || waits || needed.any(|needed| self.cannot_be_held(i, needed))
@@ -182,7 +187,7 @@ impl World {
         }
     }
 
-    /// Everything that is wanted is held, and runs.
+    /// Expects every granted ticket to be held and running.
     pub(crate) fn expect_all_held(&mut self, within: Time) -> Tenures {
         let tickets = self.plan.tickets.clone();
         let held_once = |world: &Self, ticket: &TicketName| {
@@ -202,7 +207,7 @@ impl World {
                 );
                 self.checks.violate("L1", self.time, what);
             }
-            // A failback is a change that somebody wanted.
+            // A failback is an intended change of holder.
             let fails_back = self.fails_back(&ticket);
             tenures.push((ticket, holders.first().map(|(_, token)| *token).filter(|_| !fails_back)));
         }
@@ -211,15 +216,15 @@ impl World {
 
     // L2.
 
-    /// No tenure has changed.
+    /// Expects that no lease has changed.
     pub(crate) fn expect_unchanged(&mut self, before: &Tenures, since: &str) {
         let after = self.expect_all_held(0);
         self.expect_kept(before, &after, since);
     }
 
-    /// Every tenure of `before` is there still.
+    /// Expects that every lease of `before` still exists.
     pub(crate) fn expect_kept<T: Ord + Debug>(&mut self, before: &[T], after: &[T], since: &str) {
-        /// Told of so many.
+        /// How many differences the message lists.
         const FEW: usize = 5;
         let after: BTreeSet<&T> = after.iter().collect();
         let gone: Vec<&T> = before.iter().filter(|tenure| !after.contains(tenure)).collect();
@@ -232,7 +237,7 @@ impl World {
 
     // L3.
 
-    /// A revoke that was just given for every one of these ends.
+    /// Expects the revoke that was just given for each of `tickets` to finish.
     pub(crate) fn expect_free(&mut self, tickets: &[TicketName]) {
         let within = self.revoke_within();
         let given = self.time;
@@ -252,13 +257,14 @@ impl World {
         }
     }
 
-    /// In the calm, heartbeats go on and little else: no round, no commit is repeated without end.
+    /// Expects a calm formation to send little but heartbeats: no round or commit is repeated endlessly.
     pub(crate) fn expect_quiet(&mut self, commits: u64, frames: u64, since: Time) {
         let n = self.nodes.len() as u64;
         let beats = (self.time - since) / self.plan.settings.timing.heartbeat.as_nanos() * 5 / 4 + 4;
         let commits = self.commits - commits;
         let frames = self.frames - frames;
-        // A test write and its like at each beat; a frame each way between any two; twice that for what else goes on.
+        // Each heartbeat allows one test write or the like, and one frame each way between any two members.
+        // That is doubled for other activity.
         let (commits_max, frames_max) = (2 * n * beats + 100, 4 * n * n * beats + 400);
         if commits > commits_max || frames > frames_max {
             let what = format!("{commits} commits and {frames} frames in {beats} beats of the calm");
@@ -266,9 +272,9 @@ impl World {
         }
     }
 
-    // What the members know.
+    // The members' own views.
 
-    /// Who holds `ticket` by its own account.
+    /// The sites that believe they hold `ticket`.
     pub(crate) fn holders(&self, ticket: &TicketName) -> Vec<(usize, Token)> {
         let holds =
             |i: usize| self.nodes[i].process.as_ref()?.member().holds(ticket).map(|(token, _)| (i, token));
@@ -286,7 +292,7 @@ impl World {
         self.plan.settings.tickets.get(ticket).is_some_and(|t| t.failback)
     }
 
-    /// A tenure that waits for a receipt of a site whose fence daemon knows nothing of it any more.
+    /// Whether a lease waits for the receipt of a site whose fence daemon has lost all record of it.
     fn is_stuck_for_good(&self, ticket: &TicketName) -> bool {
         let confirmed =
             self.plan.settings.tickets.get(ticket).is_some_and(|t| t.takeover == Takeover::Confirmed);

@@ -1,4 +1,4 @@
-//! What every site sent to renew its leases and what it was answered, as the observer saw it: what deadlines are judged by.
+//! The observer's record of every site's renewals and their answers, by which deadlines are judged.
 
 mod acks;
 mod bases;
@@ -9,15 +9,16 @@ use sitegate_protocol::{Ballot, Deadline, Header, Nonce, Now, Span, Token};
 
 use bases::{Bases, Support};
 
-/// Sendings of one process that are remembered, of each proposal by its ticket: more than a member itself answers for.
+/// How many sendings of one process are remembered, and of each ticket's proposals. It is more than a member
+/// itself keeps.
 const SENDINGS_MAX: usize = 128;
 
-/// What every site said and was answered, as the observer saw it.
+/// The observer's record of every site's renewals and their answers.
 pub(super) struct Renewals {
     sites: Vec<Site>,
 }
 
-/// One site's running process, and what its leases were last found to be justified by.
+/// One site's running process, and the answers that justify its leases.
 struct Site {
     nonce: Option<Nonce>,
     /// When it last handled an event.
@@ -25,13 +26,13 @@ struct Site {
     heartbeats: VecDeque<(u64, Now)>,
     /// When it first asked for a listing, by the number that the questions carried.
     list_asks: VecDeque<(u64, Now)>,
-    /// By ticket.
+    /// The sendings of proposals, by ticket.
     attempts: Vec<VecDeque<Attempt>>,
-    /// By acceptor.
+    /// The answers, by acceptor.
     answers: Vec<Bases>,
-    /// What it told acceptors to forgo, by ticket.
+    /// The ballots that the site has asked acceptors to forgo, by ticket.
     forgone: Vec<VecDeque<Ballot>>,
-    /// By ticket; of this process or an earlier one.
+    /// The justified lease of each ticket, of this process or an earlier one.
     leases: Vec<Option<Justified>>,
 }
 
@@ -49,13 +50,13 @@ struct Justified {
     token: Token,
     ordered: Deadline,
     fencing_until: Option<Deadline>,
-    /// The latest of all, on each clock: while E shrinks and a clock changes its rate, one may be later than another on one of
-    /// them only.
+    /// The latest deadline on each clock. While E shrinks and a clock changes its rate, one deadline may be
+    /// later than another on one clock only.
     latest: Deadline,
-    /// The latest two while this value is in force: a fence daemon that comes back tells of an earlier one, and may acknowledge
-    /// a later one after that.
+    /// The latest two deadlines under the value in force. A fence daemon that comes back reports an earlier
+    /// one, and may acknowledge a later one after that.
     under_it: [Deadline; 2],
-    /// The value in force, and the one before: an event may go by both.
+    /// The value in force, and the one before. One event may use both.
     in_force: [(Ballot, Span); 2],
 }
 
@@ -83,12 +84,13 @@ impl Renewals {
         self.sites[i].handled
     }
 
-    /// The register that says who holds `ticket` changes at acceptor `by`, in its memory or on its disk.
+    /// Records that the ownership register of `ticket` changes at acceptor `by`, in its memory or on its
+    /// disk.
     pub(super) fn changed(&mut self, by: usize, ticket: usize) {
         self.sites.iter_mut().for_each(|site| site.answers[by].set_support(ticket, Support::Unknown));
     }
 
-    /// The latest deadline that acks have justified for the tenure `token` of site `i`.
+    /// The latest deadline that acks have justified for the lease `token` of site `i`.
     pub(super) fn latest(&self, i: usize, ticket: usize, token: Token) -> Option<Deadline> {
         let lease = self.sites[i].leases[ticket].filter(|lease| lease.token == token)?;
         Some(lease.latest)
@@ -108,7 +110,7 @@ impl Site {
         self.answers.fill(Bases::new(self.leases.len()));
     }
 
-    /// When it sent, first of all with this number, what `header` answers.
+    /// When the site first sent the message with this number that `header` answers.
     fn sent(&self, sendings: &VecDeque<(u64, Now)>, seq: u64, header: &Header) -> Option<Now> {
         let sent = sendings.iter().rev().find(|(s, _)| *s == seq).map(|(_, at)| *at);
         sent.filter(|_| header.to.is_some() && header.to == self.nonce)

@@ -1,11 +1,12 @@
-//! I13: whatever a command reports as done is true, and stays true until a later command.
+//! I13: every result that a command reports is true, and stays true until a later command.
 
 use sitegate_protocol::{Command, Done, GiveUp, Key, Register, TicketName, Token, Value};
 
 use crate::world::World;
 
 impl World {
-    /// `command` is reported as done, and no other command about its ticket has run beside it.
+    /// Checks a `command` that is reported as done, and beside which no other command about its ticket has
+    /// run.
     pub(crate) fn check_report(&mut self, command: &Command, done: &Done) {
         let Some(ticket) = command.ticket().filter(|ticket| !self.may_be_forced_unseen(ticket)) else {
             return;
@@ -55,7 +56,7 @@ impl World {
         })
     }
 
-    /// Something of `ticket` starts at `i`.
+    /// Checks that `ticket` may start at `i`.
     pub(super) fn check_start_allowed(&mut self, i: usize, ticket: &TicketName, token: Token) {
         if let Some(since) =
             self.checks.wishes.revoked_since(ticket).filter(|_| !self.may_be_forced_unseen(ticket))
@@ -73,7 +74,8 @@ impl World {
         }
     }
 
-    /// A holder gives a tenure up: not for a command from before the one that reported it as held.
+    /// Checks that a holder does not give a lease up for a command that preceded the one that reported it as
+    /// held.
     pub(super) fn check_kept(&mut self, ticket: &TicketName, token: Token, why: GiveUp) {
         let commanded = why == GiveUp::Revoked || (why == GiveUp::Vacate && !self.fails_back(ticket));
         if commanded && self.checks.wishes.held.get(ticket) == Some(&token) && !self.may_be_leased(ticket) {
@@ -84,7 +86,8 @@ impl World {
         }
     }
 
-    /// A site that takes a ticket with `--force` tells nobody first, so a majority that has it as a leased one cannot know.
+    /// Whether a site may have taken the ticket with `--force`. It notifies nobody first, so a majority that
+    /// has the ticket as a leased one cannot know.
     fn may_be_forced_unseen(&self, ticket: &TicketName) -> bool {
         self.may_be_leased(ticket) && self.checks.unasked.contains(ticket)
     }

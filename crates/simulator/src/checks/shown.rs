@@ -1,9 +1,10 @@
-//! Readers are shown what has changed and no more: a ticket that no event names has to stand as it was last shown.
+//! Snapshots include only the tickets that an event names as changed, so every other ticket must be as it was
+//! last shown.
 
 use crate::world::World;
 
 impl World {
-    /// Member `i` has handled an event.
+    /// Checks the snapshot after member `i` has handled an event.
     pub(super) fn check_shown(&mut self, i: usize) {
         let (Some(shown), Some(process)) = (&mut self.checks.shown, &self.nodes[i].process) else { return };
         let member = process.member();

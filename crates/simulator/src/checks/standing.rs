@@ -1,4 +1,5 @@
-//! Who of the members has a say, as the observer saw it: who has forgotten something, and who has promised what.
+//! The observer's record of which members may vote: who has forgotten state, and who has promised which
+//! ballot.
 
 mod memory;
 mod quorums;
@@ -9,38 +10,40 @@ use sitegate_protocol::{Ballot, Epoch, Identity, Key, Nonce, Table};
 
 use crate::clock::Time;
 
-/// Ballots of one register whose promises are remembered: more than are asked for while somebody stands still.
+/// How many ballots of one register have their promises remembered: more than are requested while a member is
+/// frozen.
 const BALLOTS_MAX: usize = 1024;
 
-/// Who has promised what, and who has forgotten something.
+/// The promises of all members, and their lost state.
 pub(super) struct Standings {
     memory: Vec<Memory>,
     rounds: Table<Key, BTreeMap<Ballot, Round>>,
 }
 
-/// What the observer remembers of a member's memory.
+/// The observer's record of whether a member has lost state.
 #[derive(Clone, Copy, Default)]
 struct Memory {
     identity: Option<Identity>,
     committed: u64,
-    /// Its disk was put back, or is another one, and it has not made up for it.
+    /// Whether its disk was restored or replaced, and it has not recovered yet.
     forgot: bool,
-    /// It came back with another identity and has not voted since; and when it had recovered.
+    /// Whether it came back with another identity and has not voted since. The next field is when it had
+    /// recovered.
     replaced: bool,
     recovered: Option<Time>,
     /// When the commit that runs began.
     committing: Time,
 }
 
-/// What is known of one ballot.
+/// The promises for one ballot.
 #[derive(Default)]
 struct Round {
     promises: Vec<Promised>,
-    /// The epoch in which its proposer counted them.
+    /// The epoch in which the proposer counted the promises.
     counted: Option<Epoch>,
 }
 
-/// A promise, as it left.
+/// A promise, as it was sent.
 #[derive(Clone, Copy)]
 struct Promised {
     by: usize,

@@ -1,4 +1,4 @@
-//! What has started where, for the tickets that depend on it.
+//! Which tickets have started at which sites, for the tickets that depend on them.
 
 use std::collections::BTreeMap;
 

@@ -10,12 +10,12 @@ use crate::node::{Node, machine_name};
 /// The members, as the stores have had them.
 #[derive(Default)]
 pub(crate) struct Memberships {
-    /// The newest that any store has had; `None` while the members are those of the bootstrap.
+    /// The newest membership that any store has had; `None` while the members are those of the bootstrap.
     pub(crate) newest: Option<Arc<Membership>>,
     /// The epochs in which today's voters, and the last recovery, began.
     pub(super) voters_since: Epoch,
     pub(super) recovered_in: Epoch,
-    /// Whose each id is or was.
+    /// The name that each id has or had.
     pub(super) names: BTreeMap<MemberId, (String, bool)>,
     /// The text of each version of the configuration that was reported.
     pub(super) texts: BTreeMap<u64, String>,
@@ -60,7 +60,7 @@ pub(super) struct Voters {
 }
 
 impl Voters {
-    /// Those of `membership`, or else all `n` machines.
+    /// The voters of `membership`, or else all `n` machines.
     pub(super) fn of(membership: Option<&Membership>, n: usize) -> Self {
         let Some(membership) = membership else {
             return Self { epoch: Epoch(0), machines: (0..n).collect() };

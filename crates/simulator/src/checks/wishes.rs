@@ -1,4 +1,4 @@
-//! What administrators were told holds, and what may still undo it.
+//! The results that administrators were shown, and the pending commands that may still undo them.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,18 @@ use sitegate_protocol::{Change, Command, MemberId, StandbyMode, TicketName, Toke
 use crate::clock::Time;
 use crate::plan::{OFF, STATE};
 
-/// What nobody may act against, and since when.
+/// The desired states that no member may act against, each with the time since when.
 #[derive(Default)]
 pub(crate) struct Wishes {
     /// Tickets whose revoke was confirmed, until the next grant is given.
     revoked: BTreeMap<TicketName, Time>,
-    /// Tickets that are paused, and sites on standby, for certain, until somebody allows tenures again.
+    /// The tickets that are certainly paused, until a command allows leases again. The next field has the
+    /// sites on standby.
     paused: BTreeMap<TicketName, Time>,
     standing_by: BTreeMap<MemberId, Time>,
-    /// Tickets that are off at a site.
+    /// The tickets whose prerequisite certainly fails at a site.
     off: BTreeMap<(TicketName, MemberId), Time>,
-    /// Until when a grant, a resume or an online may have come true that was given before.
+    /// Until when an earlier grant, resume or online may have taken effect.
     granted: BTreeMap<TicketName, Time>,
     resumed: BTreeMap<TicketName, Time>,
     forgotten: BTreeMap<TicketName, Time>,
@@ -25,14 +26,14 @@ pub(crate) struct Wishes {
     on: BTreeMap<(TicketName, MemberId), Time>,
     /// When a command about a ticket last ended.
     ended: BTreeMap<TicketName, Time>,
-    /// Tenures that were reported as held, until the next command about their ticket.
+    /// The leases that were reported as held, until the next command about their ticket.
     pub(crate) held: BTreeMap<TicketName, Token>,
     /// Sites that were reported to have given a manual ticket up, until the next command about it.
     pub(super) given_up: BTreeMap<TicketName, MemberId>,
 }
 
 impl Wishes {
-    /// From now on a tenure may begin again.
+    /// Records a command, which may allow a lease to begin again.
     pub(crate) fn given(&mut self, command: &Command, time: Time) {
         if let Some(ticket) = command.ticket() {
             self.held.remove(ticket);
@@ -56,9 +57,9 @@ impl Wishes {
         self.may_have_come_true(command, time);
     }
 
-    /// It was answered, or the process that had it is dead: what it asks may have come true at any time until now. Later
-    /// it cannot: a dead process proposes nothing, and what it had proposed lies below every ballot of a later wish
-    /// that was chosen (docs/dev/protocol.md, "Confirming a command").
+    /// Records that a command was answered, or that its process has died, so that it may have taken effect at
+    /// any time until now. It cannot later: a dead process proposes nothing, and its earlier proposals lie
+    /// below every ballot of a later chosen desired state (docs/dev/protocol.md, "Confirming a command").
     pub(crate) fn may_have_come_true(&mut self, command: &Command, time: Time) {
         match command {
             Command::Grant(ticket, _) | Command::GrantUnasked(ticket, _) => {
@@ -74,13 +75,15 @@ impl Wishes {
         }
     }
 
-    /// Nobody works on `command` any more. Gives when that last happened to a command about the same ticket.
+    /// Records that no member works on `command` any more. Returns when that last happened to a command about
+    /// the same ticket.
     pub(crate) fn ended(&mut self, command: &Command, time: Time) -> Option<Time> {
         self.may_have_come_true(command, time);
         self.ended.insert(command.ticket()?.clone(), time)
     }
 
-    /// A command that was given at `given` is answered as done, while those in `open` are not answered.
+    /// Records that a command that was given at `given` is answered as done, while those in `open` are not
+    /// answered.
     pub(crate) fn confirmed<'a>(
         &mut self,
         command: &Command,
@@ -138,7 +141,7 @@ impl Wishes {
         self.off.get(&(ticket.clone(), site)).copied()
     }
 
-    /// Since when no tenure of `ticket` may begin at `site`.
+    /// Since when no lease of `ticket` may begin at `site`.
     pub(super) fn none_allowed_since(&self, ticket: &TicketName, site: MemberId) -> Option<Time> {
         let revoked = self.revoked.get(ticket);
         revoked.max(self.paused.get(ticket)).max(self.standing_by.get(&site)).copied()

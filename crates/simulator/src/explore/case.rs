@@ -1,4 +1,4 @@
-//! A world as the table of all worlds says it in a few words, and what is known of it.
+//! A row of the table of worlds, and its expected size.
 
 use sitegate_protocol::{Command, Role, StandbyMode, Takeover, WithoutQuorum};
 
@@ -8,20 +8,20 @@ use crate::script::{db, member};
 /// Where a world is explored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// In the tests: a few seconds.
+    /// The tests explore it, in a few seconds.
     Small,
-    /// Only by `sitegate-explorer`.
+    /// Only `sitegate-explorer` explores it.
     Large,
 }
 
-/// A world and what is in it.
+/// A world with its expected counts.
 #[derive(Clone, Debug)]
 pub struct Case<W> {
     /// The world.
     pub world: W,
     /// Where it is explored.
     pub size: Size,
-    /// How many different states it has. Any change of what is explored may change it, and then has to say so here.
+    /// The number of distinct states. A change of the explored code may change it, and must then update it.
     pub states: u64,
     /// How many transitions lead from one to another.
     pub transitions: u64,
@@ -41,13 +41,13 @@ pub(super) struct Row {
     pub(super) transitions: u64,
 }
 
-/// In what a world is unlike most.
+/// A way in which a world differs from most.
 #[derive(Clone, Copy)]
 pub(super) enum Twist {
     AsEver,
     Rates([[u64; 2]; 3]),
     Confirmed,
-    /// Site 1 runs alone, because site 2 is on standby; and that is put online.
+    /// Site 1 runs alone because site 2 is on standby, and site 2 is then put online.
     Alone,
     Revoke,
     Move,
@@ -59,7 +59,7 @@ pub(super) enum Twist {
 pub(super) const SLOW: [u64; 2] = [8, 8];
 const TRUE: [u64; 2] = [10, 10];
 pub(super) const FAST: [u64; 2] = [12, 12];
-/// The worst there is: a holder that counts slowly, and acceptors that count fast.
+/// The worst rates: a holder whose clock is slow, and acceptors whose clocks are fast.
 const WORST: [[u64; 2]; 4] = [SLOW, FAST, FAST, TRUE];
 
 pub(super) const TWO_AND_ONE: &[Role] = &[Role::Site, Role::Site, Role::Arbitrator];
@@ -91,7 +91,7 @@ impl Row {
     }
 }
 
-/// A world of these members at the worst of clocks, in which each of these faults may happen once.
+/// A world of these members with the worst clocks, in which each of these faults may happen once.
 pub(super) fn of(roles: &[Role], begin: Begin, ticks: u16, faults: &[Fault]) -> World {
     let once: Vec<(Fault, u8)> = faults.iter().map(|fault| (*fault, 1)).collect();
     World {

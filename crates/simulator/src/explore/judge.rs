@@ -1,4 +1,4 @@
-//! The judge of a world: what it has seen so far.
+//! The state of a world's judge.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use sitegate_protocol::{Ballot, Key, Token, Value, majority};
 
 use super::shared::Shared;
 
-/// What the judge remembers. It is a part of the state: two states that differ in it are two.
+/// The judge's memory. It is part of the explored state, so states that differ in it are distinct.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Judge {
-    /// Every proposal of which anybody has spoken: its value, and its votes.
+    /// Every proposal that any member has mentioned, with its value and its votes.
     pub(super) proposals: BTreeMap<(Key, Ballot), (Shared<Value>, Tally)>,
-    /// The newest tenure under which something was started.
+    /// The newest lease under which a resource was started.
     pub(super) newest: Option<(Token, usize)>,
-    /// Somebody was told that the ticket is revoked, and that nobody holds it.
+    /// Whether a caller was told that the ticket is revoked and free.
     pub(super) revoked: bool,
 }
 
@@ -22,7 +22,7 @@ pub(crate) struct Judge {
 pub(super) struct Tally {
     /// The voters of the epoch in which it was proposed.
     pub(super) voters: u16,
-    /// Who has a vote for it on its disk.
+    /// The machines that have a vote for it on their disk.
     pub(super) votes: u16,
 }
 

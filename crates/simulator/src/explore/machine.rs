@@ -1,4 +1,4 @@
-//! One machine of a world: the real member with its disk, and what it reacts to.
+//! One machine of a world: the real member with its disk, and its inputs.
 
 use sitegate_protocol::{
     Ballot, Command, Duty, Frame, Identity, Key, Member, Note, Now, Reply, Token, Turn, Value,
@@ -16,14 +16,14 @@ use crate::node::Disk;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Machine {
     pub(crate) disk: Disk,
-    /// Counts boots: one that was switched off is in the next already.
+    /// Counts boots. A machine that was switched off is already in its next one.
     pub(super) boot: u64,
-    /// What /run says that the store has committed, and in which boot.
+    /// The proof in /run: the store's count of commits, and the boot.
     pub(super) proof: Option<(u64, u64)>,
-    /// Processes so far: each has a nonce of its own.
+    /// The number of processes so far. Each has its own nonce.
     pub(super) starts: u64,
     pub(crate) process: Option<Process>,
-    /// On sites only.
+    /// The fence daemon and the resources; only on sites.
     pub(crate) site: Option<Site>,
 }
 
@@ -31,19 +31,20 @@ pub(crate) struct Machine {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Process {
     pub(crate) pump: MemberPump,
-    /// What its orders go through.
+    /// The pump that the member's orders go through.
     pub(super) site_pump: SitePump,
-    /// What the fence daemon has said and the site pump has not read.
+    /// The fence daemon's messages that the site pump has not read yet.
     pub(super) mail: Vec<Message>,
     /// A turn whose commit is under way, and its votes; its proposals have left.
     pub(super) committing: Option<(Turn, Vec<Vote>)>,
-    /// The votes in what was handled and is not being committed; what is written twice is voted for twice, and each counts.
+    /// The votes that were handled and are not being committed yet. A register that is written twice has two
+    /// votes, and each counts.
     pub(super) votes: Vec<Vote>,
     pub(super) handled: u64,
     pub(super) since: u16,
 }
 
-/// A vote: for which register, at which ballot, for what.
+/// A vote: its register, its ballot and its value.
 pub(crate) type Vote = (Key, Ballot, Value);
 
 impl Process {
@@ -66,14 +67,14 @@ pub(crate) enum Input {
     KillFenced,
     /// The commit that was under way is done.
     Written,
-    /// Timers are due, or the fence daemon has said something.
+    /// Timers are due, or the fence daemon has sent a message.
     Wake,
     Frame(Shared<Frame>),
-    /// Its number makes it another command than the ones before.
+    /// A command, with a number that distinguishes it from earlier ones.
     Command(u64, Command),
 }
 
-/// Where in the course of a reaction something goes wrong: in which of its turns, and how.
+/// A fault during a reaction: the turn in which it strikes, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Hitch {
     pub(crate) turn: u8,
@@ -92,14 +93,14 @@ pub(crate) enum How {
     Slow,
 }
 
-/// What a machine has become at one input, and what it did.
+/// A machine's new state after one input, and its outputs.
 #[derive(Debug)]
 pub(crate) struct Reaction {
     pub(crate) machine: Shared<Machine>,
     pub(crate) did: Outputs,
 }
 
-/// What a machine did at one input.
+/// A machine's outputs for one input.
 #[derive(Debug, Default)]
 pub(crate) struct Outputs {
     pub(crate) frames: Vec<(usize, Shared<Frame>)>,
@@ -109,7 +110,7 @@ pub(crate) struct Outputs {
     pub(crate) kills: bool,
     /// Votes that are on the disk.
     pub(crate) votes: Vec<Vote>,
-    /// What began to run.
+    /// The tokens under which resources began to run.
     pub(crate) started: Vec<Token>,
     pub(crate) replies: Vec<Reply>,
     pub(crate) notes: Vec<Note>,
@@ -117,14 +118,14 @@ pub(crate) struct Outputs {
 }
 
 impl Reaction {
-    /// It has come to nothing but this.
+    /// A reaction that has only broken an invariant.
     pub(super) fn broken(machine: Shared<Machine>, broken: Broken) -> Self {
         Self { machine, did: Outputs { broken: Some(broken), ..Outputs::default() } }
     }
 }
 
 impl Machine {
-    /// As `init` leaves it.
+    /// A machine as `init` leaves it.
     pub(crate) fn new(world: &World, i: usize) -> Self {
         let disk = Disk { image: None, ..Disk::new(Identity(i as u128 + 1)) };
         let site = world.is_site(i).then(Site::default);

@@ -1,12 +1,12 @@
-//! Worlds that have to go wrong.
+//! Worlds that must violate an invariant.
 
 use super::case::{TWO_AND_ONE, of};
 use super::world::Begin::{Granted, Held};
 use super::world::Fault::{Cut, Drop, Kill, KillFenced};
 use super::world::{Planted, World};
 
-/// Worlds in which something that the protocol rests on is broken on purpose, each with the invariant that it must be seen to
-/// break: what shows that the explorer sees.
+/// Worlds that break an assumption of the protocol on purpose, each with the invariant that must then be
+/// violated. They show that the explorer finds faults.
 #[must_use]
 pub fn planted() -> Vec<(World, &'static str)> {
     let cut = of(TWO_AND_ONE, Held, 12, &[Cut]);
@@ -21,7 +21,7 @@ pub fn planted() -> Vec<(World, &'static str)> {
         plant("planted-old-disk", "a restart finds an older disk, unnoticed", Some(Planted::OldDisk), &crash);
     let early =
         plant("planted-early-effects", "effects before their commit", Some(Planted::EffectsFirst), &crash);
-    // Nothing is planted here but bad luck: what begins anew takes longer than A allows.
+    // No bug is planted here: a fence that starts over simply takes longer than A allows.
     let anew = World {
         name: "planted-fence-anew",
         about: "a fence daemon dies in the middle of a plan that takes all of A",

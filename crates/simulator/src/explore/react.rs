@@ -1,4 +1,4 @@
-//! What a machine does at one input: the pumps that the daemons run, with everything else around them.
+//! A machine's reaction to one input: the daemons' real pumps, with a model of everything around them.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +20,11 @@ use crate::fence_request::{Asked, Message, Request, answered, ask, notice_of};
 use crate::programs::proof;
 use crate::script::db;
 
-/// Events of one member in one tick; more than happen, unless members change. Each tick ends with as many, so that how many there were does not
-/// tell states apart that are the same otherwise.
+/// The events of one member in one tick: more than really happen, unless members change. Every tick is padded
+/// to this number, so that the count does not distinguish states that are otherwise equal.
 const EVENTS_OF_A_TICK: u64 = 64;
 
-/// Whatever a member says to itself without an end is a bug.
+/// The most turns in one reaction. More mean that a member sends itself messages endlessly, which is a bug.
 const TURNS_MAX: u8 = 32;
 
 /// A machine in the middle of a reaction.
@@ -54,7 +54,7 @@ impl<'a> Reacting<'a> {
 
     pub(super) fn run(mut self, input: &Input) -> Reaction {
         match input {
-            // What the fence daemon says is read when the member's process has its turn: it may stand still.
+            // The fence daemon's messages are read only in the member's own turn, because that may be frozen.
             Input::Dawn => self.dawn(),
             Input::Dusk => self.dusk(),
             Input::Start => self.start(),
@@ -88,8 +88,8 @@ impl<'a> Reacting<'a> {
         self.did.broken.get_or_insert((number, what));
     }
 
-    /// Every process has handled the same number of events at the end of a tick: giving up a command that nobody has given changes
-    /// nothing but that number.
+    /// Pads the tick's events to the same number for every process. Abandoning a command that nobody has
+    /// given changes nothing but that count.
     fn dusk(&mut self) {
         let Some(process) = &self.machine.process else { return };
         if process.pump.is_committing() || process.member().next_timeout().due(self.now) {
@@ -194,13 +194,13 @@ impl<'a> Reacting<'a> {
         self.commit(turn, votes);
     }
 
-    /// What goes wrong in the turn that is being finished.
+    /// The fault in the turn that is being finished, if any.
     fn hitch(&self) -> Option<How> {
         let number = self.did.turns.len();
         self.hitch.filter(|hitch| usize::from(hitch.turn) == number).map(|hitch| hitch.how)
     }
 
-    /// Commits a turn of these votes, and does what follows.
+    /// Commits a turn with these votes, and carries out its effects.
     fn commit(&mut self, turn: Turn, votes: Vec<Vote>) {
         let how = self.hitch();
         if how == Some(How::Unwritten) {
@@ -239,7 +239,7 @@ impl<'a> Reacting<'a> {
         }
     }
 
-    /// The process dies before its commit. In one of the planted worlds its effects have left all the same.
+    /// Kills the process before its commit. In one of the planted worlds, its effects have left anyway.
     fn die_unwritten(&mut self, turn: Turn) {
         if self.world.planted == Some(Planted::EffectsFirst)
             && let Some(process) = &mut self.machine.process
@@ -267,7 +267,7 @@ impl<'a> Reacting<'a> {
         self.work_site_pump();
     }
 
-    /// Frames leave: whatever they say is on the disk.
+    /// Sends frames, and checks that their content is on the disk.
     fn say(&mut self, frames: Vec<(MemberId, Frame)>) {
         for (_, frame) in &frames {
             let (disk, header) = (&self.machine.disk.durable, &frame.header);
@@ -285,7 +285,7 @@ impl<'a> Reacting<'a> {
         self.did.frames.extend(frames.map(|(to, frame)| (usize::from(to.get()) - 1, Shared::new(frame))));
     }
 
-    // The fence daemon of a site: its disk, its runtime directory, and what runs under it.
+    // The fence daemon of a site: its disk, its runtime directory, and its resources.
 
     fn start_fenced(&mut self) {
         let (now, schedule) = (self.now, self.world.schedule());
@@ -296,7 +296,7 @@ impl<'a> Reacting<'a> {
         self.carry_out_fencing();
     }
 
-    /// The fence daemon dies and is started again at once. What it was about to kill, it kills anew.
+    /// Kills the fence daemon and starts it again at once. It repeats the kills that were pending.
     fn restart_fenced(&mut self) {
         let Some(site) = &mut self.machine.site else { return };
         site.pump = None;
@@ -307,7 +307,7 @@ impl<'a> Reacting<'a> {
         self.start_fenced();
     }
 
-    /// Does what the site pump wants done; the line between the two daemons takes no time.
+    /// Carries out the site pump's actions. Messages between the two daemons take no time.
     fn work_site_pump(&mut self) {
         while let Some(process) = &mut self.machine.process
             && let Some(action) = process.site_pump.next()
@@ -332,7 +332,7 @@ impl<'a> Reacting<'a> {
         }
     }
 
-    /// The site pump reads what the fence daemon has said.
+    /// Lets the site pump read the fence daemon's messages.
     fn read_mail(&mut self) {
         while let Some(process) = &mut self.machine.process
             && !process.mail.is_empty()
@@ -350,7 +350,7 @@ impl<'a> Reacting<'a> {
         }
     }
 
-    /// Time has passed: kills have to be over, deadlines may have passed.
+    /// Begins a tick: kills must be over, and deadlines may have passed.
     fn dawn(&mut self) {
         let Some(site) = &self.machine.site else { return };
         if let Some((run, _)) = site.kill.filter(|(_, last)| *last <= self.tick) {
@@ -374,11 +374,12 @@ impl<'a> Reacting<'a> {
         self.carry_out_fencing();
     }
 
-    /// Does what the fence daemon wants done, until it wants nothing. Its disk is quick, and so is its runtime directory.
+    /// Carries out the fence pump's actions until there are none. Its disk and its runtime directory take no
+    /// time.
     fn carry_out_fencing(&mut self) {
         while let Some(action) = self.pump().and_then(FencePump::next) {
             match action {
-                // Blows fall when a kill does.
+                // Strikes are modelled as part of the kill.
                 FenceAction::Aim(_)
                 | FenceAction::Cancel(_)
                 | FenceAction::TellExtended(_)
@@ -421,7 +422,7 @@ impl<'a> Reacting<'a> {
         }
     }
 
-    /// What the fence daemon goes by, for the judge.
+    /// Records the fence daemon's current lease, for the judge.
     fn follow_lease(&mut self) {
         let Some(site) = &mut self.machine.site else { return };
         if let Some(lease) = site.leases.get(&db()) {

@@ -1,4 +1,5 @@
-//! Where an exploration begins: all members are started, born and granted the ticket, without faults.
+//! The root of an exploration: all members are started and bootstrapped, and the ticket is granted, without
+//! faults.
 
 use sitegate_protocol::{Command, Key, Register, StandbyMode, Takeover, WithoutQuorum};
 
@@ -10,10 +11,10 @@ use super::shared::Shared;
 use super::world::{Begin, Budget, Change, Planted, id};
 use crate::script::db;
 
-/// Ticks in which a formation is born and a ticket granted; many times more than it takes.
+/// The most ticks for bootstrapping a formation and granting a ticket: many times more than it takes.
 const TICKS_MAX: u16 = 100;
 
-/// Where the exploration begins: played from birth without faults.
+/// The root of the exploration, played from the bootstrap without faults.
 pub(super) fn root(rules: &mut Rules<'_>) -> Scene {
     let world = rules.world;
     let machines = (0..world.n()).map(|i| Shared::new(Machine::new(world, i))).collect();
@@ -71,7 +72,7 @@ pub(super) fn root(rules: &mut Rules<'_>) -> Scene {
     scene
 }
 
-/// Whether all members have voted for a tenure that is `Confirmed`.
+/// Whether all members have voted for a lease that is `Confirmed`.
 fn is_confirmed(scene: &Scene) -> bool {
     scene.machines.iter().all(|machine| {
         let accepted = machine.disk.durable.registers.get(&Key::Ownership(db())).and_then(Register::accepted);
@@ -81,7 +82,7 @@ fn is_confirmed(scene: &Scene) -> bool {
     })
 }
 
-/// Plays on, without faults, to the first morning at which `enough` holds, or until something is violated.
+/// Plays on without faults, until `enough` holds at the beginning of a tick, or an invariant is violated.
 fn play(rules: &mut Rules<'_>, mut scene: Scene, enough: impl Fn(&Scene) -> bool) -> Scene {
     while scene.broken.is_none() && (scene.at != At::Cut || !enough(&scene)) {
         if scene.at == At::End {

@@ -1,4 +1,4 @@
-//! The transitions of a world: what can happen next in a state, and what comes of each choice.
+//! The transitions of a world: the choices in each state, and their effects.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,11 +34,11 @@ pub(crate) enum Choice {
     },
 }
 
-/// What machines did, by everything that it depends on. Each is computed by the real member once.
+/// A cache of the machines' reactions, keyed by all their inputs. The real member computes each once.
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) reactions: BTreeMap<u128, Arc<Reaction>>,
-    /// Equal machines are one, in memory too.
+    /// Interned machines, so that equal ones share memory.
     pub(super) machines: BTreeMap<u128, Shared<Machine>>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Rules<'a> {
         Self { world, known: Known::default() }
     }
 
-    /// Forgets what was computed: it is of a tick that is over.
+    /// Clears the cache, whose entries belong to a tick that is over.
     pub(crate) fn forget(&mut self) {
         self.known = Known::default();
     }
@@ -146,9 +146,9 @@ impl<'a> Rules<'a> {
         }
     }
 
-    // What comes of a choice.
+    // The effects of a choice.
 
-    /// What becomes of `scene` if `choice` happens in it.
+    /// The state after `choice` happens in `scene`.
     pub(crate) fn apply(&mut self, scene: &Scene, choice: Choice) -> Scene {
         let mut scene = scene.clone();
         match choice {
@@ -228,7 +228,7 @@ impl<'a> Rules<'a> {
         self.pass(scene);
     }
 
-    /// On to the next decision of a morning.
+    /// Moves on to the next decision at the beginning of a tick.
     fn pass(&self, scene: &mut Scene) {
         scene.at = match scene.at {
             At::Cut => At::Machine(0),
@@ -249,7 +249,7 @@ impl<'a> Rules<'a> {
         At::Turn(0)
     }
 
-    /// Passes by turns in which nothing can happen, and from round to round and tick to tick.
+    /// Skips turns in which nothing can happen, and moves on to the next round or tick.
     fn advance(&mut self, scene: &mut Scene) {
         while let At::Turn(i) = scene.at {
             if i == self.world.n() {
@@ -264,12 +264,12 @@ impl<'a> Rules<'a> {
             if absent || scene.paused & (1 << i) != 0 {
                 scene.awake &= !(1 << i);
                 let waiting = scene.take_due(i);
-                // A dead process loses what was on its way to it; one that stands still finds it when it goes on.
+                // A dead process loses its pending frames. A frozen one gets them when it resumes.
                 waiting.into_iter().filter(|_| !absent).for_each(|p| insert(&mut scene.tomorrow, p));
             } else if scene.awake & (1 << i) != 0 || !scene.frames_for(i).is_empty() {
                 return;
             } else {
-                // What a running commit holds up.
+                // Frames that a running commit holds up wait for the next tick.
                 scene.take_due(i).into_iter().for_each(|p| insert(&mut scene.tomorrow, p));
             }
             scene.at = At::Turn(i + 1);
@@ -303,7 +303,7 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// A machine reacts, and the judge looks at it.
+    /// Lets a machine react, and the judge check the result.
     pub(super) fn act(
         &mut self,
         scene: &mut Scene,
@@ -332,7 +332,7 @@ impl<'a> Rules<'a> {
             return Arc::clone(known);
         }
         let reacting = Reacting::new(self.world, i, tick, Machine::clone(machine), hitch, swift);
-        // What the protocol asserts itself is told like any other violation.
+        // A failed assertion of the protocol is reported like any other violation.
         let reaction = catch_unwind(AssertUnwindSafe(|| reacting.run(input)));
         let broken = |_| Reaction::broken(machine.clone(), ("assertion", "the panic above".into()));
         let mut reaction = reaction.unwrap_or_else(broken);
@@ -345,7 +345,7 @@ impl<'a> Rules<'a> {
     }
 }
 
-/// What member `i` takes in its turn: a frame, or what is due.
+/// The input of member `i` in its turn: a frame, or whatever is due.
 fn input_of(scene: &Scene, i: usize, frame: Option<usize>) -> Input {
     match frame {
         Some(k) => Input::Frame(scene.due[k].frame.clone()),

@@ -1,4 +1,4 @@
-//! A state of a world as a whole: all machines, all frames on their way, and how far the tick has come.
+//! One state of an explored world: all machines, all frames in flight, and the position within the tick.
 
 use sitegate_protocol::{Body, Frame};
 
@@ -8,17 +8,17 @@ use super::search::Broken;
 use super::shared::Shared;
 use super::world::Budget;
 
-/// In which direction somebody is cut off.
+/// The direction in which a member is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Way {
     Both,
-    /// It hears nobody.
+    /// The member receives nothing.
     In,
-    /// Nobody hears it.
+    /// The member's frames are lost.
     Out,
 }
 
-/// A frame on its way.
+/// A frame in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Parcel {
     pub(crate) to: usize,
@@ -26,46 +26,48 @@ pub(crate) struct Parcel {
 }
 
 impl Parcel {
-    /// Whether it may pass a commit that runs.
+    /// Whether the frame can be handled while a commit is running.
     pub(crate) fn is_prompt(&self) -> bool {
         self.frame.bodies.iter().all(Body::is_prompt)
     }
 }
 
-/// What is decided next. A tick is a morning, in which what goes wrong in it and what is late is decided one after the other; and then
-/// rounds, in each of which the members take their turns, one after the other, with what was sent in the round before.
+/// The next decision to explore. A tick starts by deciding its faults and late frames, one at a time. Rounds
+/// follow, in which each member in turn handles the frames sent in the previous round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum At {
-    /// Whether somebody is cut off, or no more.
+    /// Whether a member is cut off or reconnected.
     Cut,
-    /// What becomes of a machine.
+    /// Whether this machine fails or restarts.
     Machine(usize),
-    /// Whether the command is given.
+    /// Whether the world's command is issued.
     Command,
-    /// Whether a late frame arrives.
+    /// Whether this delayed frame arrives.
     Stray(usize),
-    /// What a member does next in its turn.
+    /// The next step in this member's turn.
     Turn(usize),
-    /// It is not looked at any further.
+    /// The state has no successors.
     End,
 }
 
-/// One state. Everything that has a bearing on what can happen next is in it, and so is all that the judge remembers.
+/// One explored state. It contains everything that affects the future, including the judge's memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Scene {
     pub(crate) tick: u16,
     pub(crate) end: u16,
     pub(crate) at: At,
     pub(crate) machines: Vec<Shared<Machine>>,
-    /// What arrives in this round, in the next, at the beginning of the next tick, and whenever. Each is a multiset, sorted.
+    /// Frames due in this round. The next three fields hold those due in the next round, at the start of the
+    /// next tick, and at any time. Each is a sorted multiset.
     pub(crate) due: Vec<Parcel>,
     pub(crate) next: Vec<Parcel>,
     pub(crate) tomorrow: Vec<Parcel>,
     pub(crate) stray: Vec<Parcel>,
-    /// Members with a timer, a commit or mail that is due in this tick; and those that stand still in it. A bit for each.
+    /// One bit for each member with a timer, a commit or a frame due in this tick. The next field marks the
+    /// members that are paused in this tick.
     pub(crate) awake: u16,
     pub(crate) paused: u16,
-    /// Who is cut off, and how.
+    /// The member that is cut off, and in which direction.
     pub(crate) cut: Option<(usize, Way)>,
     pub(crate) left: Budget,
     pub(crate) commanded: bool,
@@ -74,7 +76,7 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    /// A number for each kind of frame that `i` could take now: its place in `due`.
+    /// The index in `due` of each distinct frame that member `i` could receive now.
     pub(crate) fn frames_for(&self, i: usize) -> Vec<usize> {
         let committing = self.machines[i].is_committing();
         let mine = |k: &usize| self.due[*k].to == i && (!committing || self.due[*k].is_prompt());
@@ -82,7 +84,7 @@ impl Scene {
         (0..self.due.len()).filter(mine).filter(first).collect()
     }
 
-    /// Frames leave `from`, unless it or the addressee is cut off.
+    /// Sends the frames, unless `from` or the recipient is cut off.
     pub(crate) fn send(&mut self, from: usize, frames: &[(usize, Shared<Frame>)]) {
         for (to, frame) in frames {
             let lost = self.cut.is_some_and(|(member, way)| {
@@ -94,7 +96,7 @@ impl Scene {
         }
     }
 
-    /// Takes out of `due` what is meant for `i`.
+    /// Removes the frames for member `i` from `due` and returns them.
     pub(crate) fn take_due(&mut self, i: usize) -> Vec<Parcel> {
         let (mine, rest) = std::mem::take(&mut self.due).into_iter().partition(|parcel| parcel.to == i);
         self.due = rest;

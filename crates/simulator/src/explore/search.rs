@@ -1,4 +1,4 @@
-//! Goes through all states of a world, tick by tick, breadth first.
+//! Breadth-first search over all states of a world, tick by tick.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -7,38 +7,39 @@ use sitegate_protocol::Token;
 
 use super::shared::hash_of;
 
-/// What is searched: states, each of a tick, and what can happen in them.
+/// A state space. Each state belongs to one tick.
 pub(crate) trait Space {
-    /// A state. Everything that has a bearing on what can happen next is in it.
+    /// A state, with everything that affects the future.
     type State: Clone + Hash;
-    /// One thing that can happen.
+    /// One possible event.
     type Choice: Copy;
 
-    /// Where it begins.
+    /// The initial state.
     fn root(&mut self) -> Self::State;
 
-    /// Everything that can happen next.
+    /// Every event that is possible in `state`.
     fn choices(&mut self, state: &Self::State) -> Vec<Self::Choice>;
 
-    /// What becomes of `state` if `choice` happens in it; `None` if it changes nothing.
+    /// The successor of `state` under `choice`, or `None` if the choice changes nothing.
     fn apply(&mut self, state: &Self::State, choice: Self::Choice) -> Option<Self::State>;
 
-    /// The same, as text. Nothing where it is nothing.
+    /// Describes the effect of `choice` in `state`. Empty if it has none.
     fn tell(&mut self, state: &Self::State, choice: Self::Choice) -> Vec<String>;
 
-    /// The tick, which never goes back.
+    /// The state's tick, which never decreases.
     fn tick(state: &Self::State) -> u16;
 
-    /// The newest tenure under which something was started.
+    /// The newest token under which a resource was started.
     fn newest(state: &Self::State) -> Option<Token>;
 
-    /// What is violated in it, if anything; then nothing can follow.
+    /// The invariant that `state` violates, if any. Such a state has no successors.
     fn broken(state: &Self::State) -> Option<&Broken>;
 
-    /// A tick is over: what was kept of it to save work is of no more use.
+    /// Drops the caches of a finished tick.
     fn forget(&mut self) {}
 
-    /// What becomes of `state` by `choice`, and by what follows as long as only one thing can; `None` if `choice` changes nothing.
+    /// Applies `choice`, then keeps going while only one choice is possible. `None` if `choice` changes
+    /// nothing.
     fn follow(&mut self, state: &Self::State, choice: Self::Choice) -> Option<Self::State> {
         let mut state = self.apply(state, choice)?;
         while Self::broken(&state).is_none()
@@ -51,38 +52,38 @@ pub(crate) trait Space {
     }
 }
 
-/// The name of a broken invariant, and what was seen.
+/// The name of a violated invariant, and a description of the violation.
 pub(crate) type Broken = (&'static str, String);
 
 /// The result of an exploration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// Different states that were met.
+    /// Distinct states visited.
     pub states: u64,
-    /// Things that happened in them.
+    /// Transitions taken.
     pub transitions: u64,
-    /// The most states of one tick.
+    /// The largest number of states in one tick.
     pub widest: u64,
-    /// The tenures under which something ran, by their tokens: an exploration that meets none shows nothing.
+    /// The tokens under which a resource ran. An exploration that finds none proves nothing.
     pub tenures: BTreeSet<Token>,
-    /// Whether there is no state left.
+    /// Whether every reachable state was visited.
     pub complete: bool,
-    /// What was violated first, if anything; then the exploration ended there.
+    /// The first violation, which ends the exploration.
     pub violation: Option<Violation>,
 }
 
-/// A broken invariant, and how the world comes to break it.
+/// A violated invariant, with a counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its name, as in docs/dev/protocol.md or, of the deadman, docs/dev/testing.md.
+    /// The invariant's name in docs/dev/protocol.md, or in docs/dev/testing.md for the deadman.
     pub invariant: &'static str,
-    /// What was seen.
+    /// A description of the violation.
     pub what: String,
-    /// Everything that happened, in order: in as few ticks as it can be.
+    /// The counterexample's events, in order. No counterexample takes fewer ticks.
     pub steps: Vec<String>,
 }
 
-/// States of one tick.
+/// The states of one tick.
 struct Layer<S> {
     seen: Seen,
     queue: VecDeque<(u32, S)>,
@@ -91,7 +92,7 @@ struct Layer<S> {
 #[expect(clippy::disallowed_types, reason = "nothing iterates over it, and its hasher has no seed")]
 type Seen = std::collections::HashSet<u128, BuildHasherDefault<Folded>>;
 
-/// What is hashed is a hash already.
+/// A pass-through hasher for keys that are already hashes.
 #[derive(Default)]
 struct Folded(u64);
 
@@ -107,13 +108,13 @@ impl Hasher for Folded {
     }
 }
 
-/// Where a state was first come from: the number of the state before, and of the choice there.
+/// How a state was first reached: the index of its predecessor, and of the choice made there.
 type Origin = (u32, u16);
 
-/// More states than an exploration goes through: what is kept of each has its number in 32 bits.
+/// The limit on explored states, because state indexes have 32 bits.
 pub const STATES_MAX: u64 = u32::MAX as u64;
 
-/// Goes through all states of `space`, until something is violated or there are `states_max`, at most [`STATES_MAX`].
+/// Visits all states of `space`. Stops at a violation or after `states_max` states, at most [`STATES_MAX`].
 pub(super) fn search<S: Space>(space: S, states_max: u64) -> Outcome {
     let mut search = Search::new(space);
     let begin = search.space.root();
@@ -135,11 +136,11 @@ pub(super) fn search<S: Space>(space: S, states_max: u64) -> Outcome {
     search.outcome
 }
 
-/// An exploration under way.
+/// An exploration in progress.
 struct Search<S: Space> {
     space: S,
     layers: BTreeMap<u16, Layer<S::State>>,
-    /// Of all states, by number.
+    /// The origin of every state, by index.
     origins: Vec<Origin>,
     outcome: Outcome,
 }
@@ -157,7 +158,7 @@ impl<S: Space> Search<S> {
         Self { space, layers: BTreeMap::new(), origins: Vec::new(), outcome }
     }
 
-    /// A state is come to: it is new, or known already.
+    /// Queues `state` unless it was visited before.
     fn meet(&mut self, state: S::State, origin: Origin) {
         let fresh = || Layer { seen: Seen::default(), queue: VecDeque::new() };
         let layer = self.layers.entry(S::tick(&state)).or_insert_with(fresh);
@@ -178,7 +179,7 @@ impl<S: Space> Search<S> {
         }
     }
 
-    /// The next state to look at. What is known of a tick is forgotten once it is over: no later state is of it.
+    /// The next state to expand. Frees the states of finished ticks, since no successor can belong to them.
     fn next(&mut self) -> Option<(u32, S::State)> {
         loop {
             let mut first = self.layers.first_entry()?;
@@ -190,7 +191,7 @@ impl<S: Space> Search<S> {
         }
     }
 
-    /// What led to the newest state.
+    /// The events that led to the newest state.
     fn steps(&mut self) -> Vec<String> {
         let mut choices = Vec::new();
         let mut at = self.origins.len() - 1;

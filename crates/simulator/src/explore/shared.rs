@@ -1,4 +1,4 @@
-//! Values that many states have in common, known by a hash of 128 bits.
+//! Values that many states share, identified by a 128-bit hash.
 
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use siphasher::sip128::{Hasher128, SipHasher13};
 
-/// The hash of `value`: the same in every process.
+/// A hash of `value` that is stable across processes.
 pub(crate) fn hash_of<T: Hash + ?Sized>(value: &T) -> u128 {
     let mut hasher = SipHasher13::new();
     value.hash(&mut hasher);
     hasher.finish128().as_u128()
 }
 
-/// A value that is never changed, and its hash. Two are taken for equal if their hashes are
-/// (docs/dev/testing.md, "Exhaustive exploration", says how unlikely it is that they are not).
+/// An immutable value with its hash. Values with equal hashes count as equal
+/// (docs/dev/testing.md, "Exhaustive exploration", gives the probability of a collision).
 #[derive(Debug)]
 pub(crate) struct Shared<T>(Arc<(u128, T)>);
 

@@ -1,4 +1,5 @@
-//! The fence daemon of a site, around the real deadman: its disk, its runtime directory, and what runs under it.
+//! A site's fence daemon in the explorer: the real deadman with a modelled disk, runtime directory and
+//! resource.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +12,19 @@ use crate::fence_request::{Asked, SITE_PUMP};
 use crate::fenced::reports;
 use crate::script::db;
 
-/// What belongs to fencing on one machine.
+/// The fencing state of one machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Site {
     pub(super) pump: Option<FencePump<Asked>>,
-    /// Durable.
+    /// The records on disk.
     pub(super) records: BTreeMap<Name, Record>,
-    /// In /run, of this boot.
+    /// The leases published in /run during this boot.
     pub(super) leases: Leases,
-    /// What runs in truth.
+    /// The token under which the resource is actually running.
     pub(crate) running: Option<Token>,
-    /// A kill that is under way, and the last tick at which it may be.
+    /// The kill in progress, and the last tick in which it may still run.
     pub(super) kill: Option<(RunId, u16)>,
-    /// The right to run, as the fence daemon last had it.
+    /// The fence daemon's latest right to run the resource.
     pub(crate) hold: Option<Hold>,
 }
 
@@ -32,7 +33,7 @@ pub(crate) struct Site {
 pub(crate) struct Hold {
     pub(crate) token: Token,
     pub(crate) deadline: Deadline,
-    /// Whether nothing runs under it any more, for certain.
+    /// Whether the resource has certainly stopped under this right.
     pub(crate) over: bool,
 }
 
@@ -41,20 +42,20 @@ impl Site {
         self.pump.as_ref().map(FencePump::deadman).map(reports).unwrap_or_default()
     }
 
-    /// The member's process has ended: nobody is answered any more.
+    /// Closes the connection after the member's process has ended. Pending requests get no reply.
     pub(super) fn hang_up(&mut self) {
         if let Some(pump) = &mut self.pump {
             pump.gone(SITE_PUMP);
         }
     }
 
-    /// The newest receipt on the disk.
+    /// The newest receipt on disk.
     pub(crate) fn receipt(&self) -> Option<Token> {
         let record = self.records.get(&db())?;
         record.receipt.as_ref().map(|receipt| receipt.token)
     }
 
-    /// Nothing runs any more, and nothing is taken up again. The others do not know that, and wait for A.
+    /// Stops the resource for good. The other members do not know that, and still wait for A.
     pub(crate) fn power_off(&mut self, now: Now) {
         if let Some(hold) = &mut self.hold {
             hold.deadline = hold.deadline.earlier(Deadline { boot: now.boot, raw: now.raw });

@@ -1,4 +1,4 @@
-//! A world as a space to be searched.
+//! A world as a searchable state space.
 
 use sitegate_protocol::Token;
 
@@ -10,8 +10,8 @@ use super::tell::tell;
 use super::world::World;
 
 impl World {
-    /// Goes through all states of it, until something is violated or there are `states_max`: a protocol with something broken in it
-    /// may have no end of them.
+    /// Visits all states of the world. Stops at a violation or after `states_max` states, since a protocol
+    /// with a planted bug may have infinitely many.
     #[must_use]
     pub fn explore(&self, states_max: u64) -> Outcome {
         search(Rules::new(self), states_max)

@@ -1,4 +1,4 @@
-//! What happens, as text.
+//! Describes the explorer's steps as text.
 
 use super::machine::{Hitch, How, Input, Reaction};
 use super::rules::{Choice, Rules};
@@ -6,7 +6,7 @@ use super::scene::{At, Parcel, Scene};
 use super::world::id;
 use crate::story::{body_text, note_text};
 
-/// What `choice` does in `scene`. Nothing where it is nothing.
+/// Describes the effect of `choice` in `scene`. Empty if it has none.
 pub(super) fn tell(rules: &mut Rules<'_>, scene: &Scene, choice: Choice) -> Vec<String> {
     let who = match scene.at {
         At::Machine(i) | At::Turn(i) => format!("{:?}", id(i)),

@@ -1,4 +1,4 @@
-//! What the judge of a world says: the invariants of docs/dev/protocol.md that it holds every transition to.
+//! The explorer's judge, which checks every transition against the invariants of docs/dev/protocol.md.
 
 use sitegate_protocol::{
     Ballot, Body, Done, FreeReason, Key, MemberId, MemberStatus, Ownership, Reply, Takeover, Token, Value,
@@ -16,12 +16,12 @@ use crate::checks::ballots::follows;
 type Verdict = Result<(), Broken>;
 
 impl Judge {
-    /// The newest tenure under which something was started.
+    /// The newest token under which a resource was started.
     pub(super) fn newest(&self) -> Option<Token> {
         self.newest.map(|(token, _)| token)
     }
 
-    /// Machine `i` of `scene` has reacted.
+    /// Checks the invariants after a reaction of machine `i`.
     pub(super) fn look(world: &World, scene: &mut Scene, i: usize, reaction: &Reaction) {
         if scene.broken.is_some() {
             return;
@@ -77,7 +77,7 @@ impl Judge {
         Ok(votes)
     }
 
-    /// I4: what is chosen is one chain.
+    /// I4: the chosen values form one chain.
     fn voted(&mut self, voters: u16, i: usize, key: &Key, ballot: Ballot, value: &Value) -> Verdict {
         let tally = self.spoken_of(voters, key, ballot, value)?;
         let before = tally.is_chosen();
@@ -99,7 +99,7 @@ impl Judge {
     fn said(&mut self, world: &World, scene: &Scene, i: usize, body: &Body) -> Verdict {
         match body {
             Body::Accept { key, ballot, value, .. } => {
-                // What was freed once may be committed again by anybody.
+                // Any member may commit an earlier release again.
                 let again = self.proposals.values().any(|(known, _)| **known == *value);
                 self.spoken_of(voters(world, scene, i), key, *ballot, value)?;
                 if again { Ok(()) } else { self.may_propose(world, scene, i, value) }
@@ -115,7 +115,7 @@ impl Judge {
         }
     }
 
-    /// I8 and I10: who proposes what.
+    /// I8 and I10: whether member `i` may propose `value`.
     fn may_propose(&self, world: &World, scene: &Scene, i: usize, value: &Value) -> Verdict {
         let Some(ownership) = value.ownership() else { return Ok(()) };
         let (token, proof) = match ownership {
@@ -141,7 +141,7 @@ impl Judge {
         Ok(())
     }
 
-    /// I2, I3, I9: something begins to run at `i`.
+    /// I2, I3, I9: checks the start of a resource at `i`.
     fn started(&mut self, world: &World, scene: &Scene, i: usize, token: Token) -> Verdict {
         if let Some((last, site)) = self.newest
             && (token < last || (token == last && site != i))
@@ -168,7 +168,7 @@ impl Judge {
     }
 }
 
-/// The voters by the disk of `i`, a bit for each.
+/// The voters according to the disk of `i`, one bit each.
 fn voters(world: &World, scene: &Scene, i: usize) -> u16 {
     let membership = scene.machines[i].disk.durable.membership.as_ref();
     let votes = |j: &usize| {
@@ -177,14 +177,14 @@ fn voters(world: &World, scene: &Scene, i: usize) -> u16 {
     (0..world.n()).filter(votes).fold(0, |set, j| set | 1 << j)
 }
 
-/// I2: the other site has its receipt, or was given all of A to fence.
+/// I2: the previous holder has a receipt, or has had all of A to fence.
 fn may_start_after(world: &World, site: MemberId, hold: Hold, tick: u16) -> bool {
     let i = usize::from(site.get()) - 1;
     let timed = world.takeover == Takeover::Timed;
     hold.over || (timed && world.is_over(i, hold.deadline, ACQUIRE_AFTER, tick))
 }
 
-/// I1: at most one site before its deadline. And in truth: nothing runs at two sites at once.
+/// I1: at most one site is before its deadline, and the resource never actually runs at two sites.
 fn alone(world: &World, scene: &Scene, i: usize) -> Verdict {
     let before = |(i, site): &(usize, &Site)| {
         let hold = site.hold.filter(|hold| !hold.over);

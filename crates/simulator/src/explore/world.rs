@@ -1,4 +1,4 @@
-//! A small world: who there is, how their clocks run, what may go wrong how often, and for how long it is looked at.
+//! The definition of a small world: its members, clock rates, fault budget and length.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use sitegate_protocol::{
 use crate::node::machine_name;
 use crate::script::{db, member};
 
-/// What a clock without drift counts in one tick. Times of the protocol are in these units: nothing in it asks for a second.
+/// Clock units per tick without drift. The protocol's times are in these units, since it never depends on
+/// real seconds.
 pub(crate) const UNITS: u64 = 10;
 /// ρ: 20 %, so that one tick is 8 units of the slowest clock, and 12 of the fastest.
 const DRIFT_PPM: u32 = 200_000;
@@ -21,36 +22,36 @@ const EXPIRE: u64 = 50;
 /// A: two ticks. (E+A)(1+ρ) is exactly seven ticks of the fastest clock.
 pub(crate) const ACQUIRE_AFTER: u64 = 20;
 
-/// What may go wrong; each is counted against a budget of its own.
+/// A kind of fault. Each kind has its own budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fault {
     /// A frame is lost.
     Drop,
-    /// A frame is late: it arrives at the beginning of any later tick, or never.
+    /// A frame is delayed: it arrives at the start of any later tick, or never.
     Straggle,
-    /// A frame arrives twice: now, and at the beginning of any later tick, or never.
+    /// A frame is duplicated: it arrives now, and again at the start of any later tick, or never.
     Copy,
-    /// The member's process is killed, be it before a commit, between the commit and its effects, or after them. It starts again at
-    /// the beginning of any later tick, or never.
+    /// The member's process is killed before a commit, between the commit and its effects, or after them. It
+    /// restarts at the start of any later tick, or never.
     Kill,
-    /// The machine loses its power: also what runs on it ends, and the next start is unproven.
+    /// The machine loses power: its resource stops too, and the next start is unproven.
     Power,
     /// One member is cut off, in one direction or both, until any later tick, or for good.
     Cut,
-    /// The member's process stands still for a tick: its timers are late, and what is sent to it waits.
+    /// The member's process pauses for a tick: its timers fire late, and its frames wait.
     Pause,
-    /// A commit takes until the next tick; heartbeats and their answers pass it.
+    /// A commit lasts until the next tick. Heartbeats and their acks are handled meanwhile.
     SlowCommit,
-    /// The fence daemon is killed and starts again.
+    /// The fence daemon is killed and restarts.
     KillFenced,
 }
 
-/// How often what may go wrong.
+/// How many times each fault may occur.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget([u8; 9]);
 
 impl Budget {
-    /// Nothing goes wrong but these, so often each.
+    /// A budget that allows only these faults, each the given number of times.
     #[must_use]
     pub fn of(faults: &[(Fault, u8)]) -> Self {
         let mut budget = Self::default();
@@ -64,7 +65,7 @@ impl Budget {
         Self([0; 9])
     }
 
-    /// How often it may go wrong yet.
+    /// How many more times `fault` may occur.
     #[must_use]
     pub const fn left(self, fault: Fault) -> u8 {
         self.0[fault as usize]
@@ -75,61 +76,61 @@ impl Budget {
     }
 }
 
-/// Where the exploration begins. All members are born and vote, and know that site 1 is the preferred site.
+/// The initial state. All members are bootstrapped, vote, and know that site 1 is the preferred site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin {
-    /// Site 1 has just been told to take it, and asks for promises.
+    /// The ticket was just granted to site 1, which is asking for promises.
     Granted,
-    /// Site 1 holds it, and its resources run.
+    /// Site 1 holds the ticket and runs its resources.
     Held,
 }
 
-/// Something in a world that breaks what the protocol rests on, so that a violation has to be found.
+/// A planted breach of the protocol's assumptions, which must lead to a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// When a process is killed, its disk is put back to what it was when the exploration began, and the start claims to be proven.
+    /// A killed process restarts with the disk of the initial state, and the start claims to be proven.
     OldDisk,
-    /// Effects leave before their commit is on the disk.
+    /// Effects are released before their commit is on disk.
     EffectsFirst,
     /// The fence plan takes twice as long as A allows.
     LateFence,
 }
 
-/// A change of the members, by the index of a machine.
+/// A membership change, by machine index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// This machine is no member at first, and starts as the exploration begins.
+    /// This machine is not a member at first, and starts when the exploration begins.
     Add(usize),
     /// This member is removed.
     Remove(usize),
 }
 
-/// A small world. [`worlds()`](super::worlds()) has those that are explored.
+/// A small world. [`worlds()`](super::worlds()) lists those that are explored.
 #[derive(Clone, Debug)]
 pub struct World {
-    /// Its name on the command line.
+    /// The world's name on the command line.
     pub name: &'static str,
-    /// What it is for.
+    /// The world's purpose.
     pub about: &'static str,
     /// The members, numbered from 1.
     pub roles: Vec<Role>,
-    /// What the boot clock and the raw clock of each member count in one tick.
+    /// The units per tick of each member's boot clock and raw clock.
     pub rates: Vec<[u64; 2]>,
-    /// Where it begins.
+    /// The initial state.
     pub begin: Begin,
-    /// For how many ticks after that it is looked at.
+    /// How many ticks to explore.
     pub ticks: u16,
-    /// What may go wrong how often.
+    /// The faults that may occur.
     pub budget: Budget,
-    /// A command that is given once, at the beginning of any tick, and the member that takes it.
+    /// A command that is issued once, at the start of any tick, and the member that receives it.
     pub command: Option<(usize, Command)>,
-    /// Changes of the members that site 2 is asked for as the exploration begins. Without faults they must end in time.
+    /// Membership changes that site 2 is asked for at the start. Without faults they must finish in time.
     pub changes: Vec<Change>,
-    /// When others may take over.
+    /// When another site may take over.
     pub takeover: Takeover,
-    /// What a holder does without a quorum.
+    /// The holder's behaviour without a quorum.
     pub without_quorum: sitegate_protocol::WithoutQuorum,
-    /// What is broken on purpose.
+    /// The planted breach, if any.
     pub planted: Option<Planted>,
 }
 
@@ -143,7 +144,7 @@ impl World {
         !self.changes.contains(&Change::Add(i))
     }
 
-    /// The command for one of its changes.
+    /// The command that requests `change`.
     pub(crate) fn command_for(&self, change: Change) -> Command {
         let profile =
             |i: usize| Profile { name: machine_name(i), role: self.roles[i], addresses: Vec::new() };
@@ -155,7 +156,7 @@ impl World {
         Command::Members(Box::new(MemberRequest { change, listed, dry_run: false }))
     }
 
-    /// Whether `membership` is what its changes lead to.
+    /// Whether `membership` is the result of the world's changes.
     pub(crate) fn is_result(&self, membership: &Membership) -> bool {
         let expected = |i: usize| (!self.changes.contains(&Change::Remove(i))).then_some(MemberStatus::Voter);
         membership.is_settled() && (0..self.n()).all(|i| membership.status(id(i)) == expected(i))
@@ -165,18 +166,18 @@ impl World {
         self.roles[i] == Role::Site
     }
 
-    /// Both clocks of member `i`; no two members agree about anything but how time passes.
+    /// Both clocks of member `i` at `tick`. Every clock has a different origin.
     pub(crate) fn now(&self, i: usize, tick: u16) -> Now {
         let [boot, raw] = self.rates[i];
         let base = 1000 * (i as u64 + 1);
         Now { boot: Boot(base + boot * u64::from(tick)), raw: Raw(7 * base + raw * u64::from(tick)) }
     }
 
-    /// Whether `deadline` of member `i`, and `after` units of true time on top of it, lie at or before `tick`.
+    /// Whether `deadline` of member `i`, plus `after` units of true time, is at or before `tick`.
     pub(crate) fn is_over(&self, i: usize, deadline: Deadline, after: u64, tick: u16) -> bool {
         let (now, zero) = (self.now(i, tick), self.now(i, 0));
         let [boot, raw] = self.rates[i];
-        // Both sides times the clock's rate and the units of a tick: all whole numbers.
+        // Both sides are multiplied by the clock's rate and the units per tick, to stay in integers.
         let over = |deadline: u64, zero: u64, now: u64, rate: u64| {
             (deadline.saturating_sub(zero)) * UNITS + after * rate <= (now - zero) * UNITS
         };
@@ -184,13 +185,13 @@ impl World {
             || over(deadline.raw.0, zero.raw.0, now.raw.0, raw)
     }
 
-    /// How many ticks a kill may take at most by the clocks of member `i`.
+    /// The most ticks that a kill may take by the clocks of member `i`.
     pub(crate) fn kill_ticks(&self, i: usize) -> u16 {
         let fastest = self.rates[i].into_iter().max().unwrap_or(UNITS);
         u16::try_from(self.kill_within() / fastest).unwrap_or(u16::MAX)
     }
 
-    /// A(1−ρ), as inequality 2 of docs/dev/protocol.md demands of a plan.
+    /// A(1−ρ): the limit that inequality 2 of docs/dev/protocol.md sets for a plan.
     fn kill_within(&self) -> u64 {
         let allowed = drift().at_most(Span::from_nanos(ACQUIRE_AFTER)).as_nanos();
         if self.planted == Some(Planted::LateFence) { 2 * allowed } else { allowed }
@@ -246,7 +247,7 @@ pub(crate) fn drift() -> Drift {
     Drift::from_ppm(DRIFT_PPM).unwrap_or_else(|| unreachable!("below half"))
 }
 
-/// Member `i`, counted from 0.
+/// The ID of the member with zero-based index `i`.
 pub(crate) fn id(i: usize) -> MemberId {
     member(u8::try_from(i + 1).unwrap_or(u8::MAX))
 }

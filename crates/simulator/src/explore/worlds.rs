@@ -1,4 +1,4 @@
-//! The worlds that are explored, and how large each is.
+//! The explored worlds, with their expected sizes.
 
 use super::case::Size::{Large, Small};
 use super::case::Twist::{Alone, AsEver, Changes, Confirmed, Move, Rates, Revoke, Standby};
@@ -14,7 +14,7 @@ pub fn worlds() -> Vec<Case<World>> {
     TABLE.iter().map(Row::case).collect()
 }
 
-/// The small ones first.
+/// The worlds, smallest first.
 const TABLE: &[Row] = &[
     Row {
         name: "failover",

@@ -1,4 +1,5 @@
-//! What administrators do to files: reloads that some daemons miss, member lists edited by hand, `init` everywhere.
+//! Administrators' edits of files: reloads that some daemons miss, member lists edited by hand, `init`
+//! everywhere.
 
 use sitegate_deadman::State;
 use sitegate_protocol::{Event, Identity, MemberId, Plans, Role, Settings, Span};
@@ -36,7 +37,7 @@ impl World {
         }
     }
 
-    /// Begins a drill of something that runs at `i`, or cancels the one that is under way.
+    /// Starts a drill of a ticket that runs at `i`, or cancels the drill in progress.
     pub(super) fn drill(&mut self, i: usize) -> bool {
         let running: Vec<_> = self.nodes[i].fence.running.clone().into_iter().collect();
         let Some(process) = self.nodes[i].process.as_ref().filter(|_| !running.is_empty() && self.runs(i))
@@ -54,7 +55,8 @@ impl World {
         self.schedule(self.time, Happening::StartMember { node: i });
     }
 
-    /// The member at `i` reloads its files. Its member list, its committed version, and what it knows of the fence plans stay.
+    /// The member at `i` reloads its files. It keeps its member list, committed version and known fence
+    /// plans.
     pub(crate) fn reload_with(&mut self, i: usize, mut settings: Settings) {
         settings.local = self.nodes[i].settings.local.clone();
         settings.version = self.nodes[i].settings.version;
@@ -63,7 +65,7 @@ impl World {
         self.deliver(i, Event::Reload(self.settings_in_use(i).into()));
     }
 
-    /// The settings of `i`, with the member list that its file has.
+    /// The settings of `i`, with the member list from its file.
     pub(crate) fn settings_in_use(&self, i: usize) -> Settings {
         let node = &self.nodes[i];
         let members = node.edits.members.as_ref().unwrap_or(&node.settings.members).clone();
@@ -86,7 +88,7 @@ impl World {
         !edited.is_empty()
     }
 
-    /// `i` restarts with a list of only the first members.
+    /// Restarts `i` with only the first `kept` members in its list.
     pub(crate) fn edit_members(&mut self, i: usize, kept: usize) {
         let members: Vec<(MemberId, Role)> = self.nodes[..kept].iter().map(|n| (n.id, n.role)).collect();
         self.trace(i, || format!("its formation.toml lists {kept} members"));
@@ -100,7 +102,7 @@ impl World {
         let is_long = !node.edits.long_plan;
         let Some(pump) = node.fence.pump.as_mut() else { return false };
         let edit = Edit { is_longer: is_long, fits_others: true, ..Edit::default() };
-        // A machine has one plan for all its tickets, so none may be in the middle of it.
+        // A machine has one plan for all its tickets, so no ticket may be in the middle of fencing.
         let allows = |state: &State| !edit.waits(state) && !matches!(state, State::Fencing { .. });
         if !pump.deadman().views().all(|(_, view)| allows(&view.state)) {
             return false;
@@ -115,12 +117,12 @@ impl World {
         true
     }
 
-    /// The longest that fencing takes with one of the plans.
+    /// The worst-case fencing time of the long or the short plan.
     fn fenced_within(&self, is_long: bool) -> Time {
         self.plan.fence.stretched(is_long).within(i64::from(self.plan.settings.timing.drift.ppm()))
     }
 
-    /// The site pump of `i` learns which plans are in force, and tells the member if that changes anything.
+    /// Gives the site pump of `i` the plans in force. The pump passes any change on to the member.
     pub(crate) fn learn_plans(&mut self, i: usize) {
         let edits = &self.nodes[i].edits;
         let need = if edits.long_plan { self.fenced_within(true) + 100 } else { 0 };
@@ -142,7 +144,7 @@ impl World {
         }
     }
 
-    /// Another node of site `i` keeps the deadlines of what runs now, and hears nothing more for a while.
+    /// Cuts off a deputy of site `i` for a while. It keeps the deadlines of the tickets that are running now.
     pub(crate) fn deafen_deputy(&mut self, i: usize, span: Time) -> bool {
         let node = &self.nodes[i];
         if !node.is_site() || node.edits.deputy.is_some() {
@@ -168,11 +170,12 @@ impl World {
         true
     }
 
-    /// Every member is stopped, gets a new store and is started again. Fence daemons keep their state, and what runs goes on.
+    /// Stops every member, gives it a new store and restarts it. Fence daemons keep their state, and
+    /// resources keep running.
     pub(crate) fn init_everywhere(&mut self) {
         self.old_machine = None;
         (0..self.nodes.len()).for_each(|i| self.kill_member(i));
-        // What was on its way is lost with the connections.
+        // Frames in flight are lost with the connections.
         self.run_until(self.time + self.plan.network.delay_max);
         for i in 0..self.nodes.len() {
             self.trace(i, || "init".into());

@@ -1,4 +1,4 @@
-//! What happens to disks: they are copied, put back in time, or lost.
+//! Disk faults: backups, rollbacks and wipes.
 
 use sitegate_protocol::{Duty, Identity};
 
@@ -6,7 +6,7 @@ use crate::node::Disk;
 use crate::world::{Happening, World};
 
 impl World {
-    /// Somebody takes a backup of some machines.
+    /// Backs up the disks of some machines.
     pub(super) fn keep_images(&mut self) -> bool {
         for i in 0..self.nodes.len() {
             if self.rng.percent(50) {
@@ -17,13 +17,15 @@ impl World {
         true
     }
 
-    /// Whether `j` votes, and would again if its process ended now: that it has recovered is on its disk. Or it is retired.
+    /// Whether `j` is retired, or votes and has its recovery on disk, so that it would also vote after a
+    /// restart.
     pub(super) fn votes_for_good(&self, j: usize) -> bool {
         let node = &self.nodes[j];
         self.is_retired(j) || (node.votes() && node.disk.durable.own.duty == Duty::None)
     }
 
-    /// A disk is put back in time, or lost: one at a time, since no protocol survives a majority that forgets.
+    /// Rolls back or wipes a disk. Only one is affected at a time, since no protocol survives a majority
+    /// losing its state.
     pub(super) fn lose_disk(&mut self, i: usize) -> bool {
         let others_sound = self.may_lose_power(i);
         let others_vote = (0..self.nodes.len()).filter(|&j| j != i && self.votes_for_good(j)).count();
@@ -34,7 +36,7 @@ impl World {
             return false;
         }
         self.power_off(i);
-        // Readmitting it takes two other voters, and one may be leaving just now.
+        // Readmission needs two other voters, and one voter may be leaving right now.
         let voters = (0..self.nodes.len()).filter(|&j| self.is_voter(j)).count();
         let wiped =
             voters > 2 + usize::from(self.plan.faults.reshapes) && self.is_voter(i) && self.rng.percent(40);

@@ -1,4 +1,4 @@
-//! Which fault strikes next, and what each does to machines, links and whoever waits for an answer.
+//! Draws the next fault, and applies it to machines, links or waiting clients.
 
 use sitegate_protocol::Event;
 
@@ -22,7 +22,7 @@ impl World {
         self.strike_at(i, fault);
     }
 
-    /// Lets a fault that is drawn already strike machine `i`, if it is one machine's.
+    /// Injects `fault`. A fault that affects a single machine affects `i`.
     pub(crate) fn strike_at(&mut self, i: usize, fault: Fault) {
         let asleep = self.nodes[i].is_asleep(self.time);
         let struck = match fault {
@@ -54,7 +54,7 @@ impl World {
         hit.map_or(Fault::Kill, |(_, fault)| *fault)
     }
 
-    /// Whether it came to anything.
+    /// Injects a fault of processes. Returns whether it had any effect.
     fn strike_processes(&mut self, i: usize, fault: Fault) -> bool {
         let span = self.a_while();
         let is_site = self.nodes[i].is_site();
@@ -86,7 +86,7 @@ impl World {
             Fault::Replan => self.replan(i),
             Fault::DeafDeputy => self.deafen_deputy(i, span),
             Fault::Suspect => self.suspect(i),
-            // The copy may have to recover, which it cannot while another member is gone.
+            // The clone may have to recover, which it cannot do while another member is down.
             Fault::Clone => self.plan.faults.disks && self.clone_machine(i, span),
             Fault::Next
             | Fault::Power
@@ -105,7 +105,7 @@ impl World {
         self.schedule(at, Happening::Fault(Fault::Next));
     }
 
-    /// Biased to around the lengths of leases.
+    /// A random duration, biased towards the length of a lease.
     pub(super) fn a_while(&mut self) -> Time {
         match self.rng.range(0, 3) {
             0 => self.rng.range(MS, SECOND),
@@ -124,7 +124,7 @@ impl World {
     pub(crate) fn freeze(&mut self, i: usize, span: Time) -> bool {
         let until = self.time + span;
         let generation = self.nodes[i].generation;
-        // Whoever stands still already goes on when it would: what it has not read by then must not be overtaken.
+        // An already frozen process keeps its wake-up time, so that its unread events stay in order.
         let process = self.nodes[i].process.as_mut().filter(|process| process.frozen_until <= self.time);
         let Some(process) = process else { return false };
         process.frozen_until = until;
@@ -134,7 +134,8 @@ impl World {
         true
     }
 
-    /// While one disk is lost, nobody else's memory may be: no protocol survives a majority that forgets.
+    /// Whether `i` may lose power. It may not while another member's disk is lost, since no protocol survives
+    /// a majority losing its state.
     pub(crate) fn may_lose_power(&self, i: usize) -> bool {
         self.nodes.iter().enumerate().all(|(j, node)| j == i || !node.disk.suspect || self.is_retired(j))
     }
@@ -193,7 +194,7 @@ impl World {
         true
     }
 
-    /// An administrator edits the configuration of one member and has it read.
+    /// An administrator edits and reloads the configuration of member `i`.
     fn reload(&mut self, i: usize) -> bool {
         let edition = self.rng.index(self.plan.editions.len());
         self.trace(i, || format!("reads edition {edition} of its configuration"));
@@ -212,7 +213,7 @@ impl World {
         true
     }
 
-    /// Whoever gave a command goes away.
+    /// Disconnects the client of a pending command.
     fn abandon_command(&mut self) -> bool {
         let open: Vec<_> = self.workload.open.keys().copied().collect();
         if open.is_empty() {
@@ -223,8 +224,8 @@ impl World {
         true
     }
 
-    /// Two other clocks have leapt. A new process begins anew, and looks for witnesses; as it never trusts its disk, only
-    /// where everybody comes back in the end.
+    /// Simulates a leap of two other clocks. The member restarts and recovers its state from peers. It never
+    /// trusts its disk then, so this is drawn only in runs where every member returns.
     fn suspect(&mut self, i: usize) -> bool {
         let at_once = self.nodes[i].process.as_ref().is_some_and(|process| !process.pump.is_committing());
         let may = self.plan.faults.disks && self.may_lose_power(i) && self.runs(i) && at_once;

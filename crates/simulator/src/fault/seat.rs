@@ -1,5 +1,6 @@
-//! A site whose member runs on one node of a cluster, its *seat*: that node dies, and the member starts on another one, which has a disk of its
-//! own, an older one, and a fence daemon that has kept the same deadlines, or earlier ones (docs/dev/protocol.md, "Sites of several nodes").
+//! Faults of a site with several nodes. The *seat* is the node that runs the member. When it dies, the member
+//! starts on another node, which has an older disk and a fence daemon with the same or earlier deadlines
+//! (docs/dev/protocol.md, "Sites of several nodes").
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,8 @@ use crate::node::{Disk, Found, Node};
 use crate::world::{Happening, World};
 
 impl World {
-    /// One at a time, as with disks: else nobody may vote until the node that was the seat is back.
+    /// Kills the seat of site `i`. As with disks, only one is lost at a time, or no member could vote until
+    /// an old seat returned.
     pub(super) fn lose_seat(&mut self, i: usize) -> bool {
         let mut found = *self.rng.pick(&[Found::Older, Found::Marked, Found::Given]);
         if found == Found::Given && !has_newest(&self.nodes[i]) {
@@ -24,7 +26,7 @@ impl World {
         let others_vote = (0..self.nodes.len()).all(|j| j == i || self.votes_for_good(j));
         let may = self.plan.faults.disks && self.may_lose_power(i) && (others_vote || found == Found::Given);
         let node = &self.nodes[i];
-        // Other nodes would have heard nothing of a seat that is suspended, and their deadlines may have passed.
+        // A suspended seat has not renewed its deputies, so their deadlines may have passed.
         let stands = !node.up || node.is_asleep(self.time);
         if !may || !node.is_site() || stands || node.disk.image.is_none() {
             return false;
@@ -36,7 +38,8 @@ impl World {
         true
     }
 
-    /// The other node's deadlines are earlier by `behind`: it has asked a while ago.
+    /// Moves the member to another node, whose deadlines are earlier by `behind` because its last poll was a
+    /// while ago.
     pub(crate) fn move_seat(&mut self, i: usize, behind: Time, found: Found) {
         let (node, drift) = (&self.nodes[i], self.plan.settings.timing.drift);
         let host = &node.fence;
@@ -52,7 +55,8 @@ impl World {
         let mut leases: Leases = kept.collect();
         self.power_off(i);
         self.trace(i, || "the seat moves to another node".into());
-        // What the cluster ran on the old node may run on this one; also what was just being fenced.
+        // Resources that the cluster ran on the old node may run on the new one, even if they were being
+        // fenced.
         let armed = leases
             .iter()
             .map(|(name, lease)| (name, lease.token))
@@ -79,7 +83,7 @@ fn earlier(Now { boot: Boot(boot), raw: Raw(raw) }: Now, by: Time) -> Now {
     Now { boot: Boot(boot.saturating_sub(by)), raw: Raw(raw.saturating_sub(by)) }
 }
 
-/// Whether its store would let the member vote at once: else it is not handed over.
+/// Whether the node's store lets the member vote at once. Only such a store is handed over.
 fn has_newest(node: &Node) -> bool {
     let proven = node.proof.is_some_and(|(boot, lsn)| boot == node.boot && node.disk.lsn >= lsn);
     proven && node.disk.durable.own.duty == Duty::None
@@ -104,7 +108,7 @@ fn find_disk(node: &mut Node, found: Found) {
     }
 }
 
-/// The mark that the member has lived elsewhere since it wrote this, up to `incarnation`.
+/// Marks the store as outdated: the member has since run elsewhere, up to `incarnation`.
 fn outlive(durable: &mut Durable, incarnation: Incarnation) {
     let own = &mut durable.own;
     own.incarnation = own.incarnation.max(incarnation);

@@ -1,4 +1,4 @@
-//! What goes wrong between the two daemons of a site, and with what runs there.
+//! Faults within a site: between its two daemons, and of its resources.
 
 use sitegate_sans_io::site::Line;
 
@@ -15,7 +15,7 @@ impl World {
         self.nodes[i].is_site()
     }
 
-    /// Now and then the leases cannot even be withdrawn.
+    /// Makes publishing the leases fail for `span`. Sometimes withdrawing them fails too.
     pub(super) fn fail_publications(&mut self, i: usize, span: Time) -> bool {
         let withdrawals = self.rng.percent(30);
         self.trace(i, || format!("leases cannot be published for {span} ns, withdrawn: {}", !withdrawals));
@@ -35,19 +35,20 @@ impl World {
         self.nodes[i].is_site()
     }
 
-    /// Nobody fences while the fence daemon stands still: for that there is a watchdog, and none here. So it goes on before the
-    /// next deadline, and stands still only while no plan runs.
+    /// Freezes the fence daemon, but never during a plan or past its next deadline. A frozen daemon cannot
+    /// fence; real hosts have a watchdog for that, which is not simulated.
     pub(super) fn freeze_fenced(&mut self, i: usize) -> bool {
         let node = &self.nodes[i];
         let stands = node.fence.pump.is_none() || node.fence.frozen_until > self.time;
-        // What runs while its lease is withdrawn has a deadline, too: the fence daemon alone knows it, and must not sleep past it.
+        // A resource whose lease is withdrawn still has a deadline. Only the fence daemon knows it, and must
+        // not sleep past it.
         let is_withdrawn = node.fence.running.keys().any(|name| !node.fence.leases.contains_key(name));
         if !node.is_site() || stands || is_withdrawn || self.fences(i) {
             return false;
         }
         let now = node.clocks.now(self.time);
         let left = node.fence.leases.values().map(|lease| lease.deadline.remaining(now).as_nanos()).min();
-        // Manual tickets have years.
+        // The deadline of a manual ticket is years away.
         let most = left.unwrap_or(10 * SECOND).min(60 * SECOND) / 10 * 9;
         let until = self.time + self.rng.range(most / 9, most.max(1));
         self.trace(i, || format!("fence daemon frozen until {}", crate::world::trace_seconds(until)));
@@ -55,7 +56,7 @@ impl World {
         true
     }
 
-    /// The health check of something that runs has failed too often.
+    /// Makes the health check of a running resource fail too often.
     pub(super) fn find_ill(&mut self, i: usize) -> bool {
         let running: Vec<_> = self.nodes[i].fence.running.clone().into_iter().collect();
         if running.is_empty() || !self.runs(i) {

@@ -1,4 +1,4 @@
-//! What a fence daemon wants done, and its machine with all its faults: a disk, a runtime directory, the line to the site pump.
+//! Carries out a fence daemon's actions on its simulated, faulty disk, runtime directory and connection.
 
 use sitegate_deadman::{Changes, Record, Save};
 use sitegate_sans_io::FencePump;
@@ -11,15 +11,15 @@ use crate::fence_request::{Message, SITE_PUMP, answered, notice_of};
 
 use crate::world::{Happening, World};
 
-/// A record of the fence daemon on its way to the disk.
+/// How long the fence daemon takes to write a record.
 const SAVE: Time = 500_000;
 
 impl World {
-    /// Does what the fence daemon wants done.
+    /// Carries out the pending actions of the fence daemon of `i`.
     pub(crate) fn carry_out_fencing(&mut self, i: usize) {
         while let Some(action) = self.nodes[i].fence.pump.as_mut().and_then(FencePump::next) {
             match action {
-                // Blows fall when a kill does.
+                // The simulator ends a resource only through the kill that follows.
                 FenceAction::Aim(_) => {}
                 FenceAction::Write(saves) => self.save(i, saves),
                 FenceAction::Publish(changes) => self.begin_to_publish(i, &changes),
@@ -33,7 +33,7 @@ impl World {
                     self.checks_told(i, &asked.request, &answer);
                     self.tell_site_pump(i, answered(asked.request, answer));
                 }
-                // Others than the site pump ask for nothing that is checked, and watch nothing.
+                // Only the site pump's requests are checked, and no other client subscribes.
                 FenceAction::Reply(..) | FenceAction::TellExtended(_) => {}
                 FenceAction::ResetDue(name, _) => self.announce_reset(i, name),
                 FenceAction::Tell(notice) => {
@@ -52,7 +52,7 @@ impl World {
         self.schedule(self.time + takes, Happening::Fenced { node: i, generation, fencing });
     }
 
-    /// A publication that has taken its time ends.
+    /// Finishes a slow publication.
     pub(super) fn published(&mut self, i: usize) {
         self.publish(i);
         self.carry_out_fencing(i);
@@ -62,7 +62,7 @@ impl World {
         let fence = &mut self.nodes[i].fence;
         let slow = fence.slow_runtime.at(self.time);
         if slow.is_none() && fence.unpublished.is_none() && fence.unpublished_until <= self.time {
-            // As nearly always: quick, and with nothing left over.
+            // The common case: the publication is quick, and no earlier change is pending.
             changes.apply(&mut fence.leases);
             fence.pump.iter_mut().for_each(|pump| pump.published(Ok(())));
             return self.checks_deadman(i, changes);
@@ -97,13 +97,13 @@ impl World {
         if fence.unwithdrawn_until > self.time {
             return pump.withdrawn(Err("it cannot be removed".into()));
         }
-        // The next publication brings back those that are in force.
+        // The next publication restores the leases that are in force.
         let leases = std::mem::take(&mut fence.leases);
         fence.unpublished.get_or_insert(leases);
         pump.withdrawn(Ok(()));
     }
 
-    /// The record is on the disk a little later; a crash before that loses it.
+    /// Starts writing the records. A crash before the write ends loses them.
     fn save(&mut self, i: usize, saves: Vec<Save>) {
         let now = self.nodes[i].clocks.now(self.time);
         let fence = &mut self.nodes[i].fence;
@@ -117,7 +117,7 @@ impl World {
             saves.iter().map(|s| (s.resource().clone(), s.record().clone())).collect();
         let Ok(saved) = Save::write_all::<()>(saves, |_| Ok(())) else { return };
         let generation = fence.generation;
-        // Written in order, one by one: the disk has them when the daemon is told.
+        // Records are written one by one, in order, and are on disk when the daemon is notified.
         let takes = self.nodes[i].slow_disk.at(self.time).unwrap_or(SAVE);
         let fence = &mut self.nodes[i].fence;
         let at = (self.time + takes).max(fence.written_at);

@@ -1,4 +1,4 @@
-//! The process of a fence daemon: how it starts and ends, and what it learns while it runs.
+//! A fence daemon's process: its start, its end, and the events that it receives.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ impl World {
         self.connect_fenced(i);
     }
 
-    /// Its process is gone. Of what it was writing the kernel has any first part.
+    /// Ends the fence daemon's process. Any prefix of its pending writes may reach the disk.
     pub(crate) fn end_fenced(&mut self, i: usize) -> bool {
         let fence = &mut self.nodes[i].fence;
         fence.generation += 1;
@@ -47,7 +47,7 @@ impl World {
         self.nodes[i].fence.pump.take().is_some()
     }
 
-    /// The oldest write of the fence daemon that runs is done.
+    /// Completes the oldest pending write of the running fence daemon.
     pub(crate) fn fence_written(&mut self, i: usize, generation: u64) {
         let fence = &mut self.nodes[i].fence;
         if fence.generation == generation
@@ -57,7 +57,7 @@ impl World {
         }
     }
 
-    /// A receipt is one as soon as it is durable, whether somebody hears of it or not.
+    /// Writes the records. A receipt counts as soon as it is durable, even if it was never reported.
     fn write_fence_records(&mut self, i: usize, records: Vec<(Name, Record)>) {
         for (name, record) in records {
             if let Some(receipt) = &record.receipt {
@@ -67,13 +67,14 @@ impl World {
         }
     }
 
-    /// Whether a plan runs at `i`.
+    /// Whether a fence plan is running at `i`.
     pub(crate) fn fences(&self, i: usize) -> bool {
         let deadman = self.nodes[i].fence.deadman();
         deadman.is_some_and(|d| d.views().any(|(_, view)| matches!(view.state, State::Fencing { .. })))
     }
 
-    /// A fault: in the middle of a plan only where A has room for that, and once.
+    /// Kills the fence daemon. During a plan this happens at most once, and only if A has room for a second
+    /// attempt.
     pub(crate) fn strike_fenced(&mut self, i: usize) -> bool {
         let fences = self.fences(i);
         if fences && (!self.plan.fence.twice || self.nodes[i].fence.interrupted) {
@@ -139,7 +140,7 @@ impl World {
             Fencing::Withdrawn => return self.withdrawn(i),
             Fencing::Killed(run, name) => {
                 let missed = !self.calm && self.rng.percent(50);
-                // Who has not come so far that a kill finds it asks for its lease later.
+                // A hook that started too recently for the kill to find it checks its lease later.
                 fence.starting.retain(|(_, n, _)| *n != name || missed);
                 if well {
                     fence.running.remove(&name);
@@ -171,7 +172,7 @@ impl World {
     }
 }
 
-/// A stop that a fence has killed does nothing to the next tenure.
+/// Whether the resource has started again, so that the end of a killed stop hook must not affect it.
 fn has_started_anew(deadman: &Deadman, name: &Name) -> bool {
     let state = deadman.view(name).map(|view| view.state);
     matches!(state, Some(State::Armed { activity: Activity::Started, .. }))

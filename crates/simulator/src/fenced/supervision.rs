@@ -34,7 +34,7 @@ impl World {
         true
     }
 
-    /// Runs the check that is due, if one is.
+    /// Runs the next check, if it is due.
     pub(super) fn check_service(&mut self, i: usize) {
         let now = self.nodes[i].now(self.time).boot;
         if let Some(check) = self.nodes[i].fence.supervision.monitor.begin(now) {
@@ -65,7 +65,7 @@ impl World {
         }
     }
 
-    /// The service has recovered, or is being stopped.
+    /// Stops monitoring a service that has recovered or is being stopped.
     pub(crate) fn forget_service(&mut self, i: usize, name: &Name) {
         let supervision = &mut self.nodes[i].fence.supervision;
         supervision.monitor.forget(name);

@@ -1,4 +1,4 @@
-//! The formation that is asked about, and the plan of a run of it.
+//! A user's formation, and the plan for simulating it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,31 +11,32 @@ use crate::clock::{Clock, Clocks, MS, SECOND, Time};
 use crate::plan::{FaultPlan, FencePlan, MemberPlan, NetworkPlan, Options, Plan, Theme, draw_rate};
 use crate::rng::Rng;
 
-/// Each check before acquiring, and each stop hook, takes this long at most; commits take this long. As on machines that are well.
+/// The longest check before acquiring, and the longest stop hook. This and the commit time below are typical
+/// of healthy machines.
 const CHECK_MAX: Time = 20 * MS;
 const COMMIT: (Time, Time) = (MS, 10 * MS);
 
-/// A formation, and what it has to live with.
+/// A formation and its network conditions.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Who votes, in the order of their numbers.
+    /// The voters, by ID.
     pub members: BTreeMap<MemberId, Role>,
-    /// As all members have it.
+    /// The timers, which all members share.
     pub timing: Timing,
     /// Whether members ever trust an unproven disk.
     pub trust_disk: bool,
     /// The tickets. Each is granted to the first site of its order.
     pub tickets: Table<TicketName, Arc<TicketSettings>>,
-    /// What a frame takes from member to member: at least, and at most.
+    /// The shortest and longest one-way delay between members.
     pub delay: (Span, Span),
-    /// How many frames of a million are lost for good.
+    /// Frames lost per million.
     pub loss_per_million: u64,
-    /// Whatever is left to chance.
+    /// The seed for all random choices.
     pub seed: u64,
 }
 
 impl Setup {
-    /// The longest that any ticket's failover should take.
+    /// The longest expected failover of any ticket.
     pub(super) fn lease(&self) -> Time {
         let drift = self.timing.drift;
         let leases = self.tickets.values().map(|t| drift.at_least(t.expire.plus(t.acquire_after)).as_nanos());

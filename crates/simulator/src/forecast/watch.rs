@@ -1,4 +1,4 @@
-//! A formation that lives through a question, and is watched meanwhile.
+//! Runs a user's formation and records who holds its tickets.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,30 +11,31 @@ use crate::clock::{SECOND, Time};
 use crate::rng::Rng;
 use crate::world::World;
 
-/// For members to meet and tickets to be granted, however bad the network: whatever has not come by then is left out.
+/// The time allowed for bootstrapping and granting, however bad the network. Tickets that are not held by
+/// then are left out.
 const READY_WITHIN: Time = 600 * SECOND;
-/// A member takes so many commands at a time; half of them leaves room for those that take long.
+/// Half of the commands that a member accepts at a time, which leaves room for slow ones.
 const GRANTS_AT_ONCE: usize = 32;
 
-/// What the runs of a question have in common.
+/// Statistics that every kind of simulation returns.
 #[derive(Clone, Debug, Default)]
 pub struct Ran {
     /// Simulated time, ns.
     pub simulated_ns: u64,
     /// Events handled.
     pub events: u64,
-    /// What was violated, if anything: then nothing else is worth anything.
+    /// The violated invariant, if any. A violation invalidates all other results.
     pub violation: Option<Violation>,
 }
 
-/// A formation that is being watched.
+/// A running simulation of a user's formation.
 pub(super) struct Run {
     pub(super) world: World,
     pub(super) rng: Rng,
 }
 
 impl Run {
-    /// Everybody has met, and every ticket is granted.
+    /// Bootstraps the formation and grants every ticket.
     pub(super) fn begin(setup: &Setup, loss_per_million: u64) -> Self {
         let mut rng = Rng::new(setup.seed);
         let mut world = World::new(setup.plan(&mut rng), false);
@@ -71,7 +72,7 @@ impl Run {
         self.world.run_until(until);
     }
 
-    /// Waits until something holds, for as long as it may take.
+    /// Runs until `holds` is true, for at most [`READY_WITHIN`].
     fn until(&mut self, holds: impl Fn(&Self) -> bool) {
         let until = self.world.time + READY_WITHIN;
         while self.world.time < until && !holds(self) && !self.world.checks.is_violated() {
@@ -79,18 +80,18 @@ impl Run {
         }
     }
 
-    /// What was noted since this was asked last.
+    /// The notes since the last call.
     pub(super) fn notes(&mut self) -> Vec<(Time, usize, Note)> {
         self.world.noted.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Who holds each ticket that somebody holds.
+    /// The holder of each held ticket.
     pub(super) fn holders(&self) -> BTreeMap<TicketName, usize> {
         let tickets = self.world.plan.tickets.iter();
         tickets.filter_map(|ticket| Some((ticket.clone(), self.world.holder(ticket)?.0))).collect()
     }
 
-    /// When each of these tickets came to be held by anybody but `lost`, for as long as `within`.
+    /// Runs for at most `within`, and returns when each ticket was acquired by a site other than `lost`.
     pub(super) fn watch(
         &mut self,
         tickets: &[TicketName],

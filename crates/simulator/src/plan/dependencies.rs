@@ -6,10 +6,10 @@ use sitegate_protocol::{Dependencies, Needs, Settings, Table, TicketName, Ticket
 
 use crate::rng::Rng;
 
-/// So many tickets of a run have dependencies at most: each stage lengthens the calm.
+/// The most tickets with dependencies in a run, since each stage lengthens the calm phase.
 const DEPENDENT_MAX: usize = 4;
 
-/// In some formations, tickets depend on earlier ones. Chance has its own source here.
+/// Makes tickets depend on earlier ones in some formations. It uses its own random stream.
 pub(super) fn draw_dependencies(
     seed: u64,
     tickets: &[TicketName],

@@ -5,18 +5,18 @@ use sitegate_deadman::Schedule;
 use crate::clock::{MS, Time};
 use crate::rng::Rng;
 
-/// How long fencing takes; all of it fits in A.
+/// The durations of fencing, all of which fit in A.
 #[derive(Clone, Debug)]
 pub(crate) struct FencePlan {
     pub(crate) kill_within: Time,
     pub(crate) levels: Vec<Time>,
-    /// How often it takes all the time it may.
+    /// How often a step takes its whole time limit.
     pub(crate) worst_percent: u64,
-    /// How long the site daemon and the fence daemon may take to hear each other.
+    /// The longest delay between the site daemon and the fence daemon.
     pub(crate) ipc_max: Time,
-    /// How soon a dead fence daemon is started again.
+    /// How soon a dead fence daemon is restarted.
     pub(crate) restart: Time,
-    /// Whether A has room for a plan that starts over, once, since the fence daemon was killed in the middle of it.
+    /// Whether A has room for one restart of the plan after the fence daemon was killed in the middle of it.
     pub(crate) twice: bool,
     /// How much longer the last level takes in the longer of the two plans that administrators switch between.
     pub(crate) stretch: Time,
@@ -36,12 +36,12 @@ pub(super) fn draw_fence(rng: &mut Rng) -> FencePlan {
 }
 
 impl FencePlan {
-    /// The plan as the deadman takes it.
+    /// The plan in the deadman's form.
     pub(crate) fn schedule(&self) -> Schedule {
         Schedule { kill_within_ns: self.kill_within, level_within_ns: self.levels.clone() }
     }
 
-    /// The plan with the longer last level, or this one.
+    /// This plan, with the longer last level if `is_long`.
     pub(crate) fn stretched(&self, is_long: bool) -> Self {
         let mut plan = self.clone();
         if let Some(last) = plan.levels.last_mut().filter(|_| is_long) {
@@ -49,7 +49,7 @@ impl FencePlan {
         }
         plan
     }
-    /// The longest from a deadline to a receipt, by a clock that is as slow as any may be.
+    /// The longest time from a deadline to a receipt, on the slowest permitted clock.
     pub(crate) fn within(&self, drift_ppm: i64) -> Time {
         let levels: Time = self.levels.iter().map(|level| level + 2 * self.kill_within).sum();
         let once = self.kill_within + levels + self.restart + 20 * MS;

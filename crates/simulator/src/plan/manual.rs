@@ -1,4 +1,4 @@
-//! A manual ticket beside the others.
+//! The optional manual ticket of a run.
 
 use std::sync::Arc;
 
@@ -6,17 +6,17 @@ use sitegate_protocol::{Settings, Table, TicketName, TicketSettings, Twice};
 
 use crate::rng::Rng;
 
-/// A manual ticket.
+/// The parameters of a run's manual ticket.
 #[derive(Clone, Debug)]
 pub(crate) struct ManualPlan {
     pub(crate) ticket: TicketName,
-    /// Whether it is also granted without asking: then it may run at two sites.
+    /// Whether the ticket is also granted without asking the other sites, so that it may run at two.
     pub(crate) unasked: bool,
-    /// Whether one of the editions of the configuration has it as a leased one.
+    /// Whether one edition of the configuration makes the ticket a leased one.
     pub(crate) turns: bool,
 }
 
-/// Some formations have a manual ticket as well. Chance has its own source here, too.
+/// Adds a manual ticket to some formations. It uses its own random stream.
 pub(super) fn draw_manual(
     seed: u64,
     settings: &mut Settings,

@@ -6,7 +6,7 @@ use sitegate_protocol::{Settings, Span, Table, TicketName, TicketSettings};
 
 use crate::rng::Rng;
 
-/// Tickets with terms of their own: as many as a seed draws at most.
+/// The most distinct sets of lease terms in a run.
 pub(crate) const KINDS_MAX: usize = 12;
 
 /// Terms for each of `tickets`. Beyond [`KINDS_MAX`] they repeat, as in a real formation: only tickets with the same E form cohorts.
@@ -20,7 +20,7 @@ pub(super) fn draw_terms(
     terms
 }
 
-/// Administrators change their minds about times, now to more, now to less.
+/// Draws editions of the configuration with longer and shorter timers.
 pub(super) fn draw_editions(
     rng: &mut Rng,
     tickets: &[TicketName],

@@ -12,7 +12,8 @@ use sitegate_protocol::{Date, MemberId, StandbyMode, View};
 use crate::world::World;
 
 impl World {
-    /// What the member at `i` knows, with the reports of those that run. All of them must have been at rest for a while.
+    /// The model's inputs at member `i`, with the reports of the running members. All must have been stable
+    /// for a while.
     pub(crate) fn observe(&self, i: usize) -> Option<(Prospects, Snapshot)> {
         let snapshot = self.snapshot(i)?;
         let status = |j: usize| MemberStatus {
@@ -56,7 +57,7 @@ impl World {
         Some(snapshot)
     }
 
-    /// Two arbitrators exchange nothing, and go by their connections.
+    /// Whether `i` can reach `other`. Two arbitrators exchange no heartbeats, so their connection decides.
     fn reaches(&self, i: usize, view: &View, other: MemberId) -> bool {
         let patience = self.plan.settings.timing.heartbeat.times(3);
         let heard = view.peers.get(&other).and_then(|peer| peer.heard);

@@ -1,4 +1,5 @@
-//! What administrators do: member lists, timers and plans, commands that time out, `init` everywhere, `forget`.
+//! Administrators' actions: member lists, timers and plans, commands that time out, `init` everywhere,
+//! `forget`.
 
 use sitegate_protocol::{
     ATTRIBUTE_REGISTERS_MAX, Change, CommandRefusal, Date, Done, Duty, FreeReason, Ownership, Register,
@@ -206,7 +207,7 @@ fn the_ballots_of_claims_grow_with_every_start_on_an_older_disk() {
         s.ask(PARIS, Command::Revoke(db()));
         s.run(2 * SECOND);
     }
-    // Each life leaves room for all that an earlier one may have claimed and forgotten.
+    // Each incarnation skips all ballots that an earlier one may have used and forgotten.
     assert!(tokens.windows(2).all(|pair| pair[1] - pair[0] >= 1 << 16), "{tokens:?}");
 }
 

@@ -1,4 +1,4 @@
-//! A holder that nobody could take over from needs no quorum.
+//! A holder needs no quorum if no other site could take over.
 
 use sitegate_protocol::{
     Body, Command, CommandRefusal, Identity, Key, Ownership, Reply, Settings, StandbyMode, Takeover, Value,
@@ -20,7 +20,7 @@ fn proposes(body: &Body, takeover: Takeover) -> bool {
 }
 
 impl Stage {
-    /// Paris runs db, and lyon has been down for long.
+    /// Paris runs db, and lyon has been down for a long time.
     fn alone() -> Self {
         let mut s = Self::running_at(PARIS, run_if_alone());
         s.world.power_off(LYON);
@@ -43,7 +43,7 @@ impl Stage {
         self.run(5 * SECOND);
     }
 
-    /// Paris keeps its token through `fault`.
+    /// Asserts that paris keeps its token through `fault`.
     fn expect_no_stop(&mut self, fault: impl FnOnce(&mut Self)) {
         let token = self.token(PARIS);
         fault(self);
@@ -52,7 +52,7 @@ impl Stage {
     }
 }
 
-/// L6.
+/// Checks L6.
 #[test]
 fn a_lone_holder_outlasts_the_arbitrator_the_network_and_its_own_disk() {
     let mut s = Stage::alone();
@@ -183,7 +183,7 @@ fn the_tenancy_decides_on_a_readmission_whatever_the_configuration_says() {
     }
 }
 
-/// I23.
+/// Checks I23.
 #[test]
 fn a_confirmed_holder_needs_its_quorum_until_the_others_know_that_it_has_no_deadline() {
     let mut s = Stage::running_at(PARIS, by_hand(WithoutQuorum::RunIfAlone));
@@ -199,7 +199,7 @@ fn a_confirmed_holder_needs_its_quorum_until_the_others_know_that_it_has_no_dead
     s.expect_no_stop(|s| s.isolate(PARIS, 20 * SECOND));
 }
 
-/// The member that takes the command has missed that paris is alone.
+/// The member that receives the command does not know that paris runs alone.
 #[test]
 fn a_reinstalled_site_does_not_release_what_its_old_host_may_run_alone() {
     let mut s = Stage::running_at(PARIS, run_if_alone());

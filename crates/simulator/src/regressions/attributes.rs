@@ -1,5 +1,5 @@
-//! Conditional writes and quorum reads (docs/dev/protocol.md, "Conditional writes"). `in-sync` tells whether a site's copy of a
-//! database has every acknowledged commit, so a wrong `yes` loses commits.
+//! Conditional writes and quorum reads (docs/dev/protocol.md, "Conditional writes"). `in-sync` records
+//! whether a site's copy of a database has every acknowledged commit, so a wrong `yes` loses commits.
 
 use sitegate_protocol::{Change, CommandRefusal, Date, Done, OnlyIf, Value, Writers};
 
@@ -56,7 +56,8 @@ impl Stage {
         self.world.lost = None;
     }
 
-    /// Gives a write that only the acceptor at `via` votes for. Later frames about attributes neither reach nor leave that member.
+    /// Issues a write that only the acceptor at `via` votes for. Later frames about attributes neither reach
+    /// nor leave that member.
     fn strand(&mut self, via: usize, command: Command) -> CommandId {
         let key = Key::Attributes(db(), id_of(LYON));
         let ballot =
@@ -72,7 +73,8 @@ impl Stage {
     }
 }
 
-/// A frozen primary thaws after the failover. If it could mark the new primary `no`, it would go on alone, and both would take commits.
+/// A frozen primary thaws after the failover. If it could mark the new primary `no`, it would continue alone,
+/// and both would take commits.
 #[test]
 fn a_former_holder_cannot_mark_its_successor() {
     let mut s = Stage::held();
@@ -87,7 +89,8 @@ fn a_former_holder_cannot_mark_its_successor() {
     assert_eq!(s.read(PARIS), (Some("yes".into()), 2));
 }
 
-/// A `yes` waits at a stalled arbitrator while the primary marks the standby `no` and goes on alone. The stale standby must stay `no`.
+/// A `yes` waits at a stalled arbitrator while the primary marks the standby `no` and continues alone. The
+/// stale standby must stay `no`.
 #[test]
 fn a_late_yes_does_not_replace_a_later_no() {
     let mut s = Stage::held();
@@ -183,7 +186,7 @@ fn deleting_what_is_not_set_refuses_a_late_write() {
     );
 }
 
-/// The answers to a write are lost, and other writes build on it before its member tries again.
+/// The replies to a write are lost, and other writes build on it before its member retries.
 #[test]
 fn a_write_that_was_overtaken_is_never_reported_as_refused() {
     let remembered = Writers::EARLIER_MAX;
@@ -218,7 +221,7 @@ fn a_refused_write_never_takes_effect() {
     s.strand(LYON, mark("no", None, Some(0)));
     s.isolate(LYON, 3 * SECOND);
     s.restart_member(LYON);
-    // Lyon's vote reaches paris with a promise, and nobody else.
+    // Lyon's vote reaches only paris, inside a promise.
     s.lose(|from, to, body| {
         is_about_attributes(body) && (from.max(to) > TIEBREAK || (from.min(to) != PARIS))
     });

@@ -1,4 +1,4 @@
-//! Cohorts: tenures that are renewed as one.
+//! Cohorts: leases that are renewed together.
 
 use sitegate_protocol::{Body, CohortId, Command, Deadline, TicketName};
 
@@ -23,7 +23,7 @@ fn grant_web(s: &mut Stage) {
     });
 }
 
-/// By then the fence daemon has a number for both, by which it would set the deadline of db, too.
+/// By then the fence daemon has both leases in one cohort, whose renewal would also extend db.
 #[test]
 fn what_is_being_fenced_is_renewed_no_more_and_what_shared_its_deadline_is() {
     let mut plan = plan(vec![db(), web()], 5 * MS, MS);
@@ -41,7 +41,8 @@ fn what_is_being_fenced_is_renewed_no_more_and_what_shared_its_deadline_is() {
     assert!(until(&s, &web()).is_some());
 }
 
-/// The others accept web long after it was proposed, and answer heartbeats meanwhile: these renew db alone.
+/// The others accept web long after it was proposed. The heartbeats that they acknowledge meanwhile renew
+/// only db.
 #[test]
 fn a_tenure_does_not_share_a_deadline_that_its_fence_daemon_has_not_taken_for_it() {
     let mut s = Stage::held_with(plan(vec![db(), web()], 5 * MS, MS));

@@ -86,8 +86,8 @@ fn a_member_that_retires_with_an_unfinished_text_comes_to_rest() {
     assert_eq!(s.standing(PARIS), StandingView::Retired);
 }
 
-/// Lyon is cut off while `conditions` are committed, and returns once the lease of paris, which has died, is over. Only rounds
-/// get through, so that it cannot learn the text by comparing.
+/// Lyon is cut off while `conditions` are committed, and returns after paris has died and its lease has
+/// expired. Only Paxos rounds get through, so lyon cannot learn the configuration by comparing digests.
 fn returns_after_a_change(conditions: Conditions) -> Stage {
     let mut s = Stage::held();
     s.isolate(LYON, 15 * SECOND);

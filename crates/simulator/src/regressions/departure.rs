@@ -1,4 +1,4 @@
-//! A site that goes down in order.
+//! A site that shuts down cleanly.
 
 use sitegate_protocol::{Event, Span};
 

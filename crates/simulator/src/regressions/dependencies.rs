@@ -46,7 +46,7 @@ fn app_token(s: &Stage, i: usize) -> Option<Token> {
     s.process(i).member().holds(&app()).map(|(token, _)| token)
 }
 
-/// The start of db at `i` fails to come to its end for a while.
+/// Makes the start of db at `i` hang for `span`.
 fn stall_start(s: &mut Stage, i: usize, span: Time) {
     s.wait_for(10 * SECOND, "db is being started", |s| !s.world.nodes[i].fence.starting.is_empty());
     let (_, ticket, _) = s.world.nodes[i].fence.starting.remove(0);

@@ -8,7 +8,7 @@ use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, member};
 
 use super::with_ticket;
 
-/// `plan`, in which the check before acquiring may take 10 s, and passes at once.
+/// `plan`, with a check before acquiring that has a 10 s limit but passes at once.
 fn with_long_check(mut plan: Plan) -> Plan {
     plan.settings.local.values_mut().for_each(|local| local.check = Some(Span::from_secs(10)));
     plan
@@ -23,7 +23,7 @@ impl Stage {
         stage
     }
 
-    /// Every link fails for so long, and all return together.
+    /// Cuts every link for `span`.
     pub(super) fn black_out(&mut self, span: Time) {
         (0..self.world.nodes.len()).for_each(|i| self.isolate(i, span));
         self.run(span);
@@ -41,7 +41,7 @@ fn a_site_that_has_only_lacked_quorum_does_not_wait_for_a_dead_better_one() {
     s.wait_for(1500 * MS, "lyon runs it again", |s| s.runs_at(LYON));
 }
 
-/// L7. The holder is the last to be heard again.
+/// Checks L7. The holder is the last to reconnect.
 #[test]
 fn after_an_outage_of_all_links_the_last_holder_has_the_ticket() {
     for holder in [PARIS, LYON] {
@@ -61,7 +61,7 @@ fn a_holder_that_does_not_return_from_an_outage_is_replaced() {
     s.wait_for(7 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
 }
 
-/// L8.
+/// Checks L8.
 #[test]
 fn blips_of_the_network_are_no_takeovers() {
     let mut s = Stage::running_at(PARIS, with_ticket(|_| ()));
@@ -73,7 +73,7 @@ fn blips_of_the_network_are_no_takeovers() {
     assert_eq!(s.ownership(TIEBREAK).takeovers().count, 0);
 }
 
-/// Something takes the sites down one after the other: more of the same helps nobody.
+/// If one cause takes the sites down in turn, more failovers do not help.
 #[test]
 fn at_the_limit_only_the_last_holder_acquires_and_ever_later() {
     let mut s = Stage::running_at(PARIS, with_ticket(|ticket| ticket.takeover_limit = 1));

@@ -1,4 +1,4 @@
-//! A rehearsed failover is a real one, and never leaves the service down.
+//! A drill is a real failover, and never leaves the service down.
 
 use sitegate_protocol::{Body, Event, FenceEvent, LocalState, Note};
 
@@ -43,7 +43,7 @@ fn a_cancelled_drill_or_a_lost_member_stops_nothing() {
     }
 }
 
-/// L8.
+/// Checks L8.
 #[test]
 fn the_holder_takes_back_what_no_successor_acquires() {
     for dies in [true, false] {

@@ -1,4 +1,4 @@
-//! What was said in an epoch that is over.
+//! Messages from an epoch that has ended.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -8,7 +8,7 @@ use sitegate_protocol::{Body, Command, Identity};
 use super::*;
 use crate::node::Disk;
 
-/// Paris holds db; tiebreak has lost its disk, and knocks.
+/// Paris holds db. Tiebreak has lost its disk, and asks to be readmitted.
 fn tiebreak_knocks() -> Stage {
     let mut s = Stage::held();
     s.world.power_off(TIEBREAK);
@@ -18,8 +18,8 @@ fn tiebreak_knocks() -> Stage {
     s
 }
 
-/// Paris readmits tiebreak. `after` that somebody revokes db there, so that two rounds are under
-/// way at once; and when `from` has passed `frozen` stands still for a while: what has arrived by then it handles in one turn.
+/// Paris readmits tiebreak, and `after` later db is revoked there, so that two rounds overlap. At `from`,
+/// member `frozen` freezes for a while, and then handles everything that has arrived in one turn.
 fn readmitted_while_revoked(frozen: usize, from: Time, after: Time) -> Stage {
     let mut s = tiebreak_knocks();
     s.ask(PARIS, Command::Readmit(id_of(TIEBREAK)));
@@ -30,7 +30,7 @@ fn readmitted_while_revoked(frozen: usize, from: Time, after: Time) -> Stage {
     s
 }
 
-/// The observer holds every proposal against the promises that were counted for it, and against the epoch of that.
+/// Waits for both commands. The observer checks every proposal against its promises and their epoch.
 fn both_come_true(mut s: Stage) {
     s.wait_for(20 * SECOND, "db is free, and tiebreak votes", |s| {
         s.ownership(LYON).held().is_none() && s.votes(TIEBREAK)
@@ -68,8 +68,8 @@ fn a_proposal_of_the_same_turn_does_not_outlive_the_epoch_of_its_promises() {
     }
 }
 
-/// Lyon would only confirm what is chosen already, and its own ballot gets no other vote. The observer looks at every
-/// `Epoch` on its way.
+/// Lyon would only confirm the value that is already chosen, and its own ballot gets no other vote. The
+/// observer checks every `Epoch` message.
 #[test]
 fn an_epoch_is_told_with_the_ballot_at_which_it_was_chosen() {
     let mut s = tiebreak_knocks();

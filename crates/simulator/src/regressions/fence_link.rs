@@ -1,10 +1,10 @@
-//! Between a site's two daemons: orders that are merged, answers that are late, lost, or errors.
+//! The connection between a site's two daemons: merged orders, and replies that are late, lost or errors.
 
 use sitegate_protocol::{Bar, Command, Note, Span, TicketName};
 
 use super::*;
 
-/// Heartbeats are frequent enough that several deadlines are ordered while one request is under way.
+/// Heartbeats are so frequent that several deadlines are ordered during one request.
 fn frequent(tickets: Vec<TicketName>) -> Plan {
     let mut plan = plan(tickets, 5 * MS, MS);
     plan.settings.timing.heartbeat = Span::from_millis(200);
@@ -23,7 +23,8 @@ fn is_barred(s: &Stage) -> bool {
     s.noted(PARIS, |note| matches!(note, Note::Barred(Bar::Fence)))
 }
 
-/// Five deadlines are ordered meanwhile, and answered by one word. The next tenure must not be begun in debt.
+/// Five deadlines are ordered meanwhile, and one reply covers them all. The next lease must start with no
+/// unanswered orders.
 #[test]
 fn a_fence_daemon_that_stood_still_owes_nothing_once_it_goes_on() {
     let mut s = Stage::held_with(frequent(vec![db()]));
@@ -41,7 +42,7 @@ fn a_fence_daemon_that_stood_still_owes_nothing_once_it_goes_on() {
     assert!(!is_lost(&s) && !is_barred(&s));
 }
 
-/// So long that heartbeats stop: whatever was ordered and not answered is what lets them go on.
+/// The freeze lasts until heartbeats stop. Only the replies to the pending orders can restart them.
 #[test]
 fn a_fence_daemon_that_stood_still_for_long_costs_no_ticket() {
     for stood in [1500, 2500, 3500, 4200] {
@@ -55,7 +56,8 @@ fn a_fence_daemon_that_stood_still_for_long_costs_no_ticket() {
     }
 }
 
-/// What is armed while leases are being published waits for two publications, longer than E/4; but there is a word after each.
+/// An arming during a publication waits for two publications, longer than E/4. But the fence daemon replies
+/// after each.
 #[test]
 fn a_fence_daemon_that_has_much_to_do_is_not_taken_for_one_that_does_not_answer() {
     let names: Vec<_> = (0..20).map(|i| TicketName::new(&format!("t{i}")).expect("a name")).collect();
@@ -70,7 +72,8 @@ fn a_fence_daemon_that_has_much_to_do_is_not_taken_for_one_that_does_not_answer(
     assert!(names.iter().all(|name| s.process(PARIS).member().holds(name).is_some()));
 }
 
-/// Requests that bear deadlines fail. Heartbeats stop, so no answer to one orders another deadline: it is ordered again.
+/// Requests with deadlines fail. Heartbeats stop, so no ack triggers a new deadline, and the failed one must
+/// be retried.
 #[test]
 fn leases_that_could_not_be_published_for_a_while_cost_no_ticket() {
     for failed in [500, 1500, 3000, 4200] {
@@ -83,7 +86,7 @@ fn leases_that_could_not_be_published_for_a_while_cost_no_ticket() {
     }
 }
 
-/// Its answer is lost with the line; the next line begins without debts.
+/// The reply is lost with the connection. The next connection starts with no unanswered orders.
 #[test]
 fn a_line_that_breaks_while_deadlines_are_under_way_costs_no_ticket() {
     let mut s = Stage::held_with(frequent(vec![db()]));
@@ -96,7 +99,8 @@ fn a_line_that_breaks_while_deadlines_are_under_way_costs_no_ticket() {
     assert_eq!((s.token(PARIS), is_lost(&s)), (token, false));
 }
 
-/// What is being fenced is extended no more, however long its plan takes. That the fence daemon refuses is an answer.
+/// A lease that is being fenced is not extended, however long its plan takes. The fence daemon's refusal
+/// counts as a reply.
 #[test]
 fn a_long_fence_of_one_ticket_does_not_cost_another() {
     let other = TicketName::new("web").expect("a name");
@@ -118,7 +122,7 @@ fn a_long_fence_of_one_ticket_does_not_cost_another() {
     assert_eq!(held(&s), token);
 }
 
-/// The lease of what was refused need not run out first.
+/// The refused lease need not expire first.
 #[test]
 fn a_site_whose_fence_daemon_does_not_arm_tries_again_at_once() {
     let mut s = Stage::born_with(frequent(vec![db()]));
@@ -135,7 +139,7 @@ fn a_site_whose_fence_daemon_keeps_refusing_leaves_the_ticket_to_another() {
     s.wait_for(10 * SECOND, "lyon holds", |s| s.holder() == Some(LYON));
 }
 
-/// Nothing could fence what it would run.
+/// Without a fence daemon, nothing could fence the site's resources.
 #[test]
 fn a_site_whose_fence_daemon_is_gone_acquires_nothing() {
     let mut plan = frequent(vec![db()]);
@@ -148,7 +152,7 @@ fn a_site_whose_fence_daemon_is_gone_acquires_nothing() {
     assert!(!s.noted(PARIS, |note| matches!(note, Note::Acquired(..))));
 }
 
-/// Otherwise a new member would wait for that support for ever.
+/// Otherwise a new member would wait for that support forever.
 #[test]
 fn a_holder_that_was_barred_still_wins_a_member_that_does_not_support_it() {
     let mut s = Stage::born_with(frequent(vec![db()]));

@@ -1,4 +1,4 @@
-//! Rules that chance hardly ever puts to the test: each scene needs several things at once.
+//! Rules that random runs hardly ever test, because each needs several things to coincide.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use sitegate_protocol::{
 
 use super::*;
 
-/// A plan in which nobody trusts a disk that is not proven.
+/// `plan`, in which no member trusts an unproven disk.
 fn wary(mut plan: Plan) -> Plan {
     plan.settings.trust_disk = false;
     plan
@@ -23,7 +23,8 @@ fn says(frame: &Frame, is: impl Fn(&Body) -> bool) -> bool {
     frame.bodies.iter().any(is)
 }
 
-/// Otherwise it would be renewed for as long as its fence daemon stands still, with nobody to fence it.
+/// Otherwise the lease would be renewed for as long as the fence daemon is frozen, with nothing to fence the
+/// site.
 #[test]
 fn a_site_whose_fence_daemon_does_not_answer_falls_silent() {
     let mut s = Stage::held();
@@ -34,7 +35,8 @@ fn a_site_whose_fence_daemon_does_not_answer_falls_silent() {
     s.wait_for(10 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
 }
 
-/// A period of 250 ms: a disk counts as standing still after a quarter of E, long before the site is unheard.
+/// A heartbeat period of 250 ms, so that a disk counts as stalled after a quarter of E, long before the site
+/// counts as unreachable.
 fn quick() -> Plan {
     let mut plan = plan(vec![db()], 5 * MS, MS);
     plan.settings.timing.heartbeat = Span::from_millis(250);
@@ -49,7 +51,8 @@ fn beats(body: &Body) -> bool {
     pings(body) || matches!(body, Body::Heartbeat { .. })
 }
 
-/// Otherwise one that is stopped again and again would be renewed whenever it runs, and never get to release.
+/// Otherwise a site that is frozen repeatedly would renew its lease whenever it runs, and never manage to
+/// release it.
 #[test]
 fn a_site_that_was_stopped_pings_until_a_commit_has_ended() {
     let mut s = Stage::held_with(quick());
@@ -65,8 +68,8 @@ fn a_site_that_was_stopped_pings_until_a_commit_has_ended() {
     assert_eq!(s.token(PARIS), token);
 }
 
-/// The ticket loop is stuck: its turn gets longer and longer, and the commit of that does not end. Neither the simulator nor the
-/// daemon tells a member the time while it commits, so no run comes here: what it then does is the member's own rule.
+/// The ticket loop is stuck in a commit that never ends. Neither the simulator nor the daemon gives a member
+/// the time during a commit, so no run reaches this case. The test covers the member's own rule.
 #[test]
 fn a_member_that_is_told_the_time_while_its_commit_does_not_end_pings() {
     let mut s = Stage::held_with(quick());
@@ -99,7 +102,7 @@ fn a_member_that_is_told_the_time_while_its_commit_does_not_end_pings() {
     assert_eq!(notes, [Note::Unbarred]);
 }
 
-/// The lease has run out while its beginning was written; whoever waited for it may have begun already.
+/// The lease expired while its start was being written, so another site may already have taken over.
 #[test]
 fn nothing_is_armed_by_a_commit_that_took_longer_than_the_lease() {
     let mut s = Stage::born();
@@ -107,7 +110,7 @@ fn nothing_is_armed_by_a_commit_that_took_longer_than_the_lease() {
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
     let votes = |s: &Stage| s.round(PARIS).is_some_and(|round| round.accepting);
     s.wait_for(3 * SECOND, "paris asks for votes", votes);
-    // The votes of the others arrive while its own is written, and are handled with this: one commit for all.
+    // The others' votes arrive while its own is being written, and one commit handles them all.
     s.world.nodes[PARIS].slow_disk = Slow { until: s.world.time + SECOND, takes: 8 * SECOND };
     s.ask(PARIS, Command::Standby(id_of(LYON), StandbyMode::Keep));
     s.run(7 * SECOND);
@@ -117,7 +120,7 @@ fn nothing_is_armed_by_a_commit_that_took_longer_than_the_lease() {
     assert!(s.noted(PARIS, |note| matches!(note, Note::Acquired(..))), "its last words are told late");
 }
 
-/// What forbids a tenure may come in the very frame that has the last promise for it.
+/// The standby that forbids a lease may arrive in the same frame as the last promise for it.
 #[test]
 fn a_site_that_hears_of_its_standby_with_its_promises_proposes_nothing() {
     let mut s = Stage::born();
@@ -152,7 +155,7 @@ fn a_site_that_hears_of_its_standby_with_its_promises_proposes_nothing() {
     assert_eq!((tenures.get(), s.holder()), (0, None));
 }
 
-/// A number near the end of all numbers would leave no ballot for anybody else.
+/// A ballot near the maximum would leave none for other members.
 #[test]
 fn a_round_far_above_all_others_is_not_promised() {
     let mut s = Stage::held();
@@ -167,7 +170,7 @@ fn a_round_far_above_all_others_is_not_promised() {
     }
 }
 
-/// What it had promised in the life that it forgot it may have broken there.
+/// The member may have broken the promise in the incarnation whose state it lost.
 #[test]
 fn a_promise_that_is_known_from_witnesses_only_is_not_given_again() {
     let mut s = Stage::held_with(wary(plan(vec![db()], 5 * MS, MS)));
@@ -188,7 +191,7 @@ fn a_promise_that_is_known_from_witnesses_only_is_not_given_again() {
     assert_eq!(promises.get(), 0);
 }
 
-/// Each would tell the others what none of them knows any more.
+/// Each would confirm state that all of them have lost.
 #[test]
 fn those_that_may_all_have_forgotten_do_not_vouch_for_each_other() {
     let mut s = Stage::held_with(wary(five()));
@@ -204,7 +207,7 @@ fn those_that_may_all_have_forgotten_do_not_vouch_for_each_other() {
     s.wait_for(20 * SECOND, "all vote", |s| (0..5).all(|node| s.votes(node)));
 }
 
-/// It may have promised somebody else since, and forgotten that.
+/// The member may have promised a higher ballot since, and lost that promise.
 #[test]
 fn a_vote_from_before_a_recovery_counts_no_more() {
     let mut s = Stage::born_with(wary(plan(vec![db()], 5 * MS, MS)));
@@ -221,7 +224,7 @@ fn a_vote_from_before_a_recovery_counts_no_more() {
     assert!(register.accepted().expect("it had voted").adopted, "{register:?}");
 }
 
-/// Whoever has not said that it knows everybody may yet be born with others.
+/// A member that has not confirmed the member list may still bootstrap with other members.
 #[test]
 fn nobody_votes_before_all_others_have_met_everybody() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
@@ -237,7 +240,7 @@ fn nobody_votes_before_all_others_have_met_everybody() {
     s.wait_for(5 * SECOND, "all are born", |s| (PARIS..=TIEBREAK).all(|i| s.votes(i)));
 }
 
-/// A site that comes back without its tenure must not keep others from it by merely being there.
+/// A site that restarts without its lease must not block a takeover just by being up.
 #[test]
 fn heartbeats_of_a_new_life_do_not_renew_what_the_old_one_held() {
     let mut s = Stage::held();

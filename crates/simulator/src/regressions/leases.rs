@@ -1,4 +1,4 @@
-//! Leases: holders that stand still, do not hear, or change their terms; supporters that are not told.
+//! Leases: holders that freeze, cannot receive or change their terms, and supporters that miss an update.
 
 use sitegate_protocol::{Body, Command, Event, RequestId, Span, Takeover};
 
@@ -16,12 +16,13 @@ fn support_that_a_site_counts_on_no_more_is_forgone() {
     s.world.lost = Some(Box::new(move |from, _, frame| from == PARIS && frame.bodies.iter().any(forgoes)));
     s.run(heard - s.world.time);
     s.world.lost = None;
-    // Paris beats again, as its fence daemon answers; that must not renew what it has lost.
+    // Paris sends heartbeats again once its fence daemon replies. They must not renew the lost lease.
     s.wait_for(10 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
     assert_eq!(s.state(PARIS), LocalState::Fencing);
 }
 
-/// It was deaf, not silent, and goes on beating while it fences. Whoever waits for its silence all the same waits until it has fenced.
+/// The site could send but not receive, and keeps sending heartbeats while it fences. A successor that waited
+/// for its silence would wait until it had fenced.
 #[test]
 fn a_site_that_has_lost_its_ticket_and_beats_is_failed_over() {
     let mut plan = plan(vec![db()], 5 * MS, MS);
@@ -67,13 +68,14 @@ fn a_deaf_holder_is_failed_over_in_one_and_a_half_e_and_a() {
     s.cut(LYON, PARIS, Time::MAX / 2);
     s.cut(TIEBREAK, PARIS, Time::MAX / 2);
     let took = s.wait_for(20 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
-    // It beats until half of E is over since it was heard last; then come E + A, on clocks of one rate, and a round.
+    // The holder sends heartbeats until E/2 after its last ack. E + A follow, on clocks of one rate, and then
+    // a round.
     let (half, lease, round) = (2500 * MS, 7 * SECOND, 200 * MS);
     assert!(took <= half + lease + round, "{took}");
     assert!(took > lease, "{took}");
 }
 
-/// Everybody reads a configuration with another E.
+/// Every member reloads a configuration with a different E.
 fn reload(s: &mut Stage, expire: Span) {
     for i in 0..s.world.nodes.len() {
         let mut settings = s.world.nodes[i].settings.clone();
@@ -83,7 +85,8 @@ fn reload(s: &mut Stage, expire: Span) {
     }
 }
 
-/// The observer sees any moment in which the holder, its deadman and those who wait for them go by different terms.
+/// The observer detects any moment at which the holder, its deadman and the other members use different
+/// terms.
 fn changes_e_while_the_fence_daemon_is_slow(expire: Span) {
     for alone_after in (0..4000).step_by(250) {
         let mut s = Stage::held();
@@ -107,8 +110,8 @@ fn e_may_grow_while_the_fence_daemon_is_slow() {
     changes_e_while_the_fence_daemon_is_slow(Span::from_secs(15));
 }
 
-/// The round was begun for a longer E, and decides what to propose when the configuration has a shorter one. Until the old
-/// deadline has run down it goes on with the old terms, and the shorter E counts all the same.
+/// The round starts under a longer E, and picks its value after the configuration has a shorter one. It keeps
+/// the old terms until the old deadline has run down, but the shorter E already applies.
 #[test]
 fn e_may_shrink_while_a_round_runs() {
     for takes in [MS / 33, 100 * MS, 250 * MS, 600 * MS] {
@@ -124,7 +127,7 @@ fn e_may_shrink_while_a_round_runs() {
     }
 }
 
-/// A round that confirms a wish chooses the old terms again, which must not make E count in full again.
+/// A round that confirms a request chooses the old terms again, which must not restore the longer E.
 #[test]
 fn a_smaller_e_goes_on_counting_when_a_round_chooses_the_old_one() {
     let mut s = Stage::held();
@@ -158,7 +161,7 @@ fn a_rest_that_is_over_on_one_clock_only_is_waited_for() {
     assert!(!rests(&s));
 }
 
-/// Only the holder and the arbitrator know that it was released, and neither knows that this was chosen.
+/// Only the holder and the arbitrator have accepted the release, and neither knows that it was chosen.
 #[test]
 fn a_confirmed_tenure_whose_release_few_have_heard_of_is_found_to_be_over() {
     let plan = with_ticket(|ticket| ticket.takeover = Takeover::Confirmed);
@@ -179,7 +182,8 @@ fn a_confirmed_tenure_whose_release_few_have_heard_of_is_found_to_be_over() {
     s.wait_for(20 * SECOND, "lyon holds", |s| s.holder() == Some(LYON));
 }
 
-/// Lyon does not hear paris, and has promised itself what the others have not: it supports paris no more, and tries on.
+/// Lyon receives nothing from paris, and has promised itself a ballot that the others have not. It stops
+/// supporting paris, and keeps trying.
 #[test]
 fn a_candidate_that_nobody_answers_is_won_over() {
     let mut s = Stage::held_with(with_arbitrators(1));
@@ -203,8 +207,8 @@ fn a_confirmed_ticket_is_not_taken_over_before_somebody_vouches() {
     s.wait_for(5 * SECOND, "lyon holds", |s| s.holder() == Some(LYON));
 }
 
-/// Paris needs two others. Lyon's acks are lost for a while; tiebreak's are not, but it dies, and paris hears of its next process from
-/// lyon only.
+/// Paris needs two other members. Lyon's acks are lost for a while. Tiebreak's arrive, but it restarts, and
+/// paris learns of the new process only from lyon.
 #[test]
 fn acks_of_a_process_that_has_gone_renew_nothing() {
     let fourth = 3;
@@ -214,6 +218,6 @@ fn acks_of_a_process_that_has_gone_renew_nothing() {
     s.run(1300 * MS);
     s.isolate_from(PARIS, TIEBREAK, 20 * SECOND);
     s.restart_member(TIEBREAK);
-    // What was answered for a deadline is compared with it at every step.
+    // At every step, the observer compares the deadline with the acks that justify it.
     s.wait_for(5 * SECOND, "paris holds it no more", |s| s.holder() != Some(PARIS));
 }

@@ -1,4 +1,4 @@
-//! Listings, whose questions renew as heartbeats do.
+//! Listing requests, which renew leases as heartbeats do.
 
 use sitegate_protocol::Body;
 
@@ -23,7 +23,7 @@ fn a_question_for_a_listing_renews_the_guards_of_what_is_listed() {
     assert!(s.guard_over(TIEBREAK, &db()) >= guarded + 2 * SECOND);
 }
 
-/// Its disk stands still. An ack whose digest it does not know would have it ask.
+/// The site's disk is stalled. An ack with an unknown digest would normally make it request a listing.
 #[test]
 fn a_barred_site_renews_nothing_by_asking_for_a_listing() {
     let mut s = Stage::held();

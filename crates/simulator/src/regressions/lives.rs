@@ -1,4 +1,4 @@
-//! Lives of a member that are over, and what was told in them.
+//! Messages from a member's earlier incarnations.
 
 use sitegate_protocol::{Body, CheckState, Command, Duty, Identity, Lsn, Note};
 
@@ -52,7 +52,7 @@ fn a_readmitted_site_begins_above_the_lives_of_its_earlier_identity() {
     assert_eq!(s.token(PARIS), token, "it counts its own answers too");
 }
 
-/// Members can do without one at a time: whoever recovers again for nothing may be the second.
+/// The formation tolerates only one missing member, and one that recovers needlessly may be the second.
 #[test]
 fn a_late_word_of_an_earlier_life_does_not_make_a_member_recover_again() {
     let mut s = Stage::held();
@@ -66,8 +66,9 @@ fn a_late_word_of_an_earlier_life_does_not_make_a_member_recover_again() {
     assert!(s.votes(TIEBREAK) && !s.noted(TIEBREAK, |note| *note == Note::RolledBack));
 }
 
-/// Lyon hears of the life on the older disk from paris, which knows less of the one before. If it takes that life's word, it holds
-/// what it was told before against the next one: when another disk is lost, and nobody is left to recover from.
+/// Lyon learns of the incarnation on the older disk from paris, which knows less about the previous one. If
+/// lyon trusted that incarnation, it would later reject the next one, when another disk is lost and no peer
+/// is left to recover from.
 #[test]
 fn who_hears_of_a_life_from_others_still_compares_what_it_tells() {
     let mut s = Stage::born();
@@ -93,8 +94,9 @@ fn who_hears_of_a_life_from_others_still_compares_what_it_tells() {
     assert!(s.votes(TIEBREAK), "it has forgotten nothing since");
 }
 
-/// A new life's first frame reaches lyon late, and counts fewer commits than an earlier one has told of. To a member that recovers that
-/// is no news; if it started again, a witness that dies meanwhile would be one too few.
+/// A new incarnation's first frame reaches lyon late, and counts fewer commits than an earlier one did. A
+/// recovering member already knows that. If it restarted its recovery and a peer died meanwhile, too few
+/// peers would be left.
 #[test]
 fn a_member_that_recovers_is_not_told_to_start_again() {
     let mut s = Stage::held();
@@ -110,7 +112,7 @@ fn a_member_that_recovers_is_not_told_to_start_again() {
     assert!(!s.noted(TIEBREAK, |note| *note == Note::RolledBack));
 }
 
-/// A healthy one that is held to it starts again; and where two others have gone by then, it never finds enough witnesses.
+/// Otherwise a healthy member would restart its recovery, and never finish if two others were gone by then.
 #[test]
 fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
     let (fourth, fifth) = (3, 4);
@@ -124,7 +126,7 @@ fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
     let told = s.world.nodes[TIEBREAK].disk.lsn;
     s.world.power_off(TIEBREAK);
     s.isolate(LYON, Time::MAX / 2);
-    // Nobody else has heard of so many commits in the life that it lives now.
+    // No other member has seen that many commits in the current incarnation.
     [PARIS, fourth, fifth].into_iter().for_each(|i| s.restart_member(i));
     s.world.nodes[TIEBREAK].disk = Disk::new(Identity(99));
     s.world.boot(TIEBREAK);
@@ -144,7 +146,7 @@ fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
     assert!(!s.noted(TIEBREAK, |note| *note == Note::RolledBack));
 }
 
-/// What the one before it in its name has told is not its own.
+/// The commits of an earlier member with the same name do not count against the new one.
 #[test]
 fn whoever_is_made_anew_before_birth_has_forgotten_nothing() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));

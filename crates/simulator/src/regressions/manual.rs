@@ -1,4 +1,4 @@
-//! Manual tickets: who may take one, and what becomes of two at once.
+//! Manual tickets: which site may take one, and what happens when two sites hold it.
 
 use sitegate_deadman::RunId;
 use sitegate_protocol::{Body, Command, CommandRefusal, Done, Identity, Key, Note, Ownership, Reply, Twice};
@@ -12,7 +12,7 @@ fn takes(site: usize) -> Command {
     Command::Grant(db(), id_of(site))
 }
 
-/// The sites that hold db, as `i` shows it.
+/// The sites that hold db, according to `i`.
 fn shown(s: &Stage, i: usize) -> Vec<MemberId> {
     s.ticket(i).claims.into_iter().map(|(site, _)| site).collect()
 }
@@ -45,7 +45,7 @@ fn a_site_does_not_take_what_another_holds() {
     assert!(is_done(&s, granted) && s.runs_at(LYON));
 }
 
-/// What lyon said to an earlier question was true then.
+/// Lyon's reply to an earlier request was true when it was sent.
 #[test]
 fn a_late_answer_lets_nobody_take_a_manual_ticket() {
     let mut s = Stage::born_with(manual());
@@ -59,14 +59,14 @@ fn a_late_answer_lets_nobody_take_a_manual_ticket() {
     s.ask(LYON, Command::GrantUnasked(db(), id_of(LYON)));
     s.run(SECOND);
     assert!(s.runs_at(LYON) && shown(&s, PARIS).is_empty());
-    // Paris does not know that yet, and asks again.
+    // Paris does not know of the grant yet, and asks again.
     s.isolate_from(PARIS, LYON, SECOND);
     s.ask_unseen(PARIS, takes(PARIS));
     s.run(20 * MS);
     let frame = s.frame_of(LYON, PARIS, late);
     let settings = s.world.plan.settings_of(id_of(PARIS), 0);
     let frame = sitegate_protocol::ValidFrame::check(frame, id_of(LYON), &settings).unwrap();
-    // Once for each of the two questions.
+    // Once for each of the two requests.
     for _ in 0..2 {
         s.world.deliver(PARIS, Event::Frame(frame.clone()));
         s.run(20 * MS);
@@ -75,7 +75,7 @@ fn a_late_answer_lets_nobody_take_a_manual_ticket() {
     assert!(s.runs_at(LYON) && !s.runs_at(PARIS));
 }
 
-/// A grant that was given up while it was on its way arrives when the ticket was revoked since.
+/// A grant that timed out in flight arrives after the ticket was revoked.
 #[test]
 fn a_late_grant_does_not_undo_a_revoke() {
     let mut s = Stage::born_with(manual());
@@ -108,7 +108,7 @@ fn a_manual_ticket_is_moved_by_whoever_is_asked() {
     assert!(is_done(&s, moved) && s.runs_at(LYON) && !s.runs_at(PARIS));
 }
 
-/// Whoever has restarted asks first: meanwhile somebody may have granted it elsewhere.
+/// A rebooted site asks the others first, since the ticket may have been granted elsewhere meanwhile.
 #[test]
 fn a_machine_that_restarts_takes_a_manual_ticket_again_if_nobody_else_has_it() {
     for moved in [false, true] {
@@ -136,7 +136,7 @@ fn a_daemon_that_restarts_goes_on_with_a_manual_ticket() {
     s.ask(PARIS, takes(PARIS));
     s.run(SECOND);
     let token = s.ticket(PARIS).ownership.token();
-    // Alone: nobody has to be asked for what never ended.
+    // The site is isolated, since it need not ask anyone about a ticket that it never stopped.
     s.isolate(PARIS, 20 * SECOND);
     s.restart_member(PARIS);
     s.run(15 * SECOND);
@@ -144,7 +144,7 @@ fn a_daemon_that_restarts_goes_on_with_a_manual_ticket() {
     assert!(matches!(s.ticket(PARIS).ownership, Ownership::Held(tenancy) if tenancy.token == token));
 }
 
-/// Its lives begin far above those of its earlier identity, and so did the ballots of what it said.
+/// The new identity's incarnations start far above the old one's, and so do the ballots of its claims.
 #[test]
 fn a_readmitted_site_is_believed_that_it_holds_a_manual_ticket() {
     let mut s = Stage::born_with(manual());
@@ -154,7 +154,7 @@ fn a_readmitted_site_is_believed_that_it_holds_a_manual_ticket() {
     s.world.boot(PARIS);
     s.run(3 * SECOND);
     s.ask(TIEBREAK, Command::Readmit(id_of(PARIS)));
-    // No lease is to wait for.
+    // There is no lease to wait for.
     s.wait_for(2 * SECOND, "paris votes", |s| s.votes(PARIS));
     let granted = s.ask(LYON, takes(PARIS));
     s.run(2 * SECOND);
@@ -186,7 +186,7 @@ fn a_readmitted_site_does_not_take_a_manual_ticket_whose_release_was_lost() {
     assert!(s.votes(PARIS) && !s.runs_at(PARIS) && shown(&s, LYON).is_empty());
 }
 
-/// I24. The member that takes the readmission has missed the claim.
+/// Checks I24. The member that receives the readmission has missed the claim.
 #[test]
 fn a_reinstalled_site_does_not_release_the_manual_ticket_of_its_old_host() {
     let mut s = Stage::born_with(manual());
@@ -233,7 +233,7 @@ fn a_manual_holder_that_returns_keeps_running_and_needs_a_new_attestation() {
     ));
 }
 
-/// `manual` was taken out of lyon's file, and not yet out of that of paris.
+/// `manual` was removed from lyon's file, but not yet from that of paris.
 #[test]
 fn a_revoke_by_majority_does_not_call_free_what_a_site_claims() {
     let mut s = Stage::born_with(manual());
@@ -268,7 +268,7 @@ fn a_revoke_by_majority_learns_of_a_claim_from_the_site_that_confirms_it() {
     s.run(SECOND);
     s.isolate(PARIS, 20 * SECOND);
     [LYON, TIEBREAK].into_iter().for_each(|i| set_manual(&mut s, i, None));
-    // Comparing digests would tell the arbitrator, too, sooner or later.
+    // The arbitrator would otherwise learn of the claim by comparing digests.
     overhear(&mut s, LYON, |_| false, |body| matches!(body, Body::Compare { .. }));
     s.run(2 * SECOND);
     let revoked = s.ask(TIEBREAK, Command::Revoke(db()));
@@ -347,7 +347,7 @@ fn the_later_of_two_holders_waits_after_a_reboot_where_both_may_hold() {
     }
 }
 
-/// The stop hook takes so long that a fence kills it. Its end arrives when the next tenure runs.
+/// The stop hook takes so long that a fence kills it. Its exit is reported during the next lease.
 #[test]
 fn a_stop_that_was_killed_does_not_stop_the_next_tenure() {
     let mut s = Stage::born_with(manual());

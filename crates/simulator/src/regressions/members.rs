@@ -47,14 +47,14 @@ impl Stage {
         self.process(i).member().view().standing
     }
 
-    /// `i` restarts, and knows that its disk may be an older one.
+    /// Restarts `i` with a disk that it knows may be stale.
     fn restart_forgetful(&mut self, i: usize) {
         self.world.kill_member(i);
         self.world.nodes[i].disk.durable.own.duty = Duty::Recover;
         self.world.start_member(i);
     }
 
-    /// No change of voters is settled from now on.
+    /// Keeps every later change of voters from settling.
     pub(super) fn stall_settling(&mut self) {
         self.lose(|_, _, body| matches!(body, Body::Surveyed { report, .. } if report.carried_over));
     }
@@ -127,7 +127,7 @@ fn a_leaving_site_neither_counts_nor_acquires() {
     assert_eq!(s.holder(), None);
 }
 
-/// Lyon and tiebreak have missed a whole tenure, and are about to be a majority.
+/// Lyon and tiebreak have missed a whole lease, and are about to become a majority.
 fn five_of_which_two_lag(more: impl Fn(usize, &Body) -> bool + 'static) -> Stage {
     let mut s = Stage::born_with(five());
     s.lose(move |from, to, body| {
@@ -174,7 +174,7 @@ fn a_lease_that_is_carried_over_is_guarded_in_full() {
     assert!(s.ticket(TIEBREAK).guard.is_some_and(|guard| view.remaining(&guard, now).is_some()));
 }
 
-/// The observer objects if anybody announces the standby without a new round.
+/// The observer fails if a member announces the standby without a new round.
 #[test]
 fn the_votes_of_a_former_minority_choose_nothing() {
     let mut s = Stage::born_with(five());
@@ -272,7 +272,8 @@ fn a_member_list_in_an_outdated_file_changes_nothing() {
     assert_eq!(s.token(PARIS), token);
 }
 
-/// Tiebreak has carried over a tenure that is not chosen yet, and has promised a later intent than the one that the tenure rests on.
+/// Tiebreak has carried over a lease that is not chosen yet, and has promised a later intent than the one
+/// that the lease depends on.
 #[test]
 fn a_tenure_that_was_carried_over_gets_no_vote_without_its_intent() {
     let mut s = Stage::born();

@@ -1,4 +1,4 @@
-//! Members that may have forgotten, and their witnesses.
+//! Members whose state may be stale, and their recovery from peers.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ fn a_process_that_died_while_it_recovered_is_followed_by_one_that_recovers() {
     s.world.boot(TIEBREAK);
     s.run(1500 * MS);
     assert!(s.noted(TIEBREAK, |note| *note == Note::Recovering));
-    // What /run says now is of this boot, and of the commits of a process that had not recovered.
+    // The proof in /run is now from this boot, but covers the commits of a process that had not recovered.
     s.restart_member(TIEBREAK);
     s.run(SECOND);
     assert!(!s.votes(TIEBREAK));
@@ -41,7 +41,7 @@ fn a_witness_that_has_restarted_is_asked_again() {
     assert!(!s.noted(TIEBREAK, |note| matches!(note, Note::TrustsDisk { .. })));
 }
 
-/// What it has promised before it found out may contradict what it has forgotten.
+/// The promises that it made before noticing may contradict those that it has lost.
 #[test]
 fn a_process_that_finds_out_that_it_has_forgotten_says_nothing_more() {
     let mut s = Stage::held();
@@ -65,7 +65,7 @@ fn a_process_that_finds_out_that_it_has_forgotten_says_nothing_more() {
     assert!(!promised.get());
 }
 
-/// The disk that takes its place owes no wait, be it new or put back, and nobody has voted on it.
+/// The replacement disk, new or rolled back, has no pending wait, and no member has voted on it.
 #[test]
 fn a_disk_that_is_lost_while_its_member_waits_for_leases_is_no_early_vote() {
     for is_put_back in [false, true] {
@@ -88,7 +88,8 @@ fn a_disk_that_is_lost_while_its_member_waits_for_leases_is_no_early_vote() {
     }
 }
 
-/// Paris has confirmed its list before it was born, and lyon, whom tiebreak waits for, is gone.
+/// Paris confirmed the member list before tiebreak had bootstrapped, and lyon, which tiebreak waits for, is
+/// gone.
 #[test]
 fn an_unborn_member_hears_of_the_birth_of_those_who_have_confirmed_its_list() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
@@ -113,7 +114,7 @@ fn a_cloned_arbitrator_costs_nothing() {
     assert!(s.votes(TIEBREAK));
 }
 
-/// Its disk says that nobody votes yet, and a peer that has restarted cannot know better either.
+/// According to the disk no member votes yet, and a restarted peer knows no better.
 #[test]
 fn a_disk_from_before_birth_does_not_vote() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
@@ -122,7 +123,7 @@ fn a_disk_from_before_birth_does_not_vote() {
     let image = s.world.nodes[TIEBREAK].disk.clone();
     assert!(image.durable.own.formation.is_none());
     s.run(2 * SECOND);
-    // Lyon holds, and paris knows nothing of it.
+    // Lyon holds the ticket, and paris does not know it.
     s.isolate_from(PARIS, LYON, Time::MAX / 2);
     s.ask(TIEBREAK, Command::Grant(db(), id_of(LYON)));
     s.wait_for(2 * SECOND, "lyon holds", |s| s.holder() == Some(LYON));
@@ -180,7 +181,7 @@ fn somebody_who_once_spoke_in_the_name_of_a_member_does_not_replace_it() {
     assert_eq!(s.answer(gone), Some(&Reply::Refused(CommandRefusal::NotQuarantined(id_of(TIEBREAK)))));
 }
 
-/// Nobody would hear it before it had started as often as the others know of.
+/// Otherwise the others would ignore it until it had restarted as often as they remember.
 #[test]
 fn a_member_that_was_put_back_in_time_before_birth_is_born_all_the_same() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));

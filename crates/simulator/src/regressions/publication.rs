@@ -1,11 +1,11 @@
-//! Leases that are published late or not at all, and records that cannot be written: what may happen meanwhile, and what may not.
+//! Leases that are published late or not at all, and records that cannot be written.
 
 use sitegate_deadman::RunId;
 use sitegate_protocol::Note;
 
 use super::*;
 
-/// A start hook comes to its exec so late that a kill that has gone on since has missed it.
+/// A start hook reaches its exec so late that a kill has already missed it.
 fn exec_late(s: &mut Stage, token: Token) {
     let (run, name, generation) = (RunId(1_000_000), db(), s.world.nodes[PARIS].fence.generation);
     s.world.nodes[PARIS].fence.starting.push((run, name.clone(), token));
@@ -21,7 +21,8 @@ fn receipted(s: &Stage, token: Token) -> bool {
     record.and_then(|record| record.receipt.as_ref()).is_some_and(|receipt| receipt.token == token)
 }
 
-/// For as long as that takes, a program that was begun before finds its lease: a kill that went on meanwhile would miss it.
+/// Until the lease is withdrawn, a hook that started earlier still finds it, and an earlier kill would miss
+/// that hook.
 #[test]
 fn a_kill_waits_until_the_lease_is_withdrawn() {
     let mut s = Stage::held();
@@ -34,7 +35,8 @@ fn a_kill_waits_until_the_lease_is_withdrawn() {
     assert!(!runs(&s), "there is a receipt, and it runs");
 }
 
-/// Neither the one lease nor all of them can be withdrawn: nothing proves anything, but what runs is killed.
+/// The lease cannot be withdrawn, alone or with all others. The resource is still killed, but there is no
+/// receipt.
 #[test]
 fn a_kill_proves_nothing_while_the_lease_cannot_be_withdrawn() {
     let mut s = Stage::held();
@@ -50,7 +52,8 @@ fn a_kill_proves_nothing_while_the_lease_cannot_be_withdrawn() {
     assert!(!runs(&s), "there is a receipt, and it runs");
 }
 
-/// The one lease cannot be withdrawn, but all of them can: that is as good, and costs nobody else its lease for long.
+/// The lease cannot be withdrawn alone, but all leases can. That is enough, and the others are restored
+/// quickly.
 #[test]
 fn a_kill_counts_once_all_leases_are_withdrawn() {
     let mut s = Stage::held();
@@ -62,7 +65,7 @@ fn a_kill_counts_once_all_leases_are_withdrawn() {
     assert!(!runs(&s));
 }
 
-/// A site that went by a deadline that is nowhere but in memory would be surprised by a restart.
+/// A deadline that exists only in memory would be lost in a restart.
 #[test]
 fn a_deadline_that_could_not_be_published_is_not_in_force() {
     let mut s = Stage::held();
@@ -78,7 +81,8 @@ fn a_deadline_that_could_not_be_published_is_not_in_force() {
     assert!(!s.noted(PARIS, |note| matches!(note, Note::Lost(..))));
 }
 
-/// The leases are published so late that the other site has taken over by then. Nothing may run here any more.
+/// The leases are published only after the other site has taken over. Asserts that the resource was killed
+/// before that.
 fn is_killed_in_time(levels: Vec<Time>) {
     let mut plan = plan(vec![db()], 5 * MS, MS);
     plan.fence.levels = levels;
@@ -96,8 +100,8 @@ fn a_kill_that_is_all_there_is_does_not_wait_for_the_runtime_directory() {
     is_killed_in_time(Vec::new());
 }
 
-/// Its fence daemon can write nothing: it goes on with what it has armed, kills what it must, and gives no receipt. So the site cannot
-/// release what it gives up, until somebody has made room and restarted that daemon.
+/// The fence daemon cannot write. It keeps its armed leases and still kills on time, but issues no receipt.
+/// The site cannot release a ticket until an operator has freed space and restarted that daemon.
 #[test]
 fn a_fence_daemon_with_a_full_disk_fences_and_proves_nothing() {
     let mut s = Stage::held();

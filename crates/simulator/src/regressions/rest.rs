@@ -112,7 +112,7 @@ fn a_paused_ticket_restarts_where_it_is() {
     assert!(s.token(PARIS) == token && s.runs_at(PARIS));
 }
 
-/// Paris holds db, and its repeated check has failed. Both sites stay unready for so long.
+/// Paris holds db, and its repeated check has failed. Each site stays unready for the given time.
 fn unfit(paris: Time, lyon: Time) -> Stage {
     let mut plan = usual();
     plan.settings.local.values_mut().for_each(|local| local.check_repeats = true);

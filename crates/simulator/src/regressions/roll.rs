@@ -1,6 +1,7 @@
-//! A seat and its nodes under random faults (docs/dev/protocol.md, "The roll"): the real roll, deputies and deadmen.
+//! A seat and its nodes under random faults (docs/dev/protocol.md, "The roll"): the real roll, deputies and
+//! deadmen.
 //!
-//! `ROLL_SEEDS=100000` tries more runs than the tests do.
+//! Set `ROLL_SEEDS=100000` for more runs.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use world::World;
 fn no_node_runs_after_the_sites_receipt_or_its_time() {
     let seeds = std::env::var("ROLL_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1500);
     let (mut receipts, mut armed_again) = (0, 0);
-    // In the first, a report from before the loss of the roll arrives just before an attestation.
+    // In seed 15035, a report from before the loss of the roll arrives just before an attestation.
     for seed in [15_035].into_iter().chain(0..seeds) {
         let world = World::run(seed);
         (receipts, armed_again) = (receipts + world.receipts, armed_again + world.armed_again);

@@ -1,10 +1,10 @@
-//! Proposals of which only some know.
+//! Proposals that only some members know of.
 
 use sitegate_protocol::{Body, Command, Done, Event, Reply, RequestId, Role, RoundAim, Takeover};
 
 use super::*;
 
-/// Paris dies with a proposal in its commit that the others have accepted.
+/// Paris dies while committing a proposal that the others have accepted.
 fn die_while_proposing(s: &mut Stage) {
     s.wait_for(2 * SECOND, "paris asks for promises", |s| s.round(PARIS).is_some());
     s.slow_disk(PARIS, 300 * MS);
@@ -49,7 +49,7 @@ fn a_release_that_only_others_accepted_is_finished() {
     assert!(s.world.commits < commits + 60, "and there is nothing more to say");
 }
 
-/// Else a crash would leave a value under a ballot that the next life may use again.
+/// Otherwise a crash would leave a value under a ballot that the next incarnation may reuse.
 #[test]
 fn a_proposal_does_not_leave_before_the_own_promise_is_durable() {
     let mut s = Stage::held();
@@ -99,8 +99,8 @@ fn nobody_waits_for_a_command_and_it_comes_true() {
     assert_eq!(s.answer(grant), None);
 }
 
-/// Paris, lyon and tiebreak are sites, there are four arbitrators, and a round trip takes what it may. Paris holds db and
-/// dies.
+/// Paris, lyon and tiebreak are sites, there are four arbitrators, and round trips take the maximum time.
+/// Paris holds db and dies.
 fn bereaved(seed: u64, check_max: Time) -> Stage {
     let mut plan = with_arbitrators(4);
     plan.options.seed = seed;
@@ -113,7 +113,8 @@ fn bereaved(seed: u64, check_max: Time) -> Stage {
     s
 }
 
-/// Else two candidates split the votes, and the guards that their proposals leave have to end first.
+/// Asserts that lyon takes over at the first attempt. Otherwise two candidates split the votes, and both must
+/// wait for the leases of the failed proposals to expire.
 fn lyon_succeeds_at_once(s: &mut Stage, seed: u64, slow: Time) {
     let over = (LYON..7).map(|i| s.guard_over(i, &db())).max().expect("some");
     let rtt = s.world.plan.settings.timing.rtt_max.as_nanos();
@@ -140,7 +141,7 @@ fn a_candidate_does_not_begin_behind_a_better_one() {
     }
 }
 
-/// Nobody knows whether it was chosen, nobody asks, and its site does not know of it.
+/// No member knows whether the lease was chosen, none asks, and its own site does not know of it.
 #[test]
 fn a_confirmed_tenure_that_only_others_accepted_is_fenced_and_freed_once_it_is_revoked() {
     let plan = with_ticket(|ticket| ticket.takeover = Takeover::Confirmed);
@@ -167,11 +168,11 @@ fn three_sites() -> Plan {
     plan
 }
 
-/// In the place of tiebreak.
+/// The third site, which takes tiebreak's index.
 const THIRD: usize = TIEBREAK;
 const ARBITRATOR: usize = 3;
 
-/// Less than the end of the lease and of the guards that a proposal in vain has left.
+/// Shorter than the lease plus the wait that a failed proposal causes.
 const WITHOUT_DUEL: Time = 8 * SECOND;
 
 #[test]
@@ -190,7 +191,7 @@ fn who_has_promised_a_candidate_lets_it_finish() {
     s.isolate(PARIS, 60 * SECOND);
     s.wait_for(WITHOUT_DUEL, "lyon is parked", |s| !s.ticket(THIRD).parked.is_empty());
     s.wait_for(WITHOUT_DUEL, "lyon is promised", |s| s.ticket(THIRD).parked.is_empty());
-    // Something has the third site look at its ticket just now.
+    // This frame makes the third site reconsider its ticket right now.
     s.world.arrive(THIRD, ARBITRATOR, s.frame_of(ARBITRATOR, THIRD, ask));
     s.wait_for(SECOND, "lyon holds", |s| s.holder() == Some(LYON));
 }

@@ -1,11 +1,11 @@
-//! Sites of several nodes, of which one has the member.
+//! Sites of several nodes, one of which runs the member.
 
 use sitegate_protocol::{Command, Duty};
 
 use super::*;
 use crate::node::Found;
 
-/// The node with the member dies; another one, whose disk is of the time before the birth, takes its place.
+/// The seat dies. A node whose disk predates the bootstrap takes over.
 fn move_seat(s: &mut Stage, i: usize, found: Found) {
     s.world.move_seat(i, 500 * MS, found);
     s.run(500 * MS);
@@ -30,7 +30,7 @@ fn a_tenure_goes_on_when_the_seat_moves() {
     }
 }
 
-/// Paris and lyon alone know of the tenure, and both disks that do are gone.
+/// Only paris and lyon know of the lease, and both their disks are gone.
 #[test]
 fn two_seats_that_move_in_one_night_do_not_forget_a_tenure() {
     let mut s = Stage::born();
@@ -45,7 +45,7 @@ fn two_seats_that_move_in_one_night_do_not_forget_a_tenure() {
     s.run(30 * SECOND);
     assert!(!s.votes(PARIS) && !s.votes(LYON), "nobody can tell them what they have forgotten");
 
-    // Paris goes back to the node where it was; others take that for an older disk, until its operator vouches for it.
+    // Paris returns to its first node. The others treat that disk as stale until an operator vouches for it.
     s.world.move_seat(PARIS, 0, Found::Older);
     s.world.start_member(PARIS);
     s.wait_for(SECOND, "it is told of a later life", |s| s.world.nodes[PARIS].process.is_none());
@@ -54,7 +54,7 @@ fn two_seats_that_move_in_one_night_do_not_forget_a_tenure() {
     s.wait_for(5 * SECOND, "both vote", |s| s.votes(PARIS) && s.votes(LYON));
 }
 
-/// The other site is cut off, so nobody else knows of the tenure.
+/// The other site is cut off, so no other member knows of the lease.
 #[test]
 fn a_seat_that_takes_its_store_along_needs_no_witnesses() {
     let mut s = Stage::born();
@@ -68,7 +68,7 @@ fn a_seat_that_takes_its_store_along_needs_no_witnesses() {
     s.run(20 * SECOND);
     assert_eq!((s.holder(), s.token(PARIS)), (Some(PARIS), token));
 
-    // Back where it was, without the store: that one has not forgotten that it is an older one.
+    // Paris returns to its first node without the store. The store there is still marked as stale.
     move_seat(&mut s, PARIS, Found::Older);
     s.run(10 * SECOND);
     assert!(!s.votes(PARIS), "lyon has not told what it knows");
@@ -76,7 +76,8 @@ fn a_seat_that_takes_its_store_along_needs_no_witnesses() {
     s.wait_for(5 * SECOND, "both have told", |s| s.votes(PARIS));
 }
 
-/// The third member has recovered, and lyon holds by its vote. Then the disk that it had before is started elsewhere, proven, and paris hears of that first.
+/// The third member has recovered, and lyon holds the ticket with its vote. Then its old disk starts
+/// elsewhere with a valid proof, and reaches paris first.
 #[test]
 fn a_disk_left_behind_does_not_vote_beside_the_one_that_has_recovered() {
     let (third, fourth, fifth) = (TIEBREAK, 3, 4);

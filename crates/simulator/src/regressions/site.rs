@@ -50,7 +50,7 @@ fn a_stop_whose_end_was_lost_with_the_line_to_the_fence_daemon_is_ordered_again(
     assert_eq!(s.token(PARIS), Some(token));
 }
 
-/// The preferred site says that it would take it, and never gets it.
+/// The preferred site reports that it is ready, but never acquires the ticket.
 #[test]
 fn a_failback_that_comes_to_nothing_is_not_tried_again_at_once() {
     let plan = with_ticket(|ticket| ticket.failback = true);
@@ -69,7 +69,8 @@ fn a_failback_that_comes_to_nothing_is_not_tried_again_at_once() {
     assert_eq!(given_up, 1, "once an hour at most");
 }
 
-/// Else the fence daemon seems to owe an answer for ever, and the next silence of the others ends the tenure.
+/// Otherwise the fence daemon would seem to owe a reply forever, and the next network outage would end the
+/// lease.
 #[test]
 fn an_arming_that_a_fence_has_overtaken_is_not_waited_for() {
     let mut s = Stage::born();

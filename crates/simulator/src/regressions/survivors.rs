@@ -1,4 +1,4 @@
-//! The majority is gone for good.
+//! Recovery after the majority is lost for good.
 
 use sitegate_protocol::{Done, MemberChange, Obstacle, StandingView};
 

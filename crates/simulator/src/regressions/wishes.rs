@@ -1,4 +1,4 @@
-//! Wishes that overtake each other, and attestations.
+//! Requests that overtake each other, and attestations.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -17,7 +17,7 @@ fn a_revoke_is_not_answered_by_the_release_for_a_later_move() {
     s.cut(TIEBREAK, PARIS, 600 * MS);
     let revoke = s.ask(TIEBREAK, Command::Revoke(db()));
     s.run(150 * MS);
-    // The holder has not heard of it when it is taken back, and the ticket moved.
+    // The revoke is cancelled and the ticket moved before the holder learns of either.
     s.ask(LYON, Command::Grant(db(), id_of(PARIS)));
     s.run(150 * MS);
     s.ask(LYON, Command::Move(db(), id_of(LYON)));
@@ -52,7 +52,8 @@ fn what_is_granted_to_a_slow_site_is_not_taken_by_another() {
 fn an_attestation_covers_no_tenure_that_began_after_the_operator_had_looked() {
     let mut s = Stage::held();
     let seen = s.token(PARIS);
-    // The operator waits at tiebreak for anybody who still hears paris; it hears nobody, and later lyon.
+    // Tiebreak asks whether any member can still reach paris. It gets no reply at first, and later one from
+    // lyon.
     s.isolate(TIEBREAK, 3400 * MS);
     s.cut(PARIS, TIEBREAK, 10 * SECOND);
     s.run(20 * MS);
@@ -92,7 +93,7 @@ fn whoever_else_hears_a_site_objects_to_its_attestation() {
 fn a_grant_is_not_answered_by_a_tenure_that_others_know_to_be_over() {
     let mut s = Stage::held();
     let over = s.token(PARIS);
-    // Tiebreak hears all of paris but that it has released the ticket.
+    // Tiebreak receives everything from paris except the release.
     s.world.lost = Some(Box::new(|from, to, frame| {
         let of_ownership = |body: &Body| match body {
             Body::Accept { key, .. } | Body::Chosen { key, .. } => *key == Key::Ownership(db()),
@@ -111,8 +112,8 @@ fn a_grant_is_not_answered_by_a_tenure_that_others_know_to_be_over() {
     assert_eq!(s.answer(grant), held.map(|token| Reply::Done(Done::Held(id_of(PARIS), token))).as_ref());
 }
 
-/// A Prepare is repeated until it is answered: some of a candidate's promises may be older than a wish, and others newer
-/// than the round that has confirmed it.
+/// A Prepare is retried until it is answered. Some of a candidate's promises may therefore predate a request,
+/// and others may follow the round that confirmed it.
 #[test]
 fn promises_from_before_and_after_a_wish_begin_no_tenure() {
     let (fourth, fifth) = (3, 4);
@@ -148,7 +149,8 @@ fn promises_from_before_and_after_a_wish_begin_no_tenure() {
     assert!(!s.noted(fifth, |note| matches!(note, Note::Acquired(..))));
 }
 
-/// As soon as the others have promised paris a ballot, they promise a higher one: only tiebreak, if an arbitrator cannot ask for that.
+/// Once the others have promised paris a ballot, makes them promise a higher one. Only tiebreak does so if
+/// arbitrators cannot propose for `key`.
 fn outbid_paris(s: &mut Stage, key: &Key) {
     for (from, to) in [(LYON, TIEBREAK), (TIEBREAK, LYON)] {
         let promised = |s: &Stage| s.world.nodes[to].disk.durable.registers.get(key).map(Register::promised);
@@ -159,7 +161,7 @@ fn outbid_paris(s: &mut Stage, key: &Key) {
     }
 }
 
-/// Paris may not take the ticket by itself. It has voted for its own first proposal, which is outbid.
+/// Paris may not take the ticket without a grant. It has voted for its own first proposal, which is outbid.
 #[test]
 fn a_grant_outlasts_a_proposal_that_came_to_nothing() {
     let (asked, comparison) = (sitegate_protocol::Asked::Takeover, Comparison::Equal);
@@ -179,7 +181,8 @@ fn a_grant_outlasts_a_proposal_that_came_to_nothing() {
     assert!(s.token(PARIS) > in_vain);
 }
 
-/// Paris proposes its tenure along with the wish for it. Somebody else has promises for another wish by then.
+/// Paris proposes its lease together with the grant. By then another member has promises for a different
+/// request.
 #[test]
 fn a_tenure_is_not_chosen_without_the_wish_that_it_was_proposed_with() {
     let mut s = Stage::born_with(without_check(plan(vec![db()], 5 * MS, MS)));
@@ -193,7 +196,7 @@ fn a_tenure_is_not_chosen_without_the_wish_that_it_was_proposed_with() {
     s.wait_for(3 * SECOND, "paris holds it once its wish is chosen", |s| s.holder() == Some(PARIS));
 }
 
-/// The first votes that paris asks for are lost; repeated, the tenure comes before its wish.
+/// The first Accepts from paris are lost. When they are retried, the lease arrives before its grant.
 #[test]
 fn a_tenure_that_comes_before_its_wish_is_not_refused() {
     let mut s = Stage::born_with(without_check(plan(vec![db()], 5 * MS, MS)));
@@ -205,11 +208,11 @@ fn a_tenure_that_comes_before_its_wish_is_not_refused() {
     assert_eq!(s.token(PARIS).map(|token| token.0 >> 8), Some(1), "in its first round");
 }
 
-/// Frames that are kept back, by who sent them to whom.
+/// Withheld frames, with their sender and receiver.
 type Kept = Rc<RefCell<Vec<(usize, usize, Frame)>>>;
 
-/// Paris has released db, and the vote that confirms it is on its way. Lyon has proposed to take it, and so is the vote that
-/// makes it so. Then db is revoked at paris, which asks itself whether it is free.
+/// Paris has released db and lyon has proposed to take it, and the deciding vote for each is in flight. Then
+/// db is revoked at paris, which checks whether the ticket is free.
 #[test]
 fn a_round_that_began_before_the_wish_does_not_confirm_it() {
     let mut s = Stage::held();
@@ -264,8 +267,8 @@ fn a_round_that_began_before_the_wish_does_not_confirm_it() {
     assert_eq!(s.holder(), None);
 }
 
-/// Its command was over before lyon could run the round that it had asked for: at the end of the lease that would get in the way
-/// of whoever takes over.
+/// The command ended before lyon could run the round for it. Running that round when the lease expires would
+/// obstruct the successor.
 #[test]
 fn a_question_that_nobody_asks_any_more_confirms_no_lost_holder() {
     let mut s = Stage::held();
@@ -286,7 +289,7 @@ fn a_question_that_nobody_asks_any_more_confirms_no_lost_holder() {
     s.wait_for(9 * SECOND, "lyon has taken over", |s| s.holder() == Some(LYON));
 }
 
-/// A revoke is recorded while the holder hears nobody; then those start anew who know that it was chosen.
+/// A revoke is recorded while the holder is cut off. Then the members that know that it was chosen restart.
 fn revoke_forgotten_by(members: &[usize]) -> Stage {
     let mut s = Stage::held();
     s.isolate(PARIS, SECOND);
@@ -313,7 +316,7 @@ fn a_holder_that_resumes_completes_a_revoke_that_it_reads_of() {
     assert_eq!(s.intent(PARIS).wanted, Wanted::Revoked);
 }
 
-/// Tiebreak alone has voted for a tenure of paris, whose proposer died, and the wish for it was never chosen.
+/// Only tiebreak has voted for a lease of paris. The proposer died, and the grant was never chosen.
 #[test]
 fn a_tenure_that_was_never_chosen_keeps_nobody_from_a_grant() {
     let mut s = Stage::born_with(without_check(plan(vec![db()], 5 * MS, MS)));

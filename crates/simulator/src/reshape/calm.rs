@@ -1,4 +1,4 @@
-//! Changes of members in the calm of a run: they must end (L5), and cost no ticket (L2).
+//! Membership changes during the calm phase: they must finish (L5), and cost no ticket (L2).
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::clock::{SECOND, Time};
 use crate::world::World;
 
 impl World {
-    /// The storm is over. Its commands about members time out, and whatever stood still has seen that.
+    /// Ends the fault phase: pending membership commands time out, and frozen members get time to notice.
     pub(crate) fn end_reshaping(&mut self) {
         let is_change = |command: &Command| matches!(command, Command::Members(_) | Command::Configure(_));
         let open = self.workload.open.iter().filter(|(_, (command, ..))| is_change(command));
@@ -39,12 +39,13 @@ impl World {
         }
     }
 
-    /// A recovery or two, the leases that follow them, and the rounds of each step.
+    /// The time limit for a change: up to two recoveries, the lease waits after them, and the rounds of each
+    /// step.
     fn change_within(&self) -> Time {
         30 * SECOND + self.aftermath_within() + 2 * self.longest_lease()
     }
 
-    /// What the administrator does next about machine `i`.
+    /// The administrator's next step towards making machine `i` a voter again.
     fn restore(&mut self, i: usize) {
         (0..self.nodes.len()).for_each(|from| self.shake_hands(from, i));
         self.install(i);
@@ -121,7 +122,7 @@ impl World {
         self.until(self.change_within(), |world| {
             removal.is_none_or(|id| !world.workload.open.contains_key(&id))
         });
-        // A ticket may have been under way to it, or its claim may stand.
+        // A ticket may have been moving to the member, or its claim may still stand.
         self.coverage.met("members", &if self.is_retired(i) { "Replaced" } else { "Kept" });
         self.boot(i);
         self.restore_members();
@@ -140,7 +141,7 @@ impl World {
                 .checks
                 .newest_token(&ticket)
                 .filter(|token| ids.iter().any(|id| Ballot::of(*token).is_of(*id)));
-            // The operator has seen that they are dead.
+            // The operator has verified that the lost members are dead.
             self.checks
                 .attested
                 .entry(ticket)

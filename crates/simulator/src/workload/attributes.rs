@@ -1,4 +1,4 @@
-//! Conditional writes and quorum reads of attributes, as the agents of a replicated database give them.
+//! Conditional writes and quorum reads of attributes, as the agents of a replicated database issue them.
 
 use sitegate_protocol::{Change, Command, Date, Key, MemberId, OnlyIf, Ownership, Token, Value};
 

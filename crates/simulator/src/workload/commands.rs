@@ -1,4 +1,4 @@
-//! What administrators do, and whether what they were told holds.
+//! Issues administrators' commands, and checks that their replies are true.
 
 use sitegate_protocol::{
     Caller, Change, Command, CommandId, CommandRefusal, Date, Done, Event, Key, MemberId, OnlyIf, Ownership,
@@ -31,7 +31,7 @@ impl World {
         self.command_impatiently(via, command);
     }
 
-    /// Now and then its caller gives up early, and changes its mind.
+    /// Issues a command. Sometimes its caller gives up early and issues the opposite.
     fn command_impatiently(&mut self, via: usize, command: Command) {
         if let Some(id) = self.command(via, command).filter(|_| self.rng.percent(20)) {
             let most = *self.rng.pick(&[50 * MS, 500 * MS, 3 * SECOND]);
@@ -40,8 +40,8 @@ impl World {
         }
     }
 
-    /// The caller of a command no longer waits. Once its member has seen that, no later command may be undone by it; until then it
-    /// stays open for the observer.
+    /// The caller of a command stops waiting. Once its member has seen that, the command must not undo a
+    /// later one. Until then it stays open for the observer.
     pub(crate) fn time_out(&mut self, id: CommandId) {
         let Some(&(_, via, _)) = self.workload.open.get(&id) else { return };
         let is_idle = |process: &Process| !process.pump.is_committing() && process.inbox.is_empty();
@@ -53,7 +53,7 @@ impl World {
         }
     }
 
-    /// A command that is still open times out, and its opposite is given to any member.
+    /// Times out a pending command, and issues its opposite at a random member.
     pub(crate) fn reverse(&mut self, id: CommandId) {
         let Some((command, ..)) = self.workload.open.get(&id).filter(|_| !self.calm).cloned() else { return };
         self.time_out(id);
@@ -85,7 +85,7 @@ impl World {
         self.command(via, opposite);
     }
 
-    /// Somebody vouches for the death of site `i`, to a member that votes, for a ticket that it held as far as its disk knows.
+    /// Attests to a voting member that site `i` is dead, for a ticket that the site's disk shows as held.
     pub(crate) fn attest(&mut self, i: usize) {
         let registers = &self.nodes[i].disk.durable.registers;
         let site = self.nodes[i].id;
@@ -99,7 +99,7 @@ impl World {
         }
     }
 
-    /// Whoever is asked passes it on to the site.
+    /// Issues a command for the manual ticket at a random member, which relays it to the site.
     fn command_manual(&mut self) {
         let Some(manual) = self.plan.manual.clone() else { return };
         let sites: Vec<usize> = (0..self.nodes.len()).filter(|&i| self.nodes[i].is_site()).collect();
@@ -115,7 +115,7 @@ impl World {
         self.command_impatiently(via, command);
     }
 
-    /// Where tickets have conditions, what is said about them changes often.
+    /// Draws a change of an attribute, if tickets have conditions.
     fn draw_change(&mut self) -> Option<Command> {
         let ticket = self.plan.tickets.first()?;
         if self.plan.settings.prerequisites(ticket).is_empty() || !self.rng.percent(30) {
@@ -127,7 +127,7 @@ impl World {
         Some(state(ticket, *self.rng.pick(&sites), value))
     }
 
-    /// Nothing that is said keeps a site from these tickets any more.
+    /// Resets the attributes that keep sites from these tickets.
     pub(crate) fn turn_on(&mut self, via: usize, tickets: &[TicketName]) {
         let sites: Vec<_> = self.plan.settings.sites().collect();
         for ticket in tickets {
@@ -163,14 +163,14 @@ impl World {
         }
     }
 
-    /// Gives `command` at node `via`, if a member runs there.
+    /// Issues `command` at node `via`, if a member runs there.
     pub(crate) fn command(&mut self, via: usize, command: Command) -> Option<CommandId> {
         if self.nodes[via].process.is_none() || !self.is_honest(&command) {
             return None;
         }
         self.workload.next += 1;
         let id = CommandId(self.workload.next);
-        // A manual ticket that is moved is revoked and then granted, whatever was asked for in between.
+        // Moving a manual ticket is a revoke followed by a grant, regardless of requests in between.
         let wish = match &command {
             Command::Move(ticket, site) if self.plan.settings.is_manual(ticket) => {
                 Command::Grant(ticket.clone(), *site)
@@ -191,8 +191,8 @@ impl World {
         Some(id)
     }
 
-    /// An operator who vouches for the death of a site has seen it: it has no power, and had none when asked. Then
-    /// whatever it held may be taken over.
+    /// Whether an attestation is true: the site has no power, and had none when the operator checked. Only
+    /// then may its tickets be taken over.
     fn is_honest(&mut self, command: &Command) -> bool {
         let Command::AttestDead(site, Some(ticket), _) = command else { return true };
         let Some(i) = self.nodes.iter().position(|n| n.id == *site) else { return false };
@@ -232,7 +232,7 @@ impl World {
                 if before < Some(given) && others.all(|ticket| ticket != command.ticket()) {
                     self.check_report(&command, done);
                 }
-                // A revoke that finds the ticket held by then was overtaken by somebody else's wish.
+                // If the ticket is held by then, a later request has overtaken the revoke.
                 let holds = match &command {
                     Command::Revoke(ticket) => {
                         matches!(done, Done::Free(_)) && !self.outlives_manual_revoke(ticket)
@@ -250,8 +250,8 @@ impl World {
         }
     }
 
-    /// Whether the last wish by majority for the manual ticket is a grant, from when some file had it as a leased one: what is revoked at
-    /// a site leaves that as it is.
+    /// Whether the manual ticket still has a majority grant from a time when some file had it as a leased
+    /// ticket. A revoke at one site leaves such a grant in place.
     fn outlives_manual_revoke(&self, ticket: &TicketName) -> bool {
         let key = Key::Intent(ticket.clone());
         let wishes = self.nodes.iter().filter_map(|node| node.disk.durable.registers.get(&key)?.accepted());
@@ -259,7 +259,7 @@ impl World {
         self.plan.settings.is_manual(ticket) && last.is_some_and(|intent| intent.wanted != Wanted::Revoked)
     }
 
-    /// Nobody at `via` waits for an answer any more; what was asked there may have come true all the same.
+    /// Drops the pending commands at `via`. They may still have taken effect.
     pub(crate) fn forget_commands(&mut self, via: usize) {
         for (_, (command, ..)) in self.workload.open.extract_if(.., |_, (_, at, _)| *at == via) {
             self.checks.wishes.ended(&command, self.time);

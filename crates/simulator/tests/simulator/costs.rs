@@ -21,7 +21,7 @@ fn a_failover_takes_one_and_a_half_round_trips_and_two_commits_after_the_guard()
 fn renewal_costs_the_same_with_many_tickets() {
     let (one, many) = (pulse(1), pulse(20));
     assert_eq!(one, many);
-    // Two sites tell two others each, and are answered.
+    // Each of two sites sends a heartbeat to two members, and gets two acks.
     assert_eq!(one.frames, 8);
 }
 

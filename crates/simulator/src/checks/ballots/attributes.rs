@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::world::World;
 
 impl Choices {
-    /// What is chosen for `key` and not purged, oldest first.
+    /// The values that are chosen for `key` and not purged, oldest first.
     fn chosen(&self, key: &Key) -> impl DoubleEndedIterator<Item = (Ballot, &Value)> {
         let all = self.votes.get(key).into_iter().flatten();
         all.filter(move |(ballot, votes)| votes.chosen_by.is_some() && !self.is_purged(key, **ballot))
@@ -65,7 +65,7 @@ impl Choices {
 }
 
 impl World {
-    /// `command` is given as `request`.
+    /// Records that `command` is given as `request`.
     pub(crate) fn record_access(&mut self, id: CommandId, command: &Command, request: u64) {
         let (ticket, site, only_if) = match command {
             Command::Attribute(ticket, site, change) if change.only_if.is_conditional() => {
@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// Command `id` has its final answer.
+    /// Checks the final reply of the command `id`.
     pub(crate) fn check_access(&mut self, id: CommandId, reply: &Reply) {
         let choices = &mut self.checks.choices;
         let Some((_, access)) = choices.accesses.iter_mut().find(|(_, access)| access.id == id) else {

@@ -1,4 +1,5 @@
-//! I4: what was chosen, by the votes on the disks, is one chain; and nobody takes for chosen what was not.
+//! I4: the values that the votes on the disks have chosen form one chain, and no member takes any other value
+//! for chosen.
 
 use std::ops::Bound;
 
@@ -9,14 +10,14 @@ use crate::checks::voters::Machines;
 use crate::world::World;
 
 impl World {
-    /// The votes of `i` that were being committed are durable.
+    /// Checks the votes of `i` that have just become durable.
     pub(crate) fn check_votes(&mut self, i: usize) {
         let Some([votes, _]) = self.checks.choices.voting.get_mut(&self.nodes[i].generation) else { return };
         let mut votes = std::mem::take(votes);
-        // One commit may have votes for a wish and for the tenure that rests on it.
+        // One commit may have votes for a desired state and for the lease that rests on it.
         votes.sort_by_key(|vote| !matches!(vote.key, Key::Intent(_)));
         for vote in votes {
-            // Whom new identities replace has no say in them.
+            // A member that new identities replace has no vote on them.
             let identity = self.nodes[i].disk.durable.own.identity;
             let replaced =
                 vote.value.identities().is_some_and(|next| next.of.get(&self.nodes[i].id) != Some(&identity));
@@ -57,7 +58,7 @@ impl World {
         }
     }
 
-    /// A proposal that begins a tenure is chosen. One below what is chosen already is only a late vote for it.
+    /// Checks a chosen proposal that begins a lease. One below the chosen ballot is only a late vote for it.
     fn check_begin(&mut self, key: &Key, ballot: Ballot) {
         let Some(of_key) = self.checks.choices.votes.get(key) else { return };
         let above = (Bound::Excluded(ballot), Bound::Unbounded);
@@ -74,7 +75,7 @@ impl World {
         }
     }
 
-    /// A round begins.
+    /// Records the beginning of a round.
     pub(crate) fn record_begin(&mut self, key: &Key, ballot: Ballot) {
         if let Key::Ownership(ticket) = key {
             self.checks.choices.begun.or_insert_with((ticket.clone(), ballot), || self.time);
@@ -86,7 +87,8 @@ impl World {
         }
     }
 
-    /// I22: `i` proposes a new tenure by an older configuration than the one that was chosen when its round began.
+    /// I22: `i` must not propose a new lease by an older configuration than the one that was chosen when its
+    /// round began.
     pub(super) fn check_version(&mut self, i: usize, ticket: &TicketName, ballot: Ballot) {
         let chosen = self.checks.choices.versions.get(&(ticket.clone(), ballot)).copied().unwrap_or(0);
         let (site, used) = (self.nodes[i].id, self.nodes[i].settings.version);
@@ -96,7 +98,7 @@ impl World {
         }
     }
 
-    /// I9: a tenure is chosen at a site that may not have it, and its round has begun when that was certain.
+    /// I9: no lease is chosen at a site that may not have it, if that was certain when its round began.
     fn check_conditions(&mut self, ticket: &TicketName, site: MemberId, ballot: Ballot) {
         let begun = self.checks.choices.begun.get(&(ticket.clone(), ballot)).copied().unwrap_or_default();
         let off = self.checks.wishes.off_since(ticket, site).filter(|since| begun > *since);
@@ -106,14 +108,14 @@ impl World {
         }
     }
 
-    /// A tenure is proposed along with the wish at ballot `wish`.
+    /// Records that a lease is proposed along with the desired state at ballot `wish`.
     pub(crate) fn record_wish(&mut self, key: &Key, ballot: Ballot, wish: Option<Ballot>) {
         if let (Key::Ownership(ticket), Some(wish)) = (key, wish) {
             self.checks.choices.wishes.insert((ticket.clone(), ballot), wish);
         }
     }
 
-    /// I9: a tenure that was proposed along with its wish is chosen, and the wish is not.
+    /// I9: a lease that was proposed along with its desired state is not chosen without it.
     fn check_wish(&mut self, ticket: &TicketName, ballot: Ballot) {
         let choices = &self.checks.choices;
         let Some(wish) = choices.wishes.get(&(ticket.clone(), ballot)).copied() else { return };
@@ -124,7 +126,8 @@ impl World {
         }
     }
 
-    /// I9: a tenure begins, as its proposal is chosen, while there is to be none. Its site may learn of that much later.
+    /// I9: no lease begins while the desired state forbids that. A lease begins when its proposal is chosen,
+    /// which its site may learn much later.
     fn check_allowed(&mut self, ticket: &TicketName, site: MemberId, token: Token) {
         if let Some(since) = self.checks.wishes.none_allowed_since(ticket, site) {
             let what = format!(
@@ -134,7 +137,8 @@ impl World {
         }
     }
 
-    /// What is chosen at `ballot` follows from what is chosen below, and what is chosen above follows from it.
+    /// Checks that the value chosen at `ballot` follows from the one below, and that the one above follows
+    /// from it.
     fn check_chain(&mut self, key: &Key, ballot: Ballot) {
         let Some(of_key) = self.checks.choices.votes.get(key) else { return };
         let chosen = |(_, votes): &(&Ballot, &Votes)| votes.chosen_by.is_some();
@@ -154,7 +158,7 @@ impl World {
         }
     }
 
-    /// A member tells others that this is chosen.
+    /// Checks a value that a member announces as chosen.
     pub(crate) fn check_announced(&mut self, i: usize, key: &Key, ballot: Ballot, value: &Value) {
         self.check_one_value(key, ballot, value);
         if matches!(key, Key::Claim(..)) {
@@ -163,7 +167,7 @@ impl World {
         self.check_chosen(i, key, ballot, "announces");
     }
 
-    /// A site goes by a value as chosen.
+    /// Checks a value that a site acts on as chosen.
     pub(crate) fn check_chosen(&mut self, i: usize, key: &Key, ballot: Ballot, does: &str) {
         if !self.checks.choices.may_be_chosen(key, ballot) {
             let what =
@@ -172,7 +176,7 @@ impl World {
         }
     }
 
-    /// A site says what an ownership round has chosen.
+    /// Checks the result that a site reports for an ownership round.
     pub(crate) fn check_settled(&mut self, i: usize, ticket: &TicketName, ownership: &Ownership) {
         let key = Key::Ownership(ticket.clone());
         let same = |value: &Value| value.ownership() == Some(ownership);

@@ -1,11 +1,11 @@
-//! I4 (one value per ballot), I8, I10, I24: what is proposed.
+//! The invariants on proposals: I4 (one value per ballot), I8, I10 and I24.
 
 use sitegate_protocol::{Ballot, FreeReason, Key, Ownership, Takeover, TicketName, Token, Value};
 
 use crate::world::World;
 
 impl World {
-    /// I4: whoever speaks of `ballot` means the same value. True if nobody had spoken of it.
+    /// I4: every mention of `ballot` has the same value. True if this is the first mention.
     pub(crate) fn check_one_value(&mut self, key: &Key, ballot: Ballot, value: &Value) -> bool {
         let values = self.checks.proposals.values.or_default(key.clone());
         let Some(known) = values.get(&ballot) else {
@@ -73,7 +73,8 @@ impl World {
                     self.checks.violate("I10", self.time, format!("an arbitrator proposes {tenancy:?}"));
                 }
                 let terms = (tenancy.acquire_after.as_nanos(), tenancy.takeover);
-                // A may change under way; the least that was agreed is what the plan was given.
+                // `acquire-after` may change during a lease. The plan can only rely on the least that was
+                // agreed.
                 let key = (ticket.clone(), tenancy.token);
                 let known = self.checks.proposals.terms.or_insert_with(key, || terms);
                 *known = (known.0.min(terms.0), if terms.1 == Takeover::Timed { terms.1 } else { known.1 });
@@ -84,7 +85,7 @@ impl World {
         }
     }
 
-    /// I8. What was freed once may be committed again by anybody.
+    /// I8: a release has a valid proof. One that was checked once may be committed again by any member.
     fn check_proof(&mut self, i: usize, ticket: &TicketName, token: Token, proof: FreeReason) {
         if !self.checks.proposals.freed.insert((ticket.clone(), token, format!("{proof:?}"))) {
             return;

@@ -1,6 +1,6 @@
-//! I7: every ack that is counted stood for a ticket supported at the ballot in force; and every base is the time of a
-//! sending, never later. Takes nothing from the digests and mirrors that members judge acks by: it looks at the
-//! registers of whoever answers, at the moment at which the answer leaves.
+//! I7: every counted ack stood for a ticket that was supported at the ballot in force, and every base is the
+//! time of a sending, never later. The check does not use the digests and mirrors by which members judge
+//! acks. It reads the registers of the answering member when the answer leaves.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::world::World;
 
 impl World {
-    /// A body of a frame leaves `i` for `to`: somebody asks to be supported, or answers.
+    /// Records a body that leaves `i` for `to`, if it is a request for support or an answer.
     pub(crate) fn record_renewal(&mut self, i: usize, to: usize, header: &Header, body: &Body) {
         match body {
             Body::Heartbeat { seq } => {
@@ -43,7 +43,7 @@ impl World {
                     self.record_forgone(i, ticket, *ballot);
                 }
             }
-            // One that supports nothing justifies nothing.
+            // An ack that supports no ticket justifies nothing.
             Body::Ack { seq, support: 1.., .. } => {
                 let site = &self.checks.renewals.sites[to];
                 if let Some(base) = site.sent(&site.heartbeats, *seq, header) {
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// Acceptor `i` has written this, in its memory so far.
+    /// Records that acceptor `i` has written this record, so far only in memory.
     pub(crate) fn record_changed(&mut self, i: usize, record: &Record) {
         if let Record::Register(key, _) | Record::Purge(key) = record
             && let Some(t) = self.checks.places.of_ownership(key)
@@ -89,8 +89,8 @@ impl World {
         }
     }
 
-    /// Acceptor `by` answers what `site` sent at `base`: remembers it for those of `tickets` that it stands for, at `only` if that
-    /// is given.
+    /// Records the answer of acceptor `by` to the message that `site` sent at `base`, for those of `tickets`
+    /// that it supports. With `only`, just at that ballot.
     fn record_answer(
         &mut self,
         by: usize,
@@ -117,8 +117,9 @@ impl World {
         }
     }
 
-    /// At which ballot acceptor `by` supports `site` for ticket `t` now: what it has voted for is a tenure of the site's
-    /// running process, which that has not forgone, and what it has promised is that site's own, on its disk and in its memory.
+    /// The ballot at which acceptor `by` now supports `site` for ticket `t`. Its vote must be for a lease of
+    /// the site's running process that was not forgone, and its promise must be that site's own, on disk and
+    /// in memory.
     fn supports(&self, by: usize, site: usize, t: usize) -> Option<Ballot> {
         let key = self.checks.places.ownership(t);
         let durable = supported(self.nodes[by].disk.durable.registers.get(&key)?, &self.nodes[site])?;
@@ -128,18 +129,18 @@ impl World {
         (!is_forgone && (by == site || in_memory() == Some(durable))).then_some(durable)
     }
 
-    /// The site itself would answer at once, as long as its own vote stands: whenever it handles something, until another
-    /// register is on its disk. Recorded when somebody asks for it, and before it ends.
+    /// Records a site's support for its own lease. It counts as an immediate answer at every event while the
+    /// site's own vote stands, until another register is on its disk. It is recorded on demand, and before it
+    /// ends.
     pub(crate) fn record_own(&mut self, i: usize, t: usize) {
         if self.nodes[i].is_site() {
             self.record_answer(i, i, t..t + 1, None, self.checks.renewals.now(i));
         }
     }
 
-    /// After anything that a site may have done about ticket `t`: whatever deadline is new is justified by answers that it was
-    /// sent.
+    /// Checks that any new deadline for ticket `t` is justified by answers that the site was sent.
     ///
-    /// `superseded` are deadlines that were ordered, and other ones in the same breath.
+    /// `superseded` are deadlines that the same step ordered and then replaced.
     pub(crate) fn check_lease(&mut self, i: usize, t: usize, lease: &LeaseView, superseded: &[Deadline]) {
         let in_force = (lease.ballot, lease.expire);
         let before = self.checks.renewals.sites[i].leases[t].filter(|before| before.token == lease.token);
@@ -181,7 +182,8 @@ impl World {
         self.checks.renewals.sites[i].leases[t] = Some(justified);
     }
 
-    /// I23: a site of one node has chosen terms without a deadline at `ballot`, and has proposed none with one since. A new life has a new ballot.
+    /// I23: whether a site of one node has chosen terms without a deadline at `ballot`, and has proposed none
+    /// with a deadline since. A new incarnation has a new ballot.
     fn may_renew_itself(&self, i: usize, t: usize, ballot: Ballot) -> bool {
         let runs = self
             .plan
@@ -207,7 +209,8 @@ impl World {
         membership.map_or(self.nodes.len(), |all| all.with_status(MemberStatus::Voter).count())
     }
 
-    /// On each clock, `deadline` is allowed by a majority's answers or is no later than the one that was ordered `before`.
+    /// Checks that on each clock, `deadline` is allowed by a majority's answers or is no later than the one
+    /// that was ordered `before`.
     fn check_deadline(
         &mut self,
         i: usize,
@@ -244,7 +247,7 @@ impl World {
             (self.nodes[i].process.as_ref(), self.plan.settings.timing.drift.at_most(expire));
         self.checks.renewals.sites[i].answers.iter_mut().zip(&self.nodes).filter_map(
             move |(answers, node)| {
-                // An acceptor that is known to have begun another life has no say with its last one's answers.
+                // The answers of an acceptor's earlier incarnation do not count once a later one is known.
                 let member = process?.member();
                 let votes =
                     member.membership().is_none_or(|all| all.status(node.id) == Some(MemberStatus::Voter));
@@ -255,7 +258,7 @@ impl World {
     }
 }
 
-/// The ballot at which `register` supports what runs at `site`.
+/// The ballot at which `register` supports the running process of `site`.
 fn supported(register: &Register, site: &Node) -> Option<Ballot> {
     let accepted = register.accepted().filter(|a| !a.adopted && register.promised().is_of(site.id))?;
     let tenancy = accepted.value.ownership().and_then(Ownership::held).filter(|t| t.site == site.id)?;

@@ -2,10 +2,10 @@
 
 use sitegate_protocol::{Ballot, Nonce, Now};
 
-/// Earlier ballots of one ticket that are remembered: the one in force, and those that came to nothing.
+/// How many earlier ballots of one ticket are remembered: the one in force, and those that came to nothing.
 const OLDER_MAX: usize = 5;
 
-/// In arrays, as each ack goes through all tickets.
+/// The bases by ticket, in arrays, because each ack visits all tickets.
 #[derive(Clone)]
 pub(super) struct Bases {
     newest: Vec<Option<Base>>,
@@ -23,10 +23,10 @@ pub(super) struct Base {
     pub(super) base: Now,
 }
 
-/// What the observer has found in the acceptor's register of a ticket.
+/// The observer's cached reading of the acceptor's register of a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Support {
-    /// It has changed since.
+    /// The register has changed since it was read.
     Unknown,
     Lacking,
     At(Ballot),
@@ -42,7 +42,7 @@ impl Bases {
         }
     }
 
-    /// What was found while these processes of acceptor and site ran.
+    /// The cached reading for `ticket`, if it was taken while these processes of acceptor and site ran.
     pub(super) fn support(&mut self, ticket: usize, processes: [u64; 2]) -> Support {
         if self.processes != processes {
             self.processes = processes;
@@ -72,7 +72,7 @@ impl Bases {
         self.newest[ticket].as_mut().filter(is_meant).or_else(|| self.older[ticket].iter_mut().find(is_meant))
     }
 
-    /// The site counts on this ballot no more.
+    /// Records that the site no longer relies on this ballot.
     pub(super) fn forgo(&mut self, ticket: usize, ballot: Ballot) {
         self.newest[ticket].take_if(|entry| entry.ballot == ballot);
         self.older[ticket].retain(|entry| entry.ballot != ballot);

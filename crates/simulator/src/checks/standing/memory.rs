@@ -1,4 +1,4 @@
-//! I11: whoever has forgotten something votes again only when it has made up for it, or has waited for all leases.
+//! I11: a member that has lost state votes again only once it has recovered it, or has waited for all leases.
 
 use sitegate_protocol::{Duty, Note};
 
@@ -6,7 +6,7 @@ use crate::clock::Time;
 use crate::world::World;
 
 impl World {
-    /// A process starts: whether its disk has forgotten anything since the last one.
+    /// Called when a process starts. Returns whether its disk has lost anything since the last process.
     pub(crate) fn checks_memory(&mut self, i: usize) -> bool {
         let disk = &self.nodes[i].disk;
         let identity = disk.durable.own.identity;
@@ -23,8 +23,8 @@ impl World {
         forgot
     }
 
-    /// A process has died. If it had made up for what it forgot, or had waited for all leases, and was killed before it could say
-    /// so, nobody knows. A disk that took the place of its own says nothing about it.
+    /// Called when a process has died. It may have recovered, or waited for all leases, and been killed
+    /// before it could report that. A disk that has replaced its own is no evidence either way.
     pub(crate) fn checks_memory_lost(&mut self, i: usize) {
         let disk = &self.nodes[i].disk;
         let own = &disk.durable.own;
@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    /// Whoever has recovered contradicts nothing that was chosen with a vote that it forgot.
+    /// Checks that a recovered member contradicts no value that was chosen with a vote that it forgot.
     fn check_made_up_for(&mut self, i: usize) {
         let disk = &self.nodes[i].disk.durable;
         let missing = self.checks.choices.not_made_up_for(i, disk);
@@ -73,7 +73,8 @@ impl World {
         }
     }
 
-    /// Whoever was readmitted votes when every lease that its old identity may have supported is over.
+    /// Checks that a readmitted member votes only after every lease that its old identity may have supported
+    /// has ended.
     fn check_waited_for_leases(&mut self, i: usize, recovered: Option<Time>) {
         let longest = self.plan.editions.iter().filter(|tickets| !tickets.is_empty()).map(|tickets| {
             let leased = tickets.values().filter(|ticket| ticket.manual.is_none());

@@ -1,5 +1,6 @@
-//! I11: who votes has a say, and whoever is counted had one: nobody in quarantine, in recovery, settling, replaced, of
-//! an older epoch, or of a life that is known to be over.
+//! I11: only members that may vote do so, and only their votes are counted. That excludes members in
+//! quarantine, in recovery, settling or replaced, and those of an older epoch or of an incarnation that is
+//! known to be over.
 
 use sitegate_protocol::{Ballot, Body, Duty, Header, Key, Member, Step};
 
@@ -9,12 +10,12 @@ use crate::node::Process;
 use crate::world::World;
 
 impl World {
-    /// A body of a frame leaves `i`: if it may be counted, `i` votes, with all of its memory, in the newest epoch that
-    /// its disk knows.
+    /// Checks a body that leaves `i`. If it may be counted, `i` must be voting, with all of its state, in the
+    /// newest epoch on its disk.
     pub(crate) fn check_replier(&mut self, i: usize, header: &Header, body: &Body) {
         let counts = match body {
             Body::Promise { .. } | Body::Accepted { .. } => true,
-            // It may pass the commit that ends a duty, and renews nothing then.
+            // An ack may overtake the commit that ends a recovery, but then renews nothing.
             Body::Ack { support, .. } => *support != 0,
             _ => return,
         };
@@ -55,14 +56,15 @@ impl World {
         }
     }
 
-    /// After anything that a member did: where it has just counted a quorum of promises, there was one.
+    /// Checks, after any action of a member, that each quorum of promises that it has just counted was real.
     pub(crate) fn check_quorums(&mut self, i: usize, step: &Step) {
         for (key, ballot) in step.proposals() {
             self.check_quorum(i, key, ballot);
         }
     }
 
-    /// A proposal leaves: in the epoch in which its promises were counted. Votes for it are counted in that one.
+    /// Checks that a proposal leaves in the epoch in which its promises were counted. Its votes are counted
+    /// in that epoch too.
     pub(crate) fn check_asked(&mut self, i: usize, header: &Header, key: &Key, ballot: Ballot) {
         let round = self.checks.standings.rounds.get(key).and_then(|of_key| of_key.get(&ballot));
         let counted = round.and_then(|round| round.counted);
@@ -105,7 +107,8 @@ impl World {
         }
     }
 
-    /// It promised to this very process, in its epoch, under the formation's identity, in the newest life known to it.
+    /// Whether a promise counts: it was made to this very process, in its epoch, under the formation's
+    /// identity, and in the newest incarnation that the proposer knows.
     fn may_be_counted(&self, proposer: &Member, promised: &Promised) -> bool {
         let by = self.nodes[promised.by].id;
         let Some(formation) = proposer.formation() else { return false };

@@ -1,10 +1,10 @@
-//! The judge of a world of the deadman: what it remembers.
+//! The state of the judge in a world of the deadman.
 
 use std::collections::BTreeMap;
 
 use sitegate_types::{Name, Token};
 
-/// What the judge remembers. It is a part of the state: two states that differ in it are two.
+/// The judge's memory. It is part of the explored state, so states that differ in it are distinct.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Judge {
     pub(super) ledgers: BTreeMap<Name, Ledger>,
@@ -12,13 +12,13 @@ pub(super) struct Judge {
     pub(super) newest: Option<Token>,
 }
 
-/// What it remembers of a resource.
+/// The judge's memory of one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Ledger {
-    /// What was last armed or extended without a refusal, and the tick of its deadline.
+    /// The last accepted arming or extension: its token, and the tick of its deadline.
     pub(super) accepted: Option<(Token, u16)>,
-    /// What is being fenced, from when that is told to when the receipt is.
+    /// The token that is being fenced, from the notice of the fence until that of the receipt.
     pub(super) fencing: Option<Token>,
-    /// By which tick what has to be fenced, so that its receipt is on its way to the disk.
+    /// The token that must be fenced, and the tick by which its receipt must be on its way to the disk.
     pub(super) owed: Option<(Token, u16)>,
 }

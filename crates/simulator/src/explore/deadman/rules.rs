@@ -1,4 +1,4 @@
-//! The transitions of a world of the deadman: what can happen next in a state, and what comes of each choice.
+//! The transitions in a world of the deadman: the choices in each state, and their effects.
 
 use sitegate_deadman::{Acts, Deadman, Directive, Save, Step, may_exec};
 use sitegate_types::{Arming, Name, Reason, Refusal};
@@ -8,30 +8,30 @@ use super::scene::{Coming, Job, Left, Request, Running, Scene, What};
 use super::world::{AHEAD, DeadmanWorld, INCARNATIONS, LIMIT, PAUSE, Planted, Start, TOKENS, deadline, now};
 use crate::programs::proof;
 
-/// One thing that can happen. Numbers are places in the lists of the state.
+/// One thing that can happen. Numbers are indices into the state's lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Choice {
     /// Time goes on to the next tick.
     Pass,
     /// The daemon starts.
     Start,
-    /// It notices that a time has come.
+    /// The daemon notices that a timer is due.
     Wake,
-    /// It does the rest of its turn.
+    /// The daemon does the rest of its turn.
     GoOn,
-    /// A client asks, of a resource.
+    /// A client makes a request about a resource.
     Ask(usize, Request),
-    /// The oldest save is on the disk, and the daemon is told.
+    /// The oldest save reaches the disk, and the daemon is notified.
     Write,
     /// A start hook comes to its exec.
     Exec(usize),
     /// A program or a kill ends.
     End(usize, Ending),
-    /// It does not end at its limit.
+    /// A program or a kill does not end at its limit.
     Hang(usize),
     /// The daemon is killed; so many of the saves under way reach the disk.
     Die(usize),
-    /// The machine loses its power; the same.
+    /// The machine loses power; this many of the pending saves reach the disk.
     Power(usize),
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum Choice {
 pub(crate) enum Ending {
     Well,
     Fails,
-    /// It reports success and leaves something running, which a kill finds.
+    /// The program reports success but leaves a process running, which a kill finds.
     Leaves,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Rules<'a> {
         match &scene.deadman {
             None => choices.push(Choice::Start),
             Some(deadman) => {
-                // What keeps its limit ends before the daemon looks whether it has.
+                // A job that keeps its limit ends before the daemon checks it.
                 if self.is_due(deadman, scene.tick)
                     && !scene.jobs.iter().any(|job| job.has_to_end(scene.tick))
                 {
@@ -96,14 +96,14 @@ impl<'a> Rules<'a> {
         choices
     }
 
-    /// Whether the daemon has to look at the time.
+    /// Whether one of the daemon's timers is due.
     fn is_due(&self, deadman: &Deadman, tick: u16) -> bool {
         let late = u16::from(self.world.planted == Some(Planted::LateTimer));
         deadman.next_timeout().is_some_and(|due| due.has_passed(now(tick.saturating_sub(late))))
     }
 
     fn endings(scene: &Scene, place: usize, job: &Job, choices: &mut Vec<Choice>) {
-        // A level that succeeds says so within its limit.
+        // A level that succeeds reports that within its limit.
         if !(job.hangs && matches!(job.what, What::Level(_))) {
             choices.push(Choice::End(place, Ending::Well));
         }
@@ -121,13 +121,13 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// The daemon is not late, and neither is what has a limit.
+    /// Whether time may pass: neither the daemon nor a job with a limit would be late.
     fn may_pass(&self, scene: &Scene) -> bool {
         let due = scene.deadman.as_ref().is_some_and(|deadman| self.is_due(deadman, scene.tick));
         !due && !scene.jobs.iter().any(|job| job.has_to_end(scene.tick))
     }
 
-    // What comes of a choice.
+    // The effects of a choice.
 
     pub(super) fn begin(&self) -> Scene {
         let mut scene = Scene {
@@ -162,14 +162,14 @@ impl<'a> Rules<'a> {
         Scene { left: Left { requests, faults, deaths }, ..scene }
     }
 
-    /// What becomes of `scene` if `choice` happens in it; `None` if it changes nothing.
+    /// The state after `choice` happens in `scene`; `None` if it changes nothing.
     pub(super) fn happen(&self, scene: &Scene, choice: Choice) -> Option<Scene> {
         if let Choice::Ask(i, request) = choice {
             return self.ask(scene, &self.world.names().nth(i)?, request);
         }
         let mut scene = scene.clone();
         match choice {
-            // Asked above.
+            // This case is handled above.
             Choice::Ask(..) => {}
             Choice::Pass => self.pass(&mut scene),
             Choice::Start => self.start(&mut scene),
@@ -182,7 +182,8 @@ impl<'a> Rules<'a> {
                 scene.left.faults -= 1;
                 scene.jobs[place].hangs = true;
                 let job = scene.jobs[place].clone();
-                // A level is killed past its limit, which takes the time of a kill; and one that was quick leaves its time to the kill after it.
+                // A level that overruns is killed, which takes the time of a kill. One that was quick leaves
+                // its time to the kill after it.
                 let until = if matches!(job.what, What::Level(_) | What::Kill(Some(_))) { LIMIT } else { 0 };
                 self.forgive(&mut scene, &job, until);
             }
@@ -226,7 +227,7 @@ impl<'a> Rules<'a> {
         let mut deadman = scene.deadman.clone()?;
         let accepted = put(&mut deadman, scene.tick, name, request).is_ok();
         let step = deadman.take();
-        // A refusal changes nothing, unless a time has come that nobody had noticed.
+        // A refusal changes nothing, unless it makes the daemon notice a due timer.
         if !accepted && step.is_empty() {
             return None;
         }
@@ -306,7 +307,8 @@ impl<'a> Rules<'a> {
         self.carry_out(scene);
     }
 
-    /// The last step of a plan fails, or will in so many ticks: the plan rests and starts over.
+    /// Extends the judge's limit if the last step of a plan fails, or will in `until` ticks. The plan then
+    /// rests and starts over.
     fn forgive(&self, scene: &mut Scene, job: &Job, until: u16) {
         let last = match job.what {
             What::Kill(after) => after.map_or(0, |level| level + 1) == self.world.levels,
@@ -365,7 +367,7 @@ impl<'a> Rules<'a> {
     }
 }
 
-/// Puts a request to the deadman.
+/// Sends a request to the deadman.
 fn put(deadman: &mut Deadman, tick: u16, name: &Name, request: Request) -> Result<(), Refusal> {
     let now = now(tick);
     match request {
@@ -394,7 +396,7 @@ fn obey(scene: &mut Scene, order: Directive) {
             scene.coming.push(Coming { run, resource, token, awaited: true });
             return;
         }
-        // A start hook that it comes too late for finds out by its lease.
+        // A start hook that the cancellation comes too late for is stopped by its check of the lease.
         Directive::Cancel { run } => {
             scene.jobs.retain(|job| job.run != run);
             return;

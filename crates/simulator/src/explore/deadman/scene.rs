@@ -1,4 +1,4 @@
-//! A state of a world: the deadman, its disk and runtime directory, and what runs and is on its way.
+//! A state of a world: the deadman, its disk and runtime directory, and the running and pending programs.
 
 use std::collections::BTreeMap;
 
@@ -8,38 +8,38 @@ use sitegate_types::{Incarnation, Name, Token};
 use super::judge::Judge;
 use crate::explore::search::Broken;
 
-/// One state. Everything that has a bearing on what can happen next is in it, and so is all that the judge remembers.
+/// One state, with everything that affects the next transitions, including the judge's memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Scene {
     pub(super) tick: u16,
     /// The daemon, while it lives.
     pub(super) deadman: Option<Deadman>,
-    /// What it has still to do of its last turn: the leases are published.
+    /// The rest of the daemon's last turn, after the leases were published.
     pub(super) rest: Option<Acts>,
-    /// The level that has just succeeded: the kill that follows is to find what it has left.
+    /// The level that has just succeeded. The next kill must find any process that it has left.
     pub(super) succeeded: Option<(Name, usize)>,
-    /// Durable.
+    /// The durable records.
     pub(super) disk: BTreeMap<Name, Record>,
-    /// On their way to the disk, in their order.
+    /// The saves on their way to the disk, in order.
     pub(super) unwritten: Vec<Save>,
-    /// In /run, of this boot.
+    /// The leases in /run, of this boot.
     pub(super) leases: Leases,
-    /// What runs in truth.
+    /// The resources that really run.
     pub(super) running: BTreeMap<Name, Running>,
     /// Start hooks on their way to their exec.
     pub(super) coming: Vec<Coming>,
-    /// What the daemon waits for.
+    /// The programs and kills that the daemon waits for.
     pub(super) jobs: Vec<Job>,
     pub(super) left: Left,
     pub(super) judge: Judge,
     pub(super) broken: Option<Broken>,
 }
 
-/// What runs of a resource.
+/// A running resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Running {
     pub(super) token: Token,
-    /// It was handed to others, so that kills do not see it; only a level ends it.
+    /// Whether the resource was handed to another service, so that kills miss it and only a level ends it.
     pub(super) handed_on: bool,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Coming {
     pub(super) run: RunId,
     pub(super) resource: Name,
     pub(super) token: Token,
-    /// The daemon that ordered it lives.
+    /// Whether the daemon that ordered the hook is alive.
     pub(super) awaited: bool,
 }
 
@@ -59,20 +59,20 @@ pub(super) struct Job {
     pub(super) run: RunId,
     pub(super) resource: Name,
     pub(super) what: What,
-    /// The last tick at which it may be, unless it hangs.
+    /// The last tick of the job, unless it hangs.
     pub(super) by: u16,
     pub(super) hangs: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum What {
-    /// A kill, and the level after which it is to find what was left, if any.
+    /// A kill, with the level whose leftovers it must find, if any.
     Kill(Option<usize>),
     Level(usize),
     Stop,
 }
 
-/// What may happen yet.
+/// How many more requests, faults and deaths may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Left {
     pub(super) requests: u8,
@@ -80,7 +80,7 @@ pub(super) struct Left {
     pub(super) deaths: u8,
 }
 
-/// What a client asks for. Deadlines are places in [`AHEAD`](super::world::AHEAD).
+/// A client's request. Deadlines are indices into [`AHEAD`](super::world::AHEAD).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Request {
     Arm(Token, usize, Incarnation),
@@ -104,7 +104,7 @@ impl Scene {
         record.and_then(|record| record.receipt.as_ref()).map_or(Token(0), |receipt| receipt.token)
     }
 
-    /// What is on the disk as armed, or ordered to be fenced, without a receipt.
+    /// The token that the disk has as armed, or as ordered to be fenced, without a receipt.
     pub(super) fn open(&self, name: &Name) -> Option<Token> {
         self.disk.get(name)?.open
     }

@@ -8,7 +8,7 @@ use super::world::DeadmanWorld;
 use crate::explore::search::{Broken, Outcome, Space, search};
 
 impl DeadmanWorld {
-    /// Goes through all states of it, until something is violated or there are `states_max`.
+    /// Explores all states of the world, until a violation or `states_max`.
     #[must_use]
     pub fn explore(&self, states_max: u64) -> Outcome {
         search(Rules::new(self), states_max)

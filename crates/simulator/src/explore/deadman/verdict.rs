@@ -1,5 +1,5 @@
-//! The judge of a world of the deadman. It sees what is told, what is on the disk and what runs, and knows the promises of
-//! docs/guarantees.md, "The fence daemon", by their numbers.
+//! The judge of a world of the deadman. It sees the notices, the disk and the running resources, and checks
+//! the numbered promises of docs/guarantees.md, "The fence daemon".
 
 use sitegate_deadman::{Save, State};
 use sitegate_types::{Deadline, Name, Notice, Token};
@@ -13,14 +13,14 @@ impl Judge {
         self.ledgers.entry(name.clone()).or_default()
     }
 
-    /// A plan fails: what it owes is owed later.
+    /// Records that a plan has failed, so that its receipt is due later.
     pub(super) fn prolong(&mut self, name: &Name, by: u16) {
         if let Some((_, owed)) = &mut self.of(name).owed {
             *owed = by.max(*owed);
         }
     }
 
-    /// The daemon is dead.
+    /// Records the daemon's death.
     pub(super) fn died(&mut self) {
         self.ledgers.values_mut().for_each(|ledger| ledger.fencing = None);
     }
@@ -29,12 +29,13 @@ impl Judge {
         self.ledgers.values_mut().for_each(|ledger| ledger.accepted = None);
     }
 
-    /// Promise 6: the daemon starts, and takes up what is open on the disk.
+    /// Promise 6: a daemon that starts resumes the leases that are open on the disk.
     pub(super) fn started(scene: &mut Scene, world: &DeadmanWorld) {
         world.names().for_each(|name| Self::owe(scene, world, &name));
     }
 
-    /// What is open on the disk has to be fenced after its deadline; at once, if it has none.
+    /// Records that a lease that is open on the disk must be fenced after its deadline, or at once if it has
+    /// none.
     fn owe(scene: &mut Scene, world: &DeadmanWorld, name: &Name) {
         let (open, tick) = (scene.open(name), scene.tick);
         let ledger = scene.judge.of(name);
@@ -43,7 +44,7 @@ impl Judge {
         ledger.owed = open.map(|token| (token, ends(token).max(tick) + world.plan()));
     }
 
-    /// A request was not refused.
+    /// Checks a request that was accepted.
     pub(super) fn accepted(scene: &mut Scene, world: &DeadmanWorld, name: &Name, request: Request) {
         let (open, receipted, tick) = (scene.open(name), scene.receipted(name), scene.tick);
         let ledger = scene.judge.of(name);
@@ -74,7 +75,7 @@ impl Judge {
         }
     }
 
-    /// Promise 1: the daemon has just been told the time, with what it says of the resource.
+    /// Promise 1: checks the daemon's view of the resource right after it has read the time.
     pub(super) fn look(scene: &mut Scene, name: &Name) {
         let view = scene.deadman.as_ref().and_then(|deadman| deadman.view(name));
         if let Some(State::Armed { token, deadline, .. }) = view.map(|view| view.state)
@@ -84,14 +85,14 @@ impl Judge {
         }
     }
 
-    /// A record is on its way to the disk.
+    /// Checks a record that is on its way to the disk.
     pub(super) fn saving(scene: &mut Scene, save: &Save) {
         let Some(receipt) = &save.record().receipt else { return };
         let ledger = scene.judge.of(save.resource());
         ledger.owed = ledger.owed.filter(|(token, _)| *token > receipt.token);
     }
 
-    /// Promise 3: a record is on the disk.
+    /// Promise 3: checks a record that has reached the disk.
     pub(super) fn wrote(scene: &mut Scene, world: &DeadmanWorld, name: &Name) {
         let receipted = scene.receipted(name);
         if let Some(running) = scene.running.get(name).filter(|running| running.token <= receipted) {
@@ -105,7 +106,7 @@ impl Judge {
         }
     }
 
-    /// Something is told to clients.
+    /// Checks a notice to clients.
     pub(super) fn told(scene: &mut Scene, world: &DeadmanWorld, notice: &Notice) {
         match notice {
             Notice::Armed { resource, token, deadline } => {
@@ -138,7 +139,7 @@ impl Judge {
         }
     }
 
-    /// Promise 1: a deadline that is told to be in force is the one that programs and the next start go by.
+    /// Promise 1: a deadline that is reported as in force is the one that programs and the next start use.
     fn told_lease(scene: &mut Scene, name: &Name, token: Token, deadline: Deadline) {
         let published = scene.leases.get(name).map(|lease| (lease.token, lease.deadline));
         if published != Some((token, deadline)) || scene.judge.of(name).fencing.is_some() {
@@ -147,7 +148,7 @@ impl Judge {
         }
     }
 
-    /// Promise 2: something begins to run.
+    /// Promise 2: checks a resource that begins to run.
     pub(super) fn began(scene: &mut Scene, name: &Name, token: Token) {
         let (open, receipted, tick) = (scene.open(name), scene.receipted(name), scene.tick);
         scene.judge.newest = scene.judge.newest.max(Some(token));
@@ -159,7 +160,7 @@ impl Judge {
         }
     }
 
-    /// Promise 1: a tick is over, in which the daemon may have had to be done.
+    /// Promise 1: at the end of a tick, checks the fences that were due in it.
     pub(super) fn passing(scene: &mut Scene) {
         let tick = scene.tick;
         let late = |ledger: &&Ledger| ledger.owed.is_some_and(|(_, by)| by <= tick);

@@ -1,22 +1,23 @@
-//! A world of the deadman: how many resources, what their plans are, and what may happen how often.
+//! A world of the deadman: its resources, their plans, and how often each fault may happen.
 
 use std::collections::BTreeMap;
 
 use sitegate_deadman::{RETRY_PAUSE_NS, Schedule};
 use sitegate_types::{Boot, Deadline, Incarnation, Name, Now, Raw, Token};
 
-/// What both clocks count in one tick.
+/// How far both clocks advance in one tick.
 const TICK_NS: u64 = 1_000_000_000;
 /// How long a kill may take, and a level, in ticks.
 pub(super) const LIMIT: u16 = 1;
 /// How long a plan rests that has failed, in ticks.
 pub(super) const PAUSE: u16 = 2;
 const _: () = assert!(RETRY_PAUSE_NS == PAUSE as u64 * TICK_NS);
-/// The deadlines that a client asks for: how far ahead on each clock, in ticks. Now one clock is the first to reach it, now the other.
+/// The deadlines that a client requests, in ticks ahead on each clock. Each clock is the first to reach one
+/// of them.
 pub(super) const AHEAD: [[u16; 2]; 2] = [[2, 3], [4, 1]];
-/// The tokens that it uses.
+/// The tokens that the client uses.
 pub(super) const TOKENS: [Token; 2] = [Token(1), Token(2)];
-/// The incarnations as which it speaks. What is armed at the beginning was armed by the newer one.
+/// The client's incarnations. Resources that are armed at the beginning were armed by the newer one.
 pub(super) const INCARNATIONS: [Incarnation; 2] = [Incarnation(1), Incarnation(2)];
 
 /// Where an exploration begins.
@@ -26,16 +27,16 @@ pub enum Start {
     Unarmed,
     /// Everything is armed with the smaller token, until the first of the deadlines, and start hooks are on their way to their exec.
     Starting,
-    /// The same, and runs.
+    /// Everything is armed as in `Starting`, and runs.
     Running,
 }
 
-/// Something in a world that breaks what the deadman rests on, so that a violation has to be found.
+/// A deliberate break of the deadman's assumptions, so that a violation must be found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
     /// The deadman is called a tick late.
     LateTimer,
-    /// Programs do not look at their lease.
+    /// Programs do not check their lease.
     BlindExec,
     /// Kills report success and end nothing.
     IdleKill,
@@ -46,15 +47,15 @@ pub enum Planted {
 pub struct DeadmanWorld {
     /// Its name on the command line.
     pub name: &'static str,
-    /// What it is for.
+    /// A description of the world.
     pub about: &'static str,
     /// How many resources there are. One plan runs its levels at a time.
     pub resources: usize,
     /// How many levels each plan has; without any, the kill is all there is.
     pub levels: usize,
-    /// Where it begins.
+    /// The initial state.
     pub start: Start,
-    /// For how many ticks it is looked at.
+    /// The number of ticks to explore.
     pub ticks: u16,
     /// How many requests of a client are not refused.
     pub requests: u8,
@@ -62,7 +63,7 @@ pub struct DeadmanWorld {
     pub faults: u8,
     /// How often the daemon is killed, or the machine loses its power.
     pub deaths: u8,
-    /// What is broken on purpose.
+    /// The assumption that is broken on purpose, if any.
     pub planted: Option<Planted>,
 }
 
@@ -85,7 +86,7 @@ impl DeadmanWorld {
     }
 }
 
-/// Both clocks; they do not agree about anything but how time passes.
+/// Both clocks at `tick`. They have different offsets, and the same rate.
 pub(super) fn now(tick: u16) -> Now {
     let Deadline { boot, raw } = deadline(tick, [0, 0]);
     Now { boot, raw }

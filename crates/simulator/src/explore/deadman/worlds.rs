@@ -131,7 +131,7 @@ const fn case(size: Size, (states, transitions): (u64, u64), world: DeadmanWorld
     Case { world, size, states, transitions }
 }
 
-/// One resource with one level that runs, and nothing that can happen to it but its deadline.
+/// The basic world: one running resource with one level, and no event but its deadline.
 const fn named(name: &'static str, about: &'static str) -> DeadmanWorld {
     DeadmanWorld {
         name,
@@ -147,7 +147,8 @@ const fn named(name: &'static str, about: &'static str) -> DeadmanWorld {
     }
 }
 
-/// Worlds in which something that the deadman rests on is broken on purpose, each with the promise that it must be seen to break.
+/// Worlds that break an assumption of the deadman on purpose, each with the promise that must then be
+/// violated.
 #[must_use]
 pub fn planted() -> Vec<(DeadmanWorld, &'static str)> {
     let late = named("planted-late-timer", "the deadman is called a tick late");

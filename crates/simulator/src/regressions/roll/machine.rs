@@ -17,7 +17,7 @@ pub(super) struct Machine {
     pub(super) node: Node,
     pub(super) clocks: Clocks,
     pub(super) deputy: Deputy,
-    /// The question that waits for its answer, with its number and when it was asked.
+    /// The pending poll, with its number and when it was sent.
     pub(super) question: Option<(u64, Now, Report, BTreeMap<Name, Local>)>,
     pub(super) is_wanted: bool,
     /// The token under which the service runs.
@@ -25,7 +25,7 @@ pub(super) struct Machine {
     level_within: Time,
     deadman: Deadman,
     record: Record,
-    /// What the deadman has ordered, and when it ends.
+    /// The runs that the deadman has ordered, each with its end time.
     under_way: Vec<(Time, Run)>,
 }
 
@@ -67,7 +67,7 @@ impl Machine {
         [(db(), local)].into()
     }
 
-    /// Returns whether a receipt was voided.
+    /// Applies the seat's order. Returns whether a receipt was voided.
     pub(super) fn obey(&mut self, time: Time, token: Token, order: NodeRequest) -> bool {
         let (now, ticket, life) = (self.clocks.now(time), db(), Incarnation(0));
         let had_receipt = self.locals()[&ticket].receipt == Some(token);

@@ -14,9 +14,10 @@ use crate::script::db;
 const STEP: Time = 20 * MS;
 const FAULTS_UNTIL: Time = 40 * SECOND;
 const CALM_FOR: Time = 30 * SECOND;
-/// Longer than a node may be silent, so that one that is cut off still runs by then.
+/// Longer than a node may be silent, so that a node that is cut off is still running when it is declared
+/// silent.
 const EXPIRE: Time = 8 * SECOND;
-/// The seat's plan. Those of some nodes are longer.
+/// The duration of the seat's fence plan. Some nodes have longer plans.
 const FENCE_WITHIN: Time = SECOND;
 const DRIFT_PPM: u32 = 10_000;
 
@@ -40,7 +41,7 @@ pub(super) struct World {
     machines: Vec<Machine>,
     /// Until when each machine is cut off.
     cut_until: Vec<Time>,
-    /// With when it arrives, its machine, and the number of the question.
+    /// Messages in flight, each with its arrival time, its machine and the number of the poll.
     network: Vec<(Time, usize, u64, Message)>,
     roll: Roll,
     /// An earlier copy of the seat's disk.
@@ -49,7 +50,7 @@ pub(super) struct World {
     token: Token,
     /// The seat's last deadline of each token, in true time.
     deadlines: BTreeMap<Token, Time>,
-    /// Until when the seat has no quorum.
+    /// The seat has no quorum until this time.
     barred_until: Time,
     receipt: Option<Token>,
     pub(super) receipts: u64,
@@ -121,7 +122,7 @@ impl World {
             67 => self.reboot_seat(Some(self.backup.clone())),
             68 => self.roll = Roll::open(now, None, None),
             69 => self.roll = Roll::open(now, Some(self.backup.clone()), proof),
-            // The machine is replaced, but goes on without a network.
+            // The machine is replaced, but keeps running without a network.
             70..72 if self.machines.len() < 5 => {
                 self.cut_until[place] = FAULTS_UNTIL;
                 self.add_machine(self.machines[place].node.name.clone());
@@ -131,7 +132,7 @@ impl World {
         }
     }
 
-    /// Its lease is gone.
+    /// Reboots the seat, which loses its lease.
     fn reboot_seat(&mut self, stored: Option<StoredRoll>) {
         self.roll = Roll::open(self.now(), stored, None);
         if self.phase != Phase::Free {
@@ -139,7 +140,7 @@ impl World {
         }
     }
 
-    /// An operator has made sure that nothing runs on the nodes that the seat does not hear.
+    /// An operator attests, truthfully, that nothing runs on the nodes that the seat cannot reach.
     fn attest_truthfully(&mut self) {
         let now = self.now();
         if self.roll.knows_contacts(now) {
@@ -150,7 +151,7 @@ impl World {
         }
     }
 
-    /// Every machine runs the service, and then a release gets its receipt.
+    /// Ends the faults. Every machine must then run the service, and a release must get its receipt.
     fn calm_down(&mut self) {
         self.cut_until.fill(0);
         self.barred_until = 0;
@@ -212,7 +213,7 @@ impl World {
         }
     }
 
-    /// A question is given up after a while, and may still arrive later.
+    /// Polls the seat. A poll times out after a while, but may still arrive later.
     fn ask(&mut self, place: usize) {
         let machine = &mut self.machines[place];
         let now = machine.clocks.now(self.time);

@@ -1,4 +1,4 @@
-//! Small worlds, gone through to the last state; and worlds with something broken in them, which has to be found.
+//! Exhaustive explorations of small worlds, and of worlds with planted bugs that must be found.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ fn complete<W>(cases: Vec<Case<W>>, explore: impl Fn(&W) -> (&'static str, Outco
     }
 }
 
-/// Nothing would be shown by worlds in which the ticket never changes hands.
+/// Worlds in which the ticket never changes hands would prove nothing.
 #[test]
 fn a_failover_is_met_and_so_is_a_return() {
     let case = worlds().into_iter().find(|case| case.world.name == "failover").unwrap();

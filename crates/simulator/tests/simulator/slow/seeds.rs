@@ -1,10 +1,10 @@
-//! Some hundred runs of the simulator. What once failed is staged, not drawn: `src/regressions`.
+//! A few hundred random runs. Past failures are staged in `src/regressions` instead.
 
 use std::ops::Range;
 
 use sitegate_simulator::{Options, run};
 
-/// On all cores: each run has one thread to itself.
+/// Runs the seeds on all cores, one thread per run.
 fn check_all(seeds: Range<u64>, options: impl Fn(u64) -> Options + Sync) {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
     std::thread::scope(|scope| {
