@@ -1,4 +1,4 @@
-//! The command line: arguments, and what each command does.
+//! The command line: its arguments, and the implementation of each command.
 
 use std::process::ExitCode;
 

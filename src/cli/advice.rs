@@ -16,13 +16,14 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The command lines in backticks, outside comments.
+/// The command lines that `source` quotes in backticks, outside comments.
 fn quoted(source: &str) -> impl Iterator<Item = &str> {
     let code = source.lines().filter(|line| !line.trim_start().starts_with("//"));
     code.flat_map(|line| line.split("`sitegate ").skip(1)).filter_map(|rest| Some(rest.split_once('`')?.0))
 }
 
-/// A command without any value is only mentioned, so it may lack arguments.
+/// Why `command` does not parse, if it does not. A command without any value is only a mention, and may lack
+/// arguments.
 fn fault(command: &str) -> Option<String> {
     let is_placeholder = |word: &str| word.contains('{') || word.starts_with(char::is_uppercase);
     let words = command.split(' ').map(|word| match word.split_once('|') {

@@ -62,7 +62,7 @@ use crate::terminal::exit::Exit;
     max_term_width = 100
 )]
 pub(crate) struct Cli {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub(crate) command: Command,
 }
@@ -364,11 +364,11 @@ impl Cli {
     /// Parses the command line.
     ///
     /// # Errors
-    /// The exit code, after printing the help, the version or what is invalid.
+    /// The exit code, after printing the help, the version or a usage error.
     pub(crate) fn from_command_line(version: &'static str) -> Result<Self, ExitCode> {
-        /// More than any usage message that quotes a sensible argument.
+        /// Longer than any usage message that quotes a sensible argument.
         const CHARS_MAX: usize = 4000;
-        // clap exits with 2 by itself, which is ours too.
+        // clap exits with 2 on a usage error, which must match our code.
         const { assert!(Exit::Usage.code() == 2) };
         let mut program =
             grouped(Self::command(), args_os().nth(1).is_none_or(|first| first == "-h")).version(version);
@@ -441,9 +441,9 @@ mod tests {
         }
     }
 
-    /// What help says of `command` and all below it, in lines that a terminal of 80 columns would break.
+    /// Collects the help lines of `command` and its subcommands that do not fit in 80 columns.
     fn too_wide(command: &clap::Command, found: &mut Vec<String>) {
-        /// As wide as terminals are at least.
+        /// The narrowest terminal that the help must fit.
         const COLUMNS: usize = 80;
         let below: Vec<_> = command.get_subcommands().filter(|command| !command.is_hide_set()).collect();
         let names = below.iter().map(|command| command.get_name().len()).max().unwrap_or_default();

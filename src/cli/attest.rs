@@ -6,7 +6,7 @@ use crate::terminal::ask::{Questions, answer, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// What is asserted, in full.
+/// The full statement that the operator confirms.
 fn assertion(site: &str, ticket: Option<&str>) -> String {
     let what = match ticket {
         Some(ticket) => format!("the resources of {ticket}"),
@@ -22,10 +22,10 @@ fn assertion(site: &str, ticket: Option<&str>) -> String {
     )
 }
 
-/// Lets only those through who mean it.
+/// Asks for confirmation, unless it was given `already`.
 ///
 /// # Errors
-/// They do not, or there is no terminal to ask on.
+/// The operator declines, or there is no terminal.
 pub(crate) fn confirm(site: &str, ticket: Option<&str>, already: bool) -> Result<(), Failure> {
     if already {
         return Ok(());

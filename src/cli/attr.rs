@@ -62,7 +62,7 @@ pub(crate) enum AttrCommand {
     Delete(WriteArgs),
 }
 
-/// Which attribute.
+/// The arguments that select an attribute.
 #[derive(Debug, Args)]
 pub(crate) struct WhichArgs {
     /// The ticket
@@ -86,7 +86,7 @@ pub(crate) struct SetArgs {
     value: String,
 }
 
-/// `sitegate attr delete`, and what `set` shares with it.
+/// The arguments of `sitegate attr delete`, which `set` shares.
 #[derive(Debug, Args)]
 pub(crate) struct WriteArgs {
     #[command(flatten)]
@@ -147,7 +147,7 @@ struct Listed {
     register: Option<Register>,
 }
 
-/// What a quorum read adds to the attributes of one site.
+/// The fields that a quorum read adds to one site's attributes.
 #[derive(Clone, Copy, Serialize)]
 struct Register {
     version: u64,
@@ -160,7 +160,7 @@ impl Register {
     }
 }
 
-/// What `get --json` prints, whether or not the attribute is set.
+/// The output of `get --json`, whether or not the attribute is set.
 #[derive(Serialize)]
 struct Got<'a> {
     site: &'a str,
@@ -170,10 +170,10 @@ struct Got<'a> {
     register: Option<Register>,
 }
 
-/// Carries out a command about attributes.
+/// Runs an `attr` command.
 ///
 /// # Errors
-/// It was refused, nobody answers, or there is no such attribute.
+/// The command is refused, no member answers, or there is no such attribute.
 pub(crate) async fn run(command: &AttrCommand) -> Result<(), Failure> {
     let about_one = match command {
         AttrCommand::Set(SetArgs { write, .. }) | AttrCommand::Delete(write) => {
@@ -288,7 +288,7 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
     print(&table.to_string())
 }
 
-/// A quorum read of a ticket that the member is known to have, so that "not found" means the route.
+/// A quorum read. The member is known to have the ticket, so "not found" means that it lacks the route.
 async fn read(
     client: &Client,
     ticket: &TicketName,

@@ -1,4 +1,4 @@
-//! `sitegate import booth`, `sitegate export booth`: for those who come from booth, and the way back.
+//! `sitegate import booth` and `sitegate export booth`: migration from booth, and back.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -94,10 +94,10 @@ fn parse_name(text: &str) -> Result<(Host, MemberName), Rejected> {
     Ok((Address::from_str(address)?.host, MemberName::from_str(name)?))
 }
 
-/// Makes a formation of a booth.conf.
+/// Converts a booth.conf into a formation.
 ///
 /// # Errors
-/// The file is wrong, cannot be had here, or nothing can be written.
+/// The file is invalid or cannot be converted, or writing fails.
 pub(crate) fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
     let source = sitegate_booth::read(&args.file)?;
     let conf = Conf::parse(&source)?;
@@ -110,7 +110,7 @@ pub(crate) fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
     }
 }
 
-/// What each line has become; what needs a look is marked.
+/// Lists what each line of booth.conf has become, and marks those that need review.
 fn in_lines(became: &[Became]) -> String {
     let width = became.iter().map(|line| line.said.chars().count()).max().unwrap_or_default().min(40);
     let line = |Became { line, said, now, attention }: &Became| {
@@ -160,10 +160,10 @@ fn write(imported: &Imported, out: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints a booth.conf, and says what it lacks.
+/// Prints a booth.conf, and lists the settings that it cannot express.
 ///
 /// # Errors
-/// The configuration is wrong.
+/// The configuration is invalid.
 pub(crate) fn export_booth(args: &ExportArgs) -> Result<(), Failure> {
     let formation = Formation::parse(&Source::read(&args.directory.join(FORMATION_FILE))?)?;
     let member = args.directory.join(MEMBER_FILE);

@@ -68,7 +68,7 @@ pub(super) fn run(args: &BundleArgs) -> Result<(), Failure> {
     ))
 }
 
-/// Every host must answer before the bundles are written: the files of a silent one would be drafted from another's.
+/// Reads the hosts' files. Every host must answer, or its bundle would be drafted from another host's files.
 fn survey(args: &BundleArgs, directory: &SetupDirectory) -> Result<Survey, Failure> {
     let mut survey =
         Survey::take(&args.ssh, directory, |name| args.members.is_empty() || args.members.contains(name))?;

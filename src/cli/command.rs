@@ -1,4 +1,5 @@
-//! Requests that change the formation: sent under one number however often the connection drops, and followed until they take effect.
+//! Requests that change the formation. Each keeps one ID across reconnections, and is followed until it takes
+//! effect.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -27,13 +28,13 @@ use crate::terminal::output::{print, print_json_line};
 use crate::terminal::progress::Waiting;
 use crate::terminal::timeout::parse_timeout;
 
-/// How much longer than asked the client waits, so that the member can say what it waited for.
+/// How much longer than its timeout the client waits, so that the member can report what blocked the request.
 const GRACE: Duration = Duration::from_secs(2);
-/// How long to leave a member that has gone away before asking again.
+/// The delay before retrying a member that has disconnected.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
-/// How long a member may take that does not vote yet: mostly it has just been started.
+/// How long to retry a member that does not vote yet, usually because it has just started.
 const VOTES_WITHIN: Duration = Duration::from_secs(10);
-/// Refused tickets that are shown, one by one.
+/// The most refused tickets that are listed individually.
 const REFUSED_SHOWN_MAX: usize = 20;
 /// The hint for a command that may still take effect.
 const CONTINUE: &str = "check with `sitegate status` or `sitegate explain`; repeat the command to continue";
@@ -53,7 +54,7 @@ pub(crate) struct WaitArgs {
     pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
-    /// Nothing is printed on the way.
+    /// Whether progress is suppressed.
     #[arg(skip)]
     pub(crate) is_quiet: bool,
 }
@@ -69,12 +70,12 @@ pub(crate) struct HowArgs {
 }
 
 impl WaitArgs {
-    /// As long as `timeout`, and nothing is shown but what it waits for.
+    /// Options that wait up to `timeout`, and print only what blocks the request.
     pub(crate) const fn for_long(place: PlaceArgs, timeout: Period) -> Self {
         Self { timeout, no_wait: false, json: false, place, is_quiet: false }
     }
 
-    /// The same, with the directory that the command names, and without asking a member that is about to leave.
+    /// These options with the command's `directory`, avoiding a member that is `leaving`.
     pub(crate) fn around(&self, directory: Option<&Path>, leaving: Option<&MemberName>) -> Self {
         let mut wait = self.clone();
         (wait.place.setup, wait.place.avoided) = (directory.map(Path::to_owned), leaving.cloned());
@@ -87,15 +88,15 @@ impl WaitArgs {
     }
 }
 
-/// Gives a command, waits as `args` say, and prints what holds.
+/// Sends a command, waits as `args` specify, and prints the result.
 ///
 /// # Errors
-/// It was refused, nobody answers, or it does not hold in time.
+/// The command is refused, no member answers, or it does not take effect in time.
 pub(crate) async fn give(request: CommandRequest, args: &WaitArgs) -> Result<(), Failure> {
     args.print(&obtain(request, args).await?)
 }
 
-/// Gives a command, waits as `args` say, and tells what holds in a sentence.
+/// Like [`give`], but returns the result as a sentence.
 ///
 /// # Errors
 /// As [`give`].
@@ -141,7 +142,7 @@ async fn submit(request: CommandRequest, args: &WaitArgs) -> Result<Outcome, Fai
     Change::Command(request).obtain(args).await
 }
 
-/// A request whose answer is a stream of [`Progress`]. Its number and timeout are set when it is given.
+/// A request whose reply is a stream of [`Progress`]. Its ID and timeout are set when it is sent.
 pub(crate) enum Change {
     Command(CommandRequest),
     Members(MembersRequest),
@@ -166,7 +167,7 @@ impl NewHost {
 impl Change {
     /// Like [`give`].
     pub(crate) async fn give(self, args: &WaitArgs) -> Result<(), Failure> {
-        // Before, so that a directory from an earlier release knows that its file is not edited.
+        // Refreshes first, so that a directory from an earlier release learns that its file is unedited.
         refresh(&args.place).await;
         let outcome = self.obtain(args).await.map_err(too_old)?;
         refresh(&args.place).await;
@@ -183,7 +184,7 @@ impl Change {
         args.print(&outcome.text)
     }
 
-    /// Gives a dry run, and prints nothing on standard output.
+    /// Sends a dry run, and prints nothing on standard output.
     pub(crate) async fn rehearse(self, args: &WaitArgs) -> Result<(), Failure> {
         self.obtain(&WaitArgs::for_long(args.place.clone(), args.timeout)).await.map(drop).map_err(too_old)
     }
@@ -231,7 +232,7 @@ impl Change {
         }
     }
 
-    /// In a few words, as in `move db to lyon`.
+    /// A short description, as in `move db to lyon`.
     fn summary(&self) -> String {
         match self {
             Self::Command(request) => summary(request),
@@ -254,7 +255,7 @@ impl Change {
         matches!(self, Self::Command(request) if request.is_conditional())
     }
 
-    /// What the messages call it.
+    /// The noun for this change in messages.
     const fn noun(&self) -> &'static str {
         match self {
             Self::Command(_) => "request",
@@ -272,7 +273,7 @@ pub(crate) fn too_old(failure: impl Into<Failure>) -> Failure {
     older_release("this command")
 }
 
-/// The member lacks `feature`.
+/// The failure for a member that lacks `feature`.
 pub(super) fn older_release(feature: &str) -> Failure {
     Failure::new(
         Exit::Refused,
@@ -281,7 +282,7 @@ pub(super) fn older_release(feature: &str) -> Failure {
     .hint("upgrade every member first; `sitegate member list` shows their versions")
 }
 
-/// The same about the only ticket there is, if it names none.
+/// Fills in the formation's only ticket, if `request` names none.
 async fn with_ticket(request: CommandRequest, place: &PlaceArgs) -> Result<CommandRequest, Failure> {
     if request.ticket.is_some() || !request.tickets.is_empty() {
         return Ok(request);
@@ -298,25 +299,25 @@ fn random() -> Result<u64, Failure> {
     let mut number = [0; 8];
     let filled = SystemRandom::new().fill(&mut number);
     filled.map_err(|_| Failure::new(Exit::Failed, "the system provides no random numbers"))?;
-    // 0 would mean none.
+    // The ID 0 means that there is none.
     Ok(u64::from_le_bytes(number).max(1))
 }
 
-/// A command under way.
+/// A command in progress.
 struct Running {
-    /// The same for every attempt: its number makes them one command.
+    /// The request, which has the same ID in every attempt so that it runs only once.
     change: Change,
     json: bool,
     is_quiet: bool,
     no_wait: bool,
     timeout: Duration,
     until: Instant,
-    /// Until then a member that does not vote is asked again.
+    /// Until this time, a member that does not vote is asked again.
     votes_by: Instant,
     recorded: bool,
-    /// Tickets of many that were refused.
+    /// How many of the command's tickets were refused.
     refused: usize,
-    /// Whether a member may have taken it on.
+    /// Whether a member may have accepted the command.
     asked: bool,
     shown: Waiting,
     outcome: Outcome,
@@ -330,7 +331,7 @@ impl Running {
                 Ok(()) => return Ok(()),
                 Err(failure) => failure,
             };
-            // Before anybody has taken it on, the caller learns at once that nobody answers.
+            // An unreachable member is reported at once, unless it may have accepted the command already.
             let gone = failure.exit == Exit::Unreachable && self.asked;
             if !gone {
                 return Err(failure);
@@ -348,7 +349,7 @@ impl Running {
         }
     }
 
-    /// Asks once and reads to the end of the answer.
+    /// Sends the request once, and reads the reply to its end.
     async fn attempt(&mut self, client: &Client) -> Result<(), Failure> {
         let Ok(lines) = timeout_at(self.until, self.change.send(client)).await else {
             return Err(self.late("the member has not answered"));
@@ -441,7 +442,7 @@ impl Running {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Says so at once, but not for thousands of tickets.
+    /// Reports a refused ticket at once, up to [`REFUSED_SHOWN_MAX`] of them.
     fn ticket_refused(&mut self, text: &str, hint: &str) {
         self.refused += 1;
         if self.json || self.refused > REFUSED_SHOWN_MAX + 1 {
@@ -466,7 +467,7 @@ impl Running {
         ControlFlow::Break(())
     }
 
-    /// The time is up, by our own clock.
+    /// The failure for a timeout by the client's own clock.
     fn late(&self, blocked: &str) -> Failure {
         Failure::timed_out(self.timeout, &format!("{blocked}; {}", self.outlook())).hint(CONTINUE)
     }

@@ -16,7 +16,7 @@ use crate::terminal::progress::Waiting;
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Waits until all that `tickets` gate has started where they are held, by the word of the members there.
+/// Waits until the holders report that the services of `tickets` have started.
 ///
 /// # Errors
 /// A site has given its ticket up again, cannot be asked, or takes longer than `patience`.
@@ -42,7 +42,7 @@ pub(crate) async fn wait(tickets: &[String], place: &PlaceArgs, patience: Durati
                 (what, late)
             }
             Err(Unasked::Never(failure)) => return Err(failure),
-            // It may be the network, which loses packets.
+            // The cause may be packet loss, so keep trying.
             Err(Unasked::NotNow(failure)) => (failure.text().to_owned(), failure),
         };
         if Instant::now() > until {
@@ -53,11 +53,11 @@ pub(crate) async fn wait(tickets: &[String], place: &PlaceArgs, patience: Durati
     }
 }
 
-/// Why a site does not say how far it is.
+/// Why a site's progress is unknown.
 enum Unasked {
-    /// This host cannot ask it at all.
+    /// This host cannot ask the site at all.
     Never(Failure),
-    /// It has not answered this time.
+    /// The site did not answer this time.
     NotNow(Failure),
 }
 
@@ -66,7 +66,7 @@ fn holders(status: &Status) -> BTreeMap<String, String> {
     holders.filter_map(|(ticket, holder)| Some((ticket, holder?))).collect()
 }
 
-/// What has not, if anything; by the word of each site about itself.
+/// The first service that has not started, according to its own site.
 async fn first_unstarted(
     here: &Status,
     query: &StatusQuery,
@@ -93,7 +93,7 @@ fn has_started(ticket: &TicketStatus) -> bool {
     ticket.local.as_ref().is_some_and(|local| local.state == LocalState::Held && !local.starting)
 }
 
-/// As this host's member, whom the others answer.
+/// Fetches the status of `site`, with the certificate of this host's member.
 async fn ask(site: &str, query: &StatusQuery, place: &PlaceArgs) -> Result<Status, Unasked> {
     let unseen = |why: &str| {
         let text =

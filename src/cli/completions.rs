@@ -9,7 +9,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
 pub(super) fn run(shell: Shell) -> Result<(), Failure> {
-    // clap borrows the names of commands for good.
+    // clap needs command names with a static lifetime.
     let all = Box::leak(Box::new(Cli::command()));
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut without_hidden(all), "sitegate", &mut script);

@@ -41,7 +41,7 @@ const TICKETS_SHOWN_MAX: usize = 10;
 /// For `--observe`: booth has sitegate's usual port.
 const PORT_BESIDE_BOOTH: u16 = 9930;
 
-/// Writes what is missing of the formation that `args` describe.
+/// Writes the missing files of the formation that `args` describe.
 ///
 /// # Errors
 /// The arguments are incomplete or contradict each other, the directory holds other files, or it cannot be written.
@@ -109,7 +109,7 @@ fn carry_out(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(b
         rehearse(args, draft, formation)?;
     }
     let (changed, written) = write(&directory, draft, formation)?;
-    // A script that asks for JSON has its own idea of where commands go.
+    // A script that asks for JSON selects its own member, so the formation is not remembered.
     if let Some(Err(error)) = (!args.json && is_workstation()).then(|| remember(&directory)) {
         errln!("note: outside this directory, commands need --member: {error}");
     }
@@ -125,7 +125,7 @@ fn try_hosts(args: &CreateArgs, directory: &SetupDirectory) -> Result<Rehearsal,
     Rehearsal::new(Survey::of_listed(&args.ssh, directory)?, directory, Purpose::Join)
 }
 
-/// The same, with whatever is missing in a temporary directory.
+/// Like `carry_out`, but writes the missing files to a temporary directory.
 fn rehearse(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(bool, Vec<Written>), Failure> {
     let real = SetupDirectory::new(&args.dir);
     let is_complete = missing_files(&real, draft, formation)?.is_empty()
@@ -176,7 +176,7 @@ fn missing_files(
     only_missing(files)
 }
 
-/// `args` with the answers for what they lack.
+/// `args`, completed by asking the user.
 fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
     if !args.options.is_empty() && (args.observe || args.node_tickets.is_some()) {
         return Err(Failure::new(

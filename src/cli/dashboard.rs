@@ -60,7 +60,7 @@ pub(crate) async fn run(args: &DashboardArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The member at `place`, and the way to the others.
+/// The member at `place`, with a way to reach the others if it fails.
 fn members(place: &PlaceArgs) -> Result<Members, Failure> {
     let chosen = place.resolve()?;
     let fallback = match &chosen {
@@ -78,7 +78,8 @@ fn with_given_certificate(place: PlaceArgs) -> Fallback {
     Fallback { addresses: Vec::new(), is_read_only: false, connect: Box::new(connect) }
 }
 
-/// `None` unless `directory` configures the member at `socket`: another instance on this host may belong to another formation.
+/// A fallback with this host's certificate. `None` unless `directory` configures the member at `socket`,
+/// since another instance may belong to another formation.
 fn with_host_certificate(socket: &Path, directory: &Path) -> Option<Fallback> {
     let configuration = Configuration::load(directory).ok()?;
     let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());

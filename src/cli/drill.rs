@@ -31,7 +31,7 @@ use crate::terminal::output::print;
 use crate::terminal::progress::Waiting;
 use crate::terminal::timeout::parse_timeout;
 
-/// How often the ticket is looked at, and so how exact the times are.
+/// The polling interval, which limits the precision of the measured times.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// `sitegate drill`.
@@ -59,7 +59,7 @@ pub(crate) struct DrillArgs {
     place: PlaceArgs,
 }
 
-/// A drill that nothing speaks against.
+/// A drill that has passed all checks.
 struct Drill<'a> {
     args: &'a DrillArgs,
     client: Client,
@@ -73,7 +73,7 @@ struct Drill<'a> {
     bound_ms: u64,
 }
 
-/// When what happened, in ms since the holder stopped renewing.
+/// The times of a drill's events, in ms since the holder stopped renewing.
 #[derive(Debug, Default)]
 struct Times {
     stopped: Option<u64>,
@@ -255,7 +255,7 @@ impl<'a> Drill<'a> {
         Ok(self.client.drill(&request).await.map_err(too_old)?.drill)
     }
 
-    /// Begins the drill, and follows it to its end. Returns what has gone wrong, if anything.
+    /// Starts the drill, and follows it to its end. Returns its failure, if any.
     async fn watch(&self, times: &mut Times) -> Result<Option<String>, Failure> {
         let (name, holder, began) = (&self.args.ticket, &self.holder, Instant::now());
         let mark = |what: String| {
@@ -267,7 +267,7 @@ impl<'a> Drill<'a> {
             return Err(refusal(format!("{name} has changed since it was checked"), "repeat the command"));
         }
         mark(format!("{holder} stopped renewing {name}"))?;
-        // The holder ends the drill in time.
+        // The loop is bounded, because the holder ends the drill by a deadline.
         let site = loop {
             sleep(LOOK_EVERY).await;
             let (_, ticket) = status_of(&self.client, name).await?;
@@ -349,7 +349,7 @@ impl<'a> Drill<'a> {
                 sleep(LOOK_EVERY * 10).await;
             }
         };
-        // The move itself reports whatever is still in its way.
+        // If the site is still not ready, the move reports why.
         let _ = timeout(self.args.timeout.get(), ready).await;
         drop(shown);
         let (request, wait) = self.move_request(site);

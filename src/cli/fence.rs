@@ -1,4 +1,4 @@
-//! `sitegate fence`: what this site's fence daemon guards, and what it did.
+//! `sitegate fence`: the state and the history of this site's fence daemon.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -107,15 +107,15 @@ pub(crate) struct FenceHistoryArgs {
     args: FenceArgs,
 }
 
-/// How long sitegate-fenced may take to answer: it never waits for a program to do so.
+/// How long sitegate-fenced may take to answer. Its replies never wait for another program.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// How many tests may have to wait for each other: some levels are tested at a time, all of every ticket.
+/// How many level tests may queue behind each other, since only a few run at a time.
 const TESTS_IN_TURN: u32 = 100;
 
-/// Does what `command` says.
+/// Runs a `fence` command.
 ///
 /// # Errors
-/// Nobody answers, or the member asked has no fence daemon.
+/// No daemon answers, or the member has no fence daemon.
 pub(crate) async fn run(command: &FenceCommand) -> Result<(), Failure> {
     match command {
         FenceCommand::Status(args) => status(args).await,
@@ -206,7 +206,7 @@ async fn test(args: &FenceTestArgs) -> Result<(), Failure> {
     judge(&tested)
 }
 
-/// Has the fence daemon test the plan of `ticket`, or all plans.
+/// Asks the fence daemon to test the plan of `ticket`, or all plans.
 pub(super) async fn try_plans(socket: &Path, ticket: Option<&Name>) -> Result<Vec<TestedResource>, Failure> {
     let plans = ask(socket, async |fenced| fenced.status().await).await?;
     let of = |plan: &ResourceStatus| ticket.is_none_or(|ticket| *ticket == plan.name);
@@ -215,12 +215,12 @@ pub(super) async fn try_plans(socket: &Path, ticket: Option<&Name>) -> Result<Ve
         return Err(Failure::new(Exit::Refused, format!("sitegate-fenced has no resource {ticket}"))
             .hint("`sitegate fence status` lists the resources"));
     }
-    // Each level has its limit, and some of them wait for others.
+    // Each level has its own limit, and may queue behind others.
     let within = Duration::from_millis(within.unwrap_or_default()).saturating_mul(TESTS_IN_TURN) + ANSWER_MAX;
     ask_within(socket, within, async |fenced| fenced.test(ticket.cloned()).await).await
 }
 
-/// Fails if a level would.
+/// Fails if any level failed its test.
 pub(super) fn judge(tested: &[TestedResource]) -> Result<(), Failure> {
     let would_fail = |level: &TestedLevel| matches!(level.found, Found::Failed { .. });
     match tested.iter().flat_map(|resource| &resource.levels).filter(|level| would_fail(level)).count() {
@@ -230,7 +230,7 @@ pub(super) fn judge(tested: &[TestedResource]) -> Result<(), Failure> {
     }
 }
 
-/// Connects to sitegate-fenced and asks it what it can answer at once.
+/// Connects to sitegate-fenced, and sends a request that it answers at once.
 async fn ask<T>(
     path: &Path,
     question: impl AsyncFnOnce(Fenced) -> Result<T, ClientError>,

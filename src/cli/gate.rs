@@ -1,4 +1,4 @@
-//! What `create` and `ticket add` derive from a ticket's workload: its timers, and its tables in the three files.
+//! The timers and configuration tables that `create` and `ticket add` derive from a ticket's workload.
 
 mod args;
 mod options;

@@ -20,9 +20,9 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 use crate::terminal::progress::Waiting;
 
-/// How long a grant of one ticket watches the start unasked. Most starts that fail do so at once.
+/// How long a grant of one ticket watches the start by default. Most starts that fail do so at once.
 const WATCH_FOR: Duration = Duration::from_secs(1);
-/// The pause between two polls grows from the first of these to the second.
+/// The shortest and the longest interval between polls.
 const POLL_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(200));
 
 /// The options that `grant` and `move` share.
@@ -46,10 +46,10 @@ impl GiveArgs {
     }
 }
 
-/// Gives tickets to a site, and follows their start as far as `args` ask.
+/// Grants or moves tickets to a site, and follows their start as far as `args` ask.
 ///
 /// # Errors
-/// The command is refused or times out; or a start that it waits for fails.
+/// The command is refused or times out, or a start that it waits for fails.
 pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArgs) -> Result<(), Failure> {
     let tickets: Vec<String> = request.ticket.iter().chain(&request.tickets).cloned().collect();
     let (is_one, named) = (request.tickets.is_empty(), request.ticket.clone());
@@ -69,7 +69,7 @@ pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArg
     if !is_strict && !args.wait_commit {
         let unasked = if is_one { WATCH_FOR } else { Duration::ZERO };
         return match start.watch(if is_move { wait.timeout.get() } else { unasked }).await {
-            // A move has stopped a service, and has failed unless that runs again.
+            // A move has stopped a service, so it fails unless the service runs again.
             Some(failed) if is_move => {
                 Err(Failure::new(Exit::Failed, text(&failed)).hint(start.hint(&failed)))
             }

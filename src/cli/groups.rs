@@ -18,7 +18,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Other commands", &["playground", "recipe", "simulate", "verify", "completions", HELP]),
 ];
 
-/// What `-h` lists.
+/// The commands that `-h` lists.
 const EVERYDAY: [(&str, &[&str]); 1] = [(
     "Everyday commands",
     &[

@@ -22,7 +22,7 @@ use crate::terminal::timeout::parse_timeout;
 
 /// The longest text before the performance data, in characters: the whole line fits the 1024 bytes of NRPE version 2.
 const TEXT_CHARS_MAX: usize = 500;
-/// It leaves room for what follows the problem.
+/// The longest problem text, in characters, which leaves room for the rest of the line.
 const PROBLEM_CHARS_MAX: usize = 300;
 
 /// `sitegate health`.
@@ -74,7 +74,7 @@ async fn fetch(args: &HealthArgs) -> Result<Status, Failure> {
         let status = client.status(&StatusQuery::first(1)).await?;
         let lost =
             status.members.iter().find(|it| !it.reachable && status.summary.held.contains_key(&it.name));
-        // For the time until the failover.
+        // The lost holder's tickets are needed for the time until the failover.
         match lost.map(|holder| holder.name.clone()) {
             None => Ok(status),
             holder => client.status(&StatusQuery { holder, ..StatusQuery::first(1) }).await,
@@ -83,7 +83,8 @@ async fn fetch(args: &HealthArgs) -> Result<Status, Failure> {
     Ok(timeout(limit, ask).await.map_err(late)??)
 }
 
-/// The granted tickets whose service does not run. Of those that a site holds, only as many count as the problems name.
+/// The number of granted tickets whose service is not running. Held tickets count only if a problem names
+/// them.
 fn not_running(status: &Status, problems: &[Problem]) -> usize {
     let is_outage = |problem: &&Problem| {
         matches!(
@@ -157,7 +158,7 @@ impl Health {
     }
 }
 
-/// What PostgreSQL adds to the text and to the performance data.
+/// The PostgreSQL part of the text and of the performance data.
 fn databases(all: &[Database]) -> (String, String) {
     let is_in_sync = |database: &&Database| {
         database.servers.iter().filter(|server| server.in_sync == Some(InSync::Yes)).count() > 1

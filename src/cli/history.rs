@@ -40,7 +40,7 @@ const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 5000;
 /// The shortest pause between two requests of `--follow`.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
-/// The longest such pause, where the journals take long to read.
+/// The longest pause between requests of `--follow`, for journals that are slow to read.
 const FOLLOW_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// How far before the newest event `--follow` looks for events that arrive late, as from a member whose clock is behind.
 const FOLLOW_OVERLAP: SignedDuration = SignedDuration::from_mins(5);
@@ -76,13 +76,13 @@ pub(crate) struct HistoryArgs {
 
 /// A line of the output.
 struct Line {
-    /// Tells `--follow` whether the line was printed.
+    /// Identifies the line, so that `--follow` prints it only once.
     key: String,
     at: Timestamp,
     text: String,
 }
 
-/// Prints the history, and with `--follow` what is added to it.
+/// Prints the history, and with `--follow` new events as they occur.
 ///
 /// # Errors
 /// The member is unreachable at the start, or refuses.
@@ -132,7 +132,7 @@ impl HistoryArgs {
         Ok((lines, missing))
     }
 
-    /// Prints what follows `first`, until the reader has gone. Waits for a member that is unreachable.
+    /// Prints the events after `first` until standard output is closed. Waits for an unreachable member.
     async fn follow(
         &self,
         client: &Client,
@@ -179,7 +179,8 @@ impl HistoryArgs {
     }
 }
 
-/// The story that `client`'s member tells. For a member of an older release, that of its own journal.
+/// The formation's history from `client`'s member. A member of an older release provides only its own
+/// journal.
 pub(crate) async fn story(client: &Client, query: &StoryQuery) -> Result<Story, Error> {
     let selection = match (client.story(query).await, Selection::of(query)) {
         (Err(error), Some(selection)) if error.is_not_found() => selection,
@@ -215,7 +216,7 @@ fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("events and entries have nothing that JSON cannot hold")
 }
 
-/// Returns false once the reader has gone.
+/// Prints the lines. Returns false once standard output is closed.
 fn print(lines: &[Line]) -> Result<bool, Failure> {
     print_while_read(&lines.iter().flat_map(|line| [&line.text, "\n"]).collect::<String>())
 }

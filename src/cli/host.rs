@@ -22,10 +22,10 @@ pub(crate) struct CheckArgs {
     json: bool,
 }
 
-/// Checks a configuration and shows what its times mean.
+/// Checks a configuration, and shows the effect of its timers.
 ///
 /// # Errors
-/// It cannot be loaded, or something in it breaks a promise.
+/// The configuration cannot be loaded, or would break a guarantee.
 pub(crate) fn check(args: &CheckArgs) -> Result<(), Failure> {
     let checked = check_on_host(&args.directory)?;
     if args.json {

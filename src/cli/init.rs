@@ -32,7 +32,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
     print(&format!("{done}\n"))
 }
 
-/// Also for one more node of a site.
+/// The failure for a store that could not be created, also on a further node of a site.
 pub(crate) fn not_created(error: &InitError) -> Failure {
     match error {
         InitError::Create(CreateError::Exists(_)) => Failure::new(Exit::Refused, with_causes(error)).hint(

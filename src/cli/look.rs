@@ -1,4 +1,4 @@
-//! Commands that look at the formation: `explain`, `member list`.
+//! Read-only commands: `explain` and `member list`.
 
 use clap::Args;
 use jiff::tz::TimeZone;
@@ -19,7 +19,7 @@ use crate::terminal::output::{print, print_json};
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
 
-/// The most events that a story has.
+/// The most events that a member returns.
 const EVENTS_MAX: usize = 5000;
 
 /// `sitegate explain`.
@@ -83,7 +83,7 @@ fn in_sentences(
         text.push_str("What happens next:\n");
     }
     for NextStep { what, in_ms } in next {
-        // A forecast has its time in its sentence.
+        // A forecast already includes its time.
         let when = in_ms.filter(|ms| *ms > 0 && !what.contains(&at_most(*ms)));
         let when = when.map(|ms| format!("in {}: ", length(ms))).unwrap_or_default();
         text.push_str(&format!("  - {when}{}\n", one_line(what)));
@@ -104,7 +104,7 @@ pub(crate) struct MemberListArgs {
 /// Lists the members.
 ///
 /// # Errors
-/// Nobody answers, or the member refuses.
+/// No member answers, or the member refuses.
 pub(crate) async fn members(args: &MemberListArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve()?);
     if args.json {

@@ -51,7 +51,7 @@ pub(crate) struct HostArgs {
     member: MemberArgs,
 }
 
-/// `sitegate member remove`, and what the other changes share with it.
+/// The arguments of `sitegate member remove`, which the other changes share.
 #[derive(Debug, Args)]
 pub(crate) struct MemberArgs {
     /// The member's name
@@ -123,7 +123,7 @@ impl HostArgs {
         tokio::try_join!(change.give_for_host(wait, host), bundle).map(drop)
     }
 
-    /// Where the bundle goes. Only a directory that was asked for has to be usable.
+    /// The directory for the bundle. It has to be usable only if the user named it.
     async fn directory(&self, place: &PlaceArgs) -> Result<Option<SetupDirectory>, Failure> {
         let Some(directory) = setup_directory(self.dir.as_deref()) else {
             let failure =
@@ -229,7 +229,8 @@ impl MemberArgs {
     }
 }
 
-/// The formation's `text` as it will be, apart from the new member's id. `None` if the member to replace is unknown.
+/// The formation's `text` after the change, apart from the new member's ID. `None` if the member to replace
+/// is unknown.
 fn with_member(
     text: &str,
     name: &MemberName,

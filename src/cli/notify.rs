@@ -36,7 +36,7 @@ pub(crate) struct TestArgs {
     place: PlaceArgs,
 }
 
-/// Has the daemon send a test event, and prints each receiver's result.
+/// Asks the daemon to send a test event, and prints each receiver's result.
 ///
 /// # Errors
 /// The member has no receiver, or one of them failed.

@@ -82,7 +82,8 @@ async fn end_of_input() {
     let _ = has_ended.await;
 }
 
-/// Loopback comes first, because a host behind NAT may not reach its own public address.
+/// Connects to this host's member. Loopback comes first, because a host behind NAT may not reach its own
+/// public address.
 fn connect(address: &Address) -> io::Result<TcpStream> {
     let open = |socket: SocketAddr| TcpStream::connect_timeout(&socket, CONNECT_WITHIN);
     let loopback = open((Ipv4Addr::LOCALHOST, address.port).into())
@@ -93,7 +94,7 @@ fn connect(address: &Address) -> io::Result<TcpStream> {
     })
 }
 
-/// Ends when either side closes.
+/// Copies standard input and output to and from `member`, until either side closes.
 fn relay(member: TcpStream) -> io::Result<()> {
     member.set_nodelay(true)?;
     let mut upstream = member.try_clone()?;
@@ -115,7 +116,8 @@ fn copy_unbuffered(mut from: impl Read, to: &mut impl Write) -> io::Result<()> {
     }
 }
 
-/// The host's own store must show the removal: a mistyped or reused address must not stop a member.
+/// Stops the daemons, but only if the host's own store shows the removal. A mistyped or reused address must
+/// not stop a member.
 async fn retire() -> Result<(), Failure> {
     let until = Instant::now() + RETIRED_WITHIN;
     while !Configuration::load(&directory())?.is_retired() {

@@ -1,18 +1,18 @@
-//! Names of tickets in which `*` and `?` may stand for any characters.
+//! Ticket patterns, with the wildcards `*` and `?`.
 
 use sitegate_config::parse_ticket;
 use sitegate_host::diagnostic::Rejected;
 
-/// Checks one.
+/// Validates a pattern.
 ///
 /// # Errors
-/// It could be no ticket's.
+/// No ticket name could match it.
 pub(super) fn parse_pattern(text: &str) -> Result<String, Rejected> {
     parse_ticket(&text.replace(['*', '?'], "x"))?;
     Ok(text.to_owned())
 }
 
-/// Whether it may stand for several tickets.
+/// Whether `text` contains a wildcard.
 pub(super) fn is_pattern(text: &str) -> bool {
     text.contains(['*', '?'])
 }

@@ -1,4 +1,4 @@
-//! `sitegate pki`, and what `--ssh` adds to it.
+//! `sitegate pki`, including its `--ssh` rollout.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! `sitegate postgres`: what an operator decides about a PostgreSQL pair.
+//! `sitegate postgres`: an operator's commands for a PostgreSQL pair.
 
 use clap::Subcommand;
 

@@ -1,4 +1,4 @@
-//! `sitegate recover`: states what the operator vouches for, asks twice, and lets the survivors continue.
+//! `sitegate recover`: shows what the operator attests, asks twice, and lets the survivors continue.
 
 use clap::Args;
 use sitegate_api::{MembersChange, MembersRequest};
@@ -11,7 +11,7 @@ use crate::terminal::failure::Failure;
 
 /// `sitegate recover`.
 #[derive(Debug, Args)]
-// The wait for the leases may be longer than the usual timeout, and begins again with each attempt.
+// The wait for the leases may exceed the usual timeout, and restarts with each attempt.
 #[command(mut_arg("timeout", |timeout| timeout.default_value("48h")))]
 pub(crate) struct RecoverArgs {
     /// The members that are gone for good, separated by commas
@@ -49,7 +49,7 @@ pub(super) async fn run(args: &RecoverArgs) -> Result<(), Failure> {
             )
             .hint("read `sitegate recover --help`, then add --yes-they-are-gone-for-good"));
         }
-        // Nobody should vouch for what is refused anyway.
+        // The dry run comes first, so that the operator does not confirm a request that would be refused.
         change(true).rehearse(&args.wait).await?;
         questions(&dead).ask()?;
     }

@@ -93,7 +93,7 @@ fn share_with_arbitrator(directory: &Path) {
     }
 }
 
-/// `sitegated` passes the requests on, so this works from another host too.
+/// Reloads the other daemons through `sitegated`, which also works from another host.
 async fn through_member(
     member: &Client,
     mut fence: Outcome,
@@ -122,7 +122,8 @@ async fn relayed(call: Call<'_, Outcome>) -> Outcome {
     }
 }
 
-/// The member is an arbitrator, or a `sitegated` of a release that passes nothing on.
+/// Reloads the other daemons directly, since the member is an arbitrator or an older `sitegated` that relays
+/// nothing.
 async fn beside_member(member: &Client, is_here: bool, args: &ReloadArgs, summary: &mut Summary) {
     if member.fence_deadlines().await.is_err_and(|error| error.is_not_found()) {
         reload_member(member, "sitegate-arbitrator", summary).await;
@@ -136,7 +137,8 @@ async fn beside_member(member: &Client, is_here: bool, args: &ReloadArgs, summar
         Daemon::skipped(FENCE_DAEMON, why, None)
     };
     let status = member.fence_status().await.ok();
-    // That release would put a shorter acquire-after into a running lease, whatever the plan in force.
+    // An older release would put a shorter `acquire-after` into a running lease, regardless of the plan in
+    // force.
     if let Some(ticket) = status.as_ref().filter(|_| is_here).and_then(too_slow) {
         let why = format!(
             "the fence plan in force for {ticket} does not fit the new acquire-after; reload sitegate-fenced first"
@@ -150,7 +152,7 @@ async fn beside_member(member: &Client, is_here: bool, args: &ReloadArgs, summar
     add_deputy(deputy, status.as_ref(), summary);
 }
 
-/// No member runs on this host. That is normal on a deputy's node.
+/// Reloads a host without a member, as is normal on a deputy's node.
 async fn without_member(failure: Failure, args: &ReloadArgs, summary: &mut Summary) -> Result<(), Failure> {
     let (fence_socket, deputy_socket) = (fence_socket(), deputy_socket());
     let status = fence_status(&fence_socket).await;
@@ -215,7 +217,7 @@ async fn allow(fence: &mut Outcome, args: &ReloadArgs, offer: impl AsyncFn() -> 
     }
 }
 
-/// A site of one node has no deputy to report on.
+/// Adds the deputy's result. A site of one node has no deputy to report on.
 fn add_deputy(deputy: Outcome, status: Option<&Status>, summary: &mut Summary) {
     if deputy != Outcome::NotRunning || status.is_some_and(|status| !status.nodes.is_empty()) {
         summary.add(Daemon::of(DEPUTY, deputy));

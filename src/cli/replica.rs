@@ -1,4 +1,4 @@
-//! `sitegate replica`: what an operator decides about a pair that a recipe runs. `sitegate postgres` shares the commands.
+//! `sitegate replica`: an operator's commands for a pair that a recipe runs. `sitegate postgres` shares them.
 
 use clap::Subcommand;
 

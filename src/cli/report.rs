@@ -44,9 +44,9 @@ reasons are not. It also works while the daemon is down; README.txt in the archi
 const STEP_WITHIN: Duration = Duration::from_secs(60);
 /// The largest journal that is taken from a member, in bytes: twice what a member keeps.
 const JOURNAL_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// How many events the history has: the most that a member returns.
+/// The number of events in the history: the most that a member returns.
 const EVENTS_MAX: usize = 5000;
-/// The options that choose a member. They are passed on to the commands whose output the report has.
+/// The options that choose a member. They are passed on to the commands whose output is collected.
 const PLACE_OPTIONS: [&str; 5] = ["--socket", "--member", "--cert", "--key", "--ca"];
 /// Selects the PostgreSQL agent's own entries by the name of its process, which the kernel cuts to 15 bytes.
 const POSTGRES_AGENT: &str = "_COMM=sitegate-postgr";
@@ -84,7 +84,7 @@ pub(crate) async fn run(args: &ReportArgs) -> Result<(), Failure> {
         Report { archive: Archive::create(path, top)?, secrets: Secrets::default(), notes: Vec::new() };
     let directory = (!matches!(place, Place::Member(..))).then(|| args.place.directory());
     match &directory {
-        // First, because it tells which secrets to remove from the rest.
+        // The host comes first, because its configuration identifies the secrets to remove from the rest.
         Some(directory) => report.add_host(directory).await?,
         None => {
             report.notes.push("the member's own files and log: run `sitegate report` on its host".to_owned());
@@ -135,7 +135,7 @@ impl Report {
         self.add(&format!("config/{name}"), text)
     }
 
-    /// What this host has, whether its daemon runs or not.
+    /// Adds this host's files and logs, whether or not its daemon runs.
     async fn add_host(&mut self, directory: &Path) -> Result<(), Failure> {
         let is_site = directory.join(FENCED_FILE).exists();
         for name in [MEMBER_FILE].into_iter().chain(is_site.then_some(FENCED_FILE)).chain([FORMATION_FILE]) {
@@ -174,7 +174,7 @@ impl Report {
         self.add("fence-history.txt", sitegate(&["fence", "history"], place).await)
     }
 
-    /// What a running member knows.
+    /// Adds the information from a running member.
     async fn add_formation(&mut self, client: &Client, status: &Status) -> Result<(), Failure> {
         let place = place_options();
         self.add("status.txt", sitegate(&["status"], &place).await)?;
@@ -199,7 +199,7 @@ impl Report {
         Ok(())
     }
 
-    /// This member's journal and its story, from the state directory.
+    /// Adds this member's journal and history from the state directory.
     fn add_stored(&mut self, directory: &Path) -> Result<(), Failure> {
         self.notes.push(
             "metrics and the other members' journals: run `sitegate report` on a member that is up"
@@ -297,7 +297,8 @@ async fn sitegate(words: &[&str], more: impl IntoIterator<Item: AsRef<OsStr>>) -
     output(Command::new(program).args(words).args(more).env("TZ", "UTC")).await
 }
 
-/// What `command` prints. A command that fails but prints something has found a problem, which is what a report is for.
+/// The output of `command`. A command that fails but prints something has found a problem, so its output is
+/// kept.
 async fn output(command: &mut Command) -> Result<String, String> {
     let program = command.as_std().get_program().to_string_lossy().into_owned();
     let output = timeout(STEP_WITHIN, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;

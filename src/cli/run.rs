@@ -1,7 +1,8 @@
-//! `sitegate run`: a command that runs while this site holds a ticket, without any manager.
+//! `sitegate run`: runs a command while this site holds a ticket, without a service manager.
 //!
-//! The command is a child that has joined the ticket's resource before it becomes the command (docs/clients.md, "Joining"): the
-//! fence daemon kills it, even if this process is dead. What is here is courtesy: waiting, SIGTERM in time, the exit code.
+//! The child joins the ticket's resource before it executes the command (docs/clients.md, "Joining"), so the
+//! fence daemon kills it even if this process is dead. Nothing here is needed for safety: it waits for the
+//! ticket, sends SIGTERM in time, and passes the exit code on.
 
 use std::path::Path;
 use std::pin::pin;
@@ -30,10 +31,10 @@ use child::{Child, Ended, Signals};
 pub(crate) use joined::{RunJoinedArgs, join};
 use refusal::{ANSWER_MAX, refused};
 
-/// Runs the command, once the ticket is held here.
+/// Runs the command once this site holds the ticket.
 ///
 /// # Errors
-/// It could not be run, or the ticket was lost and nobody wants to wait for it again.
+/// The command could not be started, or the ticket was lost and `--again` is not set.
 pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     let socket = args.fenced_socket.clone().unwrap_or_else(fence_socket);
     let ticket = &args.ticket;
@@ -61,7 +62,8 @@ pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
             return Err(Failure::new(Exit::Lost, lost));
         }
         errln!("{lost}; waiting for the ticket again");
-        // Some time may be left of what was not renewed, too little to begin with. The next renewal, or the next tenure, is news.
+        // The lease may have some time left, but too little for a start. Wait for the next renewal or the
+        // next lease.
         tokio::select! {
             () = watch.changed() => {}
             signal = signals.next() => return Ok(ended_by(signal)),
@@ -69,7 +71,7 @@ pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Waits until the ticket is held here and may be worked under, and says so.
+/// Waits until this site holds the ticket and may work under it, and shows what it is waiting for.
 async fn held(watch: &mut Watch, socket: &Path, ticket: &Name) -> Tenure {
     let mut shown = Waiting::new();
     let text = format!("waiting until {ticket} is held here");
@@ -78,7 +80,7 @@ async fn held(watch: &mut Watch, socket: &Path, ticket: &Name) -> Tenure {
     let free = async {
         loop {
             let tenure = watch.held().await;
-            // It may be held here and be on its way elsewhere.
+            // The ticket may be held here while it is being moved away.
             if stands(socket, watch, ticket, tenure).await {
                 return tenure;
             }
@@ -94,8 +96,8 @@ async fn held(watch: &mut Watch, socket: &Path, ticket: &Name) -> Tenure {
     }
 }
 
-/// Whether the tenure stands, and is not about to be stopped: the daemon is asked, since what it says by itself may still be under
-/// way.
+/// Whether the lease is in force and not about to be stopped. Asks the daemon, since its latest notice may
+/// still be in flight.
 async fn stands(socket: &Path, watch: &Watch, ticket: &Name, tenure: Tenure) -> bool {
     let asking = async {
         let (_client, _events, status) = Client::connect(socket, None, false).await?;
@@ -106,7 +108,7 @@ async fn stands(socket: &Path, watch: &Watch, ticket: &Name, tenure: Tenure) -> 
             let of_ticket = status.resources.iter().find(|resource| resource.name == *ticket);
             of_ticket.is_some_and(|resource| child::goes_on(&resource.state, tenure.token))
         }
-        // Then what it has said last stands until its deadline.
+        // Without a reply, the last notice holds until its deadline.
         Ok(Err(_)) | Err(_) => watch.tenure().is_some_and(|newest| newest.token == tenure.token),
     }
 }

@@ -51,10 +51,10 @@ pub(crate) struct SiteStatusArgs {
     place: PlaceArgs,
 }
 
-/// Carries out a command.
+/// Runs a `site` command.
 ///
 /// # Errors
-/// As each of them says.
+/// As the individual commands.
 pub(crate) async fn run(command: &SiteCommand) -> Result<(), Failure> {
     match command {
         SiteCommand::Status(args) => status(args).await,

@@ -67,7 +67,7 @@ impl StatusArgs {
 /// Shows the status.
 ///
 /// # Errors
-/// Nobody answers, there is no such ticket, or the member refuses.
+/// No member answers, there is no such ticket, or the member refuses.
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve()?);
     if !args.watch {
@@ -87,7 +87,7 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
 
 /// Home, and erase all below; see console_codes(4).
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
-/// As fast as a person can see; more would only load the member.
+/// The shortest refresh interval. Faster refreshes would only load the member.
 const EVERY_MIN: Duration = Duration::from_millis(100);
 
 async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
@@ -101,7 +101,7 @@ async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
         } else {
             match answer.and_then(|answer| read::<Status>(&answer)) {
                 Ok(status) => render(&status, &args.layout()),
-                // The member may come back; who watches wants to see that.
+                // The member may come back, so keep watching.
                 Err(failure) => format!("{}\n", printable(&failure.to_string())),
             }
         };
@@ -112,7 +112,7 @@ async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
     }
 }
 
-/// More tickets than this are summed up unless somebody asks for them.
+/// More tickets than this are summarised, unless the user asks for them.
 const LISTED_MAX: usize = 50;
 /// How many tickets that need attention follow the summary. More would push the verdict off the screen.
 const ATTENTION_MAX: usize = 10;
@@ -139,7 +139,7 @@ async fn fetch(client: &Client, args: &StatusArgs) -> Result<Value, Failure> {
     Ok(client.status(&query).json().await?)
 }
 
-/// All that was asked for, page by page.
+/// The status of the selected tickets, fetched page by page.
 async fn selected(client: &Client, args: &StatusArgs) -> Result<Value, Failure> {
     let query = StatusQuery { holder: args.holder.clone(), ..StatusQuery::matching(&args.tickets) };
     let whole = client.status_all_pages(&query).json().await?;

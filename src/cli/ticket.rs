@@ -50,7 +50,7 @@ pub(crate) struct AddTicketArgs {
     change: ChangeArgs,
 }
 
-/// `sitegate ticket remove`, and what `add` shares with it.
+/// The arguments of `sitegate ticket remove`, which `add` shares.
 #[derive(Debug, Args)]
 pub(crate) struct ChangeArgs {
     /// The ticket's name

@@ -20,11 +20,11 @@ use crate::terminal::table::Table;
 
 /// The leases that are always compared, in seconds.
 const LEASES_S: [u64; 4] = [5, 10, 30, 60];
-/// What a renewal takes beyond the gap: a round trip, and the fence daemon's answer.
+/// The time that a renewal needs after a gap: a round trip, and the fence daemon's reply.
 const RENEWAL_MS: u64 = 500;
-/// What the votes add to a failover with the default timers, where there is no forecast.
+/// The time that voting adds to a failover with the default timers, used if there is no forecast.
 const VOTES_MS: u64 = 1200;
-/// Fewer fences say too little about the next.
+/// The fewest recorded fences that allow an estimate of the next.
 const FENCES_MIN: usize = 5;
 
 /// `sitegate tune`.
@@ -40,10 +40,10 @@ pub(crate) struct TuneArgs {
     place: PlaceArgs,
 }
 
-/// What a site's journal says.
+/// The figures from a site's journal.
 #[derive(Debug, Default, Serialize)]
 struct Record {
-    /// The time of its first entry.
+    /// The time of the journal's first entry.
     since: Option<String>,
     gaps_ms: Vec<u64>,
     /// How long fencing took after each lost lease. After a hand-over, nothing is left to fence.
@@ -122,7 +122,8 @@ impl Record {
             Some("acquired") => self.losses += usize::from(std::mem::replace(&mut self.is_open, true)),
             Some(kind @ ("drill-began" | "drill-cancelled")) => self.is_open = kind == "drill-cancelled",
             Some("relinquishing") => (self.given_up, self.is_open) = (token, false),
-            // A receipt may be told again after a restart. One without a level says nothing about the plan.
+            // A receipt may be journalled again after a restart. A receipt without a level gives no
+            // information about the plan.
             Some("receipt") if self.given_up < token && detail["level"].as_u64() > Some(0) => {
                 let at = |moment: &str| detail[moment]["boot_ns"].as_u64();
                 self.fences_ms.extend(
@@ -137,7 +138,8 @@ impl Record {
         }
     }
 
-    /// The usual leases, the present one, and the shortest without a stop. A failover takes `rest_ms` more.
+    /// The usual leases, the current one, and the shortest that avoids every stop. A failover takes `rest_ms`
+    /// more.
     fn leases(&self, current_ms: u64, rest_ms: u64) -> Vec<Lease> {
         let enough_ms = self.gaps_ms.iter().max().map(|gap| (gap + RENEWAL_MS + 1).next_multiple_of(1000));
         let usual = LEASES_S.map(|seconds| seconds * 1000);

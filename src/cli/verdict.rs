@@ -1,4 +1,4 @@
-//! Whether all is well: what `status` opens with, and what `health` prints.
+//! The overall verdict, which opens `status` and which `health` prints.
 
 use jiff::Timestamp;
 use serde::Serialize;
@@ -35,7 +35,7 @@ impl State {
 #[derive(Debug)]
 pub(super) struct Verdict {
     pub(super) state: State,
-    /// The most urgent first.
+    /// The problems, most urgent first.
     pub(super) problems: Vec<Problem>,
     /// How many of the problems are critical.
     pub(super) critical: usize,
@@ -53,7 +53,7 @@ impl Verdict {
         self.problems.len() - self.critical
     }
 
-    /// The gist of the worst problem, or else what runs.
+    /// The gist of the worst problem, or else the counts of tickets and members.
     pub(super) fn headline(&self, status: &Status) -> String {
         self.problems.first().map_or_else(|| counts(status), Problem::headline)
     }
@@ -68,7 +68,7 @@ pub(super) fn counts(status: &Status) -> String {
     format!("{count} of {tickets} {state}, {} of {members} reachable", reachable(status))
 }
 
-/// What sitegate will do next by itself about a ticket that is down, and how soon.
+/// Sitegate's next automatic step for a ticket that is down, and when it is due.
 pub(super) fn next_act(status: &Status, now: Timestamp) -> Option<String> {
     let takeovers = status.tickets.iter().filter_map(|ticket| {
         let forecast =
@@ -109,7 +109,8 @@ pub(super) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The problems that the other fields show, for a member that lists none. They have no start time and no runbook.
+/// Infers problems from the other fields, for a member that lists none. They have no start time and no
+/// runbook.
 fn infer_problems(status: &Status) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |id: ProblemId, severity: Severity, member: Option<&String>, text: String| {

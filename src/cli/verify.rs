@@ -1,4 +1,4 @@
-//! `sitegate verify`: the journals that were given, judged and shown.
+//! `sitegate verify`: checks the given journals, and shows the result.
 
 use clap::Args;
 use sitegate_config::parse_ticket;
@@ -33,10 +33,10 @@ pub(crate) struct VerifyArgs {
     json: bool,
 }
 
-/// Reads, judges and shows.
+/// Reads and checks the journals, and prints the result.
 ///
 /// # Errors
-/// A journal cannot be used, or something is violated.
+/// A journal is unusable, or shows a violation.
 pub(crate) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let journals = read(&args.journals)?;
     let ticket = args.ticket.as_ref().map(TicketName::as_str);
@@ -49,7 +49,7 @@ pub(crate) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     outcome(&found)
 }
 
-/// How the program ends.
+/// Maps the result to the exit code.
 fn outcome(found: &Verification) -> Result<(), Failure> {
     if found.verdict == Verdict::Violated {
         return Err(Failure::new(Exit::Violated, "the journals show a safety violation, see above")

@@ -1,4 +1,4 @@
-//! Commands against a member that says what the test wants.
+//! Tests of commands against a member with canned replies.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -9,7 +9,7 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::*;
 
-/// What the member answers to one request: status, lines, and whether it then stays silent instead of closing.
+/// The reply to one request: status, lines, and whether the connection then hangs instead of closing.
 struct CannedResponse(&'static str, Vec<String>, bool);
 
 fn canned(status: &'static str, lines: &[&str]) -> CannedResponse {
@@ -22,7 +22,7 @@ impl CannedResponse {
     }
 }
 
-/// A member that gives these answers to one request after another, and keeps what it was asked.
+/// A member that sends these replies in order, and records the requests.
 struct FakeMember {
     directory: TempDir,
     asked: Arc<Mutex<Vec<String>>>,
@@ -115,7 +115,7 @@ async fn a_member_that_was_just_started_is_asked_again() {
     member.give(false, "30s").await.unwrap();
     let bodies = member.bodies();
     assert_eq!((bodies.len(), &bodies[0]["request"]), (2, &bodies[1]["request"]));
-    // But not for ever.
+    // The retries are limited.
     let member = FakeMember::answering(vec![canned(OK, &[refused])]);
     assert_eq!(member.give(false, "0s").await.unwrap_err().exit, Exit::Refused);
 }

@@ -63,7 +63,7 @@ pub(crate) struct CreateArgs {
 pub(super) struct NewMember {
     pub(super) name: MemberName,
     pub(super) addresses: Vec<Address>,
-    /// The addresses as they were given.
+    /// The addresses as the user typed them.
     written: String,
 }
 

@@ -35,18 +35,19 @@ impl<'a> Draft<'a> {
         Self { name, args, timers, gates: gates.collect() }
     }
 
-    /// In the order of their ids.
+    /// The members, in the order of their IDs.
     pub(super) fn members(&self) -> impl Iterator<Item = (&'a NewMember, Role)> {
         let sites = self.args.sites.iter().map(|site| (site, Role::Site));
         sites.chain(self.args.arbitrators.iter().map(|arbitrator| (arbitrator, Role::Arbitrator)))
     }
 
-    /// With two members, a lease would end whenever either fails.
+    /// Whether the tickets are manual. With two members they are, since a lease would end whenever either
+    /// fails.
     pub(super) fn is_manual(&self) -> bool {
         self.gates.iter().any(|(_, gate)| gate.is_manual)
     }
 
-    /// formation.toml, and what its timers mean.
+    /// The text of formation.toml, and the result of checking its timers.
     pub(super) fn formation(&self) -> Result<(String, Checked), ConfigError> {
         let check = |text: &str, fenced: String| {
             check_sources(&Source::new(FORMATION_FILE, text), None, Some(&Source::new(FENCED_FILE, fenced)))
@@ -176,12 +177,12 @@ formation = "{}"
             .map(|_| (patroni::SETTINGS_FILE, patroni::settings(&self.gates[0].1, members)))
     }
 
-    /// Whether its tickets gate nothing.
+    /// Whether the tickets only observe, and gate nothing.
     pub(super) fn observes(&self) -> bool {
         self.args.observe
     }
 
-    /// Of `site`, or with the plans of all sites.
+    /// The fenced.toml of `site`, or one with the plans of all sites.
     pub(super) fn fenced_toml(&self, site: Option<&NewMember>) -> String {
         if !self.observes() {
             return self.plans(site);

@@ -1,4 +1,4 @@
-//! What the command line of `create` lacks, and the questions that ask for it.
+//! Asks for the arguments that the command line of `create` lacks.
 
 use std::io::{BufRead, Read, Write};
 
@@ -123,7 +123,7 @@ mod tests {
         args: CreateArgs,
     }
 
-    /// The completed arguments, and what was asked.
+    /// Returns the completed arguments, and the questions that were asked.
     fn interview(line: &str, answers: &str) -> Result<(CreateArgs, String), Failure> {
         let (mut args, mut asked) = (Cli::parse_from(line.split(' ')).args, Vec::new());
         Interview { from: answers.as_bytes(), to: &mut asked }.complete(&mut args)?;

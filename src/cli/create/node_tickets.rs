@@ -1,4 +1,4 @@
-//! What `create --node-tickets` adds to the arguments, and says about the result.
+//! The arguments and the summary of `create --node-tickets`.
 
 use sitegate_check::Checked;
 use sitegate_config::{node_ticket, parse_ticket};

@@ -1,4 +1,4 @@
-//! What `create --patroni` adds to the arguments.
+//! The arguments that `create --patroni` implies.
 
 use super::args::CreateArgs;
 use crate::terminal::exit::Exit;

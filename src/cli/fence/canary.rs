@@ -26,7 +26,7 @@ struct NodePod<'a> {
     namespace: &'a str,
     node: &'a str,
     spec: &'a Value,
-    /// The runtime classes that the chart admits, with commas.
+    /// The runtime classes that the chart admits, separated by commas.
     classes: &'a str,
 }
 
@@ -47,7 +47,7 @@ pub(super) fn run(as_json: bool) -> Result<(), Failure> {
     let mut failures = 0;
     for pod in &pods {
         let tested = pod.test();
-        // Whatever has failed, leave neither an armed canary nor its pod.
+        // Leave no armed canary or pod behind, even after a failure.
         let _ = pod.step("fence");
         let _ = pod.delete_canary();
         failures += usize::from(tested.is_err());
@@ -76,7 +76,7 @@ impl<'a> NodePod<'a> {
         Some(Self { name, namespace, node: pod["spec"]["nodeName"].as_str()?, spec: &pod["spec"], classes })
     }
 
-    /// With the default runtime, and with each class that can run on this node.
+    /// Tests the default runtime, and each class that can run on this node.
     fn test(&self) -> Result<String, String> {
         let mut proof = self.test_class(None)?;
         let labels = get(&["node", self.node])?["metadata"]["labels"].take();
@@ -145,7 +145,7 @@ impl<'a> NodePod<'a> {
         format!("{}-canary", self.name)
     }
 
-    /// It has the image of the node pod, and like that one it is bound to the node by its affinity.
+    /// The canary's manifest. It uses the node pod's image, and is bound to the node by the same affinity.
     fn canary(&self, class: Option<&str>) -> Value {
         let Self { spec, .. } = self;
         json!({
@@ -187,7 +187,7 @@ fn kubectl(arguments: &[&str], input: &str) -> Result<String, String> {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()?;
-        // If it has ended already, its message says why.
+        // If kubectl has exited already, its own message gives the reason.
         let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
         child.wait_with_output()
     };

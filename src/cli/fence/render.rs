@@ -1,4 +1,4 @@
-//! What the fence daemon reports, for people.
+//! Renders the fence daemon's reports as text.
 
 use std::time::{Duration, SystemTime};
 
@@ -113,7 +113,7 @@ fn plan_text(resource: &ResourceStatus) -> String {
     format!("{}, at most {}", resource.plan.levels.join(" > "), at_most(resource.plan.within_ms))
 }
 
-/// A bound, never rounded down.
+/// Formats an upper bound, rounded up.
 fn at_most(ms: u64) -> String {
     let shown_in = if ms < 10_000 { 100 } else { 1000 };
     length(ms.next_multiple_of(shown_in))
@@ -149,7 +149,7 @@ fn ended(program: &str, token: Token, failed: Option<&str>) -> String {
     }
 }
 
-/// A wall-clock time in milliseconds since 1970, in RFC 3339.
+/// Formats milliseconds since 1970 as RFC 3339.
 fn moment(unix_ms: u64) -> String {
     let time = SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms);
     Timestamp::try_from(time).map_or_else(|_| "-".to_owned(), |time| time.to_string())

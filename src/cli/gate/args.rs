@@ -1,4 +1,4 @@
-//! The options that say what a ticket gates, and how soon it fails over.
+//! The options for a ticket's workload and its failover time.
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use sitegate_backend::drivers::systemd::{UnitName, UnitNameError, with_kind};
@@ -63,7 +63,7 @@ impl FromArgMatches for Workloads {
         given.sort_by_key(|(position, _)| *position);
         let mut all: Vec<Workload> = given.into_iter().map(|(_, workload)| workload).collect();
         for unit in matches.get_many::<String>(KILL_IS_ENOUGH).into_iter().flatten() {
-            // It is gated itself, or belongs to the only unit that is.
+            // The unit is either gated itself, or belongs to the only gated unit.
             let mut owners: Vec<&mut Workload> = all.iter_mut().filter(|it| it.kind.flag == "unit").collect();
             if owners.len() > 1 {
                 owners.retain(|workload| workload.subject == *unit);

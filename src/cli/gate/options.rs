@@ -28,7 +28,7 @@ pub(crate) struct BalancerArgs {
 }
 
 impl BalancerArgs {
-    /// The line of the summary.
+    /// The summary's line about the health check.
     pub(crate) fn described(self) -> String {
         let line = |address: SocketAddr| {
             format!(

@@ -1,4 +1,4 @@
-//! The keys of a new ticket in the configuration files, and the same in words.
+//! A new ticket's keys in the configuration files, and their summary for the user.
 
 use sitegate_backend::drivers::kubernetes::{CANARY, is_label};
 use sitegate_check::CheckedTicket;
@@ -92,7 +92,7 @@ pub(crate) fn check_label(ticket: &str) -> Result<(), Failure> {
         .hint("use letters, digits, `-`, `_` and `.`, with a letter or digit at each end"))
 }
 
-/// What the ticket gates, and what its timers mean.
+/// Describes the ticket's workload and the effect of its timers.
 pub(crate) fn described(
     kind: &Kind,
     gate: &Gate<'_>,
@@ -110,7 +110,8 @@ pub(crate) fn described(
             seconds(failover_ms),
             seconds(ticket.expire_ms),
             seconds(ticket.acquire_after_ms),
-            // It may begin just before one heartbeat and end just after another, and the connection may have to be made again.
+            // An outage may start just before one heartbeat and end just after another, and the connection
+            // may have to be reopened.
             ticket.expire_ms.saturating_sub(3 * heartbeat_ms) / 1000,
             kind.short_outages,
             if gate.options.with.is_some() { "ticket restarts in place" } else { "ticket moves" },

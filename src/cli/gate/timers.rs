@@ -1,4 +1,4 @@
-//! The timers of new tickets: from the failover time that is asked for, or from a given lease.
+//! The timers of new tickets, derived from the requested failover time or from a given lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,17 +13,17 @@ use crate::terminal::failure::Failure;
 use crate::workload::{Pace, Workload};
 
 const FAILOVER_DEFAULT: Period = Period::from_secs(30);
-/// The lease where there is no target.
+/// The lease if no failover time is requested.
 const EXPIRE_RELAXED: Period = Period::from_secs(60);
 const EXPIRE_MIN_S: u64 = 5;
 const EXPIRE_MAX_S: u64 = 24 * 3600;
-/// A shorter failover needs a shorter plan.
+/// A failover time below this needs the tight plan.
 const TIGHT_BELOW: Duration = Duration::from_secs(15);
 
 /// The longest `acquire-after`. Every plan is measured against it.
 pub(crate) const ACQUIRE_AFTER_MAX: Period = Period::from_secs(24 * 3600);
 
-/// What the files of a draft depend on, beside the arguments.
+/// The timers from which a draft's files are written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timers {
     pub(crate) pace: Pace,
@@ -36,7 +36,8 @@ impl Timers {
         Some(self.expire.get().as_secs() * 100).filter(|ms| self.pace != Pace::Relaxed && *ms < 1000)
     }
 
-    /// `acquire-after` for a plan that needs this much. Without a target, a small change of the plan needs no new timers.
+    /// The `acquire-after` for a plan that needs `least_ms`. Without a target it has some slack, so that a
+    /// small change of the plan needs no new timers.
     pub(crate) fn acquire_after(self, least_ms: u64) -> Period {
         let (headroom_ms, step_ms) = if self.pace == Pace::Relaxed { (2000, 5000) } else { (0, 1000) };
         Period::from_millis((least_ms + headroom_ms).next_multiple_of(step_ms))
@@ -72,7 +73,7 @@ pub(crate) fn fitted<D>(
             .filter_map(|ticket| Some((ticket, ticket.failover_last_ms?)));
         let Some((slowest, least_ms)) = timed.max_by_key(|(_, ms)| *ms) else { return relaxed() };
         if let Some(spare) = target.checked_sub(Duration::from_millis(least_ms)) {
-            // Each second of the lease costs a little more, for the drift of the clocks.
+            // Each second of lease adds slightly more than a second to the failover, because of clock drift.
             return with_lease((EXPIRE_MIN_S + spare.div_f64(1.0021).as_secs()).min(EXPIRE_MAX_S));
         }
         let (subject, fencing_s) = (subjects[&*slowest.name], slowest.acquire_after_ms / 1000);

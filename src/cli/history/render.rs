@@ -29,7 +29,7 @@ pub(crate) fn line_in(event: &Event, zone: &TimeZone, is_exact: bool) -> String 
     one_line(&line).into_owned()
 }
 
-/// `events`, with the end of each problem told on the line of its beginning.
+/// `events`, with the end of each problem folded into the line of its start.
 pub(super) fn with_ends_folded(events: Vec<Event>) -> Vec<Event> {
     let (mut kept, mut open) = (Vec::<Event>::new(), BTreeMap::<_, Vec<usize>>::new());
     for event in events {

@@ -12,7 +12,8 @@ pub(crate) fn parse(text: &str) -> Result<Timestamp, String> {
     })
 }
 
-/// Also takes times as sitegate, systemctl and git print them: with a weekday in front, and a zone at the end.
+/// Also accepts times as sitegate, systemctl and git print them: with a weekday in front, and a zone at the
+/// end.
 fn resolve(text: &str, now: &Zoned) -> Option<Timestamp> {
     if let Ok(at) = text.parse::<Timestamp>() {
         return Some(at);
@@ -45,7 +46,7 @@ fn zone(word: &str, now: &Zoned) -> Option<TimeZone> {
 fn resolve_local(text: &str, now: &Zoned) -> Option<Timestamp> {
     let local = |at: DateTime| at.to_zoned(now.time_zone().clone()).ok().map(|at| at.timestamp());
     if let Some(time) = time_of_day(text) {
-        // The last time that a clock showed this.
+        // The most recent occurrence of this time of day.
         let today = local(now.date().to_datetime(time))?;
         return if today <= now.timestamp() {
             Some(today)

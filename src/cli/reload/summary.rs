@@ -1,4 +1,4 @@
-//! What `sitegate reload` prints, and its exit code.
+//! The output and the exit code of `sitegate reload`.
 
 use std::fmt::Write as _;
 
@@ -13,13 +13,13 @@ use crate::terminal::output::{print, print_json};
 pub(super) const FENCE_DAEMON: &str = "sitegate-fenced";
 pub(super) const DEPUTY: &str = "sitegate-deputy";
 
-/// How many phrases of a member that reports no values are printed.
+/// The most changes that are printed for a member that reports only phrases.
 const PHRASES_MAX: usize = 20;
 
 /// The output of `--json`.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Summary {
-    /// What changed in the member, a phrase each.
+    /// The member's changes, one phrase each.
     changed: Vec<String>,
     daemons: Vec<Daemon>,
 }

@@ -19,7 +19,7 @@ use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// How often the mark is written, if other attributes of the site keep changing.
+/// The most attempts to write the mark while other attributes of the site keep changing.
 const ATTEMPTS_MAX: usize = 5;
 
 pub(crate) const ABOUT: &str = "\
@@ -135,7 +135,7 @@ fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes)
     Ok(())
 }
 
-/// What the operator gives up.
+/// Describes the commits that the operator gives up.
 fn loss(standby: &SiteAttributes, primary: Option<&SiteAttributes>) -> String {
     let (site, other) =
         (one_line(&standby.site), one_line(primary.map_or("the other site", |primary| &primary.site)));

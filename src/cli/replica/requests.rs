@@ -25,7 +25,7 @@ use crate::terminal::timeout::parse_timeout;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// What all of these commands take.
+/// The options that all these commands take.
 #[derive(Debug, Args)]
 pub(crate) struct RequestArgs {
     /// The ticket
@@ -69,7 +69,7 @@ pub(crate) struct ReinitArgs {
     site: MemberName,
 }
 
-/// A pair as it was when the command began.
+/// The state of a pair when the command began.
 struct Pair<'a> {
     args: &'a RequestArgs,
     client: Client,
@@ -224,7 +224,7 @@ impl<'a> Pair<'a> {
         self.wait(server, &self.send(server, request).await?).await
     }
 
-    /// Returns the attribute's value.
+    /// Sends `request` to the agent as an attribute, and returns that attribute's value.
     async fn send(&self, server: &Server, request: &Request) -> Result<String, Failure> {
         let value = format!("{request} {}", jiff::Timestamp::now().as_millisecond());
         let write = AttributeWrite::set(

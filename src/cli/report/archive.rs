@@ -15,7 +15,7 @@ use crate::terminal::failure::Failure;
 /// An archive that is being written.
 pub(super) struct Archive {
     path: PathBuf,
-    /// The directory that it unpacks into.
+    /// The top-level directory in the archive.
     top: String,
     tar: tar::Builder<GzEncoder<NamedTempFile>>,
 }
@@ -45,7 +45,7 @@ impl Archive {
         added.map_err(|error| unwritable(&self.path, &error))
     }
 
-    /// Gives the archive its name, unless a file has taken that meanwhile.
+    /// Moves the archive to its final name, unless a file with that name has appeared meanwhile.
     pub(super) fn finish(self) -> Result<PathBuf, Failure> {
         let Self { path, tar, .. } = self;
         let file = tar.into_inner().and_then(GzEncoder::finish);

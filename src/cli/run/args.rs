@@ -1,4 +1,4 @@
-//! What is said after `sitegate run`.
+//! The arguments of `sitegate run`.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! The command while it runs: signals for it, SIGTERM ahead of a deadline that nobody extends, and how it has ended.
+//! Supervises the running command: forwards signals, sends SIGTERM ahead of a deadline that is not extended,
+//! and reports its exit.
 
 use std::future::poll_fn;
 use std::io;
@@ -30,14 +31,14 @@ pub(super) struct Child {
     group: Pid,
 }
 
-/// How it has ended.
+/// Why the command ended.
 #[derive(Debug)]
 pub(super) enum Ended {
-    /// We got a signal, and have passed it on.
+    /// This process received a signal, and passed it on.
     BySignal(ExitCode),
-    /// Because its time was up.
+    /// The command was stopped because its deadline was near.
     InTime,
-    /// For a reason that it knows, or the fence daemon.
+    /// The command exited by itself, or the fence daemon killed it.
     ByItself(ExitCode),
 }
 
@@ -59,8 +60,9 @@ impl Child {
         Ok(Self { child, group })
     }
 
-    /// Waits until it has ended. It is asked to end by the signals that we get; by SIGTERM `within` before the deadline, or at half of
-    /// what the last extension has left; and by SIGKILL at the deadline, should the fence daemon be gone.
+    /// Waits for the command to end. Forwards the signals that this process receives. Sends SIGTERM `within`
+    /// before the deadline, or after half of the time that the last extension left. Sends SIGKILL at the
+    /// deadline, in case the fence daemon is gone.
     pub(super) async fn see_through(
         &mut self,
         watch: &mut Watch,
@@ -90,7 +92,7 @@ impl Child {
                 () = sleep_until(next) => {
                     if asked {
                         self.signal(Signal::KILL);
-                        // Once is enough; what a kill does not end, another one does not.
+                        // One SIGKILL is enough: a second would not help.
                         due.kill += FAR;
                     } else {
                         errln!("the lease is not being renewed; stopping the command");
@@ -103,18 +105,18 @@ impl Child {
     }
 
     fn signal(&self, signal: Signal) {
-        // Not reaped yet, so the group is its own; that all of it has ended is what is wanted.
-        // A child that has only just started has no group yet, and a stopped one would not see the signal.
+        // The child is not reaped yet, so the group ID is still its own, and an empty group is no error. A
+        // child that has only just started has no group yet, and a stopped one would not see the signal.
         for signal in [signal, Signal::CONT] {
             let _ = kill_process_group(self.group, signal).or_else(|_| kill_process(self.group, signal));
         }
     }
 }
 
-/// Never, for a command that is being killed.
+/// Far enough ahead to mean never, for a command that is being killed.
 const FAR: Duration = Duration::from_secs(3600);
 
-/// When to do what, unless the deadline is moved on.
+/// When to send SIGTERM and SIGKILL, unless the deadline is extended.
 #[derive(Clone, Copy, Debug)]
 struct Due {
     deadline: Option<Deadline>,
@@ -130,14 +132,15 @@ impl Due {
         Self { deadline: tenure.map(|tenure| tenure.deadline), ask: kill - within.min(left / 2), kill }
     }
 
-    /// Half of what is left is half of what an extension has left, not of what is left by now.
+    /// Recomputes the times only when the deadline changes, so that "half" refers to the time left at the
+    /// extension.
     fn after_change(self, watch: &Watch, token: Token, within: Duration) -> Self {
         let new = Self::of(watch, token, within);
         if new.deadline == self.deadline { self } else { new }
     }
 }
 
-/// Whether what runs under `token` may go on.
+/// Whether work under `token` may continue.
 pub(super) fn goes_on(state: &ResourceState, token: Token) -> bool {
     let ends = |activity: &Activity| matches!(activity, Activity::Stopping | Activity::Stopped);
     match state {
@@ -148,7 +151,7 @@ pub(super) fn goes_on(state: &ResourceState, token: Token) -> bool {
     }
 }
 
-/// As shells report it.
+/// The exit code for `status`, as a shell would report it.
 fn code(status: ExitStatus) -> ExitCode {
     match (status.code(), status.signal()) {
         (Some(code), _) => ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX)),
@@ -160,7 +163,8 @@ pub(super) fn code_of_signal(signal: i32) -> ExitCode {
     ExitCode::from(u8::try_from(128 + signal).unwrap_or(u8::MAX))
 }
 
-/// Signals that we get and pass on. If `nohup` has made us ignore SIGHUP, that stays so, also for the command.
+/// The signals that are forwarded to the command. If `nohup` has ignored SIGHUP, it stays ignored, also for
+/// the command.
 #[derive(Debug)]
 pub(super) struct Signals(Vec<(unix::Signal, Signal)>);
 
@@ -176,7 +180,7 @@ impl Signals {
         handled.map(handle).collect::<io::Result<_>>().map(Self)
     }
 
-    /// Safe to cancel.
+    /// The next signal. Safe to cancel.
     pub(super) async fn next(&mut self) -> Signal {
         poll_fn(|context| {
             let got = self

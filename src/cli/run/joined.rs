@@ -1,4 +1,4 @@
-//! The child of `sitegate run`: it joins, and becomes the command.
+//! The child of `sitegate run`: it joins the ticket's resource, and executes the command.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -32,7 +32,7 @@ pub(crate) struct RunJoinedArgs {
 }
 
 impl RunJoinedArgs {
-    /// As a command line.
+    /// These arguments as a command line.
     pub(super) fn to_arguments(&self) -> Vec<OsString> {
         let mut arguments: Vec<OsString> =
             ["run-joined", "--ticket", self.ticket.as_str()].map(Into::into).into();
@@ -43,10 +43,10 @@ impl RunJoinedArgs {
     }
 }
 
-/// Joins, and becomes the command.
+/// Joins the ticket's resource, and executes the command.
 ///
 /// # Errors
-/// Why not.
+/// The fence daemon refuses, or the command cannot be executed.
 pub(crate) async fn join(args: &RunJoinedArgs) -> Result<(), Failure> {
     // In a background group of the terminal's session, reading the terminal would stop the command.
     setsid().map_err(|error| Failure::machine("start a session", &error.into()))?;
@@ -58,7 +58,8 @@ pub(crate) async fn join(args: &RunJoinedArgs) -> Result<(), Failure> {
     Err(Failure::new(exit, format!("cannot run {}: {error}", Path::new(program).display())))
 }
 
-/// What is killed together with `sitegate run` is not beside what its successor starts: here, both hold the ticket.
+/// Ties this process to `sitegate run`. Otherwise it could run beside the command of the next `sitegate run`,
+/// under the same ticket.
 fn die_with(parent: i32) -> Result<(), Failure> {
     let failed = |error: rustix::io::Errno| Failure::machine("die with `sitegate run`", &error.into());
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed)?;

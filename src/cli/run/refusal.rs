@@ -1,4 +1,4 @@
-//! What the fence daemon says to those who want to join, in words.
+//! Messages for the fence daemon's refusals to join.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `sitegate site join`: the site's identity for one more node.
+//! `sitegate site join`: gives one more node the site's identity.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use crate::cli::init::not_created;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
-/// What is done to this host's files.
+/// The arguments of commands that work on this host's files.
 #[derive(Debug, Args)]
 pub(crate) struct HereArgs {
     /// The directory with formation.toml and member.toml
@@ -20,10 +20,10 @@ pub(crate) struct HereArgs {
     pub(super) config: PathBuf,
 }
 
-/// Asks the node that runs `sitegated` who the site is, and creates a store for this one.
+/// Fetches the site's identity from the node that runs `sitegated`, and creates a store for this node.
 ///
 /// # Errors
-/// The configuration is invalid, nobody answers for the site, there is a store already, or it cannot be written.
+/// The configuration is invalid, no node answers for the site, a store exists already, or writing fails.
 pub(super) async fn run(args: &HereArgs) -> Result<(), Failure> {
     let configuration = Configuration::load(&args.config)?;
     let seat = client_of(Place::Here(configuration.local.socket.clone(), args.config.clone()));

@@ -1,4 +1,4 @@
-//! `sitegate site leave` and `return`: what this host does before it goes down, and when it is back.
+//! `sitegate site leave` and `return`: this host's steps before it goes down, and when it is back.
 
 use std::path::Path;
 use std::time::Duration;
@@ -85,13 +85,13 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
     }
 }
 
-/// Has the whole site stop its resources and release its tickets.
+/// Makes the whole site stop its resources and release its tickets.
 async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
     host.mark(true)?;
     host.warn_of_stops().await;
     let (mut stopped_at, mut refused_at, mut announced) = (None, None::<Instant>, false);
     loop {
-        // Every time: sitegated may have moved to another node.
+        // Announced on every poll, since sitegated may have moved to another node.
         let answer = host.announce(true).await;
         announced |= answer.is_ok();
         let is_refused = answer.as_ref().is_err_and(|failure| failure.exit != Exit::Unreachable);
@@ -112,7 +112,8 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
             stopped_at = None;
             match answer {
                 Ok(()) => {}
-                // In a cluster it is moving between nodes, or else the deadline passes while Pacemaker can still stop everything.
+                // In a cluster, sitegated is moving between nodes. If not, the deadline passes while
+                // Pacemaker can still stop everything.
                 Err(failure) if failure.exit == Exit::Unreachable && host.fenced.roster.is_shared() => {}
                 Err(failure) if failure.exit == Exit::Unreachable => {
                     host.stop_and_fence(&armed, until).await?;
@@ -134,7 +135,7 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
 async fn leave_seat(host: &Host, directory: &Path, until: Instant) -> Result<(), Failure> {
     host.mark(true)?;
     host.stop_and_fence(&host.armed().await?, until).await?;
-    // Nothing runs here any more, so a seat that cannot be told must not hold up a shutdown or a removal.
+    // Nothing runs here any more, so an unreachable seat must not hold up a shutdown or a removal.
     if let Err(why) = sitegate_site::leave_roll(directory).await {
         errln!(
             "warning: {why}\nhint: if the seat reports this node as silent, run `sitegate fence attest-nodes NODE` there"
@@ -165,7 +166,7 @@ async fn leave_cluster(host: &Host, node: &Node<'_>, until: Instant) -> Result<(
     }
 }
 
-/// Ends this node's part in the leases, which go on at the other nodes.
+/// Ends this node's part in the leases, which continue on the other nodes.
 async fn disarm_node(host: &Host, node: &Node<'_>, until: Instant) -> Result<(), Failure> {
     let armed = host.armed().await?;
     if node.is_stopped().await && (armed.leased.is_empty() || armed.is_deputy && node.is_drained().await) {

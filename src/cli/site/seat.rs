@@ -1,4 +1,4 @@
-//! `sitegate site take` and `give`: Pacemaker moves the seat, and this waits until it has.
+//! `sitegate site take` and `give`: ask Pacemaker to move the seat, and wait for it.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::terminal::progress::Waiting;
 use crate::terminal::timeout::parse_timeout;
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// The clone of `ocf:sitegate:site`.
+/// The XPath of the clone of `ocf:sitegate:site`.
 const CLONE: &str = "//*[self::clone or self::master][.//primitive[@provider='sitegate' and @type='site']]";
 
 /// `sitegate site take`.
@@ -68,7 +68,7 @@ async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
     let for_now = format!("--lifetime=PT{}S", args.timeout.get().as_secs().max(1));
     tool("crm_resource", &["--resource", &clone, "--move", "--promoted", "--node", &next, &for_now]).await?;
     let moved = wait(&client, &next, args.timeout.get()).await;
-    // It stays where it is: the agent prefers that.
+    // Clearing the constraint does not move the seat, because the agent prefers its current node.
     tool("crm_resource", &["--resource", &clone, "--clear"]).await?;
     if moved {
         return print(&format!("{next} is now the active node, and has kept the site's tickets\n"));
@@ -77,7 +77,7 @@ async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
         .hint("`crm_mon` shows Pacemaker's progress, and `sitegate site status` shows the active node"))
 }
 
-/// What the site says, which has nodes.
+/// The status of a site that has nodes.
 pub(super) async fn ask(client: &Client) -> Result<Status, Failure> {
     let status = client.status(&StatusQuery::first(1)).await?;
     if status.nodes.is_empty() {
@@ -90,7 +90,7 @@ pub(super) async fn ask(client: &Client) -> Result<Status, Failure> {
     Ok(status)
 }
 
-/// A node that can go on with the tickets: `wanted`, or any but the seat.
+/// A node that can take the tickets over: `wanted`, or any but the seat.
 fn choose<'a>(nodes: &'a [NodeStatus], wanted: Option<&str>) -> Result<&'a NodeStatus, Failure> {
     let refused = |text: String| {
         Err(Failure::new(Exit::Refused, text).hint(
@@ -120,7 +120,7 @@ async fn wait(client: &Client, next: &str, timeout: Duration) -> bool {
     let (until, mut shown) = (Instant::now() + timeout, Waiting::new());
     shown.waits_for(&format!("waiting for Pacemaker to move sitegated to {next}"));
     while Instant::now() < until {
-        // Nobody answers while it moves.
+        // No daemon answers while the seat moves.
         if ask(client)
             .await
             .is_ok_and(|status| is_seat(&status.nodes, next) && status.standing == Standing::Voting)
@@ -135,7 +135,7 @@ async fn wait(client: &Client, next: &str, timeout: Duration) -> bool {
     false
 }
 
-/// What the cluster calls the clone that runs the seat.
+/// The ID of the Pacemaker clone that runs the seat.
 async fn clone() -> Result<String, Failure> {
     let found = tool("cibadmin", &["--query", "--xpath", CLONE, "--no-children"]).await.ok();
     let id = found.as_deref().and_then(|element| element.rsplit_once(" id=\"")?.1.split('"').next());
@@ -145,7 +145,7 @@ async fn clone() -> Result<String, Failure> {
     })
 }
 
-/// What one of Pacemaker's tools prints.
+/// Runs one of Pacemaker's tools, and returns its output.
 async fn tool(name: &str, arguments: &[&str]) -> Result<String, Failure> {
     let output = Command::new(name).args(arguments).output().await;
     let output = output.map_err(|error| {

@@ -1,4 +1,4 @@
-//! `sitegate site vouch`: an operator says that a disk is the newest that this member has.
+//! `sitegate site vouch`: an operator declares that a disk is this member's newest.
 
 use clap::Args;
 use sitegate_config::Configuration;

@@ -42,7 +42,7 @@ pub(super) fn render(status: &Status, layout: &Layout) -> String {
         text.push_str(&format!("{problems}\n"));
     }
     text.push_str(&viewpoint(status, layout.style));
-    // What a retired member knows is no longer kept up to date.
+    // A retired member's view is no longer kept up to date.
     if status.standing != Standing::Retired {
         text.push_str(&format!("\n{}\n", members(status, &verdict)));
         if !status.nodes.is_empty() {
@@ -92,7 +92,7 @@ fn since(problem: &Problem, now: &Zoned) -> String {
     format!("since {} ({} ago); ", start.strftime(format), length(age_ms))
 }
 
-/// The member that has answered.
+/// The line that names the answering member.
 fn viewpoint(status: &Status, style: Style) -> String {
     let is_learner =
         status.members.iter().any(|member| member.name == status.member && learner(member).is_some());
@@ -166,7 +166,7 @@ fn fence_daemon(member: &MemberStatus, status: &Status) -> String {
     .to_owned()
 }
 
-/// The services of all tickets that `member` holds.
+/// Summarises the services of all tickets that `member` holds.
 fn services(member: &MemberStatus, status: &Status, verdict: &Verdict) -> String {
     let Some(held) = status.summary.held.get(&member.name) else { return "-".to_owned() };
     let is_down = |problem: &Problem| {
@@ -299,7 +299,7 @@ fn databases(status: &Status, is_overview: bool) -> Option<Table> {
     Some(table)
 }
 
-/// All tickets, counted.
+/// The counts of all tickets.
 fn summary(status: &Status) -> String {
     let summary = &status.summary;
     let held = summary.held.iter().map(|(site, count)| {
@@ -318,7 +318,7 @@ fn summary(status: &Status) -> String {
     format!("{} tickets: {}\n", summary.tickets, parts.join(", "))
 }
 
-/// The service at the holder, and the failover that is under way or would follow a failure.
+/// The state of the service at the holder, and the failover that is in progress or would follow a failure.
 fn held_state(ticket: &TicketStatus, holder: &str, status: &Status) -> String {
     if ticket.holders.len() > 1 {
         return format!("SPLIT BRAIN: held by {}", ticket.holders.join(" and "));
@@ -353,7 +353,7 @@ fn desired(ticket: &TicketStatus) -> String {
     }
 }
 
-/// What else the member `me` knows about the ticket.
+/// Further notes on the ticket, from the view of member `me`.
 fn ticket_notes(ticket: &TicketStatus, me: &str) -> Vec<String> {
     let mut notes = Vec::new();
     if ticket.paused {
@@ -374,7 +374,7 @@ fn ticket_notes(ticket: &TicketStatus, me: &str) -> Vec<String> {
             notes.push(format!("{me} cannot take it: {why}"));
         }
     }
-    // A candidate stays parked after the holder has renewed its lease again.
+    // A candidate keeps waiting after the holder has renewed its lease again.
     let is_renewed = ticket.forecast.as_ref().is_some_and(|it| it.holder_unreachable_ms.is_none());
     if !ticket.parked.is_empty() && !is_renewed && !ticket.no_deadline {
         notes.push(format!("{} waiting for the lease to expire", ticket.parked.join(", ")));
@@ -385,7 +385,7 @@ fn ticket_notes(ticket: &TicketStatus, me: &str) -> Vec<String> {
     notes
 }
 
-/// What a site is doing, unless it simply holds the ticket or does not.
+/// A site's activity, unless it simply holds the ticket or is idle.
 fn activity(state: &LocalState) -> Option<&str> {
     match state {
         LocalState::Idle | LocalState::Held => None,

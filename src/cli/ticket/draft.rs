@@ -20,15 +20,15 @@ pub(super) struct Draft {
     /// formation.toml with the ticket.
     pub(super) formation: String,
     pub(super) tables: Tables,
-    /// What it gates and how soon it fails over, in words.
+    /// The ticket's workload and failover time, in words.
     pub(super) summary: String,
 }
 
-/// What the ticket is added to.
+/// The formation that the ticket is added to.
 pub(super) struct Base<'a> {
     pub(super) file: &'a Source,
     pub(super) formation: &'a Formation,
-    /// Of any site: its settings and other plans count towards the time for fencing.
+    /// The fenced.toml of any site. Its settings and other plans count towards the fencing time.
     pub(super) fenced: Source,
     /// Whether every member is known to read `without-quorum`.
     pub(super) may_run_alone: bool,
@@ -86,7 +86,7 @@ impl Base<'_> {
             || default("manual").and_then(Item::as_bool) == Some(true);
         let gate = workload.gate(name, timing.fence_within, timers.pace, is_manual);
         let resource = tables::resource(kind, &gate, timers.pace);
-        // A repeated command may find the tables, and must come to the same result.
+        // A repeated command may find the tables in place, and must give the same result.
         let replaced = |file: &Source, parent, keys: &str| {
             with(&Source::new(file.file(), without(file, parent, name)?), parent, name, keys)
         };

@@ -25,18 +25,18 @@ pub(super) struct SiteEdit {
 /// The keys of a new ticket's tables.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Tables {
-    /// What the ticket gates. A table that names it is this ticket's, however it has been edited.
+    /// The gated workload. A table that names it belongs to this ticket, however it has been edited.
     pub(super) subject: String,
-    /// In fenced.toml.
+    /// The keys for fenced.toml.
     pub(super) resource: String,
-    /// In member.toml; may be empty.
+    /// The keys for member.toml; may be empty.
     pub(super) checks: String,
-    /// In the fenced.toml of a Kubernetes cluster's nodes.
+    /// The keys for the fenced.toml of a Kubernetes cluster's nodes.
     pub(super) on_nodes: Option<String>,
-    /// The URL that `checks` has.
+    /// The URL in `checks`.
     #[serde(default)]
     pub(super) http_check: Option<String>,
-    /// An address that `health-listen` is to have.
+    /// An address to add to `health-listen`.
     #[serde(default)]
     pub(super) health_listen: Option<SocketAddr>,
 }

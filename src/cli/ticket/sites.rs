@@ -18,7 +18,7 @@ use crate::ssh::{Host, Reached};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// How `ticket edit-site` ends if it has nothing to do.
+/// The result that `ticket edit-site` prints if it has nothing to do.
 pub(super) const UNCHANGED: &str = "up to date";
 
 pub(super) struct Sites<'a> {
@@ -28,7 +28,7 @@ pub(super) struct Sites<'a> {
     setup: Option<SetupDirectory>,
     reached: Reached,
     hosts: Vec<Host>,
-    /// What the check of an edit has found.
+    /// The reset risks that checking an edit has found.
     pub(super) risks: Vec<ResetRisk>,
 }
 

@@ -1,4 +1,4 @@
-//! A verification for people.
+//! Renders a verification as text.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use sitegate_verify::{Judged, Line, Verdict, Verification};
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
 
-/// How many reasons why something is only consistent are told for one ticket; `--json` has them all.
+/// The most reasons shown for a ticket that is only consistent. `--json` has them all.
 const REASONS_SHOWN: usize = 3;
 
 pub(super) fn text(found: &Verification, style: Style) -> String {
@@ -99,7 +99,7 @@ fn show(text: &mut String, Line { member, seq, at, text: said }: &Line) {
     put_line(text, &format!("  {at}  {member:12} {seq:>7}  {said}"));
 }
 
-/// For lines that quote a journal, which may contain anything.
+/// Appends a line that quotes a journal, which may contain control characters.
 fn put_line(text: &mut String, line: &str) {
     put(text, format_args!("{}\n", one_line(line)));
 }

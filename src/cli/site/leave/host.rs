@@ -26,36 +26,37 @@ use crate::api::place::{Place, SOCKET_DEFAULT};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Interval between questions to the daemons.
+/// Interval between polls of the daemons.
 pub(super) const POLL: Duration = Duration::from_millis(100);
 /// How long the fence daemon, or the stand-in that replaces it, may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// No lease is this long, ns; a manual ticket is armed for ten years.
+/// A year in ns, which no lease reaches. A manual ticket is armed for ten years.
 const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;
 
 pub(super) struct Host {
     pub(super) fenced: Config,
-    /// Whether it is a node that enrols with a seat.
+    /// Whether this host is a node that enrols with a seat.
     pub(super) is_node: bool,
     fenced_path: PathBuf,
     runtime_dir: PathBuf,
     member: Client,
 }
 
-/// What is armed or being fenced on this host.
+/// The tickets that are armed or being fenced on this host.
 #[derive(Default)]
 pub(super) struct Armed {
     pub(super) leased: Vec<(Name, Token)>,
     pub(super) manual: Vec<Name>,
     /// Whether another node of the site runs `sitegated`.
     pub(super) is_deputy: bool,
-    /// Those whose fence plan has overrun its limit.
+    /// The tickets whose fence plan has overrun its limit.
     overdue: Vec<Name>,
 }
 
 impl Host {
-    /// The host that `directory` configures, unless it has no fence daemon. A file that is broken or gone must not hide what is
-    /// armed, so the configuration in force comes first, and the default paths stand in for `member.toml`.
+    /// The host that `directory` configures, unless it has no fence daemon. A broken or missing file must not
+    /// hide armed tickets, so the configuration in force comes first, and default paths stand in for
+    /// `member.toml`.
     pub(super) fn find(directory: &Path) -> Option<Self> {
         let fenced_path = directory.join("fenced.toml");
         let fenced = in_force(&fenced_path, &registry()).or_else(|| load(&fenced_path, &registry()).ok())?;
@@ -73,13 +74,13 @@ impl Host {
         Some(Self { fenced, is_node, fenced_path, runtime_dir, member: client_of(place) })
     }
 
-    /// Tells the next `sitegated` on this host.
+    /// Records the departure for the next `sitegated` on this host.
     pub(super) fn mark(&self, departing: bool) -> Result<(), Failure> {
         departure::mark(&self.runtime_dir, departing)
             .map_err(|error| Failure::new(Exit::Failed, with_causes(&error)))
     }
 
-    /// Tells the site's running `sitegated`.
+    /// Announces the departure to the site's running `sitegated`.
     pub(super) async fn announce(&self, departing: bool) -> Result<(), Failure> {
         Ok(self.member.set_departing(departing).await.map(drop)?)
     }
@@ -99,7 +100,8 @@ impl Host {
         }
     }
 
-    /// How many tickets the site has not released; none if `sitegated` is gone, since nobody is left to wait for.
+    /// How many tickets the site has not released. 0 if `sitegated` is gone, since there is nothing to wait
+    /// for.
     pub(super) async fn held(&self) -> usize {
         let status = self.member.status(&StatusQuery::first(1)).await;
         status.ok().and_then(|status| status.summary.held.get(&status.member).copied()).unwrap_or(0)
@@ -188,7 +190,7 @@ impl Host {
 }
 
 impl Armed {
-    /// Fails when it is of no use to wait any longer.
+    /// Fails if waiting any longer is pointless.
     pub(super) fn check_progress(&self, until: Instant) -> Result<(), Failure> {
         if !self.leased.is_empty() && self.overdue.len() == self.leased.len() {
             return Err(self.unfinished("fencing fails"));
