@@ -1,5 +1,5 @@
-//! booth's own command lines, for the people and tools that use them: `booth` and `geostore` are further names of this program, and
-//! `booth-keygen` is another (docs/from-booth.md, "booth's commands").
+//! booth's command lines, for the people and tools that use them. This program is also installed as `booth`,
+//! `geostore` and `booth-keygen` (docs/from-booth.md, "booth's commands").
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -33,7 +33,7 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    /// By the name that this program was called with; none if it is `sitegate`, or anything else.
+    /// The booth program called `name`; `None` for `sitegate` or any other name.
     pub(crate) fn called(name: &Path) -> Option<Self> {
         match name.file_name()?.to_str()? {
             "booth" => Some(Self::Booth),
@@ -44,7 +44,7 @@ impl Program {
         }
     }
 
-    /// Does what `arguments` say; the first is its name.
+    /// Runs the command line `arguments`, which starts with the program's name.
     pub(crate) fn run(self, arguments: Vec<OsString>) -> ExitCode {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let result = runtime
@@ -65,7 +65,7 @@ impl Program {
                     Err(code) => Ok(code),
                 }
             }
-            // booth has one program for both.
+            // In booth, the client and the daemon are one program.
             Self::Booth | Self::Boothd => run_booth(arguments).await,
             Self::Geostore => match parse::<Geostore>(arguments) {
                 Ok(geostore) => geostore.run().await,
@@ -75,7 +75,7 @@ impl Program {
         }
     }
 
-    /// Under either name the first argument decides. The name only decides whose help is shown.
+    /// Whether the first argument selects the daemon. The program's name only decides which help is shown.
     fn is_daemon(self, arguments: &[OsString]) -> bool {
         match arguments.get(1).and_then(|word| word.to_str()) {
             Some("daemon" | "site" | "arbitrator" | "start") => true,
@@ -88,7 +88,7 @@ impl Program {
 }
 
 async fn run_booth(mut arguments: Vec<OsString>) -> Result<u8, Failure> {
-    // An older way to say the same.
+    // `booth client COMMAND` is an older spelling of `booth COMMAND`.
     if arguments.get(1).is_some_and(|word| word == "client") {
         arguments.remove(1);
     }
@@ -103,10 +103,10 @@ async fn run_booth(mut arguments: Vec<OsString>) -> Result<u8, Failure> {
     }
 }
 
-/// What the arguments say; or, once help or what is wrong was printed, how to exit.
+/// Parses the arguments. After printing the help or an error, returns the exit code instead.
 fn parse<P: clap::Parser>(arguments: Vec<OsString>) -> Result<P, u8> {
     P::try_parse_from(arguments).map_err(|error| {
-        // If nobody can read it, the code still tells.
+        // If printing fails, the exit code still reports the error.
         let _ = error.print();
         match error.kind() {
             ErrorKind::DisplayHelp

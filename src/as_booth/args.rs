@@ -1,4 +1,4 @@
-//! The arguments of booth's programs, as it takes them.
+//! The command lines of booth's programs.
 
 use clap::{Args, Parser, Subcommand};
 
@@ -12,7 +12,7 @@ pub(super) struct Booth {
     pub(super) command: Command,
 }
 
-/// What it does.
+/// The commands of `booth`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// List all tickets and their holders
@@ -29,7 +29,7 @@ pub(super) enum Command {
     Version,
 }
 
-/// What all take.
+/// The options that all commands take.
 #[derive(Debug, Args)]
 pub(super) struct CommonArgs {
     /// booth's configuration, by name or path; selects the instance [default: booth]
@@ -40,7 +40,7 @@ pub(super) struct CommonArgs {
     pub(super) debug: u8,
 }
 
-/// What those take that show something.
+/// The options of the commands that only show something.
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub(super) struct Boothd {
     pub(super) role: DaemonRole,
 }
 
-/// All do the same: what this host is, its configuration says.
+/// All roles behave the same, since the host's configuration decides its role.
 #[derive(Debug, Subcommand)]
 pub(super) enum DaemonRole {
     /// Run the daemon
@@ -88,7 +88,7 @@ pub(super) enum DaemonRole {
     Daemon(DaemonArgs),
 }
 
-/// What the daemon takes.
+/// The daemon's options.
 #[derive(Debug, Args)]
 pub(super) struct DaemonArgs {
     /// booth's configuration, by name or path [default: /etc/booth/booth.conf]
@@ -138,7 +138,7 @@ pub(super) struct Geostore {
     pub(super) command: StoreCommand,
 }
 
-/// What it does.
+/// The commands of `geostore`.
 #[derive(Debug, Subcommand)]
 pub(super) enum StoreCommand {
     /// Set an attribute of a ticket at a site
@@ -171,7 +171,7 @@ pub(super) enum StoreCommand {
     },
 }
 
-/// Of which ticket, and where.
+/// The ticket and the site of an attribute.
 #[derive(Debug, Args)]
 pub(super) struct StoreArgs {
     #[command(flatten)]

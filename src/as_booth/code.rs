@@ -1,8 +1,8 @@
-//! How booth's programs exit.
+//! The exit codes of booth's programs.
 
-/// Done.
+/// Success.
 pub(super) const OK: u8 = 0;
-/// Anything that did not work, also a wrong command line.
+/// Any failure, including an invalid command line.
 pub(super) const FAILED: u8 = 1;
 /// No daemon runs here.
 pub(super) const NOT_RUNNING: u8 = 7;

@@ -18,10 +18,10 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
-/// It ends, whatever happens.
+/// The longest that any command waits.
 const PATIENCE: Period = Period::from_secs(300);
 
-/// What a command line selects.
+/// The ticket and the site that a command line selects.
 struct Target {
     instance: Instance,
     status: Status,
@@ -117,7 +117,7 @@ pub(super) async fn grant(args: &ChangeArgs) -> Result<u8, Failure> {
     let target = args.target().await?;
     let site = target.site_or_own()?;
     let waits = args.wait_commit || site == target.status.member || target.can_ask_other_sites();
-    // Elsewhere it means not to wait until a lost site must have stopped: that is not done here.
+    // For a leased ticket, booth's `-F` skips the wait for a lost site to stop. Sitegate never skips that.
     let force = args.force && target.ticket.wanted == Wanted::Manual;
     let request = CommandRequest { force, ..target.request(Command::Grant, Some(site)) };
     let granted = async {
@@ -128,7 +128,7 @@ pub(super) async fn grant(args: &ChangeArgs) -> Result<u8, Failure> {
         let place = target.instance.place();
         let started = commit::wait(request.ticket.as_slice(), &place, PATIENCE.get()).await;
         started.map_err(|failure| match failure.exit {
-            // Its hint is about the other site, and names no flag.
+            // This failure's hint is about the other site, and names no flag.
             Exit::Unreachable if !target.can_ask_other_sites() => failure,
             _ => target.explain(failure, &request),
         })?;
@@ -147,7 +147,7 @@ pub(super) async fn revoke(args: &ChangeArgs) -> Result<u8, Failure> {
     }
     let target = args.target().await?;
     let TicketStatus { holder, holders, .. } = &target.ticket;
-    // `-s` only says whom to ask, except to pick one of several sites that hold a manual ticket.
+    // `-s` only selects whom to ask, unless several sites hold a manual ticket.
     let only_at = target.site.clone().filter(|site| holders.len() > 1 && holders.contains(site));
     let holds = target
         .give(&target.request(Command::Revoke, only_at))
@@ -162,7 +162,7 @@ pub(super) async fn revoke(args: &ChangeArgs) -> Result<u8, Failure> {
 }
 
 impl Geostore {
-    /// Does what it says.
+    /// Runs the command.
     pub(super) async fn run(self) -> Result<u8, Failure> {
         match self.command {
             StoreCommand::Set { of, attribute, value } => {

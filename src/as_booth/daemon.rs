@@ -1,5 +1,6 @@
-//! `boothd`: what Pacemaker's agents, init scripts and `pcs` start in place of booth's daemon. It stays as a process of that name, holds booth's
-//! lock file, and has this host's member run below it (docs/from-booth.md, "boothd").
+//! `boothd`: the program that Pacemaker's agents, init scripts and `pcs` start in place of booth's daemon. It
+//! keeps that process name, holds booth's lock file, and supervises this host's member
+//! (docs/from-booth.md, "boothd").
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -26,11 +27,11 @@ mod units;
 use lock::{Held, Lock};
 use own::Own;
 
-/// How long the daemon may take until it holds its lock, and its member answers.
+/// How long the daemon may take to hold its lock and have a member that answers.
 const START_WITHIN: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Runs the daemon, or has it run in the background.
+/// Runs the daemon, in the foreground or the background.
 pub(super) async fn run(args: &DaemonArgs, arguments: &[OsString]) -> Result<u8, Failure> {
     args.lock.as_deref().map_or(Ok(()), |lock| check_length(lock, "lock file", PATH_MAX))?;
     let own = Own::find(args.conf.as_deref())?;
@@ -48,10 +49,10 @@ pub(super) async fn run(args: &DaemonArgs, arguments: &[OsString]) -> Result<u8,
     Ok(code::OK)
 }
 
-/// Starts the same in the background, and waits until commands can be given.
+/// Starts the daemon in the background, and waits until it accepts commands.
 fn begin(own: &Own, lock: &Lock, arguments: &[OsString]) -> Result<(), Failure> {
     let called = arguments.first().map(PathBuf::from).unwrap_or_default();
-    // Tools look for a process of that name.
+    // Tools look for a process named `boothd`.
     let program = if called.parent() == Some(Path::new("")) { "boothd".into() } else { called };
     let mut command = Command::new(program);
     command.args(arguments.get(1..).unwrap_or_default()).arg("-S").process_group(0);
@@ -79,15 +80,15 @@ fn begin(own: &Own, lock: &Lock, arguments: &[OsString]) -> Result<(), Failure> 
     Ok(())
 }
 
-/// The system's log, to which a program writes that lives as long as whoever writes to it. Whoever reads what this process says would wait for
-/// that program, if it had our standard output.
+/// A pipe to syslog through `logger`, which exits when the pipe closes. It must not inherit our standard
+/// output, or a caller that reads that output would wait for it.
 fn log() -> Stdio {
     let mut logger = Command::new("logger");
     logger.args(["--tag", "boothd"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     logger.spawn().ok().and_then(|mut logger| logger.stdin.take()).map_or_else(Stdio::null, Stdio::from)
 }
 
-/// The lock of the daemon, if it runs, for these values of `-c` and `-l`.
+/// The running daemon's lock for these values of `-c` and `-l`, if any.
 pub(super) fn running(conf: Option<&str>, lock: Option<&str>) -> Option<Held> {
     Lock::of(lock, &Instance::lock_name(conf).ok()?).held()
 }

@@ -1,4 +1,4 @@
-//! Hints in terms of booth's commands. Those of the member and of the API's client name flags that only `sitegate` has.
+//! Hints that name booth's commands. The usual hints name flags that only `sitegate` has.
 
 use sitegate_api::{Command, CommandRequest, RefusalCode, TicketStatus, Wanted};
 
@@ -7,7 +7,7 @@ use crate::api::place::CONFIG_VARIABLE;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// For a failure to reach the member.
+/// Rewrites the hint of a failure to reach the member.
 pub(super) fn of_connection(failure: Failure, instance: &Instance) -> Failure {
     let hint = match failure.exit {
         Exit::Forbidden => format!(
@@ -25,7 +25,7 @@ pub(super) fn of_connection(failure: Failure, instance: &Instance) -> Failure {
     failure.hint(hint)
 }
 
-/// For a command that was refused or did not finish.
+/// Rewrites the hint of a command that was refused or did not finish.
 pub(super) fn of_command(
     failure: Failure,
     instance: &Instance,

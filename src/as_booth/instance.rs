@@ -18,7 +18,7 @@ use crate::terminal::failure::Failure;
 /// booth's default for `-c`.
 const DEFAULT: &str = "booth";
 
-/// A configuration of booth's, and the member of this host that serves it.
+/// A booth configuration, and this host's member for it.
 pub(super) struct Instance {
     /// booth's file, which need not exist.
     pub(super) file: PathBuf,
@@ -34,7 +34,7 @@ struct Layout {
     main: PathBuf,
 }
 
-/// How strongly a file of booth's is tied to the formation in the main directory, in ascending order.
+/// How strongly a booth.conf is tied to the formation in the main directory, in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Tie {
     None,
@@ -68,8 +68,8 @@ impl Instance {
         read_conf(&self.file)
     }
 
-    /// The name of the lock file for `-c`: `name` in booth's file, or else the file's own. It does not depend on sitegate's files, so
-    /// an agent finds its daemon while those are being edited.
+    /// The lock file's name for `-c`: `name` in booth.conf, or else that file's own name. It does not depend
+    /// on sitegate's files, so an agent finds its daemon while those are being edited.
     pub(super) fn lock_name(conf: Option<&str>) -> Result<String, Failure> {
         let layout = Layout::of_host();
         let file = match conf {

@@ -1,4 +1,5 @@
-//! `booth-keygen`: a key for booth. Tools want one to exist; members of sitegate know each other by certificates.
+//! `booth-keygen`: writes a booth key, which some tools require. Sitegate's members authenticate with
+//! certificates instead.
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;
@@ -14,7 +15,7 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
-/// As long as booth's own.
+/// The same length as booth's keys.
 const KEY_BYTES: usize = 64;
 
 /// `booth-keygen`.
@@ -29,7 +30,8 @@ struct Keygen {
     file: PathBuf,
 }
 
-/// The file to create; none if the help is asked for. Any option asks for the help, and further words are ignored.
+/// The file to create; `None` if the help is requested. Any option requests the help, and further arguments
+/// are ignored.
 fn file(arguments: &[OsString]) -> Option<PathBuf> {
     let is_option = arguments.get(1).is_some_and(|word| word.as_encoded_bytes().starts_with(b"-"));
     Keygen::try_parse_from(arguments.iter().take(2)).ok().filter(|_| !is_option).map(|keygen| keygen.file)

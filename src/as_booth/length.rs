@@ -1,12 +1,12 @@
-//! What is too long for booth, and how it says so.
+//! booth's length limits, and its messages for them.
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// The longest names that booth takes, in bytes.
+/// The longest configuration name that booth accepts, in bytes.
 pub(super) const CONF_NAME_MAX: usize = 4079;
 pub(super) const PATH_MAX: usize = 4095;
-/// Of a site or a ticket.
+/// The longest name of a site or a ticket that booth accepts, in bytes.
 pub(super) const NAME_MAX: usize = 63;
 
 pub(super) fn check_length(value: &str, what: &str, most: usize) -> Result<(), Failure> {

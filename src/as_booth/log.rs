@@ -1,4 +1,4 @@
-//! How booth's programs speak: messages on standard error with time, host and process, times of day as the host has them.
+//! booth's message format: lines on standard error with local time, host and process.
 
 use jiff::{SignedDuration, Zoned};
 use sitegate_host::errln;
@@ -10,7 +10,7 @@ pub(super) fn info(text: &str) {
 }
 
 pub(super) fn error(failure: &Failure) {
-    // Ours begins so, too.
+    // Sitegate's own message also starts with "error".
     write("ERROR", failure.to_string().trim_start_matches("error: "));
 }
 
@@ -24,7 +24,7 @@ fn write(level: &str, text: &str) {
     errln!("{now} {} booth: [{}]: {level}: {text}", host.nodename().to_string_lossy(), std::process::id());
 }
 
-/// The time of day in `ms` from now; before now if that is negative.
+/// The local time `ms` from now, which may be negative.
 pub(super) fn at(ms: i64) -> String {
     let now = Zoned::now();
     let then = now.checked_add(SignedDuration::from_millis(ms)).unwrap_or(now);

@@ -1,4 +1,4 @@
-//! Members by address: booth's people and tools know no names.
+//! Maps members to addresses, since booth's users and tools do not use names.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
@@ -9,7 +9,7 @@ use sitegate_host::diagnostic::ConfigError;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Who is where.
+/// The members with their addresses.
 pub(super) struct Places {
     members: Vec<Known>,
     /// Why files could not be read.
@@ -19,14 +19,15 @@ pub(super) struct Places {
 struct Known {
     name: String,
     is_site: bool,
-    /// As booth's file has it; else the first in formation.toml.
+    /// The address in booth.conf, or else the first in formation.toml.
     shown: Host,
     all: Vec<Host>,
     port: u16,
 }
 
 impl Places {
-    /// From an instance's formation.toml and booth.conf. Without formation.toml members go by their names.
+    /// Combines an instance's formation.toml and booth.conf. Without formation.toml, members are shown by
+    /// name.
     pub(super) fn new(formation: Result<Formation, ConfigError>, conf: Result<Conf, ConfigError>) -> Self {
         let unread = [conf.as_ref().err(), formation.as_ref().err()];
         let unread = unread.into_iter().flatten().map(ToString::to_string).collect();
@@ -41,7 +42,7 @@ impl Places {
             .collect()
     }
 
-    /// How booth calls the member of that name.
+    /// The address by which booth knows the member `name`.
     pub(super) fn address(&self, name: &str) -> String {
         self.members
             .iter()
@@ -49,7 +50,7 @@ impl Places {
             .map_or_else(|| name.to_owned(), |known| known.shown.to_string())
     }
 
-    /// On which the member listens.
+    /// The port on which the member `name` listens.
     pub(super) fn port(&self, name: &str) -> u16 {
         self.members.iter().find(|known| known.name == name).map_or(0, |known| known.port)
     }
@@ -100,7 +101,8 @@ fn known(formation: &Formation, confs: &[Conf]) -> Vec<Known> {
     formation.members.iter().map(of).collect()
 }
 
-/// The address of booth's that is nobody's own, if `member` is the only one without another: a cluster's floating one.
+/// A cluster's floating address: the one in booth.conf that matches no member, if `member` is the only one
+/// without a match.
 fn floating(member: &Member, formation: &Formation, conf: &Conf) -> Option<Host> {
     let is_of =
         |peer: &Peer, member: &Member| member.addresses.iter().any(|address| address.host == peer.host);

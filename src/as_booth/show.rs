@@ -1,4 +1,4 @@
-//! What booth shows: tickets, members, whether the daemon runs.
+//! booth's read-only commands: tickets, members, and whether the daemon runs.
 
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
@@ -17,7 +17,7 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
-/// What a command can show.
+/// The information available to a command.
 enum Known {
     Status(Box<Status>, Places),
     /// `boothd` runs, and its member does not answer yet.
@@ -30,7 +30,7 @@ async fn ask(args: &ShowArgs) -> Result<Known, Failure> {
         let instance = Instance::for_command(conf, args.site.as_deref())?;
         Ok::<_, Failure>(Known::Status(Box::new(all(&instance).await?), instance.places()))
     };
-    // A user who may not ask must not be told that nobody holds a ticket.
+    // A user without permission must not be told that the tickets are free.
     asked.await.or_else(|failure| match failure.exit {
         Exit::Unreachable | Exit::Configuration => {
             let running = Instance::select(conf).ok().filter(|_| daemon::running(conf, None).is_some());
@@ -58,7 +58,7 @@ fn line(ticket: &TicketStatus, status: &Status, places: &Places) -> String {
     let name = &ticket.ticket;
     let is_manual = ticket.wanted == Wanted::Manual;
     let mode = if is_manual { " [manual mode]" } else { "" };
-    // It is another thing to know nothing yet.
+    // As in booth, upper case means that the holder is not known yet.
     let nobody = if status.standing == Standing::Voting { "none" } else { "NONE" };
     let nobody = format!("ticket: {name}, leader: {nobody}{mode}\n");
     let Some(holder) = &ticket.holder else { return nobody };
@@ -83,14 +83,15 @@ fn line(ticket: &TicketStatus, status: &Status, places: &Places) -> String {
         Some(local) => local.remaining_ms.or(pending.then_some(ticket.expire_ms)),
         None => guarded_ms(ticket, holder).map(|guard| guard.saturating_sub(ticket.acquire_after_ms)),
     };
-    // It is lost, and nobody has taken it over yet.
+    // The lease has expired, and no site has taken over yet.
     let Some(lease) = lease.filter(|lease| *lease > 0) else { return nobody };
     let expires = log::at(i64::try_from(lease).unwrap_or(i64::MAX));
     let pending = if pending { format!(" (commit pending until {expires})") } else { String::new() };
     format!("ticket: {name}, leader: {leader}, expires: {expires}{pending}\n")
 }
 
-/// How long the lease of `holder` is still guarded. A site that is back from a split guards nothing at first; others have told it of theirs.
+/// The remaining lease of `holder`. A site that has just reconnected has no record of its own, and uses those
+/// that other members have reported.
 fn guarded_ms(ticket: &TicketStatus, holder: &str) -> Option<u64> {
     let told = ticket.round.iter().flat_map(|round| &round.leased).filter(|leased| leased.holder == holder);
     told.map(|leased| leased.remaining_ms).chain(ticket.guard_remaining_ms).max()
@@ -166,7 +167,7 @@ pub(super) fn version() -> Result<u8, Failure> {
     Ok(code::OK)
 }
 
-/// All tickets, page by page.
+/// The status of all tickets, fetched page by page.
 async fn all(instance: &Instance) -> Result<Status, Failure> {
     let client = instance.client()?;
     client
@@ -175,7 +176,7 @@ async fn all(instance: &Instance) -> Result<Status, Failure> {
         .map_err(|error| hints::of_connection(error.into(), instance))
 }
 
-/// The ticket of that name, or the only one there is.
+/// The named ticket, or else the only one.
 pub(super) async fn ticket(
     instance: &Instance,
     name: Option<&str>,

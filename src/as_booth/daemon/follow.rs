@@ -1,4 +1,4 @@
-//! Tickets as booth.conf has them, on a host whose `booth.toml` says that it follows that file.
+//! Imports the tickets from booth.conf, on a host whose `booth.toml` has `follow` set.
 
 use std::path::Path;
 
@@ -15,10 +15,10 @@ use crate::as_booth::log;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Takes over what booth.conf says by now, and tells whether anything has changed. The member has still to read it.
+/// Imports the current booth.conf, and returns whether anything changed. The member still has to reload.
 ///
 /// # Errors
-/// The files are wrong, or do not go together; then they are as before. Or the fence daemon has refused its new one.
+/// The files are invalid or inconsistent, and stay unchanged. Or the fence daemon has refused its new file.
 pub(super) async fn take_over(own: &Own) -> Result<bool, Failure> {
     let directory = &own.directory;
     let changes = changes(own, directory)?;
@@ -37,7 +37,7 @@ pub(super) async fn take_over(own: &Own) -> Result<bool, Failure> {
 
 fn changes(own: &Own, directory: &Path) -> Result<Vec<String>, Failure> {
     let at = |name| directory.join(name);
-    // Who is not set up is told so anyway.
+    // A host that is not set up is reported elsewhere.
     if !at(FORMATION_FILE).exists() || !at(MEMBER_FILE).exists() {
         return Ok(Vec::new());
     }
@@ -61,7 +61,7 @@ fn changes(own: &Own, directory: &Path) -> Result<Vec<String>, Failure> {
                 "change tickets with `sitegate config apply`, and set `follow = false` in booth.toml",
             ));
         }
-        // What is fenced comes first: a ticket without a plan would not be held.
+        // Fence plans are written first, because a ticket without a plan would not be held.
         for file in files.fenced.iter().chain([&files.member, &files.formation]) {
             durable::rewrite(file.file(), file.text().as_bytes())
                 .map_err(|error| Failure::new(Exit::Failed, with_causes(&error)))?;

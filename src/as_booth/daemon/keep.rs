@@ -1,4 +1,4 @@
-//! Keeps this host's member running until it is told to end.
+//! Keeps this host's member running until `boothd` is stopped.
 
 use std::time::Duration;
 
@@ -12,23 +12,23 @@ use super::own::Own;
 use crate::as_booth::log;
 use crate::terminal::failure::Failure;
 
-/// A member that has found out that it has to start anew exits with this.
+/// The exit code of a member that asks to be restarted.
 const START_AGAIN: i32 = 75;
-/// How long to leave a member that has failed, and a host that is not set up.
+/// The delay before retrying a member that has failed, or a host that is not set up.
 const AGAIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Until SIGTERM or SIGINT. On SIGHUP the member reads its files again.
+/// Runs until SIGTERM or SIGINT. SIGHUP reloads the member.
 pub(super) async fn run(own: &Own, mut lock: Taken) -> Result<(), Failure> {
     let listen = |kind| signal(kind).map_err(|error| Failure::machine("listen for signals", &error));
     let (mut end, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let mut hang_up = listen(SignalKind::hangup())?;
     let changed = follow::take_over(own).await;
     let (mut member, mut said, mut state) = (Member::start(own).await, String::new(), "starting");
-    // If it is the fence daemon that has refused its file, the others are new all the same.
+    // If only the fence daemon has refused its file, the other files have still changed.
     let failed = changed.is_err();
     if (take(changed) || failed) && matches!(member, Member::Unit(_)) {
-        // It may have run before.
+        // The member may have been running already, with older files.
         take(member.reload().await);
     }
     loop {
@@ -60,7 +60,7 @@ pub(super) async fn run(own: &Own, mut lock: Taken) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether it has to be started, after a look at it or a pause.
+/// Waits a moment, and returns whether the member has to be started.
 async fn ended(member: &mut Member, answers: bool) -> bool {
     match member {
         Member::Child(child) => {
@@ -86,7 +86,7 @@ async fn ended(member: &mut Member, answers: bool) -> bool {
     }
 }
 
-/// What came of it; none if it has failed, which is told.
+/// The result of `done`. A failure is logged, and gives the default.
 fn take<T: Default>(done: Result<T, Failure>) -> T {
     done.unwrap_or_else(|failure| {
         log::error(&failure);

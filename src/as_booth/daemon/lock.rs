@@ -1,4 +1,4 @@
-//! booth's lock file: whoever holds it is the daemon, and one line in it says what others want to know.
+//! booth's lock file. The daemon holds the lock, and writes its state into the file as one line.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, Write as _};
@@ -15,21 +15,21 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
 const DIRECTORY: &str = "/run/booth";
-/// In its line, once the member answers.
+/// The state in the lock file once the member answers.
 pub(super) const STARTED: &str = "booth_state=started";
 
-/// Where it is.
+/// The path of a lock file.
 pub(super) struct Lock(PathBuf);
 
-/// A lock that somebody holds.
+/// A lock that a daemon holds.
 pub(in crate::as_booth) struct Held {
     pub(in crate::as_booth) pid: u32,
     pub(in crate::as_booth) file: PathBuf,
-    /// All of its line.
+    /// The whole line in the lock file.
     pub(in crate::as_booth) line: String,
 }
 
-/// The lock of this process. It is gone with it.
+/// The lock that this process holds until it exits.
 pub(super) struct Taken {
     path: PathBuf,
     file: File,
@@ -40,19 +40,19 @@ pub(super) struct Taken {
 }
 
 impl Lock {
-    /// What `-l` says, or where booth has it for a configuration of this name.
+    /// The file that `-l` names, or booth's default for the configuration `name`.
     pub(super) fn of(path: Option<&str>, name: &str) -> Self {
         Self(path.map_or_else(|| Path::new(DIRECTORY).join(format!("{name}.pid")), PathBuf::from))
     }
 
-    /// Who holds it.
+    /// The PID of the daemon that holds the lock.
     pub(super) fn holder(&self) -> Option<u32> {
         self.held().map(|held| held.pid)
     }
 
     pub(super) fn held(&self) -> Option<Held> {
         let mut file = File::open(&self.0).ok()?;
-        // What a daemon has left that died is held by nobody.
+        // The file of a dead daemon is not locked.
         if flock(&file, FlockOperation::NonBlockingLockShared).is_ok() {
             return None;
         }
@@ -67,7 +67,7 @@ impl Lock {
         Some(Held { pid, file: self.0.clone(), line: line.trim_end().to_owned() })
     }
 
-    /// Has this process be the daemon.
+    /// Takes the lock, which makes this process the daemon.
     pub(super) fn take(self, own: &Own) -> Result<Taken, Failure> {
         let path = self.0;
         let failed = |error| Failure::machine(format!("open the lock file {}", path.display()), &error);
@@ -108,7 +108,7 @@ impl Lock {
 }
 
 impl Taken {
-    /// `starting`, or `started` once the member answers.
+    /// Records the state: `starting`, or `started` once the member answers.
     pub(super) fn say(&mut self, state: &str) -> Result<(), Failure> {
         let line = format!("booth_pid={} booth_state={state} {}\n", std::process::id(), self.rest);
         let written = self.file.rewind().and_then(|()| self.file.write_all(line.as_bytes()));
@@ -119,7 +119,7 @@ impl Taken {
 
 impl Drop for Taken {
     fn drop(&mut self) {
-        // Whoever starts next makes it anew.
+        // The next daemon creates the file again.
         let _ = fs::remove_file(&self.path);
     }
 }

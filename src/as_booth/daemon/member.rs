@@ -1,4 +1,4 @@
-//! This host's member: its unit where systemd runs, else a process below this one.
+//! This host's member: a systemd unit where systemd runs, and otherwise a child process.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -15,13 +15,13 @@ use crate::api::place::configured_socket;
 use crate::terminal::failure::Failure;
 
 pub(super) enum Member {
-    /// This process has started it, and it ends with this one.
+    /// A child process, which ends with this one.
     Child(Box<Child>),
-    /// The unit of this name runs it.
+    /// The systemd unit of this name runs the member.
     Unit(String),
-    /// It runs already, by somebody else's doing.
+    /// The member is running already, and was started by something else.
     Beside,
-    /// Why it cannot run.
+    /// The member cannot run, for this reason.
     Missing(String),
 }
 
@@ -45,7 +45,7 @@ impl Member {
         if UnixStream::connect(&configuration.local.socket).await.is_ok() {
             return Self::Beside;
         }
-        // Nobody would end it if this process were killed.
+        // Without a parent-death signal, the member would outlive this process if it were killed.
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "TERM", "--"]).arg(program(name)).arg("--config").arg(directory);
         match command.spawn() {
@@ -54,7 +54,7 @@ impl Member {
         }
     }
 
-    /// Has it read its files again.
+    /// Reloads the member's configuration.
     pub(super) async fn reload(&self) -> Result<(), Failure> {
         match self {
             Self::Child(child) => pass_on(child, Signal::HUP),
@@ -64,7 +64,7 @@ impl Member {
         Ok(())
     }
 
-    /// Stopping is not losing: what it holds stays armed until it is back.
+    /// Stops the member. Its tickets stay armed until it is back.
     pub(super) async fn stop(self) -> Result<(), Failure> {
         match self {
             Self::Child(mut child) => {
@@ -81,17 +81,17 @@ impl Member {
     }
 }
 
-/// Whether this host has what a member needs.
+/// Whether this host has a valid configuration.
 pub(super) fn is_set_up(own: &Own) -> bool {
     Configuration::load(&own.directory).is_ok()
 }
 
-/// Whether the member of this host can be asked.
+/// Whether this host's member accepts connections.
 pub(super) async fn answers(own: &Own) -> bool {
     UnixStream::connect(configured_socket(&own.directory)).await.is_ok()
 }
 
-/// The program `name`: beside this one, or wherever there is one.
+/// The path of the program `name`: beside this program, or else by `PATH`.
 fn program(name: &str) -> PathBuf {
     let beside = env::current_exe().ok().and_then(|own| own.parent().map(|directory| directory.join(name)));
     beside.filter(|path| path.is_file()).unwrap_or_else(|| name.into())
@@ -109,6 +109,6 @@ fn not_set_up(own: &Own, directory: &Path, why: &str) -> String {
 
 fn pass_on(child: &Child, signal: Signal) {
     let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-    // It may just have ended.
+    // The child may just have exited.
     let _ = pid.map(|pid| kill_process(pid, signal));
 }

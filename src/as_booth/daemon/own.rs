@@ -1,4 +1,4 @@
-//! This host, as a booth.conf has it.
+//! This host's entry in a booth.conf.
 
 use std::net::UdpSocket;
 use std::path::PathBuf;
@@ -10,17 +10,17 @@ use crate::as_booth::places::looked_up;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// The daemon's own line, and all the others.
+/// A booth.conf, with the entry that describes this host.
 pub(super) struct Own {
     pub(super) conf: Conf,
     pub(super) file: PathBuf,
     pub(super) peer: Peer,
-    /// The configuration of the instance's member.
+    /// The configuration directory of the instance's member.
     pub(super) directory: PathBuf,
 }
 
 impl Own {
-    /// From what `-c` names; `/etc/booth/booth.conf` without it.
+    /// Reads the file that `-c` names, by default `/etc/booth/booth.conf`.
     pub(super) fn find(conf: Option<&str>) -> Result<Self, Failure> {
         let Instance { file, directory, .. } = Instance::select(Some(conf.unwrap_or("booth")))?;
         let source = sitegate_booth::read(&file)
@@ -35,7 +35,7 @@ impl Own {
     }
 }
 
-/// Only addresses of this host can be bound.
+/// Whether `peer` has an address of this host, which is the case if it can be bound.
 fn is_here(peer: &Peer) -> bool {
     looked_up(&peer.host.to_string()).into_iter().any(|address| UdpSocket::bind((address, 0)).is_ok())
 }

@@ -1,4 +1,4 @@
-//! A host with nothing but booth's files becomes a member, where `booth.toml` has `authfile-is-enough = true`.
+//! Sets up a member from booth's files alone, if `booth.toml` has `authfile-is-enough = true`.
 
 use std::fs;
 use std::path::Path;
@@ -21,10 +21,10 @@ use crate::pki::{Authority, Hosts, MEMBER_DAYS};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Makes what this host's member needs, unless it is there or is not to be made.
+/// Creates the member's files, unless they exist or `booth.toml` does not ask for it.
 ///
 /// # Errors
-/// booth's files are wrong, or nothing can be written.
+/// booth's files are invalid, or writing fails.
 pub(super) fn set_up(own: &Own, directory: &Path) -> Result<(), Failure> {
     let settings = Settings::read(directory)?;
     let Some(settings) = settings.filter(|settings| settings.authfile_is_enough) else { return Ok(()) };
@@ -45,10 +45,11 @@ pub(super) fn set_up(own: &Own, directory: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Where the certificates go, apart from those that somebody made himself.
+/// The directory for derived certificates, separate from those that an administrator has made.
 const PKI: &str = "pki-by-authfile";
 
-/// Writes what is missing, and leaves what somebody wrote. The formation's own file comes last: it says that all is there.
+/// Writes the missing files, and keeps existing ones. formation.toml comes last, and marks the set-up as
+/// complete.
 fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Failure> {
     let source = sitegate_booth::read(&own.file)?;
     let choices = Choices { names: [].into(), stop_within: settings.stop_within };
@@ -63,7 +64,7 @@ fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Fa
 
     let pki = directory.join(PKI);
     if pki.exists() {
-        // Of a time before that was not finished.
+        // Left over from an interrupted set-up.
         fs::remove_dir_all(&pki).map_err(|error| failed(&error))?;
     }
     ensure_directory(&pki, PUBLIC_DIRECTORY).map_err(|error| failed(&error))?;

@@ -1,4 +1,4 @@
-//! `booth.toml`: how far this host goes by booth's files.
+//! `booth.toml`: how much of its configuration this host takes from booth's files.
 
 use std::path::Path;
 
@@ -10,13 +10,13 @@ const FILE: &str = "booth.toml";
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Settings {
-    /// Whether what booth.conf says of tickets is taken over.
+    /// Whether the tickets are imported from booth.conf.
     #[serde(default)]
     pub(super) follow: bool,
-    /// Whether a host that has no configuration of sitegate's is set up by booth.conf and the key of all members.
+    /// Whether a host without a sitegate configuration is set up from booth.conf and booth's shared key.
     #[serde(default)]
     pub(super) authfile_is_enough: bool,
-    /// How long Pacemaker takes at most to stop what a new ticket gates.
+    /// The longest that Pacemaker takes to stop the resources of a new ticket.
     #[serde(default = "stop_within")]
     pub(super) stop_within: Period,
 }
@@ -26,7 +26,7 @@ const fn stop_within() -> Period {
 }
 
 impl Settings {
-    /// Those in `directory`. A named instance without the file uses the host's main one.
+    /// The settings in `directory`. A named instance without the file uses the host's main one.
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, ConfigError> {
         let mut files = [directory.join(FILE), crate::api::place::directory().join(FILE)].into_iter();
         let Some(file) = files.find(|file| file.exists()) else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! systemd's units of sitegate, which run the main configuration and those of named instances.
+//! Sitegate's systemd units, for the main configuration and for named instances.
 
 use std::path::Path;
 
@@ -20,10 +20,10 @@ pub(super) fn unit(program: &str, directory: &Path) -> Option<String> {
     instance::name(directory).map(|name| format!("{program}@{name}.service"))
 }
 
-/// Has systemd do `what` with `unit`, and waits until it has.
+/// Runs `systemctl what unit`, and waits for it.
 ///
 /// # Errors
-/// What systemctl says in its first line.
+/// The first line of systemctl's error.
 pub(super) async fn systemctl(what: &str, unit: &str) -> Result<(), Failure> {
     let output = Command::new("systemctl").args([what, unit]).output().await;
     let output = output.map_err(|error| Failure::machine("run systemctl", &error))?;
