@@ -1,8 +1,8 @@
-//! `sitegate playground`: a whole formation on this machine, to try things and to judge it.
+//! `sitegate playground`: a whole formation on this machine, for trying and checking sitegate.
 //!
-//! A [`RootDirectory`](root) is a directory with all configuration, a [`Daemon`](daemon) a process with its supervisor, a
-//! [`Harness`](harness) both together with an [`Observer`](observer) of the shared file. [`scenario`] plays on it, [`live`] shows it,
-//! [`figures`] measures it.
+//! A [`RootDirectory`](root) holds all configuration, and a [`Daemon`](daemon) is a supervised process. A
+//! [`Harness`](harness) combines both with an [`Observer`](observer) of the shared file. [`scenario`] runs
+//! failure scenarios on it, [`live`] displays it, and [`figures`] measures it.
 
 use clap::Args;
 use clap::ValueEnum;
@@ -68,10 +68,10 @@ fn scenarios() -> impl TypedValueParser<Value = Scenarios> {
     })
 }
 
-/// Runs the playground until its scenarios are played, or until Ctrl-C.
+/// Runs the playground until its scenarios have finished, or until Ctrl-C.
 ///
 /// # Errors
-/// Something did not hold, or could not be played.
+/// A scenario failed, or could not be run.
 pub(crate) async fn run(args: &PlaygroundArgs) -> Result<(), Failure> {
     match &args.scenario {
         None if args.figures => {

@@ -1,5 +1,5 @@
-//! The daemons as processes, and a supervisor that treats them as systemd does with `Restart=on-failure`, but for signals: one
-//! that exits with an error is started again, one that was killed stays down, as if its machine had failed.
+//! The daemons as supervised processes. A daemon that exits with an error is restarted, as with systemd's
+//! `Restart=on-failure`. One that was killed stays down, as if its machine had failed.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -48,12 +48,12 @@ impl Program {
     }
 }
 
-/// How long to leave a daemon that has failed: systemd's `RestartSec`.
+/// The delay before a failed daemon is restarted, like systemd's `RestartSec`.
 const RESTART_AFTER: Duration = Duration::from_millis(100);
-/// How often it is started again at most: one that always fails will not get better.
+/// The most restarts of a daemon that keeps failing.
 const RESTARTS_MAX: usize = 20;
 
-/// How often it is killed at most before it counts as unkillable: for 5 s.
+/// The most attempts to kill a daemon, which take 5 s in all.
 const KILLS_MAX: usize = 50;
 
 /// One daemon, running or not.
@@ -67,19 +67,19 @@ pub(super) struct Daemon {
     supervisor: Option<JoinHandle<()>>,
 }
 
-/// How it is started.
+/// A daemon's command line.
 #[derive(Clone, Debug)]
 struct CommandLine {
-    /// The program, with the words before and after it.
+    /// The program, with any wrapper and arguments.
     words: Vec<OsString>,
     configuration: PathBuf,
     mark: PathBuf,
     log: PathBuf,
-    /// Where its process id is kept, for people with a second terminal.
+    /// The PID file, for users with a second terminal.
     pid_file: PathBuf,
 }
 
-/// The daemons of the playground: the fence daemons first, since the sites' daemons ask for them.
+/// The playground's daemons. The fence daemons come first, since the site daemons connect to them.
 pub(super) fn daemons_of(root: &RootDirectory, timeline: &Timeline) -> Result<Vec<Daemon>, Failure> {
     let fenced = SITES.iter().map(|site| (*site, Program::Fenced));
     let members = MEMBERS.iter().map(|member| {
@@ -93,7 +93,7 @@ pub(super) fn daemons_of(root: &RootDirectory, timeline: &Timeline) -> Result<Ve
         .collect()
 }
 
-/// The program of that name, beside this one.
+/// The path of `program`, beside this executable.
 fn binary(root: &RootDirectory, program: Program) -> Result<PathBuf, Failure> {
     let binary = root.program().with_file_name(program.name());
     if binary.is_file() {
@@ -125,7 +125,7 @@ impl Daemon {
         Ok(Self { member, program, command, timeline: timeline.clone(), running, supervisor: None })
     }
 
-    /// Starts it, with a supervisor.
+    /// Starts the daemon under a supervisor.
     pub(super) fn start(&mut self) -> io::Result<()> {
         let (child, process) = self.command.spawn()?;
         self.running.send_replace(Some(process));
@@ -139,17 +139,17 @@ impl Daemon {
         Ok(())
     }
 
-    /// The process, if it runs.
+    /// The daemon's process, if it is running.
     pub(super) fn process(&self) -> Option<Process> {
         *self.running.borrow()
     }
 
-    /// Sends a signal, if it runs.
+    /// Sends a signal to the daemon, if it is running.
     pub(super) fn signal(&self, signal: Signal) -> io::Result<()> {
         self.process().map_or(Ok(()), |process| send(process, signal))
     }
 
-    /// Kills it until its supervisor gives up, which may just be starting it again.
+    /// Kills the daemon until its supervisor gives up, since a restart may be in progress.
     pub(super) async fn abandon(&mut self) -> io::Result<()> {
         let Some(mut supervisor) = self.supervisor.take() else { return Ok(()) };
         for _ in 0..KILLS_MAX {
@@ -161,10 +161,10 @@ impl Daemon {
         Err(io::Error::other(format!("{}: {} cannot be killed", self.member, self.program.name())))
     }
 
-    /// Waits until it has ended for good.
+    /// Waits until the daemon has exited and will not be restarted.
     pub(super) async fn ended(&mut self) {
         if let Some(supervisor) = self.supervisor.take() {
-            // Aborted or panicked, it supervises nothing any more.
+            // An aborted or panicked supervisor has ended too.
             let _ = supervisor.await;
         }
     }
@@ -173,7 +173,7 @@ impl Daemon {
 impl Drop for Daemon {
     fn drop(&mut self) {
         if let Some(supervisor) = self.supervisor.take() {
-            // The child is killed with it.
+            // Aborting the supervisor kills the child.
             supervisor.abort();
         }
     }
@@ -184,12 +184,12 @@ impl CommandLine {
         let log = self.open_log()?;
         let mut command = Command::new(&self.words[0]);
         command.args(&self.words[1..]).arg("--config").arg(&self.configuration).env(MARK, &self.mark);
-        // What the playground's own environment says about services and members is not meant for these.
+        // The daemons must not inherit the playground's own variables about services and members.
         for variable in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID"] {
             command.env_remove(variable);
         }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // Ctrl-C on the terminal is for the playground alone.
+        // A separate process group keeps the terminal's Ctrl-C from the daemons.
         command.process_group(0).kill_on_drop(true);
         let child = command.spawn()?;
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok());

@@ -27,26 +27,26 @@ pub(super) const SITES: [&str; 2] = ["paris", "lyon"];
 /// All members, by ascending id.
 pub(super) const MEMBERS: [&str; 3] = ["paris", "lyon", "tiebreak"];
 
-/// P.
+/// The heartbeat period, P.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(300);
-/// E.
+/// The lease, E.
 pub(super) const EXPIRE: Duration = Duration::from_secs(3);
-/// A, where the plan has one level that works.
+/// `acquire-after`, A, for a plan with one working level.
 pub(super) const ACQUIRE_AFTER: Duration = Duration::from_secs(2);
 
-/// What a scenario changes about the hooks.
+/// The behaviour of the hooks in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hooks {
-    /// They work.
+    /// All hooks work.
     Plain,
-    /// `start` of paris hangs for so long before it starts anything.
+    /// The `start` hook of paris hangs for this long before it starts anything.
     StartHangs(Duration),
-    /// The writer is started out of reach of the containment, and the first level of the fence plan fails.
+    /// The writer is started outside the containment, and the first level of the fence plan fails.
     FenceFails,
 }
 
 impl Hooks {
-    /// A: room for the plan, on a busy machine too.
+    /// The `acquire-after` that covers the plan, also on a busy machine.
     fn acquire_after(self) -> Duration {
         if self == Self::FenceFails { 2 * ACQUIRE_AFTER } else { ACQUIRE_AFTER }
     }
@@ -62,12 +62,12 @@ pub(super) struct RootDirectory {
 }
 
 impl RootDirectory {
-    /// Makes it. Nothing runs yet.
+    /// Creates the directory, without starting anything.
     pub(super) fn make(hooks: Hooks) -> Result<Self, Failure> {
         Self::with_ports(hooks, Some(free_ports().map_err(|error| Failure::machine("find ports", &error))?))
     }
 
-    /// Makes it for members in the network namespaces that have their names.
+    /// Creates the directory for members that each run in a network namespace of their name.
     pub(super) fn make_apart() -> Result<Self, Failure> {
         Self::with_ports(Hooks::Plain, None)
     }
@@ -119,7 +119,7 @@ impl RootDirectory {
         self.ports.is_none()
     }
 
-    /// The words in front of a command that runs in a member's network.
+    /// The command prefix that enters a member's network namespace.
     pub(super) fn enter(&self, member: &str) -> Vec<String> {
         if self.is_apart() {
             vec!["nsenter".to_owned(), format!("--net=/run/netns/{member}")]
@@ -140,22 +140,23 @@ impl RootDirectory {
         }
     }
 
-    /// This program.
+    /// The path of the `sitegate` executable.
     pub(super) fn program(&self) -> &Path {
         &self.program
     }
 
-    /// Removes what a reboot removes: what lies in `/run`.
+    /// Simulates a reboot by removing the member's runtime directories.
     pub(super) fn forget_boot(&self, member: &str) -> io::Result<()> {
         remove_all(&self.of(member), &["run", "fenced-run"])
     }
 
-    /// Removes what a new disk lacks.
+    /// Simulates a new disk by removing all of the member's state.
     pub(super) fn wipe(&self, member: &str) -> io::Result<()> {
         remove_all(&self.of(member), &["state", "fenced-state", "run", "fenced-run"])
     }
 
-    /// Adds tickets that gate nothing, with the times of `db`, before anything runs. All of them can be fenced at once.
+    /// Adds tickets without resources and with the timers of `db`, before anything runs. All of them can be
+    /// fenced at once.
     pub(super) fn add_tickets(&self, names: &[String]) -> io::Result<()> {
         let (expire, acquire_after) = (EXPIRE.as_secs(), ACQUIRE_AFTER.as_secs());
         let ticket = |name| {
@@ -171,7 +172,7 @@ impl RootDirectory {
         SITES.iter().try_for_each(|site| add(&self.of(site).join("fenced.toml"), &at_once, &resources))
     }
 
-    /// Leaves the directory where it is.
+    /// Keeps the directory after the playground ends.
     pub(super) fn keep(&mut self) -> PathBuf {
         self.directory.disable_cleanup(true);
         self.path().to_owned()
@@ -236,8 +237,8 @@ impl RootDirectory {
         )
     }
 
-    /// The last level may fail here: a playground must not reboot the machine. Control groups are left alone, so that none is
-    /// left behind.
+    /// A site's fenced.toml. The last level may fail, because a playground must not reboot the machine. It
+    /// uses no control groups, so that none is left behind.
     fn fenced_file(&self, site: &str, hooks: Hooks) -> String {
         let directory = self.of(site);
         let hook = |step: &str, options: &[&str]| {
@@ -281,7 +282,7 @@ pub(super) fn host_of(member: &str) -> String {
     format!("192.0.2.{}", MEMBERS.iter().position(|name| *name == member).unwrap_or_default() + 1)
 }
 
-/// Puts text before and after what is in a file.
+/// Adds text before and after a file's contents.
 pub(super) fn add(file: &Path, before: &str, after: &str) -> io::Result<()> {
     let text = fs::read_to_string(file)?;
     fs::write(file, format!("{before}{text}{after}"))
@@ -297,13 +298,13 @@ fn remove_all(directory: &Path, names: &[&str]) -> io::Result<()> {
     Ok(())
 }
 
-/// Where ports are looked for: below those that Linux hands out to outgoing connections, one of which could otherwise sit on
-/// the port of a daemon that is being restarted.
+/// The range to search for ports. It lies below Linux's ephemeral ports, so that no outgoing connection takes
+/// the port of a restarting daemon.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// Playgrounds that are started together have neighbouring process ids, and begin their search so far from each other.
+/// The distance between the starting ports of playgrounds with neighbouring process IDs.
 const APART: u32 = 97;
 
-/// Three ports on which nobody listens. They are let go together, so they are different.
+/// Three distinct free ports.
 fn free_ports() -> io::Result<[u16; 3]> {
     let mut held = Vec::new();
     let start = std::process::id() * APART % u32::from(PORTS.end - PORTS.start);

@@ -1,7 +1,8 @@
-//! `sitegate playground --figures`: what the real programs take on this machine. `docs/performance.md` holds a run of it.
+//! `sitegate playground --figures`: measures the real programs on this machine. `docs/performance.md` has one
+//! run.
 //!
-//! Nothing is judged by how long it takes, only that it happens: a slow machine gives larger figures, not an error. That no two
-//! writers overlap is judged here too.
+//! A slow machine gives larger figures, never an error. The run only checks that each step happens, and that
+//! no two writers overlap.
 
 use serde::Serialize;
 
@@ -22,10 +23,10 @@ mod start;
 
 use distribution::Figure;
 
-/// How often the quick things are measured, unless told otherwise.
+/// The default number of samples for quick measurements.
 pub(super) const RUNS_DEFAULT: u16 = 30;
 
-/// Everything that was measured. The object of `--json`; `docs/cli.md` lists the fields.
+/// All measurements, as `--json` prints them. `docs/cli.md` lists the fields.
 #[derive(Debug, Serialize)]
 struct Figures {
     version: &'static str,
@@ -37,7 +38,7 @@ struct Figures {
     figures: Vec<Figure>,
 }
 
-/// What is measured together, in a formation of its own.
+/// A group of measurements that runs in its own formation.
 #[derive(Clone, Copy, Debug)]
 enum Part {
     Commands,
@@ -71,7 +72,7 @@ impl Part {
 /// Measures and prints everything.
 ///
 /// # Errors
-/// Something did not happen, or could not be played.
+/// An expected event did not happen, or the formation could not be run.
 pub(super) async fn run(runs: u16, json: bool, keep: bool, timeline: Timeline) -> Result<(), Failure> {
     let load_before = proc::load()?;
     let mut figures = Vec::new();

@@ -1,7 +1,7 @@
-//! What scenarios are made of: a formation, what is done to it, and what must hold.
+//! The building blocks of scenarios: a formation, actions on it, and assertions.
 //!
-//! Commands are given with this very program as a person would give them. What must hold is read from the shared file and the
-//! process table; what daemons say is only asked to know when to go on.
+//! Commands run through this program, as a user would run them. Assertions read the shared file and the
+//! process table. The daemons' status is used only to know when to continue.
 
 use std::fmt;
 use std::io;
@@ -27,11 +27,11 @@ use crate::api::client::client_of;
 use crate::api::place::{CONFIG_VARIABLE, PlaceArgs, SOCKET_VARIABLE};
 use crate::terminal::failure::Failure;
 
-/// What did not hold.
+/// A failed assertion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ScenarioError(pub(super) String);
 
-/// Whether all held.
+/// The result of a scenario's assertions.
 pub(super) type ScenarioResult = Result<(), ScenarioError>;
 
 impl From<io::Error> for ScenarioError {
@@ -52,46 +52,47 @@ impl From<sitegate_api::Error> for ScenarioError {
     }
 }
 
-/// Until all members vote: after an unproven start they wait for `recovery-wait`, 6 s here.
+/// The limit for all members to vote. After an unproven start they wait for `recovery-wait`, 6 s here.
 const READY_MAX: Duration = Duration::from_secs(30);
-/// For a daemon to end after SIGTERM.
+/// The limit for a daemon to exit after SIGTERM.
 const END_MAX: Duration = Duration::from_secs(10);
-/// Long enough for anything that could still happen by itself to have happened: E + A, and a second.
+/// E + A and a second: long enough for any automatic action to have happened.
 pub(super) const SETTLED: Duration = Duration::from_secs(EXPIRE.as_secs() + ACQUIRE_AFTER.as_secs() + 1);
-/// From the loss of the holder to the first write elsewhere: the bound in docs/dev/protocol.md, "Inequalities",
-/// and time for a loaded machine.
+/// The limit from the loss of the holder to the first write elsewhere: the bound in docs/dev/protocol.md,
+/// "Inequalities", plus time for a loaded machine.
 pub(super) const FAILOVER_MAX: Duration = Duration::from_secs(20);
-/// From a command's success to the write that proves it.
+/// The limit from a command's success to the write that proves it.
 const WRITE_MAX: Duration = Duration::from_secs(5);
-/// For a command: the longest lease that it may have to wait for, and as long again.
+/// The limit for a command: twice the longest lease that it may wait for.
 const COMMAND_MAX: Duration = Duration::from_secs(20);
-/// The longest silence of a writer that counts as going on: twenty of its periods, for a loaded machine.
+/// The longest pause of a writer that is not an interruption: twenty of its periods, to allow for a loaded
+/// machine.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// Interval between polls.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// A formation with everybody who watches it.
+/// A formation with its observer.
 #[derive(Debug)]
 pub(super) struct Harness {
     hooks: Hooks,
     daemons: Vec<Daemon>,
-    /// For hooks that delegate.
+    /// The launchers that start writers for delegating hooks.
     launchers: Vec<Child>,
     observer: Observer,
     pub(super) timeline: Timeline,
     grant_ms: Option<u64>,
     failover_ms: Option<u64>,
-    /// Last, so that it is removed when all that uses it is gone.
+    /// The last field, so that the directory is removed after everything that uses it.
     pub(super) root: RootDirectory,
 }
 
 impl Harness {
-    /// Makes a formation. Nothing runs yet.
+    /// Creates a formation, without starting it.
     pub(super) fn new(hooks: Hooks, timeline: Timeline) -> Result<Self, Failure> {
         Self::on(RootDirectory::make(hooks)?, hooks, timeline)
     }
 
-    /// The formation that `root` has the files of.
+    /// The formation whose files are in `root`.
     pub(super) fn on(root: RootDirectory, hooks: Hooks, timeline: Timeline) -> Result<Self, Failure> {
         let daemons = daemons_of(&root, &timeline)?;
         let observer = Observer::start(root.path(), timeline.clone())
@@ -114,7 +115,7 @@ impl Harness {
         Ok(())
     }
 
-    /// Starts what hooks delegate to, as a service manager that is there before everything else.
+    /// Starts the launchers, which stand in for a service manager and so come before the daemons.
     fn start_launchers(&mut self) -> ScenarioResult {
         for site in SITES {
             let mut command = Command::new(self.root.program());
@@ -132,7 +133,7 @@ impl Harness {
         self.sitegate(&["init", "--config", &directory.to_string_lossy()]).await
     }
 
-    /// Starts what does not run.
+    /// Starts every daemon that is not running.
     pub(super) fn start_all(&mut self) -> ScenarioResult {
         self.daemons.iter_mut().filter(|daemon| daemon.process().is_none()).try_for_each(Daemon::start)?;
         Ok(())
@@ -147,19 +148,19 @@ impl Harness {
         Ok(())
     }
 
-    /// A daemon.
+    /// The daemon `program` of `member`.
     pub(super) fn daemon(&mut self, member: &str, program: Program) -> Result<&mut Daemon, ScenarioError> {
         let found =
             self.daemons.iter_mut().find(|daemon| daemon.member == member && daemon.program == program);
         found.ok_or_else(|| ScenarioError(format!("{member} has no {}", program.name())))
     }
 
-    /// All daemons, for those who restart them in turn.
+    /// The member and program of every daemon.
     pub(super) fn daemons(&self) -> Vec<(&'static str, Program)> {
         self.daemons.iter().map(|daemon| (daemon.member, daemon.program)).collect()
     }
 
-    /// Sends a signal to a daemon. Gives the moment, in ns on `CLOCK_BOOTTIME`.
+    /// Sends a signal to a daemon. Returns the time, in ns on `CLOCK_BOOTTIME`.
     pub(super) fn signal(
         &mut self,
         member: &str,
@@ -185,7 +186,7 @@ impl Harness {
         Ok(())
     }
 
-    /// Kills every process of these members, whatever it is. Gives the moment before.
+    /// Kills every process of these members. Returns the time just before.
     pub(super) async fn kill_members(&mut self, members: &[&str]) -> Result<u64, ScenarioError> {
         let at = boot_ns();
         let path = self.root.path();
@@ -197,7 +198,7 @@ impl Harness {
         Ok(at)
     }
 
-    /// Waits until these members vote and say so.
+    /// Waits until these members report that they vote.
     pub(super) async fn ready(&self, members: &[&str]) -> ScenarioResult {
         for member in members {
             self.standing(member, Standing::Voting, READY_MAX).await?;
@@ -205,7 +206,7 @@ impl Harness {
         Ok(())
     }
 
-    /// Waits until a member says that it stands so.
+    /// Waits until a member reports the given standing.
     pub(super) async fn standing(
         &self,
         member: &str,
@@ -249,13 +250,13 @@ impl Harness {
         )))
     }
 
-    /// What a member says.
+    /// A member's status.
     pub(super) async fn status(&self, member: &str) -> Result<Status, Failure> {
         let place = PlaceArgs::at_socket(self.root.socket(member)).resolve()?;
         Ok(client_of(place).status(&StatusQuery::default()).await?)
     }
 
-    /// Looks until there is something.
+    /// Polls until there is a result.
     pub(super) async fn until<T>(
         &self,
         what: impl fmt::Display,
@@ -277,7 +278,7 @@ impl Harness {
         }
     }
 
-    /// Ends all that was started, whoever started it, and sees that nothing is left. Gives how many processes there were.
+    /// Kills every process of the playground, and checks that none is left. Returns how many there were.
     pub(super) async fn clear(&mut self) -> io::Result<usize> {
         let found = self.everything().len();
         // Supervisors first, so that none starts anything again.
@@ -299,7 +300,7 @@ impl Harness {
         self.succeeds(command, &format!("sitegate {}", arguments.join(" "))).await
     }
 
-    /// Runs one of booth's programs at a member, which this program is by that name.
+    /// Runs one of booth's programs at a member, through this executable under that name.
     pub(super) async fn booth(&self, at: &str, line: &[&str]) -> ScenarioResult {
         self.timeline.note(&format!("$ {}", line.join(" ")));
         let mut command = Command::new(self.root.program());
@@ -322,7 +323,7 @@ impl Harness {
         Err(ScenarioError(format!("`{line}` ended with {}: {said}", output.status)))
     }
 
-    /// Gives a command through a member.
+    /// Runs a command through a member.
     pub(super) async fn command(&self, through: &str, arguments: &[&str]) -> ScenarioResult {
         self.timeline.note(&format!("$ sitegate {}", arguments.join(" ")));
         let socket = self.root.socket(through);
@@ -348,7 +349,7 @@ impl Harness {
         Ok(())
     }
 
-    /// Notes how long it took from a failure to the tenure that made good for it.
+    /// Records the time from a failure to the first write of the next lease.
     pub(super) fn record_failover(&mut self, tenure: &TenureWrites, failed_ns: u64) {
         self.failover_ms = Some(tenure.first_ns.saturating_sub(failed_ns) / 1_000_000);
     }
@@ -377,7 +378,7 @@ impl Harness {
         self.until("a write under a new token", within, newest).await
     }
 
-    /// For so long, one site must go on writing under one token, and nothing else may run.
+    /// Asserts that for `length`, one site keeps writing under one token and nothing else runs.
     pub(super) async fn steady(&self, site: &str, length: Duration) -> ScenarioResult {
         let before = self.newest().ok_or_else(|| ScenarioError("no site writes".to_owned()))?;
         if before.site != site {
@@ -395,7 +396,7 @@ impl Harness {
         self.only_writes(site)
     }
 
-    /// There may have been no longer silence than a loaded machine makes.
+    /// Asserts that writes have not paused since `from_ns`, beyond the delays of a loaded machine.
     pub(super) fn went_on_since(&self, from_ns: u64) -> ScenarioResult {
         let silence = self.observer.seen().writes.longest_silence_ns(from_ns, boot_ns());
         if silence <= duration_ns(SILENCE_MAX) {
@@ -404,7 +405,7 @@ impl Harness {
         Err(ScenarioError(format!("no site wrote for {} ms", silence / 1_000_000)))
     }
 
-    /// The process table must have exactly one writer, of `site`.
+    /// Asserts that the process table has exactly one writer, of `site`.
     pub(super) fn only_writes(&self, site: &str) -> ScenarioResult {
         match &self.writers()[..] {
             [writer] if writer.site == site => Ok(()),
@@ -414,7 +415,7 @@ impl Harness {
         }
     }
 
-    /// Nothing may run now, and nothing may be written for so long.
+    /// Asserts that no writer runs now, and that nothing is written for `length`.
     pub(super) async fn quiet(&self, length: Duration) -> ScenarioResult {
         self.nothing_runs()?;
         let from = boot_ns();
@@ -425,7 +426,7 @@ impl Harness {
         self.nothing_runs()
     }
 
-    /// The process table must have no writer.
+    /// Asserts that the process table has no writer.
     pub(super) fn nothing_runs(&self) -> ScenarioResult {
         match &self.writers()[..] {
             [] => Ok(()),
@@ -438,17 +439,17 @@ impl Harness {
         writers(self.root.path())
     }
 
-    /// The tenure that began to write last.
+    /// The writes of the lease that started writing last.
     pub(super) fn newest(&self) -> Option<TenureWrites> {
         self.observer.seen().writes.tenures().pop()
     }
 
-    /// Its token; 0 before the first.
+    /// The token of the newest lease that has written; 0 before the first.
     pub(super) fn newest_token(&self) -> u64 {
         self.newest().map_or(0, |tenure| tenure.token)
     }
 
-    /// All tenures so far.
+    /// The writes of all leases so far.
     pub(super) fn tenures(&self) -> Vec<TenureWrites> {
         self.observer.seen().writes.tenures()
     }
@@ -458,7 +459,7 @@ impl Harness {
         self.observer.seen().writes.lines().iter().rev().find(|write| write.site == site).cloned()
     }
 
-    /// The verdict: what was played, and what must hold in every scenario.
+    /// Combines the scenario's own result with the checks that apply to every scenario.
     pub(super) fn judge(&self, scenario: &str, played: ScenarioResult) -> Results {
         let seen = self.observer.seen();
         let tenures = seen.writes.tenures();
@@ -488,7 +489,8 @@ impl Harness {
 }
 
 impl Drop for Harness {
-    /// For those who were interrupted before they could [`clear`](Harness::clear): daemons that are killed are not started again.
+    /// Kills the daemons of a run that was interrupted before [`clear`](Harness::clear). Killed daemons are
+    /// not restarted.
     fn drop(&mut self) {
         if let Err(error) = kill_all(|| self.everything()) {
             self.timeline.say(&format!("  some processes are still running: {error}\n"));

@@ -1,4 +1,4 @@
-//! What ends the playground early: Ctrl-C and its like.
+//! Signals that end the playground early.
 
 use std::future::Future;
 
@@ -7,7 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Ctrl-C and its like end the playing; all that was started ends with it.
+/// Runs `playing` until it ends or a signal interrupts it.
 pub(super) async fn unless_interrupted(
     playing: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
@@ -20,7 +20,7 @@ pub(super) async fn unless_interrupted(
     }
 }
 
-/// Waits for Ctrl-C, or for what closing the terminal or `kill` sends.
+/// Waits for SIGINT, SIGHUP or SIGTERM.
 pub(super) async fn interrupted() -> Result<(), Failure> {
     let on = |kind| signal(kind).map_err(|error| Failure::machine("listen for signals", &error));
     let (mut interrupt, mut terminate) = (on(SignalKind::interrupt())?, on(SignalKind::terminate())?);

@@ -1,4 +1,5 @@
-//! The playground without a scenario: a formation that runs until Ctrl-C, what happens in it, and what to try.
+//! The playground without a scenario: a formation that runs until Ctrl-C, with a live display and commands to
+//! try.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -20,15 +21,15 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use sitegate_host::clock::length;
 
-/// Between two looks.
+/// Interval between refreshes.
 const EVERY: Duration = Duration::from_millis(300);
-/// How long ago a write may be to count as going on, in ns: four periods.
+/// A write counts as current for this long, in ns: four periods.
 const WRITES_NOW_NS: u64 = 200_000_000;
 
 /// Runs a formation until Ctrl-C, and leaves nothing behind.
 ///
 /// # Errors
-/// It could not be started, or something could not be ended.
+/// The formation could not be started or stopped.
 pub(super) async fn run(keep: bool) -> Result<(), Failure> {
     let timeline = Timeline::new(To::Data);
     let mut harness = Harness::new(Hooks::Plain, timeline.clone())?;
@@ -66,7 +67,7 @@ async fn show(harness: &mut Harness) -> Result<(), ScenarioError> {
     tokio::join!(report, dashboard.serve()).0
 }
 
-/// What to try, for a second terminal.
+/// The commands to try in a second terminal.
 fn commands(root: &RootDirectory) -> String {
     let [program, directory] = [root.program(), root.path()].map(|path| path.display().to_string());
     let bin = root.program().parent().unwrap_or(root.path()).display().to_string();
@@ -140,7 +141,8 @@ fn member_line(harness: &Harness, member: &str) -> String {
     format!("{member:10}{daemons}{}", writer_text(harness, member))
 }
 
-/// Whether this is the daemon itself: sitegate-fenced runs a keeper beside each program.
+/// Whether `pid` is the daemon itself, rather than one of the keepers that sitegate-fenced runs beside each
+/// program.
 fn is_main(pid: i32, name: &str) -> bool {
     let arguments = arguments(pid);
     let [program, option, ..] = &arguments[..] else { return false };
@@ -163,7 +165,7 @@ fn writer_text(harness: &Harness, site: &str) -> String {
     }
 }
 
-/// The ticket as the first member that answers sees it; the holder first, which knows most.
+/// The ticket's state at the first member that answers. The holder is asked first, since it knows most.
 async fn ticket_line(harness: &Harness) -> String {
     let mut answer = None;
     for member in MEMBERS {

@@ -1,4 +1,4 @@
-//! Watches the shared file all the time, and the process table whenever a tenure begins to write.
+//! Watches the shared file continuously, and the process table whenever a new lease starts writing.
 
 use std::io;
 use std::path::Path;
@@ -14,13 +14,13 @@ use super::writer::WRITES_FILE;
 use super::writers::{start_hooks, writers};
 use super::writes::Writes;
 
-/// Between two looks at the file: a tenth of the time between two writes.
+/// Interval between reads of the file: a tenth of the time between two writes.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// How long after its last write a writer counts as ended, in ns: ten periods.
 const SILENT_AFTER_NS: u64 = 500_000_000;
 
-/// A thread that watches. It ends with this.
+/// The observer's thread, which stops when this is dropped.
 #[derive(Debug)]
 pub(super) struct Observer {
     seen: Arc<Mutex<Seen>>,
@@ -28,22 +28,22 @@ pub(super) struct Observer {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What it has seen.
+/// The observations so far.
 #[derive(Debug)]
 pub(super) struct Seen {
-    /// The file.
+    /// The contents of the shared file.
     pub(super) writes: Writes,
-    /// What ran at another site, or under another token, when a tenure had begun to write.
+    /// Processes that ran at another site, or under another token, when a lease started writing.
     pub(super) beside: Vec<String>,
-    /// Why it cannot see.
+    /// Why the file cannot be read.
     pub(super) blind: Option<String>,
     tenures: usize,
-    /// Whether it was noted that nobody writes any more.
+    /// Whether the end of all writing has been noted.
     silent: bool,
 }
 
 impl Observer {
-    /// Begins to watch.
+    /// Starts the observer.
     pub(super) fn start(root: &Path, timeline: Timeline) -> io::Result<Self> {
         let writes = Writes::of(root.join(WRITES_FILE));
         let seen =
@@ -59,7 +59,7 @@ impl Observer {
         Ok(Self { seen, stop, thread: Some(thread) })
     }
 
-    /// What it has seen so far.
+    /// The observations so far.
     pub(super) fn seen(&self) -> MutexGuard<'_, Seen> {
         lock(&self.seen)
     }
@@ -69,7 +69,7 @@ impl Drop for Observer {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // If it has panicked, what it saw still counts; nothing more can be done here.
+            // If the thread has panicked, its observations still count.
             let _ = thread.join();
         }
     }
@@ -93,7 +93,7 @@ impl Seen {
         let new = tenures.get(self.tenures..).unwrap_or_default();
         self.tenures = tenures.len();
         let Some(newest) = new.last() else { return };
-        // At once, while what should be gone could still be there.
+        // Read the process table at once, while an old writer might still be there.
         let beside = writers(root).into_iter().map(|writer| (writer, "writes"));
         let beside = beside.chain(start_hooks(root).into_iter().map(|hook| (hook, "starts")));
         for (other, does) in beside {

@@ -1,4 +1,4 @@
-//! The process table: what of the playground runs, seen without asking any daemon.
+//! The playground's processes, found in the process table without asking any daemon.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use sitegate_host::process::{self, Process, Stat};
 
-/// Says in the environment of every process to which member it belongs: daemons hand it on to all that they run.
+/// The environment variable that ties a process to its member. Daemons pass it on to everything that they
+/// run.
 pub(super) const MARK: &str = "TMPDIR";
 
-/// The value of [`MARK`] for what belongs to `member`.
+/// The value of [`MARK`] for the processes of `member`.
 pub(super) fn mark_of(root: &Path, member: &str) -> std::path::PathBuf {
     root.join(member).join("tmp")
 }
@@ -25,8 +26,8 @@ pub(super) fn arguments(pid: i32) -> Vec<Vec<u8>> {
     if line.is_empty() { Vec::new() } else { line.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect() }
 }
 
-/// Everything that belongs to a member: what bears its mark, daemons that somebody else started with its configuration,
-/// and all that descends from these. Never this process.
+/// A member's processes: those with its mark, daemons that a user started with its configuration, and all
+/// their descendants. Never this process.
 pub(super) fn of_member(root: &Path, member: &str) -> Vec<Process> {
     let mark = mark_of(root, member);
     let configuration = root.join(member);
@@ -71,12 +72,12 @@ pub(super) fn send(process: Process, signal: Signal) -> io::Result<()> {
     }
 }
 
-/// How long the dead may take to go: SIGKILL works within milliseconds unless the machine is overloaded.
+/// How long killed processes may take to exit. SIGKILL takes milliseconds unless the machine is overloaded.
 const DEATH_MAX: Duration = Duration::from_secs(5);
-/// Between two looks.
+/// Interval between polls.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// Kills all that `find` finds until it finds nothing, and says how many there were.
+/// Kills the processes that `find` returns until there are none, and returns how many there were.
 pub(super) fn kill_all(mut find: impl FnMut() -> Vec<Process>) -> io::Result<usize> {
     let until = Instant::now() + DEATH_MAX;
     let mut killed: Vec<Process> = Vec::new();
@@ -120,7 +121,7 @@ mod tests {
             .env(MARK, mark_of(root.path(), "paris"))
             .spawn()
             .unwrap();
-        // A process that has only just come to its exec shows no environment yet.
+        // A process that has only just reached its exec shows no environment yet.
         let until = std::time::Instant::now() + std::time::Duration::from_secs(10);
         while of_member(root.path(), "paris").is_empty() {
             assert!(std::time::Instant::now() < until, "it is not seen");

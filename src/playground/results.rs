@@ -16,14 +16,14 @@ pub(super) struct Results {
     pub(super) gap_ms: Option<i64>,
     pub(super) overlapping_writes: usize,
     pub(super) tokens: Vec<u64>,
-    /// What the members' journals show; none if that could not be looked at.
+    /// The verdict on the members' journals; `None` if they could not be checked.
     pub(super) journals: Option<&'static str>,
     pub(super) why: Option<String>,
 }
 
 impl Results {
-    /// Adds what the journals of these members show, now that nobody writes them any more. A scenario whose journals show an
-    /// overlap, or cannot be used, has not held.
+    /// Verifies the journals of the stopped members. The scenario fails if they show an overlap or are
+    /// unusable.
     pub(super) fn add_journals(&mut self, journals: &[String]) {
         let problem = match read(journals) {
             Ok(journals) => {
@@ -42,7 +42,7 @@ impl Results {
 }
 
 impl fmt::Display for Results {
-    /// The figures and the verdict, each line with a newline.
+    /// Prints the figures and the verdict, each line with a newline.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |ms: Option<String>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"));
         let tokens: Vec<String> = self.tokens.iter().map(ToString::to_string).collect();

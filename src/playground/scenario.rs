@@ -1,4 +1,4 @@
-//! The scenarios: what is done to a formation, and what must hold. Each has a formation of its own.
+//! The failure scenarios and their assertions. Each runs in its own formation.
 
 use clap::ValueEnum;
 
@@ -81,10 +81,10 @@ impl Scenario {
     }
 }
 
-/// Plays and judges a scenario, and leaves nothing running.
+/// Runs and checks a scenario, and leaves nothing running.
 ///
 /// # Errors
-/// It could not be played: a file could not be written, a program is missing.
+/// The scenario could not be run, because a file could not be written or a program is missing.
 pub(super) async fn perform(scenario: Scenario, keep: bool, timeline: Timeline) -> Result<Results, Failure> {
     let mut harness = Harness::new(scenario.hooks(), timeline)?;
     let played = match harness.begin().await {

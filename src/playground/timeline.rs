@@ -1,11 +1,11 @@
-//! What happens, as it happens, for people.
+//! A running log of the playground's events.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use sitegate_host::clock::boot_ns;
 
-/// Where lines go. Clones share it.
+/// The output of the timeline. Clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct Timeline {
     began_ns: u64,
@@ -19,35 +19,35 @@ struct Out {
     block: usize,
 }
 
-/// Which stream.
+/// The stream that the timeline is printed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum To {
     /// Standard output.
     Data,
-    /// Standard error, where standard output has JSON.
+    /// Standard error, when standard output carries JSON.
     Talk,
-    /// Nowhere.
+    /// The timeline is not printed.
     Nobody,
 }
 
 impl Timeline {
-    /// Begins now.
+    /// A timeline that starts now.
     pub(super) fn new(to: To) -> Self {
         Self { began_ns: boot_ns(), out: Arc::new(Mutex::new(Out { to, block: 0 })) }
     }
 
-    /// Notes what happens now.
+    /// Logs an event at the current time.
     pub(super) fn note(&self, text: &str) {
         self.note_at(boot_ns(), text);
     }
 
-    /// Notes what happened at a moment on `CLOCK_BOOTTIME`.
+    /// Logs an event at a time on `CLOCK_BOOTTIME`.
     pub(super) fn note_at(&self, at_ns: u64, text: &str) {
         let ms = at_ns.saturating_sub(self.began_ns) / 1_000_000;
         self.say(&format!("{:>4}.{:03} s  {text}\n", ms / 1000, ms % 1000));
     }
 
-    /// Says something that has no time.
+    /// Prints a line without a time.
     pub(super) fn say(&self, text: &str) {
         let mut out = self.out.lock().unwrap_or_else(PoisonError::into_inner);
         let erase = out.erase();
@@ -55,11 +55,11 @@ impl Timeline {
         out.block = 0;
     }
 
-    /// Puts lines at the end that the next change rewrites. For terminals.
+    /// Shows lines at the end of a terminal, which the next call replaces.
     pub(super) fn show_block(&self, lines: &[String]) {
         let mut out = self.out.lock().unwrap_or_else(PoisonError::into_inner);
         let erase = out.erase();
-        // Without wrapping, so that as many lines can be erased as were written.
+        // Wrapping is turned off, so that the number of lines to erase is known.
         let text: String = lines.iter().map(|line| format!("\x1b[?7l{line}\x1b[?7h\n")).collect();
         out.write(&format!("{erase}{text}"));
         out.block = lines.len();
@@ -67,12 +67,12 @@ impl Timeline {
 }
 
 impl Out {
-    /// Up to the first line of the block, and erase from there; see console_codes(4).
+    /// The escape sequence that moves to the block's first line and erases from there; see console_codes(4).
     fn erase(&self) -> String {
         if self.block == 0 { String::new() } else { format!("\x1b[{}A\r\x1b[J", self.block) }
     }
 
-    /// Talk that cannot be heard is no reason to stop.
+    /// Writes `text`. Errors are ignored, since the timeline is only informative.
     fn write(&self, text: &str) {
         let _ = match self.to {
             To::Data => {

@@ -1,8 +1,9 @@
-//! The resource that the playground gates, and its hooks: hidden subcommands of `sitegate`, so that nothing else is needed.
+//! The resource that the playground gates, and its hooks. They are hidden subcommands of `sitegate`, so that
+//! nothing else is needed.
 //!
-//! `run` appends `SITE TOKEN SEQUENCE BOOT_NS` to the shared file every 50 ms until it is killed. `start` starts it, `stop` and
-//! `kill` end it, `fail` is a fence level that does not work, `launch` starts it for hooks that delegate, as `systemctl start`
-//! does. Every hook writes down when it ran, for the judge.
+//! `run` appends `SITE TOKEN SEQUENCE BOOT_NS` to the shared file every 50 ms until it is killed. `start`
+//! starts that writer, and `stop` and `kill` end it. `fail` is a fence level that does not work. `launch`
+//! starts writers for hooks that delegate, as `systemctl start` does. Every hook logs when it ran.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -29,16 +30,16 @@ use crate::terminal::failure::Failure;
 
 /// The shared file in the playground's directory.
 pub(super) const WRITES_FILE: &str = "writes";
-/// Where hooks write down when they ran.
+/// The file in which hooks log when they ran.
 pub(super) const HOOKS_FILE: &str = "hooks";
 
-/// Between two writes.
+/// Interval between writes.
 const EVERY: Duration = Duration::from_millis(50);
 /// How long a writer may take to appear or to die.
 const CHANGE_MAX: Duration = Duration::from_millis(800);
-/// How long the level that does not work takes to find out: long enough to see who still writes, and far from its limit.
+/// How long the failing level runs: long enough to see who still writes, and far below its limit.
 const FAIL_AFTER: Duration = Duration::from_millis(100);
-/// Between two looks.
+/// Interval between polls.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// `sitegate playground-writer`.
@@ -60,7 +61,7 @@ pub(crate) enum WriterCommand {
     Launch(SiteArgs),
 }
 
-/// Where and who.
+/// The playground's directory and a site.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SiteArgs {
     /// The playground's directory
@@ -71,7 +72,7 @@ pub(crate) struct SiteArgs {
     site: String,
 }
 
-/// Of `run`.
+/// The arguments of `run`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RunArgs {
     #[command(flatten)]
@@ -81,7 +82,7 @@ pub(crate) struct RunArgs {
     token: u64,
 }
 
-/// Of every hook.
+/// The arguments of every hook.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HookArgs {
     #[command(flatten)]
@@ -91,7 +92,7 @@ pub(crate) struct HookArgs {
     token: u64,
 }
 
-/// Of `start`.
+/// The arguments of `start`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct StartArgs {
     #[command(flatten)]
@@ -104,10 +105,10 @@ pub(crate) struct StartArgs {
     delegate: bool,
 }
 
-/// Does what `command` says.
+/// Runs a subcommand.
 ///
 /// # Errors
-/// It failed; hooks exit with 1.
+/// The subcommand failed. Hooks then exit with 1.
 pub(crate) fn run(command: &WriterCommand) -> Result<(), Failure> {
     let done = match command {
         WriterCommand::Run(args) => write_for_ever(args),
@@ -132,7 +133,7 @@ fn write_for_ever(args: &RunArgs) -> io::Result<()> {
         // One write for each line: with O_APPEND, no two can mix.
         file.write_all(format!("{} {} {sequence} {}\n", args.at.site, args.token, boot_ns()).as_bytes())?;
         next += EVERY;
-        // After a pause of the process, it goes on from now: nothing is made up for.
+        // After a pause of the process, missed writes are skipped.
         next = next.max(Instant::now());
         sleep(next.saturating_duration_since(Instant::now()));
     }
@@ -143,7 +144,7 @@ fn append_to(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).open(path)
 }
 
-/// Runs a hook between two lines in the record.
+/// Runs a hook, and logs its start and its end.
 fn recorded(hook: &str, args: &HookArgs, run: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let mut file = append_to(&args.at.dir.join(HOOKS_FILE))?;
     let mut line = |outcome: &str| {
@@ -167,7 +168,7 @@ fn start(args: &StartArgs) -> io::Result<()> {
     if args.delegate {
         UnixDatagram::unbound()?.send_to(token.to_string().as_bytes(), launcher_socket(at))?;
     } else {
-        // It is meant to outlive this hook.
+        // The writer is meant to outlive this hook.
         spawn(at, *token, |_| {})?;
     }
     until(|| !writers_of(at).is_empty(), "the writer did not start")
@@ -215,7 +216,8 @@ fn launcher_socket(at: &SiteArgs) -> PathBuf {
     at.dir.join(&at.site).join("launcher.sock")
 }
 
-/// Starts a writer for each token that it is sent, as a service manager would: out of reach of the hooks' control group or process tree.
+/// Starts a writer for each token that it receives. Like a service manager's, these are outside the hooks'
+/// control group and process tree.
 fn launch(at: &SiteArgs) -> io::Result<()> {
     let socket = UnixDatagram::bind(launcher_socket(at))?;
     socket.set_read_timeout(Some(EVERY))?;

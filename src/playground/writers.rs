@@ -1,4 +1,4 @@
-//! The writers that run, known by their command lines.
+//! Finds running writers by their command lines.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -9,7 +9,7 @@ use super::processes::arguments;
 
 /// The hidden subcommand of `sitegate`.
 pub(super) const SUBCOMMAND: &str = "playground-writer";
-/// What writes.
+/// The subcommand that writes.
 pub(super) const RUN: &str = "run";
 /// The hook `start`.
 pub(super) const START: &str = "start";
@@ -27,7 +27,7 @@ pub(super) fn writers(root: &Path) -> Vec<Writer> {
     with_step(root, RUN)
 }
 
-/// The start hooks that run.
+/// The start hooks that are running.
 pub(super) fn start_hooks(root: &Path) -> Vec<Writer> {
     with_step(root, START)
 }

@@ -1,4 +1,4 @@
-//! The shared file, and what can be judged from it alone.
+//! The shared file, and the checks that need only that file.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -10,22 +10,22 @@ pub(super) struct Write {
     pub(super) site: String,
     pub(super) token: u64,
     pub(super) sequence: u64,
-    /// When it was written, on `CLOCK_BOOTTIME`.
+    /// The time of the write, on `CLOCK_BOOTTIME`.
     pub(super) boot_ns: u64,
 }
 
-/// All lines of one tenure.
+/// The writes under one lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TenureWrites {
     pub(super) site: String,
     pub(super) token: u64,
     pub(super) first_ns: u64,
     pub(super) last_ns: u64,
-    /// Its place in the file.
+    /// The index of the lease's first line in the file.
     first_line: usize,
 }
 
-/// What has been read of the file.
+/// The part of the shared file that has been read.
 #[derive(Debug)]
 pub(super) struct Writes {
     path: PathBuf,
@@ -35,12 +35,12 @@ pub(super) struct Writes {
 }
 
 impl Writes {
-    /// Of the file at `path`, which need not exist yet.
+    /// A reader for the file at `path`, which need not exist yet.
     pub(super) fn of(path: PathBuf) -> Self {
         Self { path, offset: 0, unfinished: Vec::new(), lines: Vec::new() }
     }
 
-    /// Reads what is new; gives the number of new lines.
+    /// Reads new lines, and returns their number.
     pub(super) fn read_on(&mut self) -> io::Result<usize> {
         let mut file = match File::open(&self.path) {
             Ok(file) => file,
@@ -64,7 +64,7 @@ impl Writes {
         &self.lines
     }
 
-    /// The tenures, in the order in which they began to write.
+    /// The leases, in the order in which they started writing.
     pub(super) fn tenures(&self) -> Vec<TenureWrites> {
         let mut tenures: Vec<TenureWrites> = Vec::new();
         for (index, line) in self.lines.iter().enumerate() {
@@ -86,8 +86,8 @@ impl Writes {
         tenures
     }
 
-    /// The smallest gap between the last write of all that went before and the first of a tenure, in ns; negative is
-    /// overlap. None with fewer than two tenures.
+    /// The smallest gap in ns between a lease's first write and the last write of all earlier leases.
+    /// Negative means overlap. `None` with fewer than two leases.
     pub(super) fn gap_ns(&self) -> Option<i64> {
         let tenures = self.tenures();
         let mut last_before = tenures.first()?.last_ns;
@@ -100,8 +100,8 @@ impl Writes {
         smallest
     }
 
-    /// Writes of an older tenure after a newer one had begun, by their place in the file or by their time; and writes out
-    /// of sequence within a tenure, which a second process makes.
+    /// Counts writes under an older lease after a newer one had started, by position or by time. Also counts
+    /// writes out of sequence within a lease, which reveal a second process.
     pub(super) fn overlapping(&self) -> usize {
         let tenures = self.tenures();
         let is_late = |(index, line): &(usize, &Write)| {
@@ -120,7 +120,7 @@ impl Writes {
         sequences.windows(2).filter(|pair| pair[1] <= pair[0]).count()
     }
 
-    /// The longest that nothing was written between two moments, in ns.
+    /// The longest pause in writing between two times, in ns.
     pub(super) fn longest_silence_ns(&self, from_ns: u64, to_ns: u64) -> u64 {
         let within = self.lines.iter().map(|line| line.boot_ns).filter(|at| (from_ns..=to_ns).contains(at));
         let mut moments: Vec<u64> = within.chain([from_ns, to_ns]).collect();

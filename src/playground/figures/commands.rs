@@ -1,4 +1,4 @@
-//! Commands, with everybody alive; and first what the daemons take while nothing happens.
+//! Measures idle memory, and then the latency of commands in a healthy formation.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use super::proc::{Memory, looked_at};
 use super::requests::{any_phase, give, request};
 use crate::playground::harness::{Harness, ScenarioError};
 
-/// From a command's success to the write that proves it.
+/// The limit from a command's success to the write that proves it.
 const WRITE_MAX: Duration = Duration::from_secs(5);
 /// How long memory must not change to count as stable.
 const STABLE_FOR: Duration = Duration::from_secs(10);
-/// How long it may take to become stable.
+/// How long memory may take to become stable.
 const STABLE_MAX: Duration = Duration::from_secs(60);
-/// Between two looks at memory.
+/// Interval between memory samples.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Memory while one ticket is held; then grants at paris, moves to lyon, and revokes.
+/// Measures memory while one ticket is held, and then grants at paris, moves to lyon, and revokes.
 pub(super) async fn measure(harness: &mut Harness, runs: u16) -> Result<Vec<Figure>, ScenarioError> {
     harness.begin().await?;
     harness.grant("paris").await?;
@@ -50,7 +50,7 @@ async fn stable_memory(harness: &mut Harness) -> Result<Vec<Figure>, ScenarioErr
     Ok(figures.collect())
 }
 
-/// How long each took, in ms.
+/// The duration of each command, in ms.
 #[derive(Default)]
 struct Spans {
     grant_write: Vec<f64>,

@@ -1,8 +1,8 @@
-//! A figure: what was measured, and how it is spread.
+//! A measurement and its distribution.
 
 use serde::Serialize;
 
-/// What was measured some times, or once.
+/// A quantity that was measured once or several times.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Figure {
     pub(super) what: String,
@@ -16,7 +16,7 @@ pub(super) struct Figure {
 }
 
 impl Figure {
-    /// Of samples, at least one. Each percentile is the smallest sample that at least that share of all does not exceed.
+    /// Summarises at least one sample. Percentiles use the nearest rank.
     pub(super) fn new(what: impl Into<String>, unit: &'static str, mut samples: Vec<f64>) -> Self {
         samples.sort_by(f64::total_cmp);
         let n = samples.len();
@@ -24,12 +24,12 @@ impl Figure {
         Self { what: what.into(), unit, n, min: samples[0], median: at(50), p90: at(90), max: at(100) }
     }
 
-    /// Of a single value.
+    /// A figure with a single sample.
     pub(super) fn once(what: impl Into<String>, unit: &'static str, value: f64) -> Self {
         Self::new(what, unit, vec![value])
     }
 
-    /// A line of the table. A single value stands under the median.
+    /// One row of the table. A single sample appears in the median's column.
     pub(super) fn row(&self, wide: usize) -> String {
         let Self { what, unit, n, min, median, p90, max } = self;
         if *n == 1 {
@@ -39,14 +39,14 @@ impl Figure {
     }
 }
 
-/// Between two moments in ns, in ms; negative if `to` came first.
+/// The milliseconds between two times in ns; negative if `to_ns` is earlier.
 #[expect(clippy::cast_precision_loss, reason = "a difference of less than 2^53 ns, three months, is exact")]
 pub(super) fn ms(from_ns: u64, to_ns: u64) -> f64 {
     let magnitude = from_ns.abs_diff(to_ns) as f64 / 1e6;
     if to_ns < from_ns { -magnitude } else { magnitude }
 }
 
-/// A count as a figure holds it.
+/// Converts a count to a sample.
 #[expect(clippy::cast_precision_loss, reason = "counts here stay far below 2^53")]
 pub(super) fn count(count: u64) -> f64 {
     count as f64

@@ -1,4 +1,4 @@
-//! What held tickets cost while nothing happens, one and a thousand; and how long it takes to grant so many.
+//! The idle cost of one and of a thousand held tickets, and the time to grant that many.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,16 +14,17 @@ use super::requests::{Counts, client, counts, give_to, request};
 use crate::playground::directory::{HEARTBEAT, MEMBERS};
 use crate::playground::harness::{Harness, SETTLED, ScenarioError};
 
-/// The tickets beside `db`, which gate nothing.
+/// The number of further tickets, which have no resources.
 const OTHERS: u16 = 999;
-/// Commands under way at once: a quarter of the connections that a member takes on its socket.
+/// Concurrent commands: a quarter of the connections that a member accepts on its socket.
 const AT_ONCE: u16 = 16;
-/// Heartbeats whose numbers are a byte shorter on the wire than the next 16 000 are: not to be compared with these.
+/// Heartbeat numbers below this are a byte shorter on the wire than the next 16 000, which would skew the
+/// comparison.
 const NUMBERS_GROW: u32 = 128;
 /// How long traffic is counted: thirty heartbeats and more.
 const WINDOW: Duration = Duration::from_secs(15);
 
-/// Looks at the formation while paris holds `db`, grants it the other tickets, and looks again.
+/// Measures the formation while paris holds `db`, grants it the other tickets, and measures again.
 pub(super) async fn measure(harness: &mut Harness) -> Result<Vec<Figure>, ScenarioError> {
     harness.root.add_tickets(&(0..OTHERS).map(name).collect::<Vec<_>>())?;
     harness.begin().await?;
@@ -47,7 +48,7 @@ fn name(number: u16) -> String {
     format!("idle-{number}")
 }
 
-/// Grants the others, some at once, each as soon as one before it is done.
+/// Grants the further tickets, keeping [`AT_ONCE`] commands in flight.
 async fn grant_others(harness: &Harness) -> Result<Vec<Figure>, ScenarioError> {
     let client = Arc::new(client(harness, "paris")?);
     let began = boot_ns();
@@ -68,7 +69,7 @@ async fn grant_others(harness: &Harness) -> Result<Vec<Figure>, ScenarioError> {
     ])
 }
 
-/// Grants every [`AT_ONCE`]th of the others, from `first`, and says how long each took in ms.
+/// Grants every [`AT_ONCE`]th further ticket, starting at `first`, and returns each duration in ms.
 async fn grant_every(client: &Client, first: u16) -> Result<Vec<f64>, ScenarioError> {
     let mut took = Vec::new();
     for number in (first..OTHERS).step_by(AT_ONCE.into()) {
@@ -78,7 +79,7 @@ async fn grant_every(client: &Client, first: u16) -> Result<Vec<f64>, ScenarioEr
     Ok(took)
 }
 
-/// What is counted over a while.
+/// A sample of the counters.
 struct Look {
     at_ns: u64,
     members: Vec<Counts>,
@@ -97,15 +98,15 @@ impl Look {
         Ok(Self { at_ns: boot_ns(), members, processors })
     }
 
-    /// Of all members.
+    /// The sum of a metric over all members.
     fn sum(&self, family: &str) -> u64 {
         self.members.iter().map(|counts| counts.sum(family)).sum()
     }
 }
 
-/// Traffic between the members, commits, and what each daemon takes of a processor.
+/// Measures the traffic between members, their commits, and each daemon's CPU use.
 async fn idle(harness: &mut Harness, with: &str) -> Result<Vec<Figure>, ScenarioError> {
-    // What the last command set off has gone by then.
+    // Let the effects of the last command die down.
     sleep(SETTLED).await;
     let before = Look::now(harness).await?;
     sleep(WINDOW).await;
@@ -127,7 +128,7 @@ async fn idle(harness: &mut Harness, with: &str) -> Result<Vec<Figure>, Scenario
     Ok(figures)
 }
 
-/// Paris must hold all of them.
+/// Fails unless paris holds every ticket.
 async fn all_held(harness: &Harness) -> Result<(), ScenarioError> {
     let status = harness.status("paris").await?;
     match status.summary.held.get("paris").copied().unwrap_or_default() {

@@ -12,7 +12,7 @@ use super::requests::{any_phase, give, request};
 use crate::playground::directory::{ACQUIRE_AFTER, EXPIRE};
 use crate::playground::harness::{FAILOVER_MAX, Harness, ScenarioError};
 
-/// From a grant to the first write.
+/// The limit from a grant to the first write.
 const WRITE_MAX: Duration = Duration::from_secs(5);
 
 /// Kills paris a number of times, and brings it back each time.
@@ -47,7 +47,7 @@ fn wait_ns() -> u64 {
     duration_ns(drift.before_shortening(guard(EXPIRE, ACQUIRE_AFTER, drift)))
 }
 
-/// When the last of those who are left ceases to guard the lease, on `CLOCK_BOOTTIME`.
+/// When the last survivor stops waiting for the lease, on `CLOCK_BOOTTIME`.
 async fn guarded_until(harness: &Harness) -> Result<u64, ScenarioError> {
     let mut last = 0;
     for member in ["lyon", "tiebreak"] {

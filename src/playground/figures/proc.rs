@@ -1,4 +1,4 @@
-//! What the kernel counts for a process: memory, and time on a processor.
+//! A process's memory and CPU time, from /proc.
 
 use std::fs;
 use std::io;
@@ -21,11 +21,11 @@ pub(super) fn load() -> Result<f64, Failure> {
 /// Memory of a process, in KiB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Memory {
-    /// All that is resident, with pages of the program that others share.
+    /// The resident set, including shared program pages.
     pub(super) resident: u64,
-    /// The most that ever was.
+    /// The peak of the resident set.
     pub(super) peak: u64,
-    /// What is its own: heap, stacks, data that was written.
+    /// Private memory: heap, stacks and written data.
     pub(super) own: u64,
 }
 
@@ -53,7 +53,7 @@ impl Memory {
     }
 }
 
-/// How long a process has run on processors, in ns: the sum over its threads, as far as they still live.
+/// A process's CPU time in ns, summed over its living threads.
 pub(super) fn processor_ns(process: Process) -> io::Result<u64> {
     let mut sum = 0;
     for task in fs::read_dir(format!("/proc/{}/task", process.pid))? {
@@ -64,11 +64,11 @@ pub(super) fn processor_ns(process: Process) -> io::Result<u64> {
     Ok(sum)
 }
 
-/// The daemons of which there is one each to look at: those of the holder, and the arbitrator.
+/// The daemons that are measured: the holder's, and the arbitrator.
 pub(super) const LOOKED_AT: [(&str, Program); 3] =
     [("paris", Program::Sitegated), ("paris", Program::Fenced), ("tiebreak", Program::Arbitrator)];
 
-/// Their processes.
+/// The processes of the measured daemons.
 pub(super) fn looked_at(harness: &mut Harness) -> Result<Vec<(&'static str, Process)>, ScenarioError> {
     let found = LOOKED_AT.iter().map(|(member, program)| {
         let process = harness.daemon(member, *program)?.process();

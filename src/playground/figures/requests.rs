@@ -1,4 +1,4 @@
-//! Asking members from within this process, so that no program's start is measured along.
+//! Requests to members from within this process, so that no program's start-up time is measured.
 
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ use crate::api::place::PlaceArgs;
 use crate::playground::directory::HEARTBEAT;
 use crate::playground::harness::{Harness, ScenarioError};
 
-/// For a command: the longest lease that it may have to wait for, and time for a loaded machine.
+/// The limit for a command: the longest lease that it may wait for, plus time for a loaded machine.
 const COMMAND_MAX: Duration = Duration::from_secs(20);
 
 /// A command that was carried out.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Given {
-    /// When it was sent, on `CLOCK_BOOTTIME`.
+    /// When the command was sent, on `CLOCK_BOOTTIME`.
     pub(super) sent_ns: u64,
-    /// When the member had said that it holds.
+    /// When the member reported success.
     pub(super) done_ns: u64,
 }
 
-/// A command about a ticket, and a site where it names one.
+/// A command for a ticket, with a site if it needs one.
 pub(super) fn request(command: Command, ticket: &str, site: Option<&str>) -> CommandRequest {
     CommandRequest {
         ticket: Some(ticket.to_owned()),
@@ -33,7 +33,7 @@ pub(super) fn request(command: Command, ticket: &str, site: Option<&str>) -> Com
     }
 }
 
-/// Gives a command through a member, and waits until what it asks for holds.
+/// Sends a command through a member, and waits until it has taken effect.
 pub(super) async fn give(
     harness: &Harness,
     through: &str,
@@ -61,10 +61,10 @@ pub(super) async fn give_to(client: &Client, request: &CommandRequest) -> Result
     }
 }
 
-/// What a member counts: the sum of a family of `/metrics` over its labels.
+/// A member's `/metrics`.
 pub(super) struct Counts(String);
 
-/// What a member has counted so far.
+/// Fetches a member's metrics.
 pub(super) async fn counts(harness: &Harness, member: &str) -> Result<Counts, ScenarioError> {
     Ok(Counts(client(harness, member)?.metrics(&MetricsQuery { tickets: Some(false) }).await?))
 }

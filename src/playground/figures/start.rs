@@ -1,4 +1,4 @@
-//! Starts with the state of an earlier life: of all daemons at once, and of a holder's sitegated.
+//! Measures restarts with existing state: of all daemons at once, and of a holder's sitegated.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::playground::daemon::Program;
 use crate::playground::directory::{EXPIRE, MEMBERS};
 use crate::playground::harness::{Harness, ScenarioError};
 
-/// For a daemon to answer, or to renew.
+/// The limit for a daemon to answer, or to renew.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// Between two questions.
+/// Interval between polls.
 const ASK_AGAIN: Duration = Duration::from_millis(1);
 
-/// Starts everything at once, a number of times, then the holder's sitegated as often.
+/// Restarts all daemons `runs` times, and then the holder's sitegated as often.
 pub(super) async fn measure(harness: &mut Harness, runs: u16) -> Result<Vec<Figure>, ScenarioError> {
     harness.begin().await?;
     let (mut answers, mut votes) = (Vec::new(), Vec::new());
@@ -50,7 +50,7 @@ pub(super) async fn measure(harness: &mut Harness, runs: u16) -> Result<Vec<Figu
     ])
 }
 
-/// When a member first answered, and first answered that it votes.
+/// When a member first answered, and when it first reported that it votes.
 struct Came {
     answered_ns: u64,
     voting_ns: u64,
@@ -87,7 +87,7 @@ async fn restart_holder(harness: &mut Harness) -> Result<Renewal, ScenarioError>
     harness.terminate("paris", Program::Sitegated).await?;
     let started_ns = boot_ns();
     harness.daemon("paris", Program::Sitegated)?.start()?;
-    // No heartbeat of the earlier life gave a deadline after this.
+    // No heartbeat of the previous process gave a later deadline than this.
     let old_deadline = started_ns + duration_ns(ClockDrift::DEFAULT.shortened(EXPIRE));
     let until = Instant::now() + ANSWER_MAX;
     while Instant::now() < until {
@@ -104,7 +104,8 @@ async fn restart_holder(harness: &mut Harness) -> Result<Renewal, ScenarioError>
     Err(ScenarioError(format!("paris did not renew its lease within {} s", ANSWER_MAX.as_secs())))
 }
 
-/// The deadline with which paris' fence daemon is armed, on `CLOCK_BOOTTIME`, as paris says; rather too early than too late.
+/// The deadline of the fence daemon of paris on `CLOCK_BOOTTIME`, as paris reports it. Errs on the early
+/// side.
 async fn deadline(harness: &Harness) -> Option<u64> {
     let asked_ns = boot_ns();
     let status = harness.status("paris").await.ok()?;

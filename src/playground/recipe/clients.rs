@@ -1,4 +1,4 @@
-//! A client at each site, which writes whenever its server lets it, and knows nothing of the ticket.
+//! A client at each site, which writes whenever its server accepts writes, and knows nothing of the ticket.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,7 +21,7 @@ pub(super) struct Write {
     pub(super) acknowledged: Instant,
 }
 
-/// The clients stop when this is dropped.
+/// The clients' tasks, which stop when this is dropped.
 #[derive(Default)]
 pub(super) struct Clients {
     writes: Arc<Mutex<Vec<Write>>>,

@@ -1,4 +1,4 @@
-//! The playground's formation with a recipe under its ticket, and the faults that it can be given.
+//! The playground's formation with a recipe under its ticket, and the faults that can be injected.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,14 +24,14 @@ use crate::workload::{quoted, replica};
 
 /// E and A. They are longer than the playground's, because a server that starts keeps a small machine busy.
 const TIMES_S: [u64; 2] = [5, 4];
-/// From the loss of the holder until the takeover.
+/// The time from the loss of the holder to the takeover.
 pub(super) const LEASE: Duration = Duration::from_secs(TIMES_S[0] + TIMES_S[1]);
 pub(super) const STANDBY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a server may take to start, to be copied, and to catch up.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
-/// Sites are numbered as in [`SITES`].
+/// A primary and a standby. Sites are numbered as in [`SITES`].
 pub(super) struct Pair {
     pub(super) options: Options,
     pub(super) clients: Clients,
@@ -46,7 +46,7 @@ impl Pair {
     /// Starts everything, and waits until the standby is in sync.
     pub(super) async fn set_up(mut options: Options) -> Result<Self, Failure> {
         let mut root = RootDirectory::make_apart()?;
-        // The command outside the namespaces removes it.
+        // The command outside the namespaces removes the directory.
         options.settings.insert("test".to_owned(), root.keep().display().to_string());
         let servers =
             SITES.into_iter().map(|site| configure(&root, site, &options)).collect::<Result<_, _>>();
@@ -89,7 +89,7 @@ impl Pair {
         ran.map_err(|error| ScenarioError(error.to_string()))
     }
 
-    /// Gives a command through the arbitrator.
+    /// Runs a command through the arbitrator.
     pub(super) async fn command(&self, arguments: &[&str]) -> ScenarioResult {
         self.harness.command(MEMBERS[2], arguments).await
     }

@@ -8,7 +8,7 @@ use crate::playground::interrupt::interrupted;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Is set for the command when it runs in the namespaces.
+/// The variable that is set when the command runs inside the namespaces.
 const INSIDE: &str = "SITEGATE_RECIPE_SANDBOX";
 /// Process 1 of the namespaces. `$0` lists the members with their addresses, and the other arguments are the command.
 const SET_UP: &str = r#"
@@ -36,7 +36,7 @@ pub(super) fn is_inside() -> bool {
     std::env::var_os(INSIDE).is_some()
 }
 
-/// Runs this command again in the namespaces, and ends as it does.
+/// Runs this command again inside the namespaces, and passes its exit code on.
 pub(super) async fn run_again(keep: bool) -> Result<(), Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err(

@@ -1,4 +1,4 @@
-//! The failures that a recipe has to get through, and what each may lose.
+//! The failures that a recipe has to survive, and the writes that each may lose.
 
 use std::fmt;
 use std::time::Duration;
@@ -66,7 +66,8 @@ impl fmt::Display for Outcome {
 }
 
 impl Story {
-    /// Without fencing, only a primary that waits for its standby acknowledges nothing beside its successor.
+    /// Whether the story applies to this mode. Without fencing, only a synchronous primary acknowledges no
+    /// writes beside its successor.
     pub(super) fn applies_to(self, options: &Options) -> bool {
         self != Self::HolderCannotFence || options.max_lag.is_none()
     }
@@ -135,7 +136,7 @@ impl Story {
                 }
                 if self == Self::HolderDiesAlone {
                     pair.power_off(old).await?;
-                    // The standby has this time to take over, and must not.
+                    // The standby has time to take over, but must not.
                     sleep(LEASE + WRITE_FOR).await;
                 }
                 return Ok(());
@@ -144,7 +145,7 @@ impl Story {
                 pair.power_off(old).await?;
                 pair.power_off(new).await?;
                 pair.power_on(new)?;
-                // The standby may take over in this time, if it still has all that it had confirmed.
+                // The standby may take over in this time, if it still has every write that it confirmed.
                 sleep(2 * LEASE).await;
                 return Ok(());
             }

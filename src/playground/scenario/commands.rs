@@ -1,20 +1,20 @@
-//! Commands, with everybody alive.
+//! Scenarios of commands in a healthy formation.
 
 use std::time::Duration;
 
 use crate::playground::harness::{Harness, SETTLED, ScenarioError, ScenarioResult};
 
-/// Long enough to see that a writer goes on.
+/// Long enough to see that a writer keeps writing.
 pub(super) const A_WHILE: Duration = Duration::from_secs(1);
 
-/// Grants to paris, which then writes, and nobody else.
+/// Grants the ticket to paris, which must then be the only writer.
 pub(super) async fn grant(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
-    // Longer than expire: the lease was renewed.
+    // Writing for longer than `expire` shows that the lease was renewed.
     harness.steady("paris", SETTLED).await
 }
 
-/// Revokes: when the command returns, nothing runs, and nothing starts again.
+/// Revokes the ticket. When the command returns, nothing runs, and nothing starts again.
 pub(super) async fn revoke(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;

@@ -10,13 +10,13 @@ use crate::playground::daemon::Program;
 use crate::playground::directory::EXPIRE;
 use crate::playground::harness::{FAILOVER_MAX, Harness, SETTLED, ScenarioResult};
 
-/// Until a member learns that the others know another identity for it.
+/// The limit for a member to learn that the others know it by another identity.
 const QUARANTINE_MAX: Duration = Duration::from_secs(10);
-/// Until a readmitted member votes: recovery, and the longest lease, with time for a loaded machine.
+/// The limit for a readmitted member to vote: recovery and the longest lease, plus time for a loaded machine.
 const READMITTED_MAX: Duration = Duration::from_secs(20);
 
-/// Lyon's state is deleted. It comes back with a new identity: quarantined, loud, and without a vote, which shows when the
-/// arbitrator goes: paris has no majority and must stop. Readmitted, it votes: now paris goes on without the arbitrator.
+/// Deletes lyon's state. It returns with a new identity, and is quarantined without a vote, so paris loses
+/// its quorum when the arbitrator stops. Once lyon is readmitted, paris keeps running without the arbitrator.
 pub(super) async fn wiped(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;
@@ -47,7 +47,7 @@ pub(super) async fn wiped(harness: &mut Harness) -> ScenarioResult {
     harness.steady("paris", SETTLED).await
 }
 
-/// The quarantine must show on every member, once it has heard lyon.
+/// Asserts that every member reports the quarantine once lyon has connected.
 async fn loud(harness: &Harness) -> ScenarioResult {
     for member in ["paris", "lyon", "tiebreak"] {
         harness.wait_for_status(member, "lyon is quarantined", QUARANTINE_MAX, marks_lyon).await?;
@@ -55,8 +55,8 @@ async fn loud(harness: &Harness) -> ScenarioResult {
     Ok(())
 }
 
-/// Until paris has renewed the tenure with its vote, a voting member is of no use to the lease. From then on each heartbeat
-/// renews the guard, which is longer than the lease.
+/// Checks that the member supports the lease of paris, which it does only after a renewal with its vote. From
+/// then on each heartbeat extends its wait, which is longer than the lease.
 fn guards(status: &Status) -> Result<(), String> {
     let left = status.tickets.first().and_then(|ticket| ticket.guard_remaining_ms);
     let guarded = left.is_some_and(|left| u128::from(left) > EXPIRE.as_millis());

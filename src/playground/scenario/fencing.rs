@@ -1,4 +1,4 @@
-//! Programs that start and fence misbehave.
+//! Scenarios in which hooks and fence levels misbehave.
 
 use std::fs;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use crate::playground::writer::HOOKS_FILE;
 
 /// How long paris's start hook hangs before it would start the writer: longer than a failover takes.
 pub(super) const HANG: Duration = Duration::from_millis(8500);
-/// Until a hook must have begun after its order.
+/// The limit for a hook to start after it was ordered.
 const HOOK_MAX: Duration = Duration::from_secs(5);
 
-/// The first level of the fence plan fails, and the writer is out of reach of the containment: the second level kills it, in
-/// time.
+/// The first level of the fence plan fails, and the writer is outside the containment. The second level must
+/// kill it in time.
 pub(super) async fn fence_fails(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;
@@ -46,7 +46,8 @@ pub(super) async fn fence_fails(harness: &mut Harness) -> ScenarioResult {
     Ok(())
 }
 
-/// Paris's start hook hangs, and sitegated is killed: the fence ends the hook, and it starts nothing after that.
+/// The start hook of paris hangs, and sitegated is killed. The fence must end the hook before it starts
+/// anything.
 pub(super) async fn start_hangs(harness: &mut Harness) -> ScenarioResult {
     let root = harness.root.path().to_owned();
     harness.command("paris", &["grant", "db", "--site", "paris", "--no-wait"]).await?;
@@ -72,7 +73,7 @@ pub(super) async fn start_hangs(harness: &mut Harness) -> ScenarioResult {
     }
 }
 
-/// What a hook wrote down.
+/// One line in the hooks' log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct HookLine {
     boot_ns: u64,
@@ -99,7 +100,7 @@ fn hook_lines(root: &std::path::Path) -> Vec<HookLine> {
     text.lines().filter_map(parse).collect()
 }
 
-/// When a hook wrote this down last.
+/// The time at which a hook last logged this outcome.
 fn hook_line(harness: &Harness, site: &str, hook: &str, outcome: &str) -> Result<u64, ScenarioError> {
     let lines = hook_lines(harness.root.path());
     let found = lines.iter().rev().find(|line| line.is(site, hook, outcome)).map(|line| line.boot_ns);

@@ -1,4 +1,4 @@
-//! Something is lost, and perhaps comes back.
+//! Scenarios in which a daemon or a site fails, and sometimes returns.
 
 use rustix::process::Signal;
 
@@ -15,7 +15,8 @@ pub(super) async fn daemon_killed(harness: &mut Harness) -> ScenarioResult {
     harness.steady("lyon", A_WHILE).await
 }
 
-/// Stops sitegated at the holder for longer than expire, then lets it go on: it must find that its ticket is gone.
+/// Freezes sitegated at the holder for longer than `expire`. When it resumes, it must find that its ticket is
+/// gone.
 pub(super) async fn daemon_frozen(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;
@@ -28,7 +29,7 @@ pub(super) async fn daemon_frozen(harness: &mut Harness) -> ScenarioResult {
     harness.steady("lyon", SETTLED).await
 }
 
-/// Kills all that runs at the holder, its writer too.
+/// Kills every process at the holder, including its writer.
 pub(super) async fn site_killed(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;
@@ -46,7 +47,7 @@ pub(super) async fn returns(harness: &mut Harness) -> ScenarioResult {
     harness.steady("lyon", SETTLED).await
 }
 
-/// Kills the arbitrator, and lets it come back: the holder goes on.
+/// Kills and restarts the arbitrator. The holder must keep writing.
 pub(super) async fn arbitrator_down(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;

@@ -28,14 +28,14 @@ pub(super) async fn full(harness: &mut Harness) -> ScenarioResult {
     harness.quiet(SETTLED).await
 }
 
-/// Kills everything, and removes what does not outlive a boot.
+/// Simulates a power cut: kills everything, and removes the runtime directories.
 async fn power_fails(harness: &mut Harness) -> Result<u64, ScenarioError> {
     let at = harness.kill_members(&MEMBERS).await?;
     MEMBERS.iter().try_for_each(|member| harness.root.forget_boot(member))?;
     Ok(at)
 }
 
-/// Restarts each daemon in turn: the same process goes on writing under the same token.
+/// Restarts each daemon in turn. The same process must keep writing under the same token.
 pub(super) async fn rolling(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;
