@@ -1,9 +1,11 @@
-//! A CA that everybody has who has booth's key: for hosts that come from booth with nothing else.
+//! A CA derived from booth's shared key, for hosts that come from booth with nothing else.
 //!
-//! Its own key is Ed25519, of the seed HKDF-SHA512 (RFC 5869) with the salt [`SALT`], the bytes of the file without white space at its
-//! end, and the formation's name. Names, number and dates are fixed, so each host makes the same certificate, byte for byte.
+//! The CA's key is Ed25519. Its seed is HKDF-SHA512 (RFC 5869) of the salt [`SALT`], the file's bytes without
+//! trailing white space, and the formation's name. Names, serial number and dates are fixed, so each host
+//! derives the same certificate, byte for byte.
 //!
-//! It protects no better than booth's key does: whoever has read the file on one host can impersonate any member or operator.
+//! This is no more secure than booth's key: anyone who has read the file on one host can impersonate any
+//! member or operator.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -19,18 +21,18 @@ use super::authority::{Authority, Root};
 use super::error::PkiError;
 use super::files::FILE_BYTES_MAX;
 
-/// As it stands in the derivation: another one is another CA.
+/// The salt of the derivation. Changing it changes every derived CA.
 const SALT: &[u8] = b"sitegate: CA by booth's authfile, 1";
-/// booth takes 8. But whoever connects is shown certificates, and can try keys on them at leisure.
+/// booth accepts 8 bytes. But any client is shown the certificates, and can try keys on them offline.
 const KEY_BYTES_MIN: usize = 16;
-/// Their beginnings.
+/// The start of the year, in seconds since 1970.
 const YEAR_2020: Duration = Duration::from_secs(1_577_836_800);
 const YEAR_2050: Duration = Duration::from_secs(2_524_608_000);
-/// What comes before the seed in PKCS#8 (RFC 8410).
+/// The PKCS#8 prefix of an Ed25519 seed (RFC 8410).
 const PKCS8: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
 impl Authority {
-    /// Makes `pki/ca` of the key in `authfile`. There must be no CA yet.
+    /// Derives `pki/ca` from the key in `authfile`. There must be no CA yet.
     pub fn of_authfile(pki: &Path, formation: &FormationName, authfile: &Path) -> Result<Self, PkiError> {
         let wrong = |cause: String| {
             Diagnostic::of_file(authfile, cause)
@@ -58,7 +60,7 @@ impl Authority {
     }
 }
 
-/// How many bytes it has.
+/// The seed's length, as the type that HKDF asks for.
 struct Seed;
 
 impl KeyType for Seed {
@@ -81,7 +83,8 @@ mod tests {
     use super::super::authority::hex;
     use super::*;
 
-    /// Written down, as another version must make the same. The seeds were made with Python's `hmac` alone.
+    /// The values are fixed, because every version must derive the same CA. They were computed independently
+    /// with Python's `hmac`.
     #[test]
     fn everybody_makes_the_same() {
         let formation = "booth".parse().unwrap();

@@ -1,4 +1,4 @@
-//! The CA of one formation, and what it signs.
+//! The CA of one formation, which signs its certificates.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ const CERTIFICATE_FILE: &str = "ca.pem";
 const KEY_FILE: &str = "ca.key";
 const REVOKED_FILE: &str = "crl.pem";
 
-/// How far certificates reach back: the clocks of the hosts that check them may be behind.
+/// How far certificates are backdated, since the clocks of the hosts that check them may be behind.
 const BACKDATED: Duration = Duration::from_secs(3600);
 
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -45,7 +45,7 @@ pub struct Authority {
     pub(super) issuer: Issuer<'static, KeyPair>,
 }
 
-/// What one CA has of its own.
+/// The parameters that distinguish one CA from another.
 pub(super) struct Root {
     pub(super) key: KeyPair,
     pub(super) common_name: String,
@@ -67,7 +67,7 @@ impl Authority {
         let now = whole_seconds_now();
         let root = Root {
             key: new_key()?,
-            // A name of its own, so that it can be told from the CA that replaces it one day.
+            // A unique name distinguishes this CA from a later replacement.
             common_name: format!("sitegate CA of {formation} {}", hex(&random::<4>()?)),
             serial: new_serial()?,
             not_before: now - BACKDATED,
@@ -88,13 +88,13 @@ impl Authority {
         let key = root.key;
         let certificate = params.self_signed(&key).map_err(PkiError::making("CA certificate"))?;
         files::make_directory(&directory, Readers::Owner)?;
-        // The key first: a certificate without a key looks like a CA, and is none.
+        // The key is written first, since a certificate without its key would look like a working CA.
         files::write(&directory.join(KEY_FILE), key.serialize_pem(), Readers::Owner)?;
         files::write(&directory.join(CERTIFICATE_FILE), certificate.pem(), Readers::All)?;
         Self::load(pki)
     }
 
-    /// Where a new CA goes, if there is none yet.
+    /// The directory for a new CA. Fails if there is one already.
     pub(super) fn check_place(pki: &Path) -> Result<PathBuf, PkiError> {
         let directory = pki.join("ca");
         let hint = "use `sitegate pki issue` and `renew` with the existing CA, or choose another directory for a new CA";
@@ -125,22 +125,22 @@ impl Authority {
         Ok(Self { directory, formation, certificate, certificate_pem, validity, issuer })
     }
 
-    /// The formation whose CA it is.
+    /// The formation that this CA belongs to.
     pub fn formation(&self) -> &FormationName {
         &self.formation
     }
 
-    /// Its own certificate in DER.
+    /// The CA's certificate in DER.
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
-    /// How long its own certificate is valid.
+    /// The validity of the CA's certificate.
     pub fn validity(&self) -> Validity {
         self.validity
     }
 
-    /// Where the list of the certificates that it revoked is, if there is one.
+    /// The path of the CA's revocation list, which need not exist.
     pub fn revoked_file(&self) -> PathBuf {
         self.directory.join(REVOKED_FILE)
     }
@@ -214,7 +214,7 @@ impl Authority {
     }
 }
 
-/// Reads a private key that only its owner may be able to read.
+/// Reads a private key, and refuses one that other users can read.
 fn read_key(file: &Path) -> Result<KeyPair, PkiError> {
     let text = files::read(file, "copy the CA's key back from its offline storage")?;
     let mode = file.metadata().map_or(0, |metadata| metadata.mode() & 0o777);
@@ -239,13 +239,13 @@ fn is_key_of(key: &KeyPair, certificate: &CertificateDer<'_>) -> bool {
         .is_ok_and(|(_, parsed)| *parsed.public_key().subject_public_key.data == *key.public_key_raw())
 }
 
-/// Certificates know no fractions of a second.
+/// The current time in whole seconds, since certificates have no fractions.
 fn whole_seconds_now() -> SystemTime {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     SystemTime::UNIX_EPOCH + Duration::from_secs(since.as_secs())
 }
 
-/// When a certificate that is issued now begins.
+/// The start of validity for a certificate that is issued now.
 pub(super) fn backdated_now() -> SystemTime {
     whole_seconds_now() - BACKDATED
 }

@@ -106,7 +106,7 @@ Examples:
   sitegate pki show /etc/sitegate/pki/paris.pem
   sitegate pki show pki --json";
 
-/// Where `ca/` and the packs are.
+/// The directory with `ca/` and the certificate directories.
 #[derive(Debug, Args)]
 struct PkiDirectory {
     /// The directory that `sitegate pki init` created
@@ -253,18 +253,19 @@ fn days() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX))
 }
 
-/// What a command with `--ssh` has to bring to the hosts.
+/// The changes that a command with `--ssh` has to bring to the hosts.
 pub(crate) struct Rollout<'a> {
     pub(crate) ssh: &'a SshArgs,
     pub(crate) directory: SetupDirectory,
     /// The members whose current certificate is renewed or revoked.
     pub(crate) members: Vec<MemberName>,
-    /// Whether a name is revoked of which no certificate is here. Members before 0.3.0 would not refuse it.
+    /// Whether a name is revoked for which no certificate is available here. Members before 0.3.0 would not
+    /// refuse it.
     pub(crate) is_by_name_only: bool,
 }
 
 impl PkiCommand {
-    /// `None` without `--ssh`.
+    /// The rollout for this command; `None` without `--ssh`.
     pub(crate) fn rollout(&self) -> Result<Option<Rollout<'_>>, PkiError> {
         let rollout = |ssh, pki: &Path, members| Rollout {
             ssh,
@@ -304,7 +305,7 @@ impl RevokeArgs {
     }
 }
 
-/// Does what `command` says. Results go to `out`, advice to `talk`.
+/// Runs `command`. Results go to `out`, and advice to `talk`.
 pub fn run(command: &PkiCommand, out: &mut dyn Write, talk: &mut dyn Write) -> Result<(), PkiError> {
     match command {
         PkiCommand::Init(args) => init(args, out, talk),
@@ -409,7 +410,8 @@ fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
     say(talk, "note: the previous files are kept as .old")
 }
 
-/// Writes a member's bundle, and says how the renewed certificate gets to its owner, unless ssh takes it there. The renewal stands even without a bundle.
+/// Writes a member's bundle, and explains how to deliver the renewed certificate unless ssh does that. The
+/// renewal stands even if the bundle fails.
 fn deliver(authority: &Authority, pack: &Pack, pki: &Path, uses_ssh: bool) -> Option<String> {
     let directory = pack.directory.display();
     let site = pack.principal.name().parse().ok().filter(|site| SetupDirectory::around(pki).has_nodes(site));
@@ -447,7 +449,7 @@ fn deliver(authority: &Authority, pack: &Pack, pki: &Path, uses_ssh: bool) -> Op
     })
 }
 
-/// Packs the files of a Kubernetes or Patroni cluster again, and returns how they get to its nodes.
+/// Packs the files of a Kubernetes or Patroni cluster again, and explains how to deliver them to its nodes.
 fn deliver_to_nodes(pki: &Path, site: MemberName) -> String {
     match SetupDirectory::around(pki).write_bundles(&[site]).map(|mut written| written.pop()) {
         Ok(Some(written)) => {
@@ -492,7 +494,7 @@ fn installed_hosts(authority: &Authority, principal: &Principal) -> Hosts {
     Hosts::of(&addresses_in(Path::new(FORMATION_DEFAULT), authority, name).unwrap_or_default())
 }
 
-/// Says which of the `wanted` hosts the certificate in `pack` lacks, if any.
+/// A message that names the `wanted` hosts missing from the certificate in `pack`, if any.
 fn lacking(pack: &Pack, wanted: &Hosts) -> Option<String> {
     let missing = wanted.missing_from(&pack.hosts).texts().join(", ");
     (!missing.is_empty())
@@ -565,7 +567,7 @@ fn say_pack(out: &mut dyn Write, pack: &Pack) -> Result<(), PkiError> {
     )
 }
 
-/// A certificate ends with its CA at the latest.
+/// Warns if a certificate's validity was shortened to that of its CA.
 fn warn_if_cut_short(
     authority: &Authority,
     pack: &Pack,

@@ -1,4 +1,4 @@
-//! Why something with certificates fails.
+//! The errors of certificate commands.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,31 +8,31 @@ use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 /// Why a command on certificates failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    /// A file is missing, in the way or not what it should be; the caller's fault.
+    /// A file is missing, in the way or invalid. This is the caller's fault.
     #[error(transparent)]
     Input(#[from] ConfigError),
-    /// A file could not be written; the machine's fault.
+    /// A file could not be written. This is the machine's fault.
     #[error("cannot {operation} {}", path.display())]
     Write {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         source: io::Error,
     },
     /// The results could not be shown.
     #[error("cannot write the output")]
     Output(#[source] io::Error),
-    /// A certificate, key or list could not be made; our fault.
+    /// A certificate, key or list could not be generated. This is a bug.
     #[error("cannot create the {what}")]
     Make {
-        /// What was to be made.
+        /// The object that was being generated.
         what: &'static str,
-        /// Why it failed.
+        /// The cause.
         source: rcgen::Error,
     },
-    /// The system gave no random numbers; the machine's fault.
+    /// The system provided no random numbers. This is the machine's fault.
     #[error("the system provides no random numbers")]
     NoRandomness,
 }

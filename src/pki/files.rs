@@ -16,9 +16,9 @@ pub(super) const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// Who may read a file.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Readers {
-    /// Its owner.
+    /// Only the file's owner.
     Owner,
-    /// Everybody.
+    /// Every user.
     All,
 }
 
@@ -31,7 +31,7 @@ impl Readers {
     }
 }
 
-/// Makes a directory with its parents. It may be there already.
+/// Creates a directory with its parents, unless it exists.
 pub(super) fn make_directory(path: &Path, readers: Readers) -> Result<(), PkiError> {
     let mode = match readers {
         Readers::Owner => modes::PRIVATE_DIRECTORY,
@@ -40,7 +40,7 @@ pub(super) fn make_directory(path: &Path, readers: Readers) -> Result<(), PkiErr
     modes::ensure_directory(path, mode).map_err(failed("create", path))
 }
 
-/// Refuses if `path` is there: nothing here overwrites what it did not make.
+/// Refuses if `path` exists, so that no foreign file is overwritten.
 pub(super) fn must_be_free(path: &Path, hint: &str) -> Result<(), PkiError> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -49,7 +49,7 @@ pub(super) fn must_be_free(path: &Path, hint: &str) -> Result<(), PkiError> {
     }
 }
 
-/// Writes a whole file, so that a crash leaves the old one, or the new one, but never a part.
+/// Writes a file atomically: a crash leaves either the old or the new contents.
 pub(super) fn write(path: &Path, text: impl AsRef<[u8]>, readers: Readers) -> Result<(), PkiError> {
     let mode = readers.file_mode();
     let temporary = with_suffix(path, ".new");
@@ -76,7 +76,7 @@ pub(super) fn keep_old(path: &Path, readers: Readers) -> Result<PathBuf, PkiErro
     Ok(old)
 }
 
-/// Reads a text file that somebody named.
+/// Reads a text file that the user has named.
 pub(super) fn read(path: &Path, hint: &str) -> Result<String, PkiError> {
     read_at_most(path, FILE_BYTES_MAX)
         .map(|bytes| String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())

@@ -11,15 +11,15 @@ use crate::drafts::editable;
 
 /// In the directory of a site that is a Kubernetes cluster: the files of its nodes.
 pub(crate) const NODES_DIRECTORY: &str = "nodes";
-/// The same for the database hosts of a site with a Patroni cluster.
+/// In the directory of a site with a Patroni cluster: the files of its database hosts.
 pub(crate) const PATRONI_DIRECTORY: &str = "patroni";
 
 pub(super) struct HostFiles {
     pub(super) member: Source,
     pub(super) fenced: Option<Source>,
-    /// The nodes' files of a new site that takes after a site with nodes.
+    /// The nodes' files, if the new site is modelled on a site with nodes.
     pub(super) nodes: Vec<Source>,
-    /// What somebody must correct in the drafts, because it belongs to the other member.
+    /// Settings in the drafts that belong to the other member, and that the user must correct.
     pub(super) doubts: Vec<String>,
 }
 
@@ -63,7 +63,8 @@ impl HostFiles {
     }
 }
 
-/// The fenced.toml of `model` for the site `name`. A DNS step would point clients at the site that has just failed, so it is left out.
+/// The fenced.toml of `model`, adapted for the site `name`. A DNS step would point clients at the site that
+/// has just failed, so it is left out.
 fn adapted(
     file: &Source,
     model: &Member,
@@ -109,7 +110,7 @@ fn adapted(
 /// More lines would only hide the first ones.
 const DOUBTS_MAX: usize = 5;
 
-/// Returns whether the resource had a DNS step.
+/// Removes the resource's DNS step, and returns whether it had one.
 fn drop_dns(resource: &mut dyn TableLike) -> bool {
     let is_dns = |step: &dyn TableLike| step.get("start").is_some_and(|start| start.get("dns").is_some());
     let mut found = is_dns(resource) && resource.remove("start").is_some();
@@ -150,7 +151,7 @@ key = "pki/{name}.key"
     )
 }
 
-/// Another member's member.toml, without what belongs to that member alone.
+/// Another member's member.toml, without the settings that are specific to that member.
 fn renamed(file: &Source, name: &MemberName, doubts: &mut Vec<String>) -> Result<String, PkiError> {
     let local = Local::parse(file, None)?;
     let mut document = with_certificate_of(file, name)?;

@@ -22,13 +22,13 @@ use super::hosts::Hosts;
 /// A directory with `ca.pem`, `NAME.pem` and `NAME.key`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pack {
-    /// Whose it is.
+    /// The owner of the certificate.
     pub principal: Principal,
-    /// Where it is.
+    /// The directory's path.
     pub directory: PathBuf,
-    /// The hosts in its certificate.
+    /// The hosts in the certificate.
     pub hosts: Hosts,
-    /// When its certificate expires.
+    /// When the certificate expires.
     pub not_after: SystemTime,
 }
 
@@ -40,16 +40,16 @@ impl Pack {
     }
 }
 
-/// For whom certificates of a new formation are made.
+/// The certificates to issue for a new formation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FormationCertificates {
-    /// The formation.
+    /// The formation's name.
     pub formation: FormationName,
-    /// Its members.
+    /// The members' names.
     pub members: Vec<MemberName>,
     /// The hosts to put into each member's certificate.
     pub hosts: BTreeMap<MemberName, Hosts>,
-    /// Who may give commands remotely.
+    /// The operators, who may run commands remotely.
     pub operators: Vec<PersonName>,
     /// How long the members' certificates are valid.
     pub member_days: u32,
@@ -58,7 +58,7 @@ pub struct FormationCertificates {
 }
 
 impl FormationCertificates {
-    /// With the usual validities, and without hosts.
+    /// Certificates with the default validities, and without hosts.
     pub fn new(formation: FormationName, members: Vec<MemberName>, operators: Vec<PersonName>) -> Self {
         Self {
             formation,
@@ -84,7 +84,7 @@ impl FormationCertificates {
         members.chain(operators).collect()
     }
 
-    /// What an earlier [`make`](Self::make) left in `pki`, if all of it is there and usable.
+    /// The result of an earlier [`make`](Self::make) in `pki`, if it is complete and usable.
     pub(super) fn existing(&self, pki: &Path) -> Option<(Authority, Vec<Pack>)> {
         let authority = Authority::load(pki).ok().filter(|ca| *ca.formation() == self.formation)?;
         let packs =
@@ -93,7 +93,8 @@ impl FormationCertificates {
         Some((authority, packs))
     }
 
-    /// Makes a CA in `pki/ca` and a pack for everybody beside it. None of these directories may be there yet.
+    /// Creates a CA in `pki/ca`, and a certificate directory beside it for each principal. None of these may
+    /// exist yet.
     pub fn make(&self, pki: &Path) -> Result<(Authority, Vec<Pack>), PkiError> {
         let wanted = self.wanted();
         Authority::check_place(pki)?;
@@ -110,7 +111,7 @@ impl FormationCertificates {
 }
 
 impl Authority {
-    /// Issues a certificate and makes the pack for it in `pki`. There must be none yet.
+    /// Issues a certificate, and creates its directory in `pki`, which must not exist yet.
     pub fn make_pack(
         &self,
         pki: &Path,
@@ -196,7 +197,7 @@ impl Authority {
     }
 }
 
-/// The certificate of a pack: the one beside ca.pem.
+/// The certificate in the directory `pack`: the PEM file beside ca.pem.
 pub(super) fn certificate_in(pack: &Path) -> Result<PathBuf, PkiError> {
     let not_a_pack = |cause: String| {
         Diagnostic::of_file(pack, cause)
@@ -226,7 +227,7 @@ pub(super) fn place_of(pki: &Path, principal: &Principal) -> PathBuf {
     }
 }
 
-/// Where the pack goes, if nothing is there yet.
+/// The path for a new certificate directory. Fails if it exists.
 fn check_place(pki: &Path, principal: &Principal) -> Result<PathBuf, PkiError> {
     let directory = place_of(pki, principal);
     if matches!(principal, Principal::Member(name) if name.as_str() == "ca") {

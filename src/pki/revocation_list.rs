@@ -1,4 +1,5 @@
-//! Revocation lists as sets of entries. Lists of one CA add up, so that no copy of the directory can undo another's revocation.
+//! Revocation lists as sets of entries. Lists of one CA are merged, so that no copy of the directory can undo
+//! another's revocation.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};

@@ -29,7 +29,7 @@ pub(super) struct Revocation {
     pub(super) spares_current: bool,
     /// The certificates of which there is a copy. Members before 0.3.0 refuse only these.
     pub(super) serials: Vec<Vec<u8>>,
-    /// Every certificate of the name is revoked whose validity begins at this time or earlier.
+    /// All certificates of the name that became valid at this time or earlier are revoked.
     up_to: SystemTime,
 }
 
@@ -52,8 +52,8 @@ impl Authority {
         }
     }
 
-    /// Covers the name in a certificate directory or file. A file that a renewal has replaced stands only for itself and earlier
-    /// certificates.
+    /// Covers the name in a certificate directory or file. A file that a renewal has replaced covers only
+    /// itself and earlier certificates.
     pub(super) fn revocation_of(&self, path: &Path) -> Result<Revocation, PkiError> {
         let file = if path.is_dir() { certificate_in(path)? } else { path.to_owned() };
         let (principal, _) = self.names_in(&file)?;
@@ -97,7 +97,8 @@ impl Authority {
         self.replace_list(&old, &new)
     }
 
-    /// When a new certificate of `principal` may begin: after those that are revoked, and after the one that it replaces.
+    /// The earliest start of validity for a new certificate of `principal`: after those that are revoked, and
+    /// after the one that it replaces.
     pub(super) fn next_beginning(&self, principal: &Principal) -> Result<SystemTime, PkiError> {
         let revoked = self.read_list()?.entries.remove(&self.serial_of_name(principal));
         let taken = self.known(principal).into_iter().map(|it| it.not_before).chain(revoked);
@@ -113,7 +114,7 @@ impl Authority {
         cert
     }
 
-    /// The current certificate of `principal` and the one before, as far as they are here.
+    /// The current and the previous certificate of `principal`, as far as their files are here.
     fn known(&self, principal: &Principal) -> Vec<Signed> {
         let current = self.current_file(principal);
         [current.with_added_extension("old"), current]
@@ -141,7 +142,7 @@ impl Authority {
         Ok(Signed { serial: certificate.raw_serial().to_vec(), not_before: validity.not_before })
     }
 
-    /// Empty, with number 0, if there is no list yet.
+    /// Reads the CA's list. If there is none yet, the result is empty and has number 0.
     fn read_list(&self) -> Result<RevocationList, PkiError> {
         const RESTORE: &str = "restore the revocation list from a backup";
         let file = self.revoked_file();

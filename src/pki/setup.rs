@@ -37,7 +37,7 @@ use crate::drafts;
 /// A copy of formation.toml as it was last seen in force.
 const IN_FORCE_FILE: &str = ".in-force.toml";
 const SEEN_DIRECTORY: &str = ".hosts";
-/// The operator whom a new formation gets a certificate for.
+/// The operator who gets a certificate when a formation is created.
 const OPERATOR: &str = "admin";
 
 /// A host's configuration files, by their names.
@@ -67,7 +67,7 @@ pub(crate) struct Rendered {
     member: MemberName,
     path: PathBuf,
     pub(crate) bytes: Vec<u8>,
-    /// Whether its files were just drafted, and need corrections.
+    /// Whether the member's files were just drafted, and need corrections.
     pub(crate) is_doubtful: bool,
 }
 
@@ -109,12 +109,13 @@ impl SetupDirectory {
         Ok(Formation::parse_candidate(&Source::read(&self.formation_file())?)?)
     }
 
-    /// The same as last seen in force, so that an edit does not keep commands from finding the members.
+    /// The formation as last seen in force, so that an edit of formation.toml does not keep commands from
+    /// finding the members.
     pub(crate) fn last_in_force(&self) -> Option<Formation> {
         let copy =
             Source::read(&self.0.join(IN_FORCE_FILE)).and_then(|file| Formation::parse_candidate(&file));
         let mut formation = copy.ok().or_else(|| self.formation().ok())?;
-        // Before the first apply, addresses change by an edit.
+        // Before the first apply, editing the file is the way to change addresses.
         let edited = self.formation().map(|it| it.members).unwrap_or_default();
         let further: Vec<_> =
             edited.into_iter().filter(|member| !formation.members.contains(member)).collect();
@@ -168,7 +169,7 @@ impl SetupDirectory {
         Ok(authority)
     }
 
-    /// The certificate of the operator whom `create` has given one.
+    /// The path of the operator certificate that `create` issues.
     pub(crate) fn operator_certificate(&self) -> PathBuf {
         self.pki().join(format!("operator-{OPERATOR}/{OPERATOR}.pem"))
     }
@@ -206,7 +207,7 @@ impl SetupDirectory {
         self.write_bundles_with(&Source::read(&self.formation_file())?, members)
     }
 
-    /// The same with `source` as formation.toml.
+    /// Like [`write_bundles`](Self::write_bundles), with `source` as formation.toml.
     pub(crate) fn write_bundles_with(
         &self,
         source: &Source,
@@ -223,7 +224,7 @@ impl SetupDirectory {
     fn write(&self, Rendered { member, path, bytes, .. }: Rendered) -> Result<Written, PkiError> {
         let earlier = self.packed(&member).filter(|_| !self.seen_file(&member).exists());
         let changed = files::write_if_different(&path, &bytes, Readers::Owner)?;
-        // Until its hosts have been seen, the first bundle is the best guess at what they have.
+        // Until the member's hosts have been seen, its first bundle is the best guess at their files.
         if let Some(earlier) = earlier.filter(|_| changed) {
             self.write_seen(&member, &BTreeMap::from([(String::new(), earlier)]))?;
         }
@@ -288,7 +289,8 @@ impl SetupDirectory {
         self.is_cluster(site) || self.host(site).is_ok_and(|host| host.join(PATRONI_DIRECTORY).is_dir())
     }
 
-    /// What the database hosts of `site` have in /etc/sitegate, if it has any. They ask for the holder as a viewer.
+    /// The archive of /etc/sitegate for the database hosts of `site`, if it has any. They query the holder
+    /// with a viewer's certificate.
     fn patroni_archive(
         &self,
         formation: &FormationName,
@@ -322,7 +324,7 @@ impl SetupDirectory {
         Ok(Some(Rendered { member: site, path, bytes, is_doubtful: false }))
     }
 
-    /// The same without writing the bundles themselves.
+    /// Builds and checks the bundles, without writing them.
     pub(crate) fn render_bundles(
         &self,
         source: &Source,

@@ -1,4 +1,4 @@
-//! What a certificate says, and whether it fits what lies beside it.
+//! The contents of a certificate, and whether it matches the key and the CA beside it.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -19,45 +19,45 @@ use super::error::PkiError;
 use super::files;
 use super::hosts::Hosts;
 
-/// One certificate, as `sitegate pki show` shows it; in JSON with the names of the fields.
+/// One certificate, as `sitegate pki show` shows it. The field names are those of the JSON output.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Shown {
-    /// The file.
+    /// The certificate file.
     pub file: PathBuf,
-    /// The identity URI; none in the certificate of a CA or of something else.
+    /// The identity URI. A CA's or a foreign certificate has none.
     pub subject: Option<String>,
-    /// The host names and IP addresses for which ordinary TLS clients accept it.
+    /// The host names and IP addresses for which ordinary TLS clients accept the certificate.
     pub hosts: Vec<String>,
-    /// The name of the CA that signed it.
+    /// The name of the signing CA.
     pub issuer: String,
     /// The serial number in hexadecimal.
     pub serial: String,
-    /// When it begins to be valid, in RFC 3339.
+    /// The start of validity, in RFC 3339.
     pub not_before: String,
-    /// When it ends, in RFC 3339.
+    /// The end of validity, in RFC 3339.
     pub not_after: String,
-    /// Whole days left, negative once it has ended.
+    /// Whole days left, negative after expiry.
     pub days_left: i64,
     /// `valid`, `expiring` (due for renewal), `expired` or `not-yet-valid`.
     pub standing: &'static str,
     /// SHA-256 over the certificate in DER, in hexadecimal.
     pub fingerprint_sha256: String,
-    /// The key file of the same name beside it, if there is one.
+    /// The key file with the same name, if there is one.
     pub key: Option<ShownKey>,
-    /// Whether the `ca.pem` beside it signed it; none if there is none.
+    /// Whether the `ca.pem` in the same directory signed the certificate; `None` without that file.
     pub signed_by_ca: Option<bool>,
 }
 
 /// A key file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ShownKey {
-    /// The file.
+    /// The key file's path.
     pub file: PathBuf,
-    /// Whether it is the key of the certificate.
+    /// Whether the key belongs to the certificate.
     pub matches: bool,
 }
 
-/// Shows the certificate in a file, all of a pack, or all packs of a PKI directory.
+/// Describes the certificates at `path`: a file, a certificate directory, or a whole PKI directory.
 pub(super) fn show(path: &Path, now: SystemTime) -> Result<Vec<Shown>, PkiError> {
     if !path.is_dir() {
         return Ok(vec![show_file(path, now)?]);
@@ -91,7 +91,7 @@ fn subdirectories(directory: &Path) -> Result<Vec<PathBuf>, PkiError> {
     Ok(entries(directory)?.into_iter().filter(|path| path.is_dir()).collect())
 }
 
-/// The certificates of a pack without its ca.pem; that only where it is with its key.
+/// The certificates in a directory. `ca.pem` counts only in the directory that has its key.
 fn certificates_in(directory: &Path) -> Result<Vec<PathBuf>, PkiError> {
     let is_shown = |path: &PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();

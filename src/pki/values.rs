@@ -1,4 +1,4 @@
-//! The Helm values of a site that is a Kubernetes cluster: what a bundle is to a host.
+//! The Helm values of a site that is a Kubernetes cluster, which take the place of a bundle.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::bundle::Bundle;
 
 pub(crate) const HELM_UPGRADE: &str = "run `helm upgrade sitegate ./charts/sitegate -f NAME.values.yaml`";
 
-/// `seat` has the member's files, and `nodes` the certificate for its deputies.
+/// Renders the values. `seat` has the member's files, and `nodes` the certificate for its deputies.
 pub(super) fn text(
     seat: &Bundle,
     nodes: &Bundle,
@@ -53,7 +53,7 @@ pub(super) fn text(
     ))
 }
 
-/// By their paths in /etc/sitegate.
+/// The certificates and `texts`, by their paths in /etc/sitegate.
 fn files<const N: usize>(certificates: &Bundle, texts: [(&str, Option<&str>); N]) -> Map<String, Value> {
     let texts = texts.into_iter().map(|(name, text)| (name.to_owned(), text));
     texts.chain(certificates.pki_files()).filter_map(|(path, text)| Some((path, text?.into()))).collect()
