@@ -1,4 +1,4 @@
-//! Asking a member: where it is, what it answers, and what that says.
+//! Requests to a member: finding it, calling it, and interpreting its reply.
 
 pub(crate) mod client;
 pub(crate) mod place;

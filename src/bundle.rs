@@ -27,9 +27,10 @@ const CA_FILE: &str = "pki/ca.pem";
 const CRL_FILE: &str = "pki/crl.pem";
 /// All configuration files of a host.
 pub(crate) const CONFIGURATION_FILES: [&str; 3] = [FORMATION_FILE, MEMBER_FILE, FENCED_FILE];
-/// The configuration files that are one host's own, and may have secrets.
+/// The configuration files that are specific to one host, and may contain secrets.
 pub(crate) const HOST_FILES: [&str; 2] = [MEMBER_FILE, FENCED_FILE];
-/// The latest format. It differs from format 1 in that the certificate and key may be missing, and is only written then.
+/// The latest format. Unlike format 1, it allows a bundle without certificate and key, and is only written
+/// for such a bundle.
 const FORMAT: u32 = 2;
 /// The size limit, packed or unpacked: three configuration files, and as much again for the certificates.
 const BYTES_MAX: u64 = 4 * FILE_BYTES_MAX;
@@ -41,9 +42,9 @@ const MTIME: u64 = 1_000_000_000;
 /// The files for one member. Without configuration files, it only renews the certificate of a host that is set up.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Bundle {
-    /// The formation.
+    /// The formation's name.
     pub(crate) formation: FormationName,
-    /// The member.
+    /// The member's name.
     pub(crate) member: MemberName,
     /// formation.toml.
     pub(crate) formation_toml: Option<String>,
@@ -71,16 +72,16 @@ pub(crate) struct Identity {
 /// Why a file is not a usable bundle.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BundleError {
-    /// It is some other file.
+    /// The file is not a bundle at all.
     #[error("not a sitegate bundle")]
     NotABundle,
-    /// It was cut off or altered.
+    /// The bundle is truncated or altered.
     #[error("the bundle is damaged: {0}")]
     Damaged(String),
-    /// A later release wrote it.
+    /// A later release wrote the bundle, in this format.
     #[error("the bundle has format {0}, but this version of sitegate reads only formats up to {FORMAT}")]
     Later(u32),
-    /// It is whole, but its files are invalid or do not belong together.
+    /// The bundle is intact, but its files are invalid or do not belong together.
     #[error("the bundle is unusable: {0}")]
     Unusable(String),
 }
@@ -151,7 +152,7 @@ impl Bundle {
         bundle.verify().map(|()| bundle)
     }
 
-    /// The file. The same contents always give the same bytes.
+    /// Packs the bundle. The same contents always give the same bytes.
     #[must_use]
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let format = if self.identity.is_some() { 1 } else { FORMAT };
@@ -217,12 +218,13 @@ impl Bundle {
         Ok(())
     }
 
-    /// Whom it is for, in words.
+    /// Names the bundle's member and formation, for messages.
     pub(crate) fn owner(&self) -> String {
         format!("member {} of formation {}", self.member, self.formation)
     }
 
-    /// Loads the certificate as a daemon would. Daemons read files, and the key must not touch a disk yet, so these are in memory.
+    /// Loads the certificate as a daemon would. Daemons read files, but the key must not reach a disk yet, so
+    /// the files are in memory.
     fn verify_certificate(&self) -> Result<(), String> {
         let Some(Identity { cert, key }) = &self.identity else { return Ok(()) };
         let hold = |text: &str| {
@@ -259,7 +261,7 @@ pub(crate) fn archive<'t>(files: impl Iterator<Item = (String, &'t str, bool)>) 
     archive.into_inner().and_then(GzEncoder::finish).expect("writing to memory succeeds")
 }
 
-/// What is beyond the limit is cut off, and then shows as damage.
+/// Reads standard input up to the size limit. A larger bundle then fails as damaged.
 fn standard_input() -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     io::stdin().take(BYTES_MAX).read_to_end(&mut bytes).map(|_| bytes)
@@ -283,7 +285,8 @@ pub(crate) const fn is_private(mode: u32) -> bool {
     mode & 0o004 == 0
 }
 
-/// The regular files of a tar archive, and which of the host's own are private. Their names are only looked up, and never used as paths.
+/// The regular files of a tar archive, and which host files are private. Entry names are only looked up, and
+/// never used as paths.
 fn entries(archive: &[u8]) -> io::Result<(BTreeMap<String, String>, BTreeSet<&'static str>)> {
     let (mut files, mut private) = (BTreeMap::new(), BTreeSet::new());
     for entry in tar::Archive::new(archive).entries()? {

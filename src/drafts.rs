@@ -4,10 +4,10 @@ use sitegate_check::check_sources;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 use toml_edit::{DocumentMut, Item, TomlError, value};
 
-/// Fails with what the daemons would refuse in these files. The certificates that `member` names do not count: they may be on another
-/// host, or about to be replaced.
+/// Fails if the daemons would refuse these files. The certificates that `member` names are not checked: they
+/// may be on another host, or about to be replaced.
 pub(crate) fn check(formation: &Source, member: &Source, fenced: Option<&Source>) -> Result<(), ConfigError> {
-    // member.toml tells which tickets need no plan here, but it also brings in the problems of its certificates.
+    // member.toml shows which tickets need no plan here, but also brings in the problems of its certificates.
     let with_member = check_sources(formation, Some(member), fenced)?.problems;
     if with_member.is_empty() {
         return Ok(());
@@ -19,12 +19,12 @@ pub(crate) fn check(formation: &Source, member: &Source, fenced: Option<&Source>
     })
 }
 
-/// `file` for changes that keep its comments and layout.
+/// Parses `file` for edits that keep its comments and layout.
 pub(crate) fn editable(file: &Source) -> Result<DocumentMut, ConfigError> {
     file.text().parse().map_err(|error: TomlError| Diagnostic::of_file(file.file(), error.message()).into())
 }
 
-/// The text of a member.toml that has a revocation list.
+/// The text of `member` with a revocation list configured.
 pub(crate) fn with_crl(member: &Source) -> Result<String, ConfigError> {
     let mut document = editable(member)?;
     match document.get_mut("tls").and_then(Item::as_table_like_mut).filter(|tls| !tls.contains_key("crl")) {

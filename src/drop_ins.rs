@@ -18,7 +18,7 @@ use crate::terminal::failure::Failure;
 pub(crate) struct DropIns(BTreeMap<PathBuf, Option<String>>);
 
 impl DropIns {
-    /// For `fenced` in `directory`. Only a directory that the shipped units read gets any.
+    /// The drop-ins for `fenced` in `directory`. Only a directory that the shipped units read gets any.
     pub(crate) fn of(directory: &Path, fenced: &FenceConfig) -> Self {
         let suffix = suffix(directory).filter(|_| Path::new(UNITS).is_dir());
         Self(suffix.map(|suffix| changes(Path::new(UNITS), &suffix, fenced)).unwrap_or_default())
@@ -52,7 +52,7 @@ impl DropIns {
         .map(|(units, what)| format!("{units} {what}: run `sitegate fence drop-ins`"))
     }
 
-    /// Changes the files, and has systemd read them.
+    /// Changes the files, and reloads systemd.
     pub(crate) fn install(&self) -> Result<(), Failure> {
         for (file, text) in &self.0 {
             let directory = file.parent().unwrap_or(Path::new(UNITS));

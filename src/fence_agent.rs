@@ -28,7 +28,7 @@ pub(crate) fn is_called(name: &Path) -> bool {
     name.file_name().is_some_and(|name| name == NAME)
 }
 
-/// Does what `arguments` say, or standard input if there are none but the name.
+/// Runs the agent. It reads its options from standard input if `arguments` has only the program's name.
 pub(crate) fn main(version: &'static str, arguments: Vec<OsString>) -> ExitCode {
     let result = Args::read(version, arguments).and_then(|args| {
         let Some(args) = args else { return Ok(SUCCESS) };

@@ -59,16 +59,16 @@ pub(crate) async fn run(args: &JoinArgs) -> Result<(), Failure> {
     join.finish().await
 }
 
-/// A join that nothing stands in the way of.
+/// A join that has passed all checks.
 struct Join<'a> {
     args: &'a JoinArgs,
     installation: Installation,
     drop_ins: DropIns,
     member: Client,
     last_step: Step,
-    /// Whether daemons run, and are to be reloaded. They may have refused the files that an earlier run has written.
+    /// Whether daemons are running and must be reloaded. They may have refused the files of an earlier run.
     reloads: bool,
-    /// What is to be done, and then what was done.
+    /// The planned steps, and later the completed ones.
     report: Summary,
 }
 
@@ -187,7 +187,7 @@ impl<'a> Join<'a> {
         self.report.print(&format!("{steps}dry run: {member} {result}; nothing was changed"), self.args.json)
     }
 
-    /// Writes the files, and does what `check`, `reload` and `init` do.
+    /// Writes the files, and runs the equivalent of `check`, `reload` and `init`.
     fn install(&mut self) -> Result<(), Failure> {
         let directory = &self.args.config;
         self.installation.write().map_err(failed)?;

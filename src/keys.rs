@@ -7,7 +7,7 @@ use sitegate_backend::drivers::registry;
 use sitegate_config::keys;
 use sitegate_host::keys::{LOG, Row, Trait};
 
-/// Those of `booth.toml` and `deputy.toml`, and those that every level or `join` has.
+/// The keys of `booth.toml` and `deputy.toml`, and those that every level or `join` has.
 const FURTHER: [&str; 5] = ["authfile-is-enough", "follow", "driver", "within", "uid"];
 
 /// Each table, by its name in the manual's source.

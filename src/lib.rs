@@ -26,7 +26,8 @@ mod systemctl;
 mod terminal;
 mod workload;
 
-/// Runs the program: as `sitegate`, or as the fence agent or the one of booth's that it is called. `version` is for `--version`.
+/// Runs the program as `sitegate`, the fence agent or one of booth's programs, depending on its name.
+/// `version` is printed for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();

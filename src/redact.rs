@@ -18,7 +18,7 @@ const SECRET_BYTES_MIN: usize = 6;
 #[derive(Debug)]
 pub(crate) struct Secrets {
     found: BTreeSet<String>,
-    /// The keys whose values are none.
+    /// The keys whose values are not secret.
     public: BTreeSet<&'static str>,
 }
 
@@ -89,7 +89,7 @@ impl Secrets {
         let mut before = "";
         for word in texts.iter().flat_map(|text| text.split_whitespace()) {
             let word = word.trim_matches(['"', '\'']);
-            // As in `-u user:password`, or `Authorization: Bearer token` and other headers.
+            // Finds secrets as in `-u user:password`, `Authorization: Bearer token` and other headers.
             let is_account = ["-u", "-U", "--user", "--proxy-user"].contains(&before);
             let is_credential = ["bearer", "basic", "token"].iter().any(|it| before.eq_ignore_ascii_case(it));
             match word.split_once('=') {
@@ -121,7 +121,8 @@ impl Secrets {
     fn add_file(&mut self, key: &str, file: &Path) {
         let Some(source) = key.ends_with("-file").then(|| Source::read(file).ok()).flatten() else { return };
         if key == "key-file" {
-            // A TSIG key. The first quoted string may be its name, which is mostly a word that the report needs.
+            // A TSIG key. The first quoted string may be its name, which is usually a word that the report
+            // needs.
             let after = source.text().split("secret").skip(1);
             let secrets = after.filter_map(|rest| rest.split(';').next());
             return secrets.for_each(|secret| self.add(secret));
@@ -159,7 +160,7 @@ impl Secrets {
         }
     }
 
-    /// `USER:PASSWORD`.
+    /// Remembers the password in `USER:PASSWORD`.
     fn add_account(&mut self, account: &str) {
         account.split_once(':').into_iter().for_each(|(_, password)| self.add(password));
     }
@@ -213,7 +214,8 @@ pub(crate) fn log(text: &str) -> String {
     text.lines().map(line).collect()
 }
 
-/// The journal without the entries of the PostgreSQL agent's unit. The server logs there too, with statements and the values of rows.
+/// The journal without the entries of the PostgreSQL agent's unit. The server logs there too, including
+/// statements and row values.
 pub(crate) fn without_postgres(text: &str) -> String {
     let mut is_dropped = false;
     let is_kept = |line: &&str| {

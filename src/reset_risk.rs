@@ -1,4 +1,4 @@
-//! The choice that a unit leaves if its crash could end in a reset: `--kill-is-enough`, or `--accept-reset`.
+//! The user's choice for a unit whose crash could end in a reset: `--kill-is-enough`, or `--accept-reset`.
 
 use clap::Args;
 pub(crate) use sitegate_fence::backends::systemd::{ResetRisk, reset_risks};

@@ -1,4 +1,4 @@
-//! The empty roll with which the seat of a site of several nodes begins.
+//! The empty roll with which the seat of a site of several nodes starts.
 
 use std::path::Path;
 
@@ -11,7 +11,8 @@ use sitegate_member::store::FILE;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Call it before the store is created. A member that has a store and no roll has lost its roll, and must not get an empty one.
+/// Creates the empty roll. Call this before the store is created: a member with a store but no roll has lost
+/// its roll, and must not get an empty one.
 pub(crate) fn create_for_new_member(path: &Path, member: &Configuration) -> Result<(), Failure> {
     let file = directory_of(path).join(FENCED_FILE);
     // `check` and the daemons report what is wrong with the file.

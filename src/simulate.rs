@@ -1,7 +1,7 @@
-//! `sitegate simulate`: what would happen to a formation, by the project's own simulator: the real protocol and the real
-//! deadman, in simulated machines and a simulated network ([`sitegate_simulator::forecast`]).
+//! `sitegate simulate`: predicts a formation's behaviour with the project's simulator, which runs the real
+//! protocol and the real deadman on simulated machines and networks ([`sitegate_simulator::forecast`]).
 //!
-//! [`jobs`] runs the simulations, [`forecast`] puts together what they came to, [`render`] shows it.
+//! [`jobs`] runs the simulations, [`forecast`] combines their results, and [`render`] prints them.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -22,7 +22,7 @@ mod render;
 
 use forecast::Forecast;
 
-/// What is simulated if no file is given: the example in docs/install.md.
+/// The formation that is simulated if no file is given: the example in docs/install.md.
 const EXAMPLE: &str = include_str!("simulate/formation.toml");
 
 /// `sitegate simulate`.
@@ -78,10 +78,10 @@ impl FromStr for Loss {
     }
 }
 
-/// Simulates and shows.
+/// Runs the simulations and prints the result.
 ///
 /// # Errors
-/// The formation cannot be used, or the simulation has broken an invariant.
+/// The formation is invalid, or a simulation has violated an invariant.
 pub(crate) fn run(args: &SimulateArgs) -> Result<(), Failure> {
     let source = match &args.formation {
         Some(path) => Source::read(&formation_file(path))?,
@@ -125,7 +125,7 @@ fn forecast(args: &SimulateArgs, formation: &Formation) -> Forecast {
     forecast
 }
 
-/// To the millisecond.
+/// `length` in seconds, rounded to the millisecond.
 fn round(length: Duration) -> f64 {
     (length.as_secs_f64() * 1000.0).round() / 1000.0
 }

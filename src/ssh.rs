@@ -80,10 +80,10 @@ impl Reached {
         }
     }
 
-    /// The hosts, unless there is a failure.
+    /// The hosts, unless there was a failure.
     ///
     /// # Errors
-    /// It states `result`, and lists every failure.
+    /// The error states `result`, and lists every failure.
     pub(crate) fn unless_failed(self, result: &str) -> Result<Vec<Host>, Failure> {
         if self.failures.is_empty() {
             return Ok(self.hosts);
@@ -97,7 +97,7 @@ impl Reached {
     /// The hosts, if all have passed the checks that precede a change.
     ///
     /// # Errors
-    /// It lists every failure.
+    /// The error lists every failure.
     pub(crate) fn ready(self) -> Result<Vec<Host>, Failure> {
         self.unless_failed("no host was changed")
     }

@@ -1,4 +1,4 @@
-//! Units, through `systemctl`.
+//! Queries and controls systemd units through `systemctl`.
 
 use std::io;
 use std::path::Path;
@@ -7,19 +7,19 @@ use std::process::{Command, Stdio};
 use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::instance;
 
-/// What systemd knows of a unit.
+/// A unit's state in systemd.
 #[derive(Debug)]
 pub(crate) struct UnitState {
-    /// Whether it is installed, and not masked.
+    /// Whether the unit is installed, and not masked.
     pub(crate) is_loaded: bool,
-    /// Whether it starts at boot.
+    /// Whether the unit starts at boot.
     pub(crate) is_enabled: bool,
-    /// Whether it runs, or is starting or stopping.
+    /// Whether the unit is running, starting or stopping.
     pub(crate) is_active: bool,
 }
 
 impl UnitState {
-    /// Asks systemd.
+    /// Queries the state of `unit`.
     ///
     /// # Errors
     /// systemd does not answer.
@@ -39,7 +39,7 @@ pub(crate) fn is_booted() -> bool {
     Path::new("/run/systemd/system").is_dir()
 }
 
-/// Returns the standard output, or fails with the error output.
+/// Runs `systemctl`, and returns its standard output. Fails with its error output.
 pub(crate) fn systemctl(arguments: &[&str]) -> io::Result<String> {
     let output = Command::new("systemctl").args(arguments).stdin(Stdio::null()).output();
     let output = output.map_err(|error| io::Error::other(format!("cannot run systemctl: {error}")))?;
@@ -57,7 +57,7 @@ pub(crate) fn last_log_lines(unit: &str) -> String {
     output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
 }
 
-/// What follows a daemon's name in the unit that reads `directory`; `None` if no shipped unit does.
+/// The suffix after a daemon's name in the unit that reads `directory`; `None` if no shipped unit does.
 pub(crate) fn suffix(directory: &Path) -> Option<String> {
     let is_default = std::path::absolute(directory).is_ok_and(|path| path == Path::new(DIRECTORY_DEFAULT));
     if is_default { Some(String::new()) } else { instance::name(directory).map(|name| format!("@{name}")) }

@@ -1,5 +1,5 @@
-//! What every command says, and how it ends: data goes to standard output, everything else to standard error. `exit.rs` lists how
-//! the program ends.
+//! The output and exit codes of all commands. Data goes to standard output, and everything else to standard
+//! error.
 
 pub(crate) mod ask;
 pub(crate) mod diff;

@@ -40,13 +40,13 @@ pub(crate) const KINDS: [&Kind; 7] = [
 ];
 
 impl Kind {
-    /// Whether its sites are Kubernetes clusters.
+    /// Whether the sites of this kind are Kubernetes clusters.
     pub(crate) fn is_in_pods(&self) -> bool {
         self.flag == kubernetes::KIND.flag
     }
 }
 
-/// What a ticket gates.
+/// The service that a ticket gates.
 #[derive(Clone, Debug)]
 pub(crate) struct Workload {
     pub(crate) kind: &'static Kind,

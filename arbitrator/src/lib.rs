@@ -1,11 +1,12 @@
-//! The arbitrator: a member with nothing attached. It is a package so that `cargo xtask tree-check` can tell what it links.
+//! The arbitrator: a member without a site. It is a separate package so that `cargo xtask tree-check` can see
+//! what it links.
 
 use std::process::ExitCode;
 
 use sitegate_config::Role;
 use sitegate_member::daemon::{Program, main as daemon, nothing_to_check};
 
-/// Does what the command line says. `version` is for `--version`.
+/// Runs the command line. `version` is printed for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     daemon(&Program {

@@ -29,22 +29,22 @@ use crate::terminal::failure::Failure;
 /// How long a member may take to accept a connection. Looking up its name takes as long as the host's resolver allows.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
-/// How long one of several addresses is tried alone.
+/// How long one of several addresses is tried before the next joins in.
 const HEAD_START: Duration = Duration::from_millis(250);
 /// How long the members' ports are tried before ssh is.
 const SSH_AFTER: Duration = Duration::from_secs(1);
-/// How long one login is tried alone.
+/// How long one ssh login is tried before the next joins in.
 const SSH_HEAD_START: Duration = Duration::from_millis(1500);
 /// The address that this process has last reached through ssh.
 static LAST_TUNNEL: Mutex<Option<Address>> = Mutex::new(None);
 /// How long a command may be held up by [`refresh`]. It covers a login through ssh.
 const REFRESH_MAX: Duration = Duration::from_secs(5);
 
-/// What to do when either side does not accept the other's certificate.
+/// The hint for when either side rejects the other's certificate.
 const OTHER_PKI: &str = "check your certificate and CA with `sitegate pki show`: they must come from the same \
                          `sitegate pki init` as the members' certificates";
 
-/// A client of the member at `place`. Nothing is connected yet.
+/// A client for the member at `place`. It does not connect yet.
 pub(crate) fn client_of(place: Place) -> Client {
     let resolver = Resolver::for_command();
     let client = match place {
@@ -59,7 +59,7 @@ pub(crate) fn client_of(place: Place) -> Client {
     client.on_behalf_of(std::env::var("SUDO_USER").ok().filter(|user| !user.is_empty()))
 }
 
-/// The socket for attribute writers if this user may only connect to that one, and else `socket`.
+/// The attribute writers' socket if this user may only connect to that one, and otherwise `socket`.
 fn usable(socket: PathBuf) -> PathBuf {
     let limited = attribute_socket(&socket);
     let is_limited =
@@ -67,7 +67,7 @@ fn usable(socket: PathBuf) -> PathBuf {
     if is_limited { limited } else { socket }
 }
 
-/// The member of this host: at its socket, or else on another node of its site.
+/// This host's member: at its socket, or else on another node of its site.
 #[derive(Debug)]
 struct OwnSite {
     socket: PathBuf,
@@ -109,7 +109,7 @@ impl Connect for OwnSite {
 /// Any member, over TLS. Unlike [`Client::tls`], this tries the addresses of a name side by side, as the daemons do.
 #[derive(Debug)]
 struct Remote {
-    /// At least one.
+    /// Never empty.
     addresses: Vec<Address>,
     credentials: Arc<Credentials>,
     resolver: Resolver,
@@ -117,7 +117,7 @@ struct Remote {
 }
 
 impl Remote {
-    /// The first connection to be made. Each address gets a head start on the next.
+    /// Returns the first connection that succeeds. Each address gets a head start on the next.
     async fn open(&self) -> Result<Box<dyn Connection>, Failure> {
         let mut calls = JoinSet::new();
         for (rank, address) in (0..).zip(self.addresses.clone()) {
@@ -187,7 +187,8 @@ impl Connect for Remote {
     }
 }
 
-/// Asks for the configuration in force, so that what this machine remembers follows it. A failure only leaves that as it is.
+/// Fetches the configuration in force, to update this machine's remembered copy. A failure leaves the copy
+/// unchanged.
 pub(crate) async fn refresh(place: &PlaceArgs) {
     let is_remote = |found: &Place| matches!(found, Place::Member(..));
     let found =
@@ -203,16 +204,16 @@ impl From<Error> for Failure {
         let text = with_causes(&error);
         match error {
             Error::Invalid(_) => Self::new(Exit::Usage, text),
-            // The connectors of this file fail with a `Failure`, that of a plain socket with an `io::Error`.
+            // This file's connectors fail with a `Failure`, and a plain socket fails with an `io::Error`.
             Error::Connect { member, source } => match (source.downcast_ref::<Self>(), source.downcast_ref())
             {
                 (Some(failure), _) => failure.clone(),
                 (None, Some(error)) => not_connected(&member, error),
                 (None, None) => Self::new(Exit::Unreachable, text),
             },
-            // In TLS 1.3 a certificate is refused after the handshake, with the first answer.
+            // In TLS 1.3, a rejected certificate only shows after the handshake, with the first reply.
             Error::Closed { member, source } => {
-                // One level deeper if the alert has come before the request was sent.
+                // The cause is one level deeper if the alert arrived before the request was sent.
                 let causes = std::iter::successors(source.source(), |cause| (*cause).source());
                 match causes.filter_map(|cause| cause.downcast_ref()).find(|cause| is_tls(cause)) {
                     Some(alert) => {
@@ -250,7 +251,7 @@ fn refused(status: StatusCode, error: String, hint: Option<String>) -> Failure {
     failure
 }
 
-/// Calls `sitegated` where it runs, if nobody listens here and the site has several nodes.
+/// Calls `sitegated` on another node of this site, if the site has several and none listens here.
 async fn call_other_node(
     directory: &Path,
     error: &io::Error,
@@ -263,7 +264,7 @@ async fn call_other_node(
     if configuration.me().addresses.len() < 2 {
         return None;
     }
-    // Without the site's key this is a question for the member of this host alone.
+    // Without the site's key, only this host's member can be asked.
     Some(WayToSeat::of(&configuration).ok()?.call(resolver).await)
 }
 

@@ -23,7 +23,7 @@ use crate::ssh::args::SshArgs;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Where the member's socket is unless its configuration says otherwise.
+/// The member's socket, unless its configuration names another.
 pub(crate) const SOCKET_DEFAULT: &str = "/run/sitegate/sitegate.sock";
 
 /// The variable that names another socket.
@@ -43,7 +43,7 @@ pub(crate) struct PlaceArgs {
     #[arg(long, value_name = "HOST[:PORT]")]
     member: Option<Address>,
     /// Your certificate, for --member [default: the one in ~/.config/sitegate] [env: SITEGATE_CERT]
-    // Written by hand as above: clap would put the variable into a paragraph of its own.
+    // The variable is documented by hand, because clap would give it a paragraph of its own.
     #[arg(long, value_name = "FILE", env = "SITEGATE_CERT", hide_env = true)]
     cert: Option<PathBuf>,
     /// Your private key [default: next to the certificate, with the extension .key] [env: SITEGATE_KEY]
@@ -57,28 +57,28 @@ pub(crate) struct PlaceArgs {
     /// The configuration directory of an instance that was chosen explicitly; the environment does not override it.
     #[arg(skip)]
     instance: Option<PathBuf>,
-    /// The directory from `create` that the command has named.
+    /// The directory from `create` that the command line names.
     #[arg(skip)]
     pub(crate) setup: Option<PathBuf>,
-    /// A remembered member that is not to be asked.
+    /// A remembered member that must not be asked.
     #[arg(skip)]
     pub(crate) avoided: Option<MemberName>,
 }
 
-/// Where to connect.
+/// Where a command connects.
 #[derive(Debug)]
 pub(crate) enum Place {
-    /// To a member's socket.
+    /// A member's socket.
     Socket(PathBuf),
-    /// To the member of this host: at its socket, or, if it runs on another node of its site, there. The second is the directory with its
-    /// configuration.
+    /// This host's member: at its socket, or on another node of its site. The second path is its
+    /// configuration directory.
     Here(PathBuf, PathBuf),
-    /// To the first member that answers at these addresses, as the identity in the credentials, and through ssh if need be.
+    /// The first member that answers at these addresses, with these credentials, through ssh if necessary.
     Member(Vec<Address>, Box<Credentials>, SshArgs),
 }
 
 impl PlaceArgs {
-    /// Only a socket; for programs that know where it is.
+    /// Connects only to the socket at `path`.
     #[must_use]
     pub(crate) fn at_socket(path: PathBuf) -> Self {
         Self { socket: Some(path), ..Self::default() }
@@ -95,7 +95,7 @@ impl PlaceArgs {
         self.instance.clone().unwrap_or_else(directory)
     }
 
-    /// Finds the place.
+    /// Decides where to connect.
     ///
     /// # Errors
     /// With `--member`, if there is no usable certificate.
@@ -110,7 +110,7 @@ impl PlaceArgs {
         Ok(socket.map_or_else(|| Place::Here(configured_socket(&directory), directory), Place::Socket))
     }
 
-    /// The same for a command whose result depends on the member that gets it.
+    /// Like [`resolve`](Self::resolve), for a command whose result depends on which member receives it.
     ///
     /// # Errors
     /// As [`resolve`](Self::resolve), or if any remembered member might answer.
@@ -125,7 +125,7 @@ impl PlaceArgs {
         self.resolve()
     }
 
-    /// The addresses of the formation that this machine remembers, if nothing else says where to connect.
+    /// The addresses of the remembered formation, unless an option or the environment selects a member.
     fn remembered(&self) -> Option<Vec<Address>> {
         if self.socket.is_some() || self.instance.is_some() || !is_workstation() {
             return None;
@@ -139,7 +139,8 @@ impl PlaceArgs {
         workstation::setup_directory(self.setup.as_deref())
     }
 
-    /// The files with which this command proves itself to other members: the user's, or else those of the member on this host.
+    /// The certificate files that this command presents to other members: the user's, or else those of this
+    /// host's member.
     pub(crate) fn identity(&self) -> Option<TlsFiles> {
         let is_remote = self.member.is_some() || self.remembered().is_some();
         if is_remote { self.tls_files().ok() } else { configured(&self.directory()).map(|local| local.tls) }
@@ -151,7 +152,7 @@ impl PlaceArgs {
         trusts(&files.ca, &directory).then_some(directory)
     }
 
-    /// Brings what this machine remembers up to date with `config`.
+    /// Updates this machine's remembered formation from `config`.
     pub(crate) fn remember(&self, config: &ConfigText) {
         if let Some(directory) = self.own_setup_directory() {
             workstation::follow(&directory, config);
@@ -160,7 +161,8 @@ impl PlaceArgs {
         }
     }
 
-    /// The same for what concerns a host and not its site: never another node.
+    /// Like [`resolve`](Self::resolve), but never picks another node. For commands about a host rather than
+    /// its site.
     ///
     /// # Errors
     /// As [`resolve`](Self::resolve).
@@ -178,11 +180,12 @@ impl PlaceArgs {
         };
         let key = self.key.clone().unwrap_or_else(|| cert.with_extension("key"));
         let ca = self.ca.clone().unwrap_or_else(|| cert.with_file_name("ca.pem"));
-        // What the other side's certificate is worth is for this formation's CA to say; its age is the members' own worry.
+        // The member's certificate only has to come from the formation's CA. The members watch their own
+        // expiry.
         Ok(TlsFiles { ca, cert, key, crl: None, strict_expiry: false })
     }
 
-    /// The user's own, unless there is none or the remembered formation has another CA.
+    /// The user's own certificate, unless there is none or the remembered formation has another CA.
     fn usual_certificate(&self) -> Result<PathBuf, Failure> {
         let own = own_directory().ok_or_else(|| {
             Failure::new(Exit::Usage, "--member needs a certificate, but HOME is not set")
@@ -198,12 +201,13 @@ impl PlaceArgs {
     }
 }
 
-/// The socket of this host's member, as far as its configuration can be read: a command must work while somebody edits it.
+/// The socket of this host's member. Errors in the configuration are ignored, since commands must work while
+/// it is being edited.
 pub(crate) fn configured_socket(directory: &Path) -> PathBuf {
     configured(directory).map_or_else(|| default_path(SOCKET_DEFAULT, directory), |local| local.socket)
 }
 
-/// The socket of this host's fence daemon, likewise.
+/// The socket of this host's fence daemon. Errors in the configuration are ignored.
 pub(crate) fn fence_socket() -> PathBuf {
     let directory = directory();
     configured(&directory)
@@ -241,12 +245,12 @@ pub(crate) fn is_workstation() -> bool {
         && files.iter().all(|file| matches!(file.try_exists(), Ok(false)))
 }
 
-/// Whether the file `ca` has the CA of `directory`.
+/// Whether the file `ca` contains the CA of `directory`.
 fn trusts(ca: &Path, directory: &SetupDirectory) -> bool {
     directory.has_ca_among(&Vec::from_iter(CertificateDer::pem_file_iter(ca).into_iter().flatten().flatten()))
 }
 
-/// The members warn of their own certificates, but know nothing of a user's.
+/// Loads the credentials, and warns once if they expire soon: members only watch their own certificates.
 fn load(files: &TlsFiles) -> Result<Credentials, Failure> {
     static WARNED: Once = Once::new();
     let (credentials, now) = (Credentials::load(files)?, SystemTime::now());

@@ -1,4 +1,5 @@
-//! What the API tells, for people. `--json` passes on what came, with all fields; `docs/cli.md` lists them.
+//! Reads the API's replies for display. `--json` passes a reply on with all its fields, which `docs/cli.md`
+//! lists.
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -6,10 +7,10 @@ use serde_json::Value;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// Reads an answer.
+/// Parses a reply.
 ///
 /// # Errors
-/// It lacks what every version of the API has.
+/// The reply lacks a field that every version of the API has.
 pub(crate) fn read<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
     T::deserialize(answer).map_err(|error| {
         Failure::new(Exit::Failed, format!("cannot parse the member's answer: {error}"))

@@ -1,7 +1,8 @@
 //! The formation that a machine without a member remembers.
 //!
-//! It is that of the current directory, if `create` wrote it. Otherwise it is `formation.toml` in the user's configuration: a link to the
-//! directory that `create` wrote last, or a copy for a user who has only a certificate.
+//! That is the current directory's, if `create` wrote it. Otherwise it is `formation.toml` in the user's
+//! configuration: a link to the directory that `create` wrote last, or a copy for a user who has only a
+//! certificate.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -22,14 +23,14 @@ pub(crate) fn setup_directory(given: Option<&Path>) -> Option<SetupDirectory> {
     given.map(SetupDirectory::new).or_else(current).or_else(|| linked().filter(SetupDirectory::is_in_use))
 }
 
-/// The formation of that directory, or else of the user's copy.
+/// The formation in `directory`, or else in the user's copy.
 pub(crate) fn formation(directory: Option<&SetupDirectory>) -> Option<Formation> {
     let copy =
         || Formation::parse_candidate(&Source::read(&own_directory()?.join(FORMATION_FILE)).ok()?).ok();
     directory.and_then(SetupDirectory::last_in_force).or_else(copy)
 }
 
-/// Makes `directory` the one that commands use elsewhere.
+/// Makes `directory` the default for commands that run in other directories.
 pub(crate) fn remember(directory: &SetupDirectory) -> io::Result<()> {
     let own = own_directory().ok_or_else(|| io::Error::other("HOME is not set"))?;
     let (link, target) = (own.join(FORMATION_FILE), directory.formation_file().canonicalize()?);
@@ -37,25 +38,25 @@ pub(crate) fn remember(directory: &SetupDirectory) -> io::Result<()> {
         return Ok(());
     }
     fs::create_dir_all(own)?;
-    // If that fails, so does the next call.
+    // If the removal fails, creating the link fails too, and reports it.
     let _ = fs::remove_file(&link);
     std::os::unix::fs::symlink(target, link)
 }
 
-/// Keeps the user's copy, unless a link is in its place.
+/// Updates the user's copy of formation.toml, unless that is a link.
 pub(super) fn keep_copy(text: &str) {
     let file = own_directory().map(|own| own.join(FORMATION_FILE));
     let is_due =
         |file: &PathBuf| !file.is_symlink() && fs::read_to_string(file).ok().as_deref() != Some(text);
-    // It is a convenience, and the user's configuration may be read-only.
+    // The copy is only a convenience, and the user's configuration may be read-only.
     let _ = file.filter(is_due).map(|file| durable::write_with_mode(&file, text.as_bytes(), 0o644));
 }
 
-/// Lets the directory's formation.toml follow `config`, unless the user has edited it.
+/// Updates the directory's formation.toml to `config`, unless the user has edited it.
 pub(crate) fn follow(directory: &SetupDirectory, config: &ConfigText) {
     let file = directory.formation_file();
     let is_same = Source::read(&file).is_ok_and(|present| present.text() == config.text);
-    // Until the first apply, the member's text is only its own file, which may be the older one.
+    // Until the first apply, the member returns only its own file, which may be the older one.
     let is_newer = || {
         let members =
             Formation::parse_candidate(&Source::new(FORMATION_FILE, &*config.text)).ok().map(|it| it.members);

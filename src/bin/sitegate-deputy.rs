@@ -1,4 +1,4 @@
-//! On nodes of a site's cluster without `sitegated`: keeps the deadlines of its tickets.
+//! `sitegate-deputy`: keeps a site's deadlines on the cluster nodes that do not run `sitegated`.
 
 use std::process::ExitCode;
 

@@ -84,7 +84,7 @@ fn parse_delay(text: &str) -> Result<Duration, Rejected> {
 }
 
 impl Args {
-    /// `None` if only the help or the version was asked for, which is printed then.
+    /// Reads the options. `None` if only the help or the version was requested, which is then printed.
     pub(super) fn read(version: &'static str, mut arguments: Vec<OsString>) -> Result<Option<Self>, Failure> {
         if arguments.len() == 1 && std::io::stdin().is_terminal() {
             arguments.push("-h".into());
@@ -114,7 +114,8 @@ fn options_in(input: &str) -> Vec<String> {
         if command.get_arguments().any(|it| it.get_long() == Some(name)) {
             options.extend((!value.is_empty()).then(|| format!("--{name}={value}")));
         } else if name == "nodename" && !value.is_empty() {
-            // Pacemaker's name for the node. A `plug` from `pcmk_host_map` overrides it, wherever that stands.
+            // Pacemaker's name for the node. It goes first, so that a `plug` from `pcmk_host_map` overrides
+            // it.
             options.insert(0, format!("--plug={value}"));
         } else if !IGNORED.contains(&name) {
             errln!("warning: ignoring the unknown option `{}`", one_line(name));

@@ -1,5 +1,5 @@
-//! Of two nodes that fence each other, only one may revoke. Each first lists the other's token in one register, by a conditional write,
-//! and a node that is listed adds nobody. An entry lapses with its token.
+//! Of two nodes that fence each other, only one may revoke. Each first lists the other's token in one
+//! register, by a conditional write, and a listed node cannot add an entry. An entry lapses with its token.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use crate::terminal::failure::Failure;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Returns once this node may revoke the tenure `token` of `victim`.
+/// Returns once this node may revoke the lease `token` of `victim`.
 pub(super) async fn condemn(nodes: &Nodes, victim: &Node, token: u64) -> Result<(), Failure> {
-    // New members get greater ids, so all nodes agree on the first.
+    // New members get higher IDs, so all nodes agree on the first.
     let register = &nodes.all[0];
     let query = AttributesQuery { site: Some(register.name.clone()) };
     let mut listed_since = None;
@@ -59,7 +59,7 @@ pub(super) async fn condemn(nodes: &Nodes, victim: &Node, token: u64) -> Result<
     }
 }
 
-/// By id, because 15 long names would not fit into the register.
+/// The attribute for node `id`. IDs are used because 15 long names would not fit in the register.
 fn entry_of(id: u8) -> String {
     format!("condemned-{id}")
 }

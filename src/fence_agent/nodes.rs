@@ -19,9 +19,9 @@ pub(super) struct Node {
     pub(super) id: u8,
     pub(super) name: String,
     pub(super) ticket: String,
-    /// The hosts of its addresses.
+    /// The host parts of the site's addresses.
     hosts: Vec<String>,
-    /// Its `expire` and `acquire-after`.
+    /// The ticket's `expire` plus `acquire-after`.
     pub(super) lease: Duration,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct Nodes {
     /// The member that the agent talks to.
     pub(super) me: String,
     pub(super) my_id: u8,
-    /// By member id.
+    /// All nodes, ordered by member ID.
     pub(super) all: Vec<Node>,
 }
 
@@ -61,7 +61,7 @@ impl Nodes {
         Ok(Self { client, me: status.member, my_id, all })
     }
 
-    /// What a quorum knows of `ticket`.
+    /// The status of `ticket`, by a quorum read.
     pub(super) async fn read(&self, ticket: &str) -> Result<TicketStatus, Failure> {
         let query = StatusQuery { consistent: Some(ticket.to_owned()), ..StatusQuery::default() };
         let found = self.client.status(&query).await.map_err(|error| passing(&error))?.tickets.pop();
@@ -81,7 +81,7 @@ impl Nodes {
         Err(refusal(text, &format!("see `sitegate explain {name}`")))
     }
 
-    /// The node that `args` name. A guess could fence the wrong one, and report success.
+    /// The node that `args` name. Never guesses, since that could fence the wrong node and report success.
     pub(super) fn target(&self, args: &Args) -> Result<&Node, Failure> {
         let names = match (&args.plug, args.node) {
             (Some(plug), _) => vec![plug.clone()],
@@ -116,19 +116,19 @@ fn named<'n>(all: &'n [Node], names: &[String]) -> Vec<&'n Node> {
     found
 }
 
-/// A failure that another attempt would meet again.
+/// A permanent failure, which a retry would not fix.
 pub(super) fn refusal(text: String, hint: &str) -> Failure {
     Failure::new(Exit::Refused, text).hint(hint)
 }
 
-/// A failure that may pass.
+/// A transient failure.
 pub(super) fn passing(why: &impl ToString) -> Failure {
     Failure::new(Exit::Unreachable, why.to_string())
 }
 
 /// The name and the addresses of corosync's node `id`.
 fn names_in_corosync(id: u32) -> Result<Vec<String>, Failure> {
-    // Callers have systemd's PATH, or none.
+    // The path is absolute, because callers have systemd's PATH or none.
     let listed = Command::new("/usr/sbin/corosync-cmapctl").arg("nodelist.node").output();
     let listed = listed.map_err(|error| Failure::machine("run corosync-cmapctl", &error))?;
     let names = names_in(&String::from_utf8_lossy(&listed.stdout), id);
@@ -138,7 +138,7 @@ fn names_in_corosync(id: u32) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
-/// `listed` has lines such as `nodelist.node.0.name (str) = a`.
+/// The name and addresses of node `id` in `listed`, which has lines such as `nodelist.node.0.name (str) = a`.
 fn names_in(listed: &str, id: u32) -> Vec<String> {
     let entries = listed.lines().filter_map(|line| {
         let (key, value) = line.strip_prefix("nodelist.node.")?.split_once(" = ")?;

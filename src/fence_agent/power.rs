@@ -15,10 +15,10 @@ use crate::terminal::failure::Failure;
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(500);
 const GRANT_WITHIN: Duration = Duration::from_secs(10);
-/// On top of two leases: one to overrule a dead winner, and the victim's.
+/// Added to the default timeout of two leases: one to overrule a dead winner, and the victim's own.
 const MARGIN: Duration = Duration::from_secs(30);
 
-/// How the reason begins that the agent records with its commands. It tells the agent's revokes from an operator's.
+/// The prefix of the reason that the agent records. It distinguishes the agent's revokes from an operator's.
 const MARK: &str = "fence_sitegate at ";
 
 /// The reason of an operator's revoke that is in force.
@@ -27,7 +27,8 @@ fn operators_reason(ticket: TicketStatus) -> Option<String> {
     (ticket.wanted == Wanted::Revoked && !reason.starts_with(MARK)).then_some(reason)
 }
 
-/// A node that has never held its ticket may run all the same, if somebody has started it by hand.
+/// Whether `proof` shows that the node is fenced. A node that never held its ticket may still have been
+/// started by hand.
 fn is_proof(proof: Option<&FreeReason>) -> bool {
     matches!(proof, Some(FreeReason::Receipt | FreeReason::Waited | FreeReason::Attested))
 }
@@ -44,7 +45,7 @@ pub(super) async fn is_off(nodes: &Nodes, node: &Node) -> Result<bool, Failure> 
     Ok(ticket.wanted == Wanted::Revoked && is_proof(ticket.proof.as_ref()))
 }
 
-/// Ends the tenure that `node` has now, and says how it has ended.
+/// Ends the current lease of `node`, and describes how it ended.
 pub(super) async fn off(nodes: &Nodes, node: &Node, args: &Args) -> Result<String, Failure> {
     let limit = args.timeout.map_or(2 * node.lease + MARGIN, Period::get) + args.delay;
     let (mut token, mut obstacle) = (None, "the fence is under way".to_owned());
@@ -68,7 +69,7 @@ pub(super) async fn off(nodes: &Nodes, node: &Node, args: &Args) -> Result<Strin
     })
 }
 
-/// `known` is the token that the first attempt has found.
+/// One attempt to fence. `known` is the token that the first attempt found.
 async fn attempt(
     nodes: &Nodes,
     node: &Node,
@@ -130,7 +131,7 @@ fn request(nodes: &Nodes, node: &Node, command: Command) -> CommandRequest {
     CommandRequest { ticket: Some(node.ticket.clone()), reason: Some(reason), ..CommandRequest::new(command) }
 }
 
-/// The last line of the answer, or the first that `is_enough`.
+/// Sends a command, and returns the last line of the reply, or the first that `is_enough`.
 async fn follow(
     nodes: &Nodes,
     request: &CommandRequest,

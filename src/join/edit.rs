@@ -47,7 +47,7 @@ pub(crate) async fn edit_site(
     let put_in_force = || {
         writes.iter().try_for_each(Write::carry_out).map_err(failed)?;
         DropIns::of(directory, &resources).install()?;
-        // The formation gets the ticket next.
+        // The new resource has no ticket yet: the formation gets it next.
         let checked = workload::check_on_host(directory)?.without(sitegate_check::Topic::UnusedResource);
         if let Some(problem) = checked.problems.iter().find(|problem| !before.problems.contains(problem)) {
             return Err(
@@ -56,7 +56,7 @@ pub(crate) async fn edit_site(
         }
         let is_new = |warning: &&String| !before.warnings.contains(warning);
         checked.warnings.iter().filter(is_new).for_each(|warning| errln!("warning: {warning}"));
-        // Also without a change: an earlier run may have been interrupted here.
+        // Reloads even without a change, since an earlier run may have been interrupted here.
         if is_running { reload(directory, true).map(drop) } else { Ok(()) }
     };
     if let Err(failure) = put_in_force() {

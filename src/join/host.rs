@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 use super::error::refused;
 use crate::terminal::failure::Failure;
 
-/// Where an address leads.
+/// Whether an address belongs to this host.
 enum Location {
     Here,
-    /// Also if the name cannot be resolved; the text says which.
+    /// The address belongs to another host, or cannot be resolved. The text says which.
     Elsewhere(String),
 }
 
@@ -31,7 +31,7 @@ pub(super) async fn check(formation: &Formation, me: &Member) -> Result<(), Fail
     if is_named(me, &host) {
         return Ok(());
     }
-    // Side by side, because each lookup may run into the resolver's timeout.
+    // The lookups run in parallel, because each may hit the resolver's timeout.
     let mut lookups = JoinSet::new();
     for other in formation.members.iter().filter(|other| other.name != me.name) {
         for address in other.addresses.clone() {

@@ -1,4 +1,4 @@
-//! Which files of a bundle go where on this host, and whether they may.
+//! Decides where a bundle's files go on this host, and whether they may be installed.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -25,7 +25,7 @@ use crate::terminal::failure::Failure;
 
 const START_OVER: &str = "to start over, see \"Uninstall\" in docs/install.md; for a second formation, add --config /etc/sitegate/instances/NAME";
 
-/// The host's configuration as it is once the bundle is installed. Making one changes nothing.
+/// The host's configuration once the bundle is installed. Planning it changes nothing.
 pub(super) struct Installation {
     /// The formation in force, as a file.
     pub(super) formation_file: Source,
@@ -193,7 +193,8 @@ impl Choice<'_> {
     }
 }
 
-/// Whether the bundle's formation.toml may replace the host's: nothing is committed yet, or it means the same as what is.
+/// Whether the bundle's formation.toml may replace the host's: nothing is committed yet, or it is equivalent
+/// to the committed one.
 fn is_in_force(bundle: &Bundle, directory: &Path, committed: &Committed) -> bool {
     let is_same = || {
         let offered =
@@ -206,7 +207,8 @@ fn is_in_force(bundle: &Bundle, directory: &Path, committed: &Committed) -> bool
     !committed.is_changed() || is_same() == Some(true)
 }
 
-/// Only the names are read, so that a file with a mistake elsewhere still protects its formation.
+/// Refuses if the host's files belong to another formation or member. Only the names are read, so that a file
+/// with another mistake still protects its formation.
 fn refuse_foreign_files(bundle: &Bundle, directory: &Path) -> Result<(), Failure> {
     let names = [
         (FORMATION_FILE, "formation", "formation", bundle.formation.as_str()),
@@ -229,7 +231,7 @@ fn refuse_foreign_files(bundle: &Bundle, directory: &Path) -> Result<(), Failure
     local.map_or(Ok(()), |local| refuse_foreign_state(bundle, &local))
 }
 
-/// Two formations can have the same name, but never the same CA.
+/// Refuses if the host has another formation's CA or store. Two formations can share a name, but never a CA.
 fn refuse_foreign_state(bundle: &Bundle, local: &Local) -> Result<(), Failure> {
     let (ca, store) = (&local.tls.ca, local.state_dir.join(store::FILE));
     let Some(trusted) = durable::read(ca).map_err(failed)? else {
@@ -263,7 +265,8 @@ fn refuse_foreign_state(bundle: &Bundle, local: &Local) -> Result<(), Failure> {
     }
 }
 
-/// An old bundle must not undo a renewal or a revocation, so it replaces no later certificate, and only adds to the lists.
+/// The certificate files to write. An old bundle must not undo a renewal or a revocation, so it replaces no
+/// later certificate, and only adds to the lists.
 fn certificate_writes(
     bundle: &Bundle,
     tls: &TlsFiles,

@@ -31,9 +31,11 @@ struct DaemonResult {
     pending: Vec<Change>,
 }
 
-/// Reloads the daemons, and returns whether one of them has changed. Unless `needs_plans`, only the member has to accept its files.
+/// Reloads the daemons, and returns whether any has changed. Unless `needs_plans`, only the member has to
+/// accept its files.
 ///
-/// It runs in a process of its own, because `reload` finds the daemons through the environment and prints its own result.
+/// This runs a separate process, because `reload` finds the daemons through the environment and prints its
+/// own result.
 pub(super) fn reload(directory: &Path, needs_plans: bool) -> Result<bool, Failure> {
     let mut reload = Command::new(std::env::current_exe().map_err(failed)?);
     reload.args(["reload", "--json"]).env(CONFIG_VARIABLE, directory).env_remove(SOCKET_VARIABLE);

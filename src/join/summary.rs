@@ -1,4 +1,4 @@
-//! What `join` has done, for people and as JSON.
+//! The result of `join`, as text and as JSON.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use crate::reset_risk::ResetRisk;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
 
-/// The result of `join`; of a dry run, what it would be.
+/// The result of `join`, or the expected result of a dry run.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Summary {
     pub(super) formation: String,

@@ -15,10 +15,10 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 /// How long an obstacle must last to be shown: members that have just started need a moment to connect.
 const QUIET_FOR: Duration = Duration::from_secs(2);
 
-/// Returns what the member still waits for after `timeout`: nothing if it votes.
+/// Waits up to `timeout`, and returns the remaining obstacles. There are none if the member votes.
 ///
 /// # Errors
-/// The member was removed, so waiting is of no use.
+/// The member was removed, so waiting is pointless.
 pub(super) async fn until_voting(member: &Client, timeout: Duration) -> Result<Vec<String>, Failure> {
     let began = Instant::now();
     let (mut seen_since, mut shown) = (BTreeMap::new(), BTreeSet::new());
@@ -86,7 +86,8 @@ fn obstacle(other: &MemberStatus, own_address: &str) -> Option<String> {
     }
 }
 
-/// The API reports a failed connection as text, which ends with the resolver's or the kernel's own words.
+/// Advice for a failed connection. The API reports it as text, which ends with the resolver's or the kernel's
+/// message.
 fn advice(problem: &str, other: &MemberStatus) -> String {
     let name = &other.name;
     let port = other.addresses.first().and_then(|address| address.rsplit(':').next()).unwrap_or_default();

@@ -11,13 +11,13 @@ use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_d
 pub(crate) struct Write {
     pub(crate) path: PathBuf,
     pub(crate) text: String,
-    /// What it replaces, if that is to be kept as `.old`.
+    /// The replaced text, if it is to be kept as `.old`.
     pub(crate) previous: Option<String>,
     pub(crate) is_private: bool,
 }
 
 impl Write {
-    /// `text` in place of what `file` has.
+    /// A write that replaces the text of `file` with `text`.
     pub(crate) fn over(file: &Source, text: String) -> Self {
         Self { path: file.file().to_owned(), text, previous: Some(file.text().to_owned()), is_private: false }
     }

@@ -15,16 +15,16 @@ use crate::reset_risk::ResetRisk;
 use crate::ssh::Host;
 use crate::terminal::failure::Failure;
 
-/// What a bundle is to change on its host.
+/// The change that a bundle is meant to make on its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Set the host up, and start its daemons.
     Join,
-    /// Replace its files too.
+    /// Also replace the host's configuration files.
     Overwrite,
-    /// Only its certificate.
+    /// Only replace the host's certificate.
     Renew,
-    /// Only the revocation list, which then applies.
+    /// Only install the revocation list, and put it into effect.
     Revoke,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Preview {
 }
 
 impl Host {
-    /// Returns what `bundle` would change on the host.
+    /// Returns the changes that `bundle` would make on the host.
     ///
     /// # Errors
     /// `join` would refuse.
@@ -59,8 +59,8 @@ impl Host {
         Ok(())
     }
 
-    /// For the dry run, and in earnest. It has answered at the member's address, so it is the right host, also behind NAT. A member gets
-    /// only one store.
+    /// The `join` command lines for the dry run and the real run. A host that answers at the member's address
+    /// is the right one, also behind NAT. A member gets only one store.
     const fn words(&self, purpose: Purpose) -> [&'static str; 2] {
         macro_rules! join {
             ($options:literal) => {
@@ -80,7 +80,7 @@ impl Host {
     }
 }
 
-/// The bundles for some hosts, none of which would refuse its own.
+/// Bundles that have passed a dry run on their hosts.
 pub(crate) struct Rehearsal {
     hosts: Vec<Host>,
     purpose: Purpose,

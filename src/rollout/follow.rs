@@ -1,4 +1,4 @@
-//! Takes over into the directory from `create` what a host has: its edits, its revocations and its certificate.
+//! Copies a host's edits, revocations and certificate into the directory from `create`.
 
 use std::path::Path;
 
@@ -26,15 +26,16 @@ pub(crate) enum Edits {
     Overwrite,
 }
 
-/// Asks `host` for its files, and follows them.
+/// Fetches the files of `host`, and merges them into the directory.
 pub(crate) fn follow_host(directory: &SetupDirectory, host: &Host) -> Result<(), Failure> {
     let Some(installed) = Installed::on(host)? else { return Ok(()) };
     follow(directory, &host.member, host.destination(), &installed, Edits::Merge)
 }
 
-/// Records what `hosts` have after a command has changed them, so that the next one does not take that for an edit.
+/// Records the files of `hosts` after a command has changed them, so that the next command does not mistake
+/// that for an edit.
 pub(crate) fn record(directory: &SetupDirectory, hosts: &[Host]) {
-    // The next command follows them again, and reports any failure.
+    // The next command fetches the files again, and reports any failure.
     hosts.iter().for_each(|host| drop(follow_host(directory, host)));
 }
 
@@ -55,7 +56,7 @@ pub(super) fn follow(
     } else if installed.files.is_empty() {
         directory.ensure_key(member)?;
     }
-    // Without the CA's key the lists cannot be merged here, and the hosts add them up themselves.
+    // Without the CA's key the lists cannot be merged here, so the hosts merge them themselves.
     if let Ok(authority) = Authority::load(&directory.pki()) {
         authority.add_lists(&installed.crl)?;
     }

@@ -61,7 +61,7 @@ impl Installed {
         Ok(installed)
     }
 
-    /// Asks `host`. `None` if its release is too old to answer.
+    /// Fetches the files of `host`. `None` if its release is too old to report them.
     pub(crate) fn on(host: &Host) -> Result<Option<Self>, Failure> {
         host.ask("on-host show", &[])
     }
@@ -75,7 +75,7 @@ impl Installed {
     }
 }
 
-/// The certificates and revocation lists in a PEM file. It may hold the key too.
+/// The certificates and revocation lists in a PEM file, without any key that it holds.
 fn public_part(file: &Path) -> String {
     let text = String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
     let blocks = text

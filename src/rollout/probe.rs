@@ -21,14 +21,14 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 pub(crate) struct Peer<'a> {
     pub(crate) name: &'a MemberName,
     pub(crate) addresses: &'a [Address],
-    /// The workstation's login there.
+    /// The workstation's login at the member's host.
     pub(crate) host: &'a Host,
 }
 
-/// Has `host` try the other `peers`.
+/// Makes `host` try the ports of the other `peers`.
 ///
 /// # Errors
-/// It reaches none of the addresses of a peer.
+/// The host reaches none of the addresses of a peer.
 pub(crate) fn check(host: &Host, peers: &[Peer<'_>]) -> Result<(), Failure> {
     let peers = Vec::from_iter(peers.iter().filter(|peer| *peer.name != host.member));
     let addresses = Vec::from_iter(peers.iter().flat_map(|peer| peer.addresses).map(ToString::to_string));

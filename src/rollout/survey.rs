@@ -14,18 +14,18 @@ use crate::ssh::{Host, Reached};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// The hosts of some members, and what they have installed.
+/// The hosts of some members, with their installed files.
 pub(crate) struct Survey {
     pub(crate) reached: Reached,
     /// All members: those in the directory's formation.toml, and those that the quorum has added since.
     pub(crate) members: Vec<Member>,
-    /// By destination. `None` if the host's release is too old to tell.
+    /// The installed files by ssh destination. `None` if the host's release is too old to report them.
     installed: BTreeMap<String, Option<Installed>>,
 }
 
 impl Survey {
-    /// Logs in at the members that are `wanted` and are no clusters, also at those that a colleague has added. Of the directory, only
-    /// formation.toml may change.
+    /// Logs in at the `wanted` members that are not clusters, including those that a colleague has added. In
+    /// the directory, only formation.toml may change.
     ///
     /// # Errors
     /// No member is known, or the user has interrupted the command.
@@ -40,7 +40,7 @@ impl Survey {
             installed: BTreeMap::new(),
         };
         let is_wanted = |member: &&Member| wanted(&member.name) && !directory.is_cluster(&member.name);
-        // The second round reaches the members that the first has brought to light.
+        // The second round reaches the members that the first has discovered.
         for _ in 0..2 {
             for member in survey.members.iter().filter(is_wanted) {
                 survey.reached.reach(args, &member.name, &member.addresses)?;
@@ -60,7 +60,7 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Logs in at the members in formation.toml that are no clusters, and asks them nothing.
+    /// Logs in at the members in formation.toml that are not clusters, without fetching their files.
     pub(crate) fn of_listed(args: &SshArgs, directory: &SetupDirectory) -> Result<Self, Failure> {
         let (members, mut reached) = (directory.formation()?.members, Reached::default());
         for member in members.iter().filter(|member| !directory.is_cluster(&member.name)) {
@@ -69,7 +69,7 @@ impl Survey {
         Ok(Self { reached, members, installed: BTreeMap::new() })
     }
 
-    /// Follows every host's files. A conflict becomes a failure of that host.
+    /// Merges every host's files into the directory. A conflict becomes a failure of that host.
     pub(crate) fn follow(&mut self, directory: &SetupDirectory, edits: Edits) {
         self.reached.on_each(|host| match self.installed.get(host.destination()) {
             Some(Some(installed)) => follow(directory, &host.member, host.destination(), installed, edits),
@@ -77,7 +77,7 @@ impl Survey {
         });
     }
 
-    /// `None` if the release on `host` is too old to tell.
+    /// The installed files of `host`; `None` if its release is too old to report them.
     pub(crate) fn installed(&self, host: &Host) -> Option<&Installed> {
         self.installed.get(host.destination())?.as_ref()
     }

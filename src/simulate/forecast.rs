@@ -1,4 +1,4 @@
-//! From a formation to simulations, and from what they came to to what it means.
+//! Plans the simulations for a formation, and summarises their results.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,18 +11,18 @@ use sitegate_simulator::forecast::{Failure, Outcome, Ran, Setup};
 
 use super::jobs::{Came, Job};
 
-/// How many seconds a formation is simulated at a time: enough that its start counts little, few enough that all
-/// processors have something to do.
+/// The length of one simulation, in seconds: long enough for its start-up to matter little, and short enough
+/// to keep all processors busy.
 const WATCH_SECONDS: u64 = 5_000;
-/// Losses of a holder that are simulated at least.
+/// The fewest holder failures that are simulated.
 const FAILOVERS_MIN: u64 = 20;
-/// What a loss takes beside its lease: the members meet, tickets are granted.
+/// The seconds that a simulated failover needs beyond its lease, for bootstrapping and granting.
 const AROUND_FAILOVER_SECONDS: u64 = 15;
 const YEAR_SECONDS: f64 = 365.25 * 86_400.0;
-/// Of the normal distribution: 95 % lie within this many standard deviations.
+/// 95 % of a normal distribution lies within this many standard deviations.
 const WITHIN_95: f64 = 1.959_964;
 
-/// What the caller chose.
+/// The conditions that the user has chosen.
 #[derive(Clone, Debug)]
 pub(super) struct Conditions {
     pub(super) seconds: u64,
@@ -31,7 +31,7 @@ pub(super) struct Conditions {
     pub(super) delay: (Duration, Duration),
 }
 
-/// All that is said.
+/// The complete result.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Forecast {
     pub(super) formation: String,
@@ -49,7 +49,7 @@ pub(super) struct Forecast {
     pub(super) failures: Vec<Failed>,
 }
 
-/// A ticket, and all that have the same terms.
+/// The result for a ticket, and for all others with the same terms.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Ticket {
     pub(super) ticket: String,
@@ -68,7 +68,7 @@ pub(super) struct Ticket {
     pub(super) lost_per_year_high: f64,
 }
 
-/// A failure, and what it does.
+/// A failure and its effects.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Failed {
     pub(super) kind: &'static str,
@@ -76,7 +76,7 @@ pub(super) struct Failed {
     pub(super) tickets: Vec<Cost>,
 }
 
-/// What it does to a ticket.
+/// The effect of a failure on one ticket.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Cost {
     pub(super) ticket: String,
@@ -86,7 +86,7 @@ pub(super) struct Cost {
 }
 
 impl Forecast {
-    /// Has simulated by `run` whatever there is to know.
+    /// Builds the forecast, using `run` to execute the simulations.
     pub(super) fn new(
         formation: &Formation,
         conditions: &Conditions,
@@ -122,7 +122,7 @@ impl Forecast {
     }
 }
 
-/// Tickets with the same terms fare alike: one of each is simulated.
+/// Tickets with the same terms. They behave alike, so only one is simulated.
 struct Group<'f> {
     first: TicketName,
     like: Vec<String>,
@@ -149,7 +149,7 @@ fn jobs(formation: &Formation, conditions: &Conditions, groups: &[Group<'_>]) ->
         tickets: groups.iter().map(|group| (group.first.clone(), all[&group.first].clone())).collect(),
         delay: (span(conditions.delay.0), span(conditions.delay.1)),
         loss_per_million: conditions.loss_per_million,
-        // Seeds of neighbours must not share runs.
+        // Neighbouring seeds must not share runs.
         seed: conditions.seed.wrapping_mul(1 << 32).wrapping_add(number),
     };
     let mut jobs: Vec<Job> =
@@ -222,14 +222,15 @@ impl Group<'_> {
     }
 }
 
-/// The smallest that `percent` of all are not larger than, in ms.
+/// The nearest-rank percentile of the samples, in ms.
 fn quantile(sorted_ns: &[u64], percent: usize) -> Option<f64> {
     let rank = (sorted_ns.len() * percent).div_ceil(100).max(1);
     sorted_ns.get(rank - 1).map(|ns| as_f64(ns / 1000) / 1000.0)
 }
 
-/// Between which means a count of independent events lies, with 95 % confidence. Of none, the rule of three (Hanley and
-/// Lippman-Hand, 1983); else Byar's approximation of the exact interval (Breslow and Day, 1987), which is close from 1 on.
+/// The 95 % confidence interval for the mean of a Poisson count. For 0 it is the rule of three (Hanley and
+/// Lippman-Hand, 1983). Otherwise it is Byar's approximation (Breslow and Day, 1987), which is close from 1
+/// on.
 fn interval_95(count: u64) -> (f64, f64) {
     if count == 0 {
         return (0.0, 3.0);
@@ -316,7 +317,7 @@ mod tests {
     #[test]
     fn intervals_are_those_of_the_tables() {
         assert_eq!(interval_95(0), (0.0, 3.0));
-        // The exact ones: 0.03 to 5.57, 4.80 to 18.39, 81.4 to 121.6.
+        // The exact intervals: 0.03 to 5.57, 4.80 to 18.39, 81.4 to 121.6.
         for (count, low, high) in [(1, 0.03, 5.57), (10, 4.80, 18.39), (100, 81.36, 121.63)] {
             let (found_low, found_high) = interval_95(count);
             assert!(

@@ -1,4 +1,4 @@
-//! The simulations: each by itself, several at a time, their results in the order of the jobs, whichever thread ran them.
+//! Runs independent simulations in parallel, and returns their results in the order of the jobs.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +22,7 @@ pub(super) enum Job {
     Outage(Setup, Failure),
 }
 
-/// What it came to.
+/// The result of one simulation.
 #[derive(Clone, Debug)]
 pub(super) enum Came {
     Failover(Vec<Failover>),
@@ -49,7 +49,7 @@ impl Job {
     }
 }
 
-/// Runs all of them, and shows how far it is.
+/// Runs all jobs, and shows the progress.
 pub(super) fn run_all(jobs: &[Job], threads: usize) -> Vec<(Came, Ran)> {
     let next = AtomicUsize::new(0);
     let (done, results) = mpsc::channel();
@@ -59,7 +59,7 @@ pub(super) fn run_all(jobs: &[Job], threads: usize) -> Vec<(Came, Ran)> {
             let (done, next) = (done.clone(), &next);
             scope.spawn(move || {
                 while let Some((index, job)) = take(jobs, next) {
-                    // The other end lives until all have ended.
+                    // The receiver outlives all threads.
                     let _ = done.send((index, job.run()));
                 }
             });

@@ -1,4 +1,4 @@
-//! A forecast for people.
+//! Renders a forecast as text.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -86,7 +86,7 @@ fn losses(tickets: &[Ticket]) -> Table {
     table
 }
 
-/// What costs something, and in one line what does not.
+/// A table of the failures that affect a ticket, and one line for the harmless ones.
 fn failures(failures: &[Failed]) -> String {
     let mut table = Table::new(&["FAILURE", "TICKET", "WHAT HAPPENS"]);
     let mut harmless = Vec::new();

@@ -41,7 +41,7 @@ impl SshArgs {
         let mut logins = remembered();
         if logins.insert(destination.to_owned(), user.clone()).as_ref() != Some(user) {
             let text = toml::to_string(&logins).expect("a table of strings is valid");
-            // It is a convenience, and the user's configuration may be read-only.
+            // Remembering is only a convenience, and the user's configuration may be read-only.
             let _ = fs::create_dir_all(&directory);
             let _ = durable::write_with_mode(&directory.join(LOGINS_FILE), text.as_bytes(), PUBLIC_FILE);
         }

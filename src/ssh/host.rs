@@ -25,7 +25,7 @@ static LAST_PASSWORD: Mutex<Option<String>> = Mutex::new(None);
 /// One address of a member, at which root can run sitegate.
 pub(crate) struct Host {
     pub(crate) member: MemberName,
-    /// Whether it is not the first of its member. It may be the same host again, or another node.
+    /// Whether this is a further address of its member. It may be the same host again, or another node.
     pub(crate) is_further: bool,
     pub(crate) login: Login,
     root: Root,
@@ -103,7 +103,7 @@ impl Host {
         Ok(())
     }
 
-    /// Shows `lines` as this host's.
+    /// Prints `lines`, each prefixed with this host's member.
     pub(crate) fn tell(&self, lines: &str) {
         printable(lines).lines().for_each(|line| errln!("{}: {line}", self.member));
     }
@@ -185,7 +185,7 @@ impl Host {
                 if exit != Exit::Usage {
                     return Err(self.failure(exit, cause));
                 }
-                // The usage that follows is that of a command which the user has not typed.
+                // Only the first line: the usage after it is for a command that the user has not typed.
                 let first = cause.lines().next().unwrap_or_default();
                 Err(self.failure(exit, &format!("{first}; check that it has this release of sitegate")))
             }

@@ -31,7 +31,8 @@ pub(crate) struct Login {
     settings: String,
 }
 
-/// The standard error of one ssh. It is a file, because the ssh to a jump host can keep a pipe open for minutes.
+/// The standard error of one ssh process. It is a file, because the ssh to a jump host can keep a pipe open
+/// for minutes.
 pub(super) struct Messages(File);
 
 impl Login {
@@ -73,7 +74,7 @@ impl Login {
 }
 
 impl Messages {
-    /// The messages of the remote command, or all if it was not run.
+    /// The messages of the remote command, or all messages if it was not run.
     pub(super) fn read(mut self) -> String {
         let mut bytes = Vec::new();
         // Without the messages, the exit code still reports a failure.
@@ -88,7 +89,7 @@ pub(super) fn after_mark(text: &str) -> Option<&str> {
     text.split_once(MARK).map(|(_, rest)| rest.trim_start_matches(['\r', '\n']))
 }
 
-/// Why a command was not run, in the words of ssh and the host.
+/// Why a command was not run, quoted from ssh and the host.
 pub(super) fn quoted_refusal(messages: &str, output: &str) -> String {
     let lines = messages.lines().chain(output.lines()).map(str::trim).filter(|line| !line.is_empty());
     let lines: Vec<&str> = lines.collect();

@@ -11,7 +11,7 @@ use super::login::{PROGRAM, after_mark, quoted_refusal};
 
 /// The line that `sitegate on-host connect` prints before the member's first byte.
 pub(crate) const CONNECTED: &str = "sitegate-connected\n";
-/// More than a login script prints.
+/// A limit above anything that a login script prints.
 const PRELUDE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Connects to `address` from its own host. That also works where sshd forwards no ports.

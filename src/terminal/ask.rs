@@ -7,7 +7,7 @@ use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, 
 use super::exit::Exit;
 use super::failure::Failure;
 
-/// More than the names of all members.
+/// Longer than the names of all members together.
 const ANSWER_BYTES_MAX: u64 = 1024;
 
 /// The longest line that a terminal delivers; see termios(3).

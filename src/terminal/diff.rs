@@ -6,7 +6,7 @@ use similar::TextDiff;
 
 use super::style::Style;
 
-/// After so long the diff is no longer the shortest one, but still correct.
+/// The time limit for diffing. After it, the diff is still correct but may not be minimal.
 const SEARCH_MAX: Duration = Duration::from_millis(500);
 
 /// The unified diff of two texts, each with its name; empty if they are equal.

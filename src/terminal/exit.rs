@@ -1,23 +1,23 @@
-//! Exit codes, all of them. `docs/cli.md` and `sitegate --help` list them too.
+//! All exit codes. `docs/cli.md` and `sitegate --help` list them too.
 
 use std::process::ExitCode;
 
-/// How the program ends.
+/// An exit code of the program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// Success.
     Done,
-    /// It was refused or did not succeed.
+    /// The command was refused or did not succeed.
     Refused,
     /// The command line is wrong.
     Usage,
     /// No member answered; nothing was done.
     Unreachable,
-    /// The time is up or the connection was lost; it may still take effect.
+    /// The command timed out or lost its connection, and may still take effect.
     Unfinished,
     /// A configuration, certificate or key is invalid.
     Configuration,
-    /// The member does not let the caller.
+    /// The caller lacks permission.
     Forbidden,
     /// This machine failed, or a service failed to start.
     Failed,
@@ -25,13 +25,13 @@ pub(crate) enum Exit {
     Violated,
     /// The journals are missing or corrupt.
     Unusable,
-    /// The ticket was lost, and what ran under it has ended.
+    /// The ticket was lost, and the command that ran under it has ended.
     Lost,
-    /// What was to run under a ticket cannot be executed.
+    /// The command to run under a ticket cannot be executed.
     Unstartable,
     /// The command to run under a ticket was not found.
     Missing,
-    /// Ctrl-C.
+    /// The user pressed Ctrl-C.
     Interrupted,
 }
 
@@ -54,13 +54,13 @@ impl Exit {
         Self::Interrupted,
     ];
 
-    /// The number.
+    /// The numeric exit code.
     #[must_use]
     pub(crate) const fn code(self) -> u8 {
         match self {
             Self::Done => 0,
             Self::Refused => 1,
-            // What clap uses too.
+            // clap uses the same code.
             Self::Usage => 2,
             Self::Unreachable => 3,
             Self::Unfinished => 4,
@@ -69,17 +69,17 @@ impl Exit {
             Self::Failed => 7,
             Self::Violated => 8,
             Self::Unusable => 9,
-            // What timeout(1) gives when it has ended a command, and what shells report for commands that do not start: far from
-            // the codes that commands have themselves.
+            // The codes of timeout(1), and of shells for commands that do not start. Commands rarely use them
+            // themselves.
             Self::Lost => 124,
             Self::Unstartable => 126,
             Self::Missing => 127,
-            // What shells report for a program that SIGINT ended: 128 + 2.
+            // The shells' code for a program that SIGINT ended: 128 + 2.
             Self::Interrupted => 130,
         }
     }
 
-    /// What it means, as in `--help`.
+    /// The code's meaning, as in `--help`.
     #[must_use]
     pub(crate) const fn meaning(self) -> &'static str {
         match self {

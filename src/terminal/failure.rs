@@ -1,4 +1,4 @@
-//! Why a command did not do what was asked: what to print, and how to exit.
+//! A command's failure: its message and its exit code.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -14,7 +14,7 @@ use crate::pki::PkiError;
 /// A failure that ends the program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
-    /// How to exit.
+    /// The exit code.
     pub(crate) exit: Exit,
     text: String,
     hint: Option<String>,
@@ -27,26 +27,26 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// Says `text`, one sentence without a full stop.
+    /// A failure with the message `text`: one sentence without a full stop.
     pub(crate) fn new(exit: Exit, text: impl Into<String>) -> Self {
         Self { exit, text: text.into(), hint: None, rendered: false, code: None, is_not_found: false }
     }
 
-    /// Adds what to do about it.
+    /// Adds a hint on what to do next.
     #[must_use]
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// As [`hint`](Self::hint), if there is one that says something.
+    /// Adds `hint`, unless it is missing or empty.
     #[must_use]
     pub(crate) fn maybe_hint(mut self, hint: Option<String>) -> Self {
         self.hint = hint.filter(|hint| !hint.is_empty()).or(self.hint);
         self
     }
 
-    /// A message that a member or library made, with its own `error:` and `hint:`.
+    /// A complete message from a member or library, with its own `error:` and `hint:`.
     pub(crate) fn rendered(exit: Exit, text: impl Into<String>) -> Self {
         Self { exit, text: text.into(), hint: None, rendered: true, code: None, is_not_found: false }
     }
@@ -58,12 +58,12 @@ impl Failure {
         self
     }
 
-    /// What has happened, without what to do about it.
+    /// The message, without the hint.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
 
-    /// A wait has ended `after` its limit, in this `state`.
+    /// A timeout `after` this long, with the `state` at that moment.
     pub(crate) fn timed_out(after: Duration, state: &str) -> Self {
         Self::new(Exit::Unfinished, format!("timed out after {} s: {state}", after.as_secs_f64()))
     }

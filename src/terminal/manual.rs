@@ -1,4 +1,4 @@
-//! Where the pages that messages cite are on this host.
+//! Points the manual references in messages at the pages installed on this host.
 
 use std::path::Path;
 

@@ -7,8 +7,8 @@ use serde::Serialize;
 use super::exit::Exit;
 use super::failure::Failure;
 
-/// Discards what is written after the reader has gone (`sitegate revoke db --json | head -n 1`). The command runs to its end, so
-/// that its exit code is true.
+/// Discards output after the pipe is closed (`sitegate revoke db --json | head -n 1`). The command runs to
+/// its end, so that its exit code is true.
 #[derive(Debug)]
 pub(crate) struct Discarding<W> {
     to: W,
@@ -43,7 +43,7 @@ impl<W: Write> Write for Discarding<W> {
     }
 }
 
-/// Writes `text` as it is. A reader that has gone is not an error.
+/// Writes `text` unchanged. A closed pipe is not an error.
 ///
 /// # Errors
 /// The output cannot be written.
@@ -51,7 +51,7 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
     print_while_read(text).map(drop)
 }
 
-/// Like [`print`], for output without an end. Returns false once the reader has gone.
+/// Like [`print`], for endless output. Returns false once the pipe is closed.
 ///
 /// # Errors
 /// As [`print`].
@@ -61,7 +61,7 @@ pub(crate) fn print_while_read(text: &str) -> Result<bool, Failure> {
     written.map(|()| out.has_reader).map_err(|error| Failure::machine("write the output", &error))
 }
 
-/// Writes one JSON document for people and programs.
+/// Writes one indented JSON document.
 ///
 /// # Errors
 /// As [`print`].

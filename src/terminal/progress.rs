@@ -1,22 +1,23 @@
-//! What a command waits for, on standard error: one line that is rewritten on a terminal, plain lines elsewhere.
+//! Shows what a command is waiting for, on standard error: one rewritten line on a terminal, and plain lines
+//! elsewhere.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use sitegate_host::text::one_line;
 
-/// One wait.
+/// The progress display of one wait.
 #[derive(Debug)]
 pub(crate) struct Waiting {
     terminal: bool,
     began: Instant,
     text: String,
-    /// Whether `text` was said, but for its numbers. Of no account on a terminal.
+    /// Whether `text` was already printed, ignoring its numbers. Unused on a terminal.
     said: bool,
     drawn: bool,
 }
 
-/// What is done by then says nothing but its result.
+/// A command that finishes within this time prints only its result.
 const QUIET: Duration = Duration::from_millis(500);
 
 /// Back to the first column; erase the line. See console_codes(4).
@@ -25,7 +26,7 @@ const ERASE_LINE: &str = "\r\x1b[2K";
 const NO_WRAP: (&str, &str) = ("\x1b[?7l", "\x1b[?7h");
 
 impl Waiting {
-    /// Begins now, with nothing shown.
+    /// Starts the wait, without showing anything yet.
     #[must_use]
     pub(crate) fn new() -> Self {
         Self {
@@ -37,7 +38,7 @@ impl Waiting {
         }
     }
 
-    /// Shows what it waits for now.
+    /// Shows the current reason for waiting.
     pub(crate) fn waits_for(&mut self, text: &str) {
         let text = one_line(text).into_owned();
         self.said &= same_but_for_numbers(&self.text, &text);
@@ -45,7 +46,7 @@ impl Waiting {
         self.tick();
     }
 
-    /// Shows how long it has waited; call it about once a second.
+    /// Updates the elapsed time. Call it about once a second.
     pub(crate) fn tick(&mut self) {
         if self.text.is_empty() || self.began.elapsed() < QUIET {
             return;
@@ -58,7 +59,7 @@ impl Waiting {
         }
     }
 
-    /// Takes the line away, for what comes after it.
+    /// Erases the line, to make room for other output.
     pub(crate) fn clear(&mut self) {
         if self.drawn {
             say(ERASE_LINE);
@@ -86,13 +87,13 @@ impl Drop for Waiting {
     }
 }
 
-/// Whether two texts differ at most in how long something takes: a log needs no countdown.
+/// Whether two texts differ only in their numbers, since a log needs no countdown.
 fn same_but_for_numbers(a: &str, b: &str) -> bool {
     let words = |text: &str| text.chars().filter(|c| !c.is_ascii_digit()).collect::<String>();
     words(a) == words(b)
 }
 
-/// Talk that cannot be heard is no reason to stop.
+/// Writes to standard error, and ignores failures.
 fn say(text: &str) {
     let mut err = io::stderr().lock();
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.flush());

@@ -1,46 +1,46 @@
-//! Colour, where there is a terminal and nobody has said no; see <https://no-color.org>. What it says is always said in
-//! words too.
+//! Colour on a terminal, unless it is disabled; see <https://no-color.org>. Colour never carries meaning
+//! alone.
 
 use std::io::IsTerminal;
 
-/// Whether to emphasise what is printed.
+/// Whether output is coloured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Style {
     colour: bool,
 }
 
 impl Style {
-    /// For standard output.
+    /// The style for standard output.
     #[must_use]
     pub(crate) fn of_stdout() -> Self {
         Self { colour: std::io::stdout().is_terminal() && wanted() }
     }
 
-    /// None.
+    /// The style without colour.
     #[cfg(test)]
     pub(crate) const fn plain() -> Self {
         Self { colour: false }
     }
 
-    /// What the eye should find first.
+    /// Emphasises `text`.
     #[must_use]
     pub(crate) fn bold(self, text: &str) -> String {
         self.wrapped("1", text)
     }
 
-    /// What is as it should be.
+    /// Marks `text` as healthy.
     #[must_use]
     pub(crate) fn good(self, text: &str) -> String {
         self.wrapped("32", text)
     }
 
-    /// What needs attention, but not at once.
+    /// Marks `text` as a warning.
     #[must_use]
     pub(crate) fn warn(self, text: &str) -> String {
         self.wrapped("33", text)
     }
 
-    /// What is wrong.
+    /// Marks `text` as a failure.
     #[must_use]
     pub(crate) fn bad(self, text: &str) -> String {
         self.wrapped("31", text)

@@ -10,11 +10,11 @@ pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
 
-/// What stands between two columns.
+/// The space between two columns.
 const GAP: &str = "  ";
 
 impl Table {
-    /// With these headings and no rows.
+    /// An empty table with these headings.
     #[must_use]
     pub(crate) fn new(headings: &[&str]) -> Self {
         Self { rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()] }
@@ -29,7 +29,7 @@ impl Table {
 }
 
 impl fmt::Display for Table {
-    /// A line a row, each with a newline; none ends with spaces.
+    /// Prints one line per row, without trailing spaces.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width =
             |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);

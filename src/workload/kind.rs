@@ -1,4 +1,4 @@
-//! What describes a kind of workload.
+//! The description of a kind of workload.
 
 use std::collections::BTreeSet;
 
@@ -9,17 +9,17 @@ use sitegate_protocol::TicketName;
 /// Time for systemd or Pacemaker to restart a service.
 pub(super) const FAILOVER_AFTER: Option<Period> = Some(Period::from_secs(30));
 
-/// How soon a failover has to end.
+/// How fast a failover has to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
     /// The lease is given, and there is no target.
     Relaxed,
     Quick,
-    /// So soon that the plan has no time to spare.
+    /// The target is so short that the plan has no time to spare.
     Tight,
 }
 
-/// For a first level that only kills.
+/// The time limit for a first level that only kills.
 pub(super) fn kill_within(pace: Pace) -> Period {
     Period::from_secs(if pace == Pace::Tight { 1 } else { 2 })
 }
@@ -30,7 +30,7 @@ pub(crate) struct Kind {
     /// The flag of `create`, without dashes.
     pub(crate) flag: &'static str,
     pub(crate) value_name: &'static str,
-    /// What the flag's value is, as in "a systemd unit".
+    /// A description of the flag's value, as in "a systemd unit".
     pub(crate) what: &'static str,
     /// Validates and completes the flag's value.
     pub(crate) parse: fn(&str) -> Result<String, Rejected>,
@@ -42,7 +42,7 @@ pub(crate) struct Kind {
     pub(crate) failover_after: Option<Period>,
     /// The effect of network outages that the lease outlasts, as in "change nothing".
     pub(crate) short_outages: &'static str,
-    /// Whether the service's data reaches the other site without the user's doing.
+    /// Whether sitegate replicates the service's data to the other site.
     pub(crate) replicates: bool,
     /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.
     pub(crate) terms: fn() -> String,
@@ -52,7 +52,7 @@ pub(crate) struct Kind {
     pub(crate) level: fn(&Gate<'_>) -> String,
     /// The keys of `[ticket.TICKET]` in member.toml, with comments; may be empty.
     pub(crate) checks: fn(&Gate<'_>) -> String,
-    /// What the operator has to do at each site before `join`.
+    /// The steps that the operator has to take at each site before `join`.
     pub(crate) preparation: fn(&Gate<'_>) -> String,
     /// Why `join` should not start the daemons on this host yet, each with its remedy. The flag is set if the resources are new here, so none may run.
     pub(crate) obstacles: fn(&FenceConfig, bool) -> Vec<String>,

@@ -5,7 +5,7 @@ use sitegate_host::diagnostic::Period;
 use super::kind::{Gate, Kind, quoted};
 use super::unit;
 
-/// The lease, unless another is asked for. A node that stalls for this long resets itself.
+/// The default lease. A node that stalls for this long resets itself.
 pub(crate) const EXPIRE: Period = Period::from_secs(20);
 
 pub(crate) const TERMS: &str = "\

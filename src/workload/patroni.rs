@@ -9,7 +9,7 @@ use super::seat;
 
 const PROGRAM: &str = "/usr/sbin/sitegate-patroni";
 pub(crate) const SETTINGS_FILE: &str = "patroni.conf";
-/// The lease, unless another is asked for. A primary that is cut off takes writes for this long, and a failover loses them.
+/// The default lease. A primary that is cut off takes writes for this long, and a failover loses them.
 pub(crate) const EXPIRE: Period = Period::from_secs(20);
 
 pub(crate) const KIND: Kind = Kind {
@@ -48,7 +48,7 @@ pub(crate) const KIND: Kind = Kind {
     on_nodes: Some(on_nodes),
 };
 
-/// The path becomes a value in an INI file.
+/// Validates the path, which becomes a value in an INI file.
 fn parse(text: &str) -> Result<String, Rejected> {
     if text.starts_with('/') && !text.chars().any(|c| c.is_whitespace() || c.is_control()) {
         return Ok(text.to_owned());

@@ -42,7 +42,7 @@ pub(super) const FILES: Kind = Kind {
     preparation: |_| {
         "let the sites reach each other with /etc/sitegate/files.key, as in docs/files.md".to_owned()
     },
-    // Those of all recipes are found once, above.
+    // The obstacles of all recipes are reported once, by the kind above.
     obstacles: |_, _| Vec::new(),
     usual_subject: None,
     ..MARIADB
@@ -88,7 +88,7 @@ before-acquire = {{ command = ["/usr/sbin/{PROGRAM}", "ready", {}], within = "10
     )
 }
 
-/// What each recipe's `check` finds wrong on this host. Only root can run the verbs.
+/// The problems that each recipe's `check` finds on this host. Only root can run the verbs.
 pub(super) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
     let levels = levels(fenced);
     if levels.is_empty() || !rustix::process::geteuid().is_root() {
@@ -102,7 +102,7 @@ pub(super) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
         });
         Some(failures.collect())
     };
-    // The caller may be running in a runtime itself.
+    // A separate thread, because the caller may already be inside a runtime.
     let failures = std::thread::scope(|scope| scope.spawn(check_all).join().ok().flatten());
     failures.unwrap_or_else(|| vec!["the recipes could not be checked".to_owned()])
 }

@@ -1,11 +1,11 @@
-//! What the kinds have in common whose sites are a seat with nodes.
+//! Shared parts of the kinds whose sites are a seat with nodes.
 
 use sitegate_config::MemberName;
 use sitegate_host::diagnostic::Period;
 
 use super::kind::Gate;
 
-/// What a node's plan takes beyond its first level: the `reboot` level and three kills.
+/// The time that a node's plan needs after its first level: the `reboot` level and three kills.
 const REST_OF_PLAN_MS: u64 = 6500;
 
 /// The seat's only level.
