@@ -12,7 +12,7 @@ pub(crate) fn cargo() -> Command {
     Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
-/// Where cargo put this program: in the directory of its profile, below the target directory.
+/// The target directory, found from this program's own path.
 pub(crate) fn target_directory() -> Result<PathBuf, Error> {
     let program = env::current_exe().map_err(Error::io("find", Path::new("xtask")))?;
     let directory = program.parent().and_then(Path::parent).map(PathBuf::from);

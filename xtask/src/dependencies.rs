@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use crate::cargo::tree;
 use crate::error::Error;
 
-/// What must not end up in a package, by the beginning of its name. None of them may depend on the command line either.
+/// The forbidden dependencies of each package, by name prefix. None of these packages may depend on the
+/// command line either.
 const NOT_IN: [(&str, &[&str]); 7] = [
     // The simulator touches no machine, and neither does `assess`, which it links.
     ("sitegate-simulator", &["tokio", "zbus", "roxmltree", "rustix", "sitegate-fence", "sitegate-host"]),
@@ -56,9 +57,9 @@ const NOT_IN: [(&str, &[&str]); 7] = [
 /// The packages without I/O, clocks, threads and randomness.
 const PURE: [&str; 4] = ["sitegate-types", "sitegate-protocol", "sitegate-deadman", "sitegate-sans-io"];
 
-/// All that they may depend on beside each other, with what these bring along themselves.
+/// The only other packages that the pure ones may depend on, including indirect dependencies.
 const IN_PURE: [&str; 17] = [
-    // A macro that is `false`, where no bugs are planted:
+    // A macro that is `false` unless bugs are planted:
     "sitegate-mutant",
     "serde",
     "serde_core",
@@ -75,7 +76,7 @@ const IN_PURE: [&str; 17] = [
     "smallvec",
     // A lock that is only ever tried, around the texts of long names:
 
-    // Of serde's derive macro, at compile time:
+    // Dependencies of serde's derive macro, at compile time:
     "proc-macro2",
     "quote",
     "syn",

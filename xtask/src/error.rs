@@ -30,7 +30,7 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    /// For `map_err`: an operation on a file has failed.
+    /// An adapter for `map_err` after a failed file operation.
     pub(crate) fn io(verb: &'static str, path: &Path) -> impl Fn(io::Error) -> Self {
         move |source| Self::Io { verb, path: path.to_owned(), source }
     }

@@ -1,6 +1,6 @@
-//! `cargo xtask fuzz`: builds the programs in `fuzz/` with what libFuzzer needs, and runs them, without cargo-fuzz, which takes
-//! longer to build than all of them. Works with the stable toolchain: without a sanitizer there is nothing unstable in it, and
-//! without `unsafe` a sanitizer finds nothing.
+//! `cargo xtask fuzz`: builds the programs in `fuzz/` for libFuzzer, and runs them. It avoids cargo-fuzz,
+//! which takes longer to build than all of them. The stable toolchain is enough, because code without
+//! `unsafe` needs no sanitizer.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -12,13 +12,13 @@ use std::thread::available_parallelism;
 use crate::cargo::{cargo, succeed, target_directory};
 use crate::error::Error;
 
-/// Of an input, in bytes: `INPUT_BYTES_MAX` of `sitegate-fuzz`.
+/// The largest input, in bytes: `INPUT_BYTES_MAX` of `sitegate-fuzz`.
 const INPUT_BYTES_MAX: u64 = 4096;
-/// An input that takes longer, in seconds, counts as found: all of them take milliseconds.
+/// An input that takes longer than this many seconds is a failure. Normal inputs take milliseconds.
 const INPUT_SECONDS_MAX: u64 = 30;
-/// A target that takes more memory, in MiB, counts as found.
+/// A target that uses more memory than this, in MiB, has failed.
 const MEMORY_MIB_MAX: u64 = 2048;
-/// Files that `--keep` adds to a corpus: it is replayed with every `cargo test`.
+/// The most files that `--keep` adds to a corpus, since every `cargo test` replays it.
 const KEPT_MAX: usize = 40;
 
 #[derive(Debug, clap::Args)]
@@ -64,11 +64,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Error> {
     outcome
 }
 
-/// Where things lie.
+/// The directories that fuzzing uses.
 struct Place {
     /// The directory `fuzz` of the tree.
     fuzz: PathBuf,
-    /// What the targets find, and their logs.
+    /// The directory for the targets' findings and logs.
     built: PathBuf,
 }
 
@@ -107,8 +107,8 @@ fn write_seeds() -> Result<(), Error> {
     succeed(&mut write, "writing the seeds")
 }
 
-/// Builds the targets; the directory that they are in. Unless they have to be `fast` they share the tests' builds of all
-/// dependencies. What is checked there is checked in both.
+/// Builds the targets, and returns their directory. Unless `fast`, they share the tests' builds of all
+/// dependencies. Both builds have the same checks enabled.
 fn build(place: &Place, targets: &[String], fast: bool) -> Result<PathBuf, Error> {
     let mut build = cargo();
     build.args(["build", "--locked", "--package", "sitegate-fuzz", "--features", "libfuzzer"]);
@@ -123,14 +123,14 @@ fn build(place: &Place, targets: &[String], fast: bool) -> Result<PathBuf, Error
     Ok(target_directory()?.join(if fast { "release" } else { "debug" }))
 }
 
-/// One target's part.
+/// The fuzzing run of one target.
 struct Run {
     name: String,
     program: PathBuf,
     corpus: PathBuf,
-    /// What covers more goes here, not into the tree.
+    /// The directory for inputs that add coverage. It is outside the source tree.
     found: PathBuf,
-    /// What fails goes here, as with cargo-fuzz.
+    /// The directory for failing inputs, as with cargo-fuzz.
     artifacts: PathBuf,
     log: PathBuf,
 }
@@ -187,7 +187,7 @@ impl Run {
         Ok(false)
     }
 
-    /// Adds to the corpus of the tree what covers more than it does, smallest first.
+    /// Adds the inputs that extend coverage to the corpus in the source tree, smallest first.
     fn keep(&self, place: &Place) -> Result<(), Error> {
         let minimised = place.built.join("minimised").join(&self.name);
         if minimised.exists() {
@@ -221,7 +221,7 @@ fn run_all(runs: &[Run], jobs: usize, seconds: u64) -> Result<(), Error> {
             running.push_back((run, run.begin(seconds)?));
             continue;
         }
-        // All take as long: the oldest ends first.
+        // All runs have the same length, so the oldest ends first.
         let Some((run, mut child)) = running.pop_front() else { break };
         if !run.end(&mut child)? {
             found.push(run.name.clone());
@@ -230,7 +230,7 @@ fn run_all(runs: &[Run], jobs: usize, seconds: u64) -> Result<(), Error> {
     if found.is_empty() { Ok(()) } else { Err(Error::FuzzFailures(found)) }
 }
 
-/// What libFuzzer says at its end.
+/// libFuzzer's final statistics.
 struct Figures<'l> {
     executions: &'l str,
     covered: &'l str,

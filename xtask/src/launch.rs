@@ -39,7 +39,7 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The script builds the programs itself, after it has checked its arguments and tools.
+/// Runs the packaging script, which builds the programs itself after it has checked its arguments and tools.
 pub(crate) fn package(arguments: Vec<OsString>) -> Result<(), Error> {
     let mut python = Command::new("python3");
     python.arg("-B").arg(root().join("packaging/build.py")).args(arguments);
@@ -58,7 +58,7 @@ fn build(package: &str, profile: &str, programs: &[&str]) -> Result<PathBuf, Err
     Ok(target_directory()?.join(profile))
 }
 
-/// Takes this process's place, so that Ctrl-C and the exit code are the other's own.
+/// Replaces this process with `other`, which then handles Ctrl-C and sets the exit code.
 fn become_it(mut other: Command) -> Result<(), Error> {
     let error = other.exec();
     Err(Error::cannot_run(&other, error))

@@ -1,4 +1,5 @@
-//! Routines of the project: `cargo xtask COMMAND`. Depends on no package of the workspace, so that it builds quickly.
+//! The project's routines: `cargo xtask COMMAND`. It depends on no package of the workspace, so that it
+//! builds quickly.
 
 mod cargo;
 mod dependencies;

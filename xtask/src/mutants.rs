@@ -1,4 +1,5 @@
-//! `cargo xtask mutants`: plants one bug after the other and says what killed it (docs/dev/testing.md, "Mutants").
+//! `cargo xtask mutants`: plants one bug at a time, and reports which check killed it
+//! (docs/dev/testing.md, "Mutants").
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -8,13 +9,13 @@ use std::time::Instant;
 use crate::cargo::{cargo, output, succeed, target_directory, tree};
 use crate::error::Error;
 
-/// Names the bug to plant, as `crates/mutant` reads it.
+/// The variable that names the bug to plant, which `crates/mutant` reads.
 const VARIABLE: &str = "SITEGATE_MUTANT";
-/// What the names of scenes contain, wherever their module is. The simulator's other tests count exactly what happens, which any
-/// change alters, so their failure would prove nothing.
+/// The test filters that select scenes. The simulator's other tests count events exactly, so any change fails
+/// them and proves nothing.
 const SCENES: &[&str] = &["regressions::", "scenes::"];
 const SIMULATOR: &str = "sitegate-simulator";
-/// How many states of one world: with a bug there may be more than without, and no end of them.
+/// The limit on a world's states, since a bug may make them infinite.
 const STATES: &str = "200000";
 
 #[derive(Debug, clap::Args)]
@@ -36,18 +37,18 @@ struct Bug {
     is_simulated: bool,
 }
 
-/// The result of one.
+/// The result for one planted bug.
 struct Fate {
     name: String,
-    /// What saw it: an invariant and how, or a scene.
+    /// The invariant or the scene that detected the bug.
     by: Option<String>,
     events: u64,
 }
 
-/// Builds the simulator with all bugs in it, in a target directory of its own, and plants each.
+/// Builds the simulator with all bugs compiled in, in a separate target directory, and plants each.
 ///
 /// # Errors
-/// If one survives, or the build fails, or the unplanted program finds a violation.
+/// A bug survives, the build fails, or the program finds a violation without any bug.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Error> {
     let programs = Programs::build()?;
     let all = programs.names()?;
@@ -90,18 +91,19 @@ fn tell(fate: &Fate, json: bool) {
     }
 }
 
-/// Which test programs of a package.
+/// Which of a package's test programs to run.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Scope {
-    /// Its unit tests, which kill nearly everything.
+    /// The unit tests, which kill nearly every bug.
     Unit,
-    /// Its integration tests too, which take far longer to link and to run.
+    /// The integration tests too, which take far longer to link and to run.
     All,
 }
 
-/// Tests of some packages, with all bugs compiled in. They are built on first use: that takes as long as the simulator.
+/// The tests of some packages, with all bugs compiled in. They are built on first use, which takes as long as
+/// the simulator.
 struct Tests {
-    /// What the report calls one.
+    /// The report's name for such a test.
     kind: &'static str,
     target: PathBuf,
     packages: Vec<String>,
@@ -204,7 +206,7 @@ impl Programs {
         Ok(text.lines().map(bug).collect())
     }
 
-    /// What is killed without a bug in it proves nothing.
+    /// Checks that everything passes without a bug, since a kill would otherwise prove nothing.
     fn check_healthy(&self, runs: u64) -> Result<(), Error> {
         let seeds = self.sweep(None, runs)?;
         let worlds = output(Command::new(&self.worlds).args(["--small", "--deadman"]))?;
@@ -215,8 +217,8 @@ impl Programs {
         Err(Error::ViolationWithoutMutant(String::from_utf8_lossy(&told).into_owned()))
     }
 
-    /// Seeds first; what they do not see, the worlds of the deadman may, which take seconds, or a scene, or the explorer's other
-    /// worlds.
+    /// Tries to kill one bug: first with seeds, then with the deadman's quick worlds, the scenes, and the
+    /// explorer's other worlds.
     fn fate(&self, name: &str, runs: u64) -> Result<Fate, Error> {
         let swept = self.sweep(Some(name), runs)?;
         let told = String::from_utf8_lossy(&swept.stdout).into_owned();
@@ -243,7 +245,7 @@ impl Programs {
         Ok(Fate { name: name.to_owned(), by, events })
     }
 
-    /// What the explorer finds in its small worlds, or in those that `which` leaves, and in which.
+    /// The violation that the explorer finds in the small worlds that `which` selects, with the world's name.
     fn explored(&self, name: &str, which: &[&str]) -> Result<Option<String>, Error> {
         let mut command = Command::new(&self.worlds);
         command.args(["--small", "--states", STATES, "--threads", &threads().to_string()]);
@@ -272,7 +274,7 @@ impl Programs {
     }
 }
 
-/// Cargo, with all bugs in what it builds.
+/// A cargo command that compiles all bugs in.
 fn with_mutants(target: &Path, arguments: &[&str]) -> Command {
     let mut command = cargo();
     command.args(arguments).args(["--profile", "sim"]);
