@@ -1,4 +1,5 @@
-//! The API: HTTP, routes, queries and commands, up to the loop, which has ended and answers nothing.
+//! Fuzzes the API's HTTP, routes, queries and commands. The ticket loop behind it has stopped, and never
+//! replies.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -18,7 +19,7 @@ use tempfile::TempDir;
 
 use crate::fixture;
 
-/// A connection of root's ends, whatever it sends; and what programs read of JSON is read the same once it is written again.
+/// A connection from root must end, whatever it sends. JSON that parses must survive a round trip.
 pub fn run(input: &[u8]) {
     let served = serve_connection(fixture::one_way(input), router(), Who::Local { uid: 0 });
     fixture::block_on(served);
@@ -46,7 +47,7 @@ fn router() -> Router {
         .clone()
 }
 
-/// An API in front of a loop that is over.
+/// An API whose ticket loop has stopped.
 fn api(directory: &TempDir) -> Api {
     let shared = fixture::shared();
     let (inbox, frames) = Inbox::new();

@@ -1,14 +1,15 @@
-//! The configuration of booth: whatever stands in it, it is read or rejected; and what is read becomes a formation or is rejected.
+//! Fuzzes booth.conf: any text is parsed or rejected, and a parsed one is converted to a formation or
+//! rejected.
 
 use std::collections::BTreeMap;
 
 use sitegate_booth::{Choices, Conf, import};
 use sitegate_host::diagnostic::{Period, Source};
 
-/// Reads a booth.conf and makes a formation of it.
+/// Parses a booth.conf, and converts it to a formation.
 ///
 /// # Panics
-/// If something is rejected without a word.
+/// If a rejection has no message.
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let source = Source::new("/etc/booth/booth.conf", text);
@@ -19,7 +20,7 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-/// Files as people have them.
+/// Realistic booth.conf files.
 #[must_use]
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let files = [

@@ -1,4 +1,4 @@
-//! What a member says that has shown its certificate: hello, lengths, frames, in one stream.
+//! Fuzzes the stream from an authenticated member: hello, lengths and frames.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -13,7 +13,7 @@ use crate::fixture::{self, member};
 
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// Its frames reach the loop checked, and the connection ends when it does.
+/// Only validated frames may reach the loop, and the connection must end with the input.
 pub fn run(input: &[u8]) {
     static SHARED: OnceLock<Arc<Shared>> = OnceLock::new();
     let shared = SHARED.get_or_init(fixture::shared);
@@ -95,7 +95,7 @@ fn hello(lane: Lane) -> Vec<u8> {
     Hello::new(&fixture::formation(), lane, 7).encode()
 }
 
-/// Each message after its length.
+/// The messages, each prefixed with its length.
 fn stream(messages: &[Vec<u8>]) -> Vec<u8> {
     let with_length = |message: &Vec<u8>| {
         assert!(message.len() <= PACKET_BYTES_MAX);

@@ -6,7 +6,7 @@ use sitegate_member::state::settings::settings;
 
 use crate::fixture::{self, no_files};
 
-/// A file is taken, and then makes sense; or refused, with words for everything that is wrong.
+/// A file must either be accepted and consistent, or be refused with a message for each error.
 pub fn run(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let acme = fixture::formation();
@@ -48,7 +48,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         text("formation", include_str!("../../conf/formation.toml")),
         text("member", include_str!("../../conf/member.toml")),
         text("arbitrator", include_str!("../../conf/arbitrator.toml")),
-        // With its comments it is longer than an input may be.
+        // With its comments, the file would exceed the input limit.
         text("fenced", &without_comments(include_str!("../../conf/fenced.toml"))),
         text("acme", fixture::FORMATION),
         text("short", "name = \"paris\"\n[tls]\nca = \"/a\"\ncert = \"/b\"\nkey = \"/c\"\n"),

@@ -1,4 +1,4 @@
-//! What fuzzing has found worth keeping, replayed: every file of `fuzz/corpus` (docs/dev/testing.md, "Fuzzing").
+//! Replays every file of `fuzz/corpus` (docs/dev/testing.md, "Fuzzing").
 
 use std::fs;
 use std::panic::catch_unwind;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{INPUT_BYTES_MAX, TARGETS, Target};
 
-/// A corpus is replayed with every `cargo test`: it stays small.
+/// The most files in a corpus, since every `cargo test` replays it.
 const FILES_MAX: usize = 300;
 
 fn directory(target: &Target) -> PathBuf {

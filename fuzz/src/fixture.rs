@@ -1,4 +1,4 @@
-//! Paris of formation acme, as far as one process without a disk or a network can be it.
+//! The member paris of formation acme, without a disk or a network.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -38,12 +38,12 @@ pub(crate) fn configuration(me: &str, tls: &TlsFiles) -> Configuration {
     Configuration::new(formation, local)
 }
 
-/// Certificate files of which nobody looks inside.
+/// Paths of certificate files that are never read.
 pub(crate) fn no_files() -> TlsFiles {
     TlsFiles { ca: "/ca".into(), cert: "/cert".into(), key: "/key".into(), crl: None, strict_expiry: false }
 }
 
-/// What all of paris shares, with certificates made up for this process.
+/// The shared state of paris, with certificates generated for this process.
 pub(crate) fn shared() -> Arc<Shared> {
     let mut authority = Authority::alone();
     let files = authority.member("paris");
@@ -56,7 +56,7 @@ pub(crate) fn member(id: u8) -> MemberId {
     MemberId::new(id).expect("not 0")
 }
 
-/// Runs a future to its end, in a runtime of this thread's own.
+/// Runs a future to completion on this thread's own runtime.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     thread_local! {
         static RUNTIME: Runtime = Builder::new_current_thread().enable_all().build().expect("it can be made");
@@ -64,7 +64,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     RUNTIME.with(|runtime| runtime.block_on(future))
 }
 
-/// Bytes that arrive one after the other, then nothing; what is written to it goes nowhere.
+/// A stream that yields fixed bytes and then ends, and discards all writes.
 pub(crate) type OneWay = tokio::io::Join<std::io::Cursor<Vec<u8>>, tokio::io::Sink>;
 
 pub(crate) fn one_way(bytes: &[u8]) -> OneWay {

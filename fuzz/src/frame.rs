@@ -1,4 +1,4 @@
-//! Frames of the other members: decoding them, checking them, and what the protocol makes of those that pass.
+//! Fuzzes frames from other members: decoding, validation, and the protocol's handling of valid ones.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -13,10 +13,11 @@ use sitegate_protocol::{
 
 use crate::fixture::{self, MEMBERS, member};
 
-/// What a tick's byte stands for.
+/// The time that one unit of a tick's byte stands for.
 const TICK_NS: u64 = 20_000_000;
 
-/// Steps: two bytes say what, the first one's low bits which kind and how much of the length; a frame follows.
+/// Reads the input as steps. Each has two header bytes, with its kind and part of its length in the first,
+/// followed by a frame.
 pub fn run(input: &[u8]) {
     let _ = decode::<Hello>(input);
     let _ = decode::<HelloReply>(input);
@@ -37,7 +38,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// How paris stands when the first frame arrives.
+/// The state of paris when the first frame arrives.
 #[derive(Clone, Copy)]
 enum Standing {
     Unborn,
@@ -58,13 +59,13 @@ struct Paris {
     ballots: BallotValues,
 }
 
-/// The value that each ballot is known to bear. A member that gives it another value is a liar, not a fault of the network: the protocol
-/// ends the process then (docs/dev/protocol.md, "Assumptions"), and fuzzing leaves such frames out.
+/// The known value of each ballot. Only a Byzantine member could send another value, and the protocol then
+/// ends the process (docs/dev/protocol.md, "Assumptions"). Fuzzing leaves such frames out.
 #[derive(Clone, Default)]
 struct BallotValues(BTreeMap<(Key, Ballot), Value>);
 
 impl BallotValues {
-    /// Whether a frame from outside agrees with all earlier ones; paris alone gives its own ballots their values.
+    /// Whether an incoming frame agrees with all earlier ones. Only paris assigns values to its own ballots.
     fn agrees(&mut self, frame: &Frame) -> bool {
         let claims: Vec<(Key, Ballot, Value)> = frame.bodies.iter().flat_map(claims).collect();
         claims.into_iter().all(|(key, ballot, value)| {
@@ -77,7 +78,7 @@ impl BallotValues {
         })
     }
 
-    /// What paris itself has written or said.
+    /// Records the values that paris itself has written or sent.
     fn note(&mut self, claims: impl Iterator<Item = (Key, Ballot, Value)>) {
         for (key, ballot, value) in claims {
             let known = self.0.entry((key, ballot)).or_insert_with(|| value.clone());
@@ -86,7 +87,7 @@ impl BallotValues {
     }
 }
 
-/// Which values a body says which ballots bear.
+/// The values that a message assigns to ballots.
 fn claims(body: &Body) -> Vec<(Key, Ballot, Value)> {
     let of = |key: &Key, accepted: &Accepted| (key.clone(), accepted.ballot, accepted.value.clone());
     match body {
@@ -214,12 +215,12 @@ impl Store for Disk {
     }
 }
 
-/// Small, so that fuzzing finds it.
+/// A small identity, so that fuzzing can find it.
 fn identity(id: u8) -> Identity {
     Identity(id.into())
 }
 
-/// The golden messages as lyon would say them in this formation, to each paris; and some in a row.
+/// The golden messages as lyon would send them, for each state of paris, and some sequences of them.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let packets = fixture::golden().filter(|(name, _)| name.starts_with("packet"));
     let said: Vec<(String, Vec<u8>)> = packets

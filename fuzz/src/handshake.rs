@@ -1,4 +1,4 @@
-//! The port before anybody has said who they are: TLS, certificates, ALPN.
+//! Fuzzes the port before authentication: TLS, certificates and ALPN.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,7 +14,7 @@ fn shared() -> &'static Shared {
     SHARED.get_or_init(fixture::shared)
 }
 
-/// Nobody gets in without a key, whatever they send.
+/// No input may complete a handshake without a key.
 pub fn run(input: &[u8]) {
     let tls: Arc<ServerConfig> = Arc::clone(&shared().tls.get().server);
     let shaken = async { shake_hands(tls, greet(fixture::one_way(input)).await?).await };
@@ -24,7 +24,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// What a member, and what a browser might begin with.
+/// The first bytes that a member and a browser would send.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let tls = shared().tls.get();
     let hello = |service| {

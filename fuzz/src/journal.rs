@@ -1,12 +1,12 @@
-//! The journal of `sitegate-fenced`: whatever lies on the disk is read as what was written, as torn, or as corrupt.
+//! Fuzzes the journal of `sitegate-fenced`: any file must be read as intact, torn or corrupt.
 
 use sitegate_fence::journal::{Loaded, parse};
 use sitegate_fence_client::wire::{Name, Token};
 
-/// Where cuts are tried: each of a short journal, a sample of a long one.
+/// How many truncations are tried: all of a short journal, and a sample of a long one.
 const CUTS: usize = 64;
 
-/// A good journal stays one wherever it is cut, and then tells nothing that it did not tell before.
+/// A valid journal must stay valid wherever it is truncated, and must then contain nothing new.
 pub fn run(input: &[u8]) {
     let whole = parse(input);
     assert!(!whole.missing);

@@ -1,8 +1,8 @@
-//! What sitegate is fuzzed with (docs/dev/testing.md, "Fuzzing"): for each place where bytes come from outside, a function that
-//! takes any bytes and panics if something is wrong.
+//! The fuzz targets (docs/dev/testing.md, "Fuzzing"). For each source of untrusted bytes, a function takes
+//! any input and panics on a bug.
 //!
-//! The programs in `fuzz/fuzz_targets` run these functions under libFuzzer, and are built only with the feature `libfuzzer`.
-//! `corpus.rs` replays `fuzz/corpus` through the same functions with every `cargo test`.
+//! The programs in `fuzz/fuzz_targets` run these functions under libFuzzer, and are built only with the
+//! feature `libfuzzer`. `corpus.rs` replays `fuzz/corpus` through the same functions with every `cargo test`.
 
 pub mod api;
 pub mod booth;
@@ -18,21 +18,21 @@ pub mod lines;
 pub mod members;
 pub mod store;
 
-/// The longest input that is of any use, in bytes.
+/// The longest useful input, in bytes.
 pub const INPUT_BYTES_MAX: usize = 4096;
 
-/// One place where bytes come from outside.
+/// A fuzz target: one source of untrusted bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// As in `cargo xtask fuzz NAME`.
+    /// The name in `cargo xtask fuzz NAME`.
     pub name: &'static str,
-    /// Takes any bytes, and panics if something is wrong.
+    /// Takes any bytes, and panics on a bug.
     pub run: fn(&[u8]),
     /// Inputs that real programs would send, each with a name.
     pub seeds: fn() -> Vec<(String, Vec<u8>)>,
 }
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: [Target; 10] = [
     Target { name: "api", run: api::run, seeds: api::seeds },
     Target { name: "booth", run: booth::run, seeds: booth::seeds },

@@ -4,7 +4,7 @@ use sitegate_fence_client::request::{
     Event, FromDaemon, event_line, parse_from_daemon, parse_request, reloaded_line, reply_line, request_line,
 };
 
-/// What is understood is understood the same once it is written again.
+/// A line that parses must survive a round trip.
 pub fn run(input: &[u8]) {
     match parse_request(input) {
         Ok((id, request)) => {
@@ -25,7 +25,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// One of each, as `docs/api.md` shows them.
+/// One line of each kind, as `docs/api.md` shows them.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let deadline = r#"{"boot_ns":5000000000,"raw_ns":5000000001}"#;
     let instant = r#"{"boot_ns":1,"raw_ns":2}"#;

@@ -1,9 +1,9 @@
-//! Three members, driven by bytes: which frames arrive and when, who dies, what is asked for. The observer of the simulator
-//! looks on.
+//! Three members, driven by bytes that decide deliveries, crashes and commands. The simulator's observer
+//! checks them.
 
 use sitegate_simulator::drive;
 
-/// No invariant is broken.
+/// No input may violate an invariant.
 pub fn run(input: &[u8]) {
     let driven = drive(input, false);
     if let Some(violation) = driven.violation {
@@ -11,7 +11,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// A few lives in short: the head (kind of formation, seed, three rates), then steps of two bytes each.
+/// A few short runs. Each has a header (kind of formation, seed, three rates), and then steps of two bytes.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     const GRANT: [u8; 2] = [7, 0];
     const REVOKE: [u8; 2] = [7, 6];

@@ -1,4 +1,4 @@
-//! The store's file and its records: whatever lies on the disk, a store is what was committed, or it is refused.
+//! Fuzzes the store's file and records: a store must contain what was committed, or be refused.
 
 use std::sync::OnceLock;
 
@@ -12,16 +12,16 @@ use sitegate_protocol::{
 
 use crate::fixture::member;
 
-/// Commits of the store that is damaged.
+/// The number of commits in the store that gets damaged.
 const COMMITS: u64 = 12;
 
-/// The first byte says how the rest is meant.
+/// The first byte selects how the rest is interpreted.
 pub fn run(input: &[u8]) {
     match input.split_first() {
         None => {}
         Some((0, edits)) => damaged(edits),
         Some((1, file)) => {
-            // Nobody has committed anything to it: whatever it is, it ends in a result.
+            // Arbitrary bytes as a file: opening it must return, with any result.
             let _ = Store::open_backend(memory(file), &owner());
         }
         Some((3, edits)) => migrated(edits),
@@ -33,7 +33,7 @@ fn owner() -> Owner {
     Owner::new("acme", "paris")
 }
 
-/// A good store, and how it was after each commit.
+/// A valid store, and its state after each commit.
 struct Good {
     file: Vec<u8>,
     history: Vec<Durable>,
@@ -53,7 +53,7 @@ fn good() -> &'static Good {
             records.iter().for_each(|record| durable.apply(record));
             history.push(durable.clone());
         }
-        // As a process that is killed leaves it.
+        // The file as a killed process leaves it.
         let file = contents(&shared);
         Good { file, history }
     })
@@ -67,7 +67,7 @@ fn records(commit: u64) -> [Record; 2] {
     [Record::Register(Key::Ownership(ticket), register), Record::Met(met, Identity(commit.into()))]
 }
 
-/// Each four bytes of `edits` change one byte of `file`: where, three bytes, and by which bits.
+/// Applies `edits` to `file`. Each edit has three bytes of position, and one of bits to flip.
 fn edited(file: &[u8], edits: &[u8]) -> Vec<u8> {
     let mut file = file.to_vec();
     for edit in edits.chunks_exact(4) {
@@ -85,8 +85,8 @@ fn migrated(edits: &[u8]) {
     }
 }
 
-/// An older commit is not lost silently: the count of commits tells it, and whoever has no proof of the newest looks for
-/// witnesses before it votes.
+/// A damaged store may fall back to an older commit, but never silently. The commit count shows it, and a
+/// member without proof of the newest commit recovers from peers before it votes.
 fn damaged(edits: &[u8]) {
     let Good { file, history } = good();
     match Store::open_backend(memory(&edited(file, edits)), &owner()) {
@@ -98,7 +98,8 @@ fn damaged(edits: &[u8]) {
     }
 }
 
-/// Each entry: table, length of the key, length of the value, key, value. All of it is in a good database.
+/// Writes entries into a valid database. Each has a table, the lengths of key and value, the key, and the
+/// value.
 fn written(mut entries: &[u8]) {
     let made = std::sync::Arc::new(InMemoryBackend::new());
     let loaded = Store::in_backend(Shared(made.clone()), &owner(), Identity(7)).expect("memory takes it");
@@ -132,7 +133,7 @@ fn written(mut entries: &[u8]) {
     }
 }
 
-/// Refused, for a reason that does not blame the machine, with words and a way out.
+/// Asserts that a refusal does not blame the machine, and has a message and a hint.
 fn refused(error: &OpenError) {
     assert!(!error.to_string().is_empty() && !error.advice().is_empty());
     let damaged = matches!(error, OpenError::Corrupt { .. });
@@ -140,7 +141,7 @@ fn refused(error: &OpenError) {
     assert!(damaged || of_another, "{error:?}");
 }
 
-/// A file in memory that outlives the database that works with it.
+/// A file in memory that outlives the database using it.
 #[derive(Debug)]
 struct Shared(std::sync::Arc<InMemoryBackend>);
 
@@ -180,7 +181,7 @@ fn contents(memory: &InMemoryBackend) -> Vec<u8> {
     file
 }
 
-/// Edits of each part of the header and of some page, files that are none, and records of each kind.
+/// Edits of each part of the header and of a page, files that are not stores, and records of each kind.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let mut seeds = vec![("good".to_owned(), vec![0])];
     let database =
