@@ -38,7 +38,7 @@ impl Release {
         all
     }
 
-    /// Those that have a file of this name. There must be one.
+    /// The releases that have a file of this name. There must be at least one.
     fn with(name: &str) -> Vec<Self> {
         let with: Vec<Self> = Self::all().into_iter().filter(|release| release.path(name).exists()).collect();
         assert!(!with.is_empty(), "no release has {name}");
@@ -53,7 +53,7 @@ impl Release {
         serde_json::from_slice(&fs::read(self.path(name)).unwrap()).unwrap()
     }
 
-    /// What a command prints, if it succeeds.
+    /// The output of a command, which must succeed.
     fn sitegate(&self, arguments: &[&str]) -> String {
         let mut command = Command::new(env!("CARGO_BIN_EXE_sitegate"));
         let output = command.args(arguments).current_dir(self.0.path()).output().unwrap();
@@ -62,7 +62,7 @@ impl Release {
     }
 }
 
-/// Git does not keep the modes that private keys need.
+/// Copies a release's files with private modes, which Git does not keep.
 fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let (from, to) = (entry.path(), to.join(entry.file_name()));

@@ -1,4 +1,4 @@
-//! `boothd`, as those start it who know booth's.
+//! `boothd`, started the way booth's users start it.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -66,7 +66,7 @@ fn it_stays_until_it_is_told_to_end() {
     assert!(!booth.path("lock").exists());
 }
 
-/// By the texts that booth's own tests look for.
+/// The expected texts are those that booth's own tests look for.
 #[test]
 fn wrong_configurations_are_refused_as_by_booth() {
     let booth = Booth::new();
@@ -89,7 +89,7 @@ fn wrong_configurations_are_refused_as_by_booth() {
     }
 }
 
-/// Neither may reach the member that the environment names.
+/// Neither command may reach the member that the environment names.
 #[test]
 fn a_forced_revoke_and_an_unknown_instance_are_refused() {
     let booth = Booth::new();

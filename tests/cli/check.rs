@@ -1,4 +1,4 @@
-//! `sitegate check`: what it says of good and of doubtful configurations.
+//! The output of `sitegate check` for valid and for doubtful configurations.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -39,7 +39,7 @@ fence = [
 fence = [{ driver = "reboot", within = "5s" }]
 "#;
 
-/// A directory with these files, and certificates for everybody.
+/// A directory with these files, and certificates for all members.
 fn host(files: &[(&str, &str)]) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     for (name, text) in files {
@@ -180,7 +180,7 @@ fn errors_of_all_files_come_at_once() {
     let error = check(directory.path()).unwrap_err();
     let found: Vec<_> =
         error.diagnostics().iter().map(|one| one.file().file_name().unwrap().to_str().unwrap()).collect();
-    // Who is a member cannot be said while the formation is in doubt.
+    // member.toml cannot be checked against an invalid formation.
     assert_eq!(found, ["fenced.toml", "formation.toml"]);
 }
 
@@ -190,7 +190,8 @@ fn the_shipped_examples_fit_together() {
     assert!(checked.is_good(), "{checked}");
 }
 
-/// Whether there is a systemd here or not: a unit that it does not know, or a systemd that cannot be asked, is told of.
+/// With or without systemd on this machine, `check` reports either the unknown unit or that systemd cannot be
+/// asked.
 #[test]
 fn asks_systemd_about_the_units_that_a_ticket_gates() {
     const UNIT: &str = "sitegate-test-no-such-unit.service";

@@ -1,4 +1,4 @@
-//! `sitegate pki` end to end: what it makes is what daemons and clients take, and nothing is overwritten.
+//! `sitegate pki` end to end: daemons and clients accept its certificates, and nothing is overwritten.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -21,7 +21,7 @@ struct Cli {
     command: PkiCommand,
 }
 
-/// Runs a command line in which `@` stands for the directory; gives its output, likewise.
+/// Runs a command line and returns its output. In both, `@` stands for the directory.
 fn pki(directory: &Path, line: &str) -> Result<String, String> {
     let name = directory.display().to_string();
     let words = line.replace('@', &name);
@@ -143,7 +143,7 @@ fn nothing_is_overwritten() {
     );
     let other = pki(directory.path(), "issue --pki @/pki --operator admin --days 7").unwrap_err();
     assert!(other.starts_with("error: @/pki/operator-admin: already exists"), "{other}");
-    // A directory that is in the way stops it before it makes anything.
+    // A directory that is in the way stops the command before it creates anything.
     fs::create_dir_all(directory.path().join("new/tiebreak")).unwrap();
     let blocked = pki(directory.path(), "init --formation @/formation.toml --out @/new").unwrap_err();
     assert!(blocked.starts_with("error: @/new/tiebreak: already exists"), "{blocked}");
@@ -167,7 +167,7 @@ fn issue_makes_one_more() {
     assert!(long.contains("7306 is not in 1..=7305"), "{long}");
     let bad = pki(directory.path(), "issue --pki @/pki --member ro/me").unwrap_err();
     assert!(bad.contains("`/` in the name of a member"), "{bad}");
-    // As long as the CA itself, and no longer.
+    // The validity is capped at that of the CA.
     let cut = pki(directory.path(), "issue --pki @/pki --member rome --days 7305").unwrap();
     assert!(
         cut.contains("warning: the certificate of member rome expires with the CA, in 7304 days"),

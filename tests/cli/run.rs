@@ -9,7 +9,7 @@ use sitegate_fence_client::wire::Incarnation;
 use sitegate_test_support::fence_site::{FenceSite, ahead};
 use sitegate_test_support::terms::{self, FAR_MS, db, eventually, is_alive};
 
-/// `sitegate run` under way.
+/// A running `sitegate run`.
 struct Run(Child);
 
 impl Run {
@@ -47,10 +47,10 @@ impl Drop for Run {
     }
 }
 
-/// Says that it has been told to end, and does.
+/// A script that reports SIGTERM and exits.
 const GRACEFUL: &str =
     "trap 'echo ended > $D/ended; exit 0' TERM; echo $$ > $D/pid; while :; do sleep 0.05; done";
-/// Ignores what it can, and has a child in a session of its own that does so too.
+/// A script that ignores every signal it can, with a child in its own session that does the same.
 const STUBBORN: &str = "trap '' TERM INT HUP; setsid sh -c 'trap \"\" TERM; echo $$ > $0/child; while :; do sleep 1; done' $D & \
                         echo $$ > $D/pid; while :; do sleep 1; done";
 
@@ -137,7 +137,7 @@ async fn a_revoke_lets_the_command_end_by_itself() {
     assert_eq!(run.code().await, Some(124));
 }
 
-/// Whoever kills `sitegate run` kills the command; what that has started is killed by the fence daemon.
+/// Killing `sitegate run` kills the command, and the fence daemon kills the command's children.
 #[tokio::test]
 async fn a_kill_of_the_runner_leaves_nothing_alive_past_the_deadline() {
     let site = FenceSite::new("10s");
@@ -221,7 +221,7 @@ mod slow {
         );
     }
 
-    /// A tenure goes on after a renewal that came late, and after a restart of the resource.
+    /// The lease continues after a late renewal, and after a restart of the resource.
     #[tokio::test]
     async fn runs_again_under_the_same_tenure() {
         let site = FenceSite::new("30s");

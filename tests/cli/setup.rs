@@ -25,7 +25,7 @@ impl Desk {
         Self(tempfile::tempdir().unwrap())
     }
 
-    /// With a formation in `directory` whose members keep their state beside their configuration.
+    /// Creates a formation in `directory` whose members keep their state beside their configuration.
     fn with_formation(self, name: &str, directory: &str, members: &str) -> Self {
         self.ok(&format!("create {name} {members} {WORKER} --dir {directory}"));
         for member in ["paris", "lyon", "tiebreak"] {
@@ -513,7 +513,7 @@ fn join_installs_a_newer_revocation_list_and_never_an_older_one() {
     assert_eq!(desk.read("host/pki/crl.pem"), second);
     fs::copy(desk.path("tiebreak.bundle"), desk.path("old.bundle")).unwrap();
 
-    // As while the CA is being replaced.
+    // A list from another CA, as while the CA is being replaced.
     let foreign = revoke("eve", "other/pki");
     fs::write(
         desk.path("host/pki/ca.pem"),
@@ -526,7 +526,7 @@ fn join_installs_a_newer_revocation_list_and_never_an_older_one() {
     assert_eq!(join("old.bundle")["changed"], false);
     assert_eq!(desk.read("host/pki/crl.pem"), foreign.clone() + &third);
 
-    // As from a backup that lacks the earlier revocations.
+    // Simulates a backup that lacks the earlier revocations.
     fs::remove_file(desk.path("pki/ca/crl.pem")).unwrap();
     let restored = revoke("dan", "pki");
     join("tiebreak.bundle");

@@ -1,4 +1,4 @@
-//! The program `sitegate` as a shell sees it: exit codes, where data and talk go, and what it says when something is wrong.
+//! `sitegate` as a shell sees it: exit codes, the use of stdout and stderr, and error messages.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -7,7 +7,7 @@ fn sitegate(arguments: &[&str]) -> Output {
     in_home(Path::new("/nonexistent"), arguments)
 }
 
-/// Runs it with nothing of this machine's configuration.
+/// Runs `sitegate` without any of this machine's configuration.
 fn in_home(home: &Path, arguments: &[&str]) -> Output {
     command(home, arguments).output().unwrap()
 }
@@ -25,7 +25,7 @@ fn stdout(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).unwrap()
 }
 
-/// What it said, if it ended with `code` and showed nothing.
+/// The error output of a command that must exit with `code` and print nothing on stdout.
 fn failure(arguments: &[&str], code: i32) -> String {
     let output = sitegate(arguments);
     let said = String::from_utf8(output.stderr.clone()).unwrap();

@@ -1,4 +1,4 @@
-//! `sitegate verify` on journals that the real writer wrote: whole, changed, cut short and withheld.
+//! `sitegate verify` on journals from the real writer: intact, altered, truncated and withheld.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -45,7 +45,7 @@ impl Journals {
         self.write(member, ms, kind, Some("db"), &detail);
     }
 
-    /// All three vote for a tenure of `site` that begins.
+    /// All three members vote for a new lease of `site`.
     fn acquire(&self, site: usize, ms: u64, round: u64) {
         let (ballot, token) = (format!("{round}.{}", site + 1), round * 256 + site as u64 + 1);
         let value =
@@ -60,7 +60,7 @@ impl Journals {
         self.about(site, ms + 5, "acquired", token);
     }
 
-    /// Paris holds, and hands over to lyon; with a receipt if it ends in order.
+    /// Paris holds the ticket and hands it over to lyon, with a receipt if `orderly`.
     fn handed_over(orderly: bool) -> Self {
         let journals = Self::new();
         journals.acquire(0, 100, 1);
@@ -140,7 +140,7 @@ fn a_journal_that_ends_early_proves_less() {
     let journals = Journals::handed_over(true);
     let file = journals.file(0);
     let text = std::fs::read_to_string(&file).unwrap();
-    // As a power cut may leave it: the last lines are gone, one is cut short.
+    // Simulates a power cut: the last lines are gone, and one is truncated.
     let end = text.find("\"kind\":\"relinquishing\"").unwrap();
     std::fs::write(&file, &text[..end]).unwrap();
     let (code, found) = journals.verify(&[0, 1, 2]);

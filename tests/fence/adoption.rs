@@ -1,4 +1,5 @@
-//! `adopt` (docs/fencing.md, "Adopt a running process"): a tree that ran before the ticket, and dies with it.
+//! `adopt` (docs/fencing.md, "Adopt a running process"): a process tree that predates the ticket, and is
+//! killed with it.
 
 use std::fs;
 use std::os::unix::process::CommandExt;

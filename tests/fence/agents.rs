@@ -19,10 +19,11 @@ use tokio::sync::oneshot;
 use crate::contained;
 use crate::site::{SOON, Site, ahead, db, eventually, is_alive, next, revoked};
 
-/// Reads what an agent reads, and notes each call but that for metadata, which comes whenever the daemon looks.
+/// Script code that reads an agent's options and logs each call. Metadata calls are left out, since the
+/// daemon makes them at any time.
 const READ: &str = "while read -r line; do case $line in action=*) action=${line#*=} ;; plug=*) plug=${line#*=} ;; esac\n\
                     echo \"$line\" >> $D/stdin-$$; done; [ $action = metadata ] || echo \"$action $plug\" >> $D/calls";
-/// As much of a description as the scripts need.
+/// The minimal metadata for the test agents.
 const METADATA: &str = "metadata) echo '<resource-agent name=\"x\"><parameters><parameter name=\"plug\" required=\"1\"/>\
                         <parameter name=\"ip\"/><parameter name=\"password\"/></parameters>\
                         <actions><action name=\"off\"/><action name=\"status\"/></actions></resource-agent>' ;;";
@@ -65,7 +66,7 @@ async fn failure(site: &mut Site) -> String {
 contained! {
     async fn all_plugs_are_switched_off_at_once_and_proven(site) {
         let mut site = site;
-        // Neither ends before the other has begun.
+        // The two calls must overlap: each waits for the other to start.
         let agent = agent(
             &site,
             "off) touch $D/off-$plug; while [ ! -e $D/off-a ] || [ ! -e $D/off-b ]; do sleep 0.02; done ;;\n\
@@ -98,7 +99,7 @@ contained! {
 #[tokio::test]
 async fn what_fails_is_done_again_until_the_status_says_off() {
     let mut site = Site::new();
-    // Refuses, dies, succeeds; cannot tell, says on, says off.
+    // `off` refuses, dies, then succeeds. `status` fails, reports on, then reports off.
     let agent = agent(
         &site,
         "*) case $(wc -l < $D/calls) in 1) echo 'no route' >&2; exit 1 ;; 2) kill -9 $$ ;; 4) exit 1 ;; 5 | 3 | 6) ;; 7) exit 2 ;; esac ;;",
@@ -194,7 +195,7 @@ async fn a_file_that_no_agent_agrees_with_is_not_taken() {
     let said = site.reload().await;
     assert!(said.contains("not reloaded") && said.contains("does not know the option `ipp`"), "{said}");
     assert!(said.contains("did you mean `ip`?") && said.contains("fenced.toml:10:"), "{said}");
-    // One that says nothing is only warned of.
+    // An agent without metadata causes only a warning.
     let mute = site.script("mute", "exit 1");
     configure(&site, &mute, "options = { ipp = \"x\" }, within = \"10s\"");
     let said = site.reload().await;
@@ -218,7 +219,7 @@ fn a_check_asks_the_agent_and_warns_of_this_very_host() {
     assert_eq!((code, said.as_str()), (0, ""), "what is switched off is the plug");
 }
 
-/// Tries an agent out, in this process.
+/// Tests an agent in this process.
 fn trial(
     site: &Site,
     agent: &str,

@@ -1,4 +1,4 @@
-//! Wrong lines, wrong files, wrong command lines: each is told, and harms nobody else.
+//! Invalid requests, files and command lines are reported, and affect no other client.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -22,7 +22,7 @@ impl Raw {
     }
 
     fn send(&mut self, bytes: &[u8]) {
-        // The daemon may have hung up already, which the answer shows.
+        // The daemon may have hung up already, which the reply shows.
         let _ = self.0.get_mut().write_all(bytes);
     }
 
@@ -82,7 +82,7 @@ async fn an_endless_line_ends_only_its_own_connection() {
     raw.send(&vec![b'x'; LINE_BYTES_MAX + 1]);
     assert!(raw.answer()["why"].as_str().unwrap().contains("longer than"));
     let mut rest = Vec::new();
-    // Reset or closed, but ended.
+    // The connection may be reset or closed.
     let _ = raw.0.read_to_end(&mut rest);
     assert!(rest.is_empty());
     extend(&client, Token(3), FAR_MS).await;
@@ -124,7 +124,7 @@ async fn without_room_for_another_thread_it_goes_on() {
     client.arm(db(), Token(3), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     let none = Rlimit { current: Some(1), maximum: Some(1) };
     prlimit(Pid::from_raw(site.daemon_pid()), Resource::Nproc, none).unwrap();
-    // To remember another name, and to read the configuration, it would make one.
+    // Storing another name and reading the configuration would each need a new thread.
     let (_lyon, _events, status) = Client::connect(&site.socket(), Some(name("lyon")), false).await.unwrap();
     assert_eq!(status.site, Some(name("lyon")));
     let said = site.reload().await;

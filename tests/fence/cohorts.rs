@@ -1,4 +1,4 @@
-//! Resources whose deadlines are set by one number.
+//! Cohorts: resources whose deadlines are extended together under one number.
 
 use sitegate_fence_client::request::Request;
 use sitegate_fence_client::status::{Extended, ResourceState};
@@ -15,7 +15,7 @@ fn all() -> Vec<(Name, Token)> {
     NAMES.iter().map(|n| (name(n), Token(5))).collect()
 }
 
-/// A site whose daemon has armed all of them.
+/// A site whose daemon has armed all resources.
 async fn armed() -> (Site, Client, Events) {
     let mut site = Site::new();
     let tables = NAMES.map(|n| format!("[resource.{n}]\nfence = []\nunfenced = true\n"));
@@ -37,7 +37,7 @@ async fn deadlines(client: &Client) -> Vec<Option<Deadline>> {
     client.status().await.unwrap().resources.into_iter().map(|r| deadline(r.state)).collect()
 }
 
-/// Also over a crash: the newest deadline is in the runtime directory.
+/// This also holds across a crash, since the newest deadline is in the runtime directory.
 #[tokio::test]
 async fn a_number_stands_for_those_that_it_was_given_to_until_one_leaves() {
     let (mut site, client, events) = armed().await;
@@ -75,7 +75,7 @@ async fn a_number_stands_for_those_that_it_was_given_to_until_one_leaves() {
 async fn deadlines_are_all_that_has_to_be_asked_for_until_something_else_changes() {
     let (_site, client, _events) = armed().await;
     let mut known = client.status().await.unwrap();
-    // One that is set by itself is known to those who ask for all.
+    // A deadline that is set individually shows up in the full status.
     client.extend(Incarnation(1), vec![Extension::each(ahead(FAR_MS), all())]).await.unwrap();
     assert!(!known.take_over(&client.deadlines().await.unwrap()));
     let cohort = set(&client, ahead(FAR_MS), Whose::Together(all())).await.cohorts[0];

@@ -1,4 +1,4 @@
-//! A disk that takes nothing more while the daemon works, played by a limit on the length of files.
+//! A disk that fills up while the daemon runs, simulated by a file size limit.
 
 use std::fs;
 use std::time::Instant;
@@ -50,7 +50,7 @@ async fn a_disk_that_is_full_stops_arming_and_receipts_but_not_fencing() {
         assert!(Instant::now() < until, "still fencing: {db:?}");
     }
     assert!(!is_alive(site.pid("pid").unwrap()));
-    // There is room again, and the daemon is started again.
+    // Space is freed, and the daemon is restarted.
     assert!(site.terminate().success());
     let (client, _events) = site.up().await;
     assert_eq!(client.fence(db(), Token(1), revoked()).await.unwrap().reason.as_str(), "not-receipted");

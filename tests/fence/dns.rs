@@ -35,7 +35,7 @@ fn configure(site: &Site, name: &str, address: &str, port: u16, dns_first: bool)
     }
 }
 
-/// At once, because the daemon may be reading it.
+/// Writes the key atomically, because the daemon may be reading it.
 fn write_key(site: &Site, text: &str) {
     fs::write(site.path("key.new"), text).unwrap();
     fs::set_permissions(site.path("key.new"), Permissions::from_mode(0o600)).unwrap();

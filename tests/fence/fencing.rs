@@ -15,10 +15,10 @@ use crate::site::{
     FAR_MS, Site, ahead, db, eventually, extend, is_alive, name, next, receipt, revoked, signal,
 };
 
-/// Starts a process that leaves its parent, its session and its environment behind where the test asks for that.
+/// Starts a process that leaves its parent and its session.
 const START: &str = "setsid sleep 3600 & echo $! > $D/pid";
 
-/// The keeper that a process hangs under, once its own parent is gone.
+/// The keeper that has adopted a process whose own parent is gone.
 fn keeper_of(pid: i32) -> Option<i32> {
     let parent = process::stat(pid)?.parent;
     (process::name(parent) == "fenced-keeper").then_some(parent)
@@ -33,7 +33,7 @@ contained! {
         assert!(is_alive(pid));
         let (_watcher, mut events) = site.connect().await;
         extend(&client, Token(259), 200).await;
-        // Nobody extends it any more; the client may as well be dead.
+        // The deadline is no longer extended, as if the client had died.
         drop(client);
         let receipt = receipt(&mut events).await;
         assert!(!is_alive(pid));
@@ -271,7 +271,7 @@ mod slow {
         async fn a_level_that_fails_gives_way_to_the_next(site) {
             let mut site = site;
             let first = site.script("first", "echo trouble >&2; exit 3");
-            // Ignores everything but the kill that comes with its limit, and tries to leave something behind.
+            // This level ends only by the kill at its limit, and tries to leave a process behind.
             let second = site.script("second", "trap '' TERM INT HUP; setsid sleep 3600 & echo $! > $D/left; sleep 3600");
             let third = site.script("third", "exit 0");
             site.configure(&format!(

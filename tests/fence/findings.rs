@@ -93,7 +93,7 @@ async fn a_dead_service_is_reported_until_it_runs_again_also_after_a_restart() {
     set(&site, "running", true);
     findings.are(&[]).await;
     assert_eq!(findings.begun, [Kind::ServiceDown], "no failover without the key");
-    // Per daemon, one line that quotes it, and at most one from the check before the arming.
+    // Each daemon logs one line that quotes the output, and at most one from the check before the arming.
     assert!(site.text("log").matches("chatter").count() <= 3, "{}", site.text("log"));
 }
 

@@ -1,4 +1,5 @@
-//! `join` and `watch` (docs/clients.md, "Joining"): what was not started here, and dies with the ticket all the same.
+//! `join` and `watch` (docs/clients.md, "Joining"): processes that the daemon did not start, but kills with
+//! the ticket.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -18,7 +19,7 @@ use sitegate_fence_client::wire::{Incarnation, Notice, Refusal, Token};
 use crate::contained;
 use crate::site::*;
 
-/// Variables that make this program one that joins.
+/// The variables that make this test program act as a joining process.
 const SOCKET: &str = "TEST_JOIN_SOCKET";
 const SCRIPT: &str = "TEST_JOIN_SCRIPT";
 const REQUEST: &str = "TEST_JOIN_REQUEST";
@@ -26,7 +27,7 @@ const LEFT_TO: &str = "TEST_JOIN_LEFT_TO";
 
 const JOIN: &str = "{\"op\":\"join\",\"resource\":\"db\"}";
 
-/// Not a test: what the tests start. It joins `db`, writes the answer to stdout, and becomes a shell.
+/// A helper process, not a test. It joins `db`, prints the reply, and executes a shell.
 #[test]
 fn joiner() {
     let (Ok(socket), Ok(script)) = (std::env::var(SOCKET), std::env::var(SCRIPT)) else { return };
@@ -35,28 +36,28 @@ fn joiner() {
     stream.write_all(format!("{request}\n").as_bytes()).unwrap();
     let mut line = String::new();
     BufReader::new(&stream).read_line(&mut line).unwrap();
-    // A line of its own, whatever the harness has written before.
+    // Starts a new line, whatever the harness has printed before.
     print!("\n{line}");
     std::io::stdout().flush().unwrap();
     let Ok(FromDaemon::Reply(_, Reply::Joined(joined))) = parse_from_daemon(line.as_bytes()) else { return };
     panic!("{}", Command::new("/bin/sh").args(["-c", &script]).envs(joined.environment).exec());
 }
 
-/// Not a test either: it connects, and leaves the connection to a shell.
+/// A helper process, not a test. It connects, and leaves the connection to a shell.
 #[test]
 #[expect(clippy::zombie_processes, reason = "the shell is to outlive us")]
 fn leaver() {
     let (Ok(socket), Ok(script)) = (std::env::var(SOCKET), std::env::var(LEFT_TO)) else { return };
     let mut stream = UnixStream::connect(socket).unwrap();
     stream.write_all(b"{\"op\":\"status\"}\n").unwrap();
-    // Then it has been let in.
+    // The first line shows that the daemon has accepted the connection.
     BufReader::new(&stream).read_line(&mut String::new()).unwrap();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &script]).env("PARENT", std::process::id().to_string());
     shell.stdin(OwnedFd::from(stream)).stdout(Stdio::null()).spawn().unwrap();
 }
 
-/// A process that joins `db`, and what it was told.
+/// A process that joins `db`, with the daemon's reply.
 struct Joiner {
     process: Child,
     told: Reply,
@@ -72,7 +73,7 @@ impl Joiner {
         Beginning(Self::command(site, script, JOIN).spawn().unwrap())
     }
 
-    /// One that asks `request` as somebody else.
+    /// A joiner that sends `request` as the user `uid`.
     fn of_user(uid: u32, site: &Site, script: &str, request: &str) -> Self {
         let mut command = Self::command(site, script, request);
         Beginning(command.uid(uid).gid(uid).spawn().unwrap()).told().unwrap()
@@ -108,11 +109,11 @@ impl Drop for Joiner {
     }
 }
 
-/// One that may not have been answered yet.
+/// A joiner that may not have its reply yet.
 struct Beginning(Child);
 
 impl Beginning {
-    /// None if it was killed before it could say.
+    /// Waits for the reply. `None` if the process was killed before it printed one.
     fn told(mut self) -> Option<Joiner> {
         let output = BufReader::new(self.0.stdout.as_mut().unwrap());
         let Some(answer) = output.lines().map(Result::unwrap).find(|line| line.starts_with('{')) else {
@@ -124,7 +125,7 @@ impl Beginning {
     }
 }
 
-/// `db` can be joined by us.
+/// Lets the current user join `db`.
 fn configure(site: &Site, within: &str, level: &str) {
     configure_for(site, geteuid().as_raw(), within, level);
 }
@@ -138,7 +139,7 @@ fn configure_for(site: &Site, uid: u32, within: &str, level: &str) {
     ));
 }
 
-/// Runs on, ignores what it can, has a descendant in a session of its own, and says so.
+/// A script that ignores every signal it can, starts a descendant in its own session, and records the PIDs.
 const STUBBORN: &str = "trap '' TERM HUP INT; setsid sh -c 'trap \"\" TERM; echo $$ > $0/child; while :; do sleep 1; done' $D & \
                         echo $$ > $D/pid; while :; do sleep 1; done";
 
@@ -160,7 +161,7 @@ contained! {
         assert!(joiner.has_ended());
     }
 
-    /// Nothing in the environment tells that it belongs to anything: it is known by its pid alone, or by its control group.
+    /// The process has no mark in its environment, so only its PID or its control group identifies it.
     async fn what_has_joined_is_known_to_the_next_daemon(site) {
         let mut site = site;
         configure(&site, "10s", "exit 0");
@@ -175,7 +176,7 @@ contained! {
         assert!(!is_alive(joiner.pid()));
     }
 
-    /// As on most sites: the daemon runs as root, and the command as a user who may do nothing else with the ticket.
+    /// The usual set-up: the daemon runs as root, and the command as a user who may only join.
     #[ignore = "needs root: runs a process as another user"]
     async fn a_user_who_is_listed_may_join_and_do_nothing_else(site) {
         const NOBODY: u32 = 65_534;
@@ -254,7 +255,8 @@ async fn only_who_is_listed_may_join_and_only_what_is_armed() {
     assert!(site.text("run/joined").lines().count() <= 1, "nobody is taken down who was refused");
 }
 
-/// Somebody else's process is not killed for it: who has connected is who joins, and the daemon's own parent is spared.
+/// A client cannot get another user's process killed: only the connecting process joins, and the daemon's own
+/// parent is spared.
 #[tokio::test]
 async fn nobody_joins_for_another() {
     let mut site = Site::new();
@@ -276,7 +278,7 @@ async fn nobody_joins_for_another() {
     assert!(site.text("said").contains("it has exited"), "{}", site.text("said"));
 }
 
-/// Else its fence would miss what another one has drawn away.
+/// Otherwise the first ticket's fence would miss a process that the second has taken.
 #[tokio::test]
 async fn what_belongs_to_one_ticket_cannot_join_another() {
     let mut site = Site::new();
@@ -320,7 +322,7 @@ async fn who_watches_a_resource_is_told_its_deadlines() {
     assert!(deadline.remaining(now()).as_nanos() > (FAR_MS - 60_000) * 1_000_000);
     client.fence(db(), Token(5), revoked()).await.unwrap();
     assert!(matches!(next(&mut watched).await, Notice::Fencing { token: Token(5), .. }));
-    // Who watches everything is not told of renewals.
+    // A client that watches all resources receives no renewals.
     assert!(matches!(next(&mut events).await, Notice::Armed { .. }));
     assert!(matches!(next(&mut events).await, Notice::Fencing { .. }));
 }
@@ -328,8 +330,8 @@ async fn who_watches_a_resource_is_told_its_deadlines() {
 mod slow {
     use super::*;
 
-    /// Whoever has come to join when the fence began is dead when there is a receipt, or was refused. Nothing in what they become tells
-    /// that they belong to anything.
+    /// A process that tries to join as the fence starts is either refused, or dead by the time of the
+    /// receipt. The joiners carry no mark that ties them to the ticket.
     #[tokio::test]
     async fn nothing_that_joins_escapes_a_fence_that_begins_meanwhile() {
         let mut site = Site::new();

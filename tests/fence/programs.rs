@@ -1,4 +1,4 @@
-//! `start`, `stop`, and what can be wrong with programs.
+//! `start` and `stop` hooks, and the ways in which programs fail.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -30,7 +30,7 @@ contained! {
 
     async fn a_service_that_leaves_its_control_group_and_environment_is_killed(site) {
         let mut site = site;
-        // As `su -` does. Without control groups there is none to leave.
+        // The hook leaves its control group, as `su -` does. Without control groups there is none to leave.
         let own = Cgroup::own().filter(|_| site.containment() == "cgroup");
         let leave = own.map(|own| format!("echo $$ > {}/cgroup.procs", own.path().display())).unwrap_or_default();
         let service = site.script("service", &format!("{leave}\necho $$ > $D/pid; exec /bin/sleep 600"));
@@ -91,14 +91,14 @@ contained! {
     }
 }
 
-/// Whoever wants to start it again here has to know that it may still run.
+/// The caller must learn that the resource may still be running before it starts it again.
 #[tokio::test]
 async fn why_a_program_cannot_be_started_is_told() {
     let mut site = Site::new();
     let level = site.script("level", "exit 0");
     let ring = site.path("ring").display().to_string();
     symlink(&ring, &ring).unwrap();
-    // Longer than the kernel takes (MAX_ARG_STRLEN), so that not even the keeper can be started.
+    // Longer than the kernel accepts (`MAX_ARG_STRLEN`), so that even the keeper cannot be started.
     let long = "x".repeat(256 * 1024);
     site.configure(&format!(
         "[resource.db]\nlast-level-may-fail = true\nfence = [\n\
@@ -199,7 +199,7 @@ async fn a_flood_of_short_lines_is_no_flood_of_log() {
     assert!(log.len() < 200_000, "{} bytes of log", log.len());
 }
 
-/// A keeper started late, or frozen on its way: it looks at the lease itself, at the last moment.
+/// A keeper may start late or be frozen, so it checks the lease itself at the last moment.
 #[tokio::test]
 async fn a_keeper_starts_nothing_without_a_lease() {
     let site = Site::new();

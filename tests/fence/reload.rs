@@ -1,4 +1,4 @@
-//! Another `fenced.toml` while the daemon works (docs/configuration.md, "Reloading").
+//! Reloading `fenced.toml` while the daemon runs (docs/configuration.md, "Reloading").
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -22,7 +22,7 @@ fn table(site: &Site, resource: &str, level: &str, within: &str) -> String {
     format!("[resource.{resource}]\nlast-level-may-fail = true\n{}", plan(site, level, within))
 }
 
-/// Resources with a level of their own name each, of which two are fenced at once.
+/// Configures resources that each have a level of their own name, with two fenced at a time.
 fn configure_two_at_once(site: &Site, resources: &[(&str, &str)]) {
     let tables = resources.iter().map(|(resource, within)| table(site, resource, resource, within));
     site.configure(&tables.collect::<String>());
@@ -63,7 +63,7 @@ async fn a_wrong_file_changes_nothing() {
         (moved.as_str(), "a reload cannot change: state-dir, kill-within"),
         (moved.as_str(), "move or revoke this site's tickets, then restart"),
     ] {
-        // Each with something that would be right by itself.
+        // Each invalid file also has a change that would be valid alone.
         fs::write(site.path("fenced.toml"), format!("{text}{}", table(&site, "new", "second", "1s")))
             .unwrap();
         let said = site.reload().await;
@@ -141,7 +141,7 @@ async fn what_was_started_is_fenced_although_its_step_is_gone_or_edited() {
             let said = site.reload().await;
             assert!(said.contains("waits until what the old steps have started is fenced"), "{said}");
         }
-        // After a reload as well: the next daemon must know what was deferred.
+        // The next daemon must know of the deferred plan, also after a reload.
         eventually("it is on record", || restarts || site.text("run/deferred.json").contains("db")).await;
         assert!(site.terminate().success());
         let (client, mut events) = site.up().await;
@@ -231,7 +231,7 @@ async fn what_would_make_fencing_all_take_longer_waits_until_nothing_is_armed() 
     configure_two_at_once(&site, &[("db", "60s"), ("web", "60s")]);
     assert!(site.reload().await.contains("changed=\"resource.web.fence"));
     assert_eq!(all_ms(&reloaded(&mut events).await), before);
-    // But not the longest of all, nor may there be more than are fenced in one turn.
+    // The longest plan may not grow, and there may not be more plans than run in one batch.
     configure_two_at_once(&site, &[("db", "60s"), ("web", "61s"), ("more", "1s")]);
     let said = site.reload().await;
     assert!(said.contains("not in force yet: resource.more: added"), "{said}");
@@ -265,7 +265,7 @@ async fn a_resource_that_is_taken_out_keeps_its_plan_until_it_is_fenced_and_its_
     site.configure(&both);
     site.reload().await;
     assert_eq!(refusal(&client, Token(5)).await, Refusal::AlreadyFenced { receipted: Token(5) });
-    // A restart without it does not make it forget either.
+    // The daemon also remembers the resource after a restart without it.
     site.configure(&without);
     assert!(site.reload().await.contains("resource.db: removed"));
     assert!(site.terminate().success());
@@ -298,7 +298,7 @@ async fn a_plan_that_is_put_back_fences_what_was_left_without_one() {
     assert!(!is_alive(site.pid("pid").unwrap()));
 }
 
-/// A resource whose programs lie in the folder `version`. Its level notes that it has run.
+/// Configures a resource whose programs are in the folder `version`. Its level logs that it has run.
 fn configure_version(site: &Site, version: &str) {
     fs::create_dir(site.path(version)).unwrap();
     let start = site.script(&format!("{version}/start"), "exit 0");

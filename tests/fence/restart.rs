@@ -1,4 +1,4 @@
-//! The daemon goes and comes back.
+//! Restarts and crashes of the fence daemon.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -13,7 +13,7 @@ use crate::site::{
     FAR_MS, SOON, Site, ahead, db, eventually, extend, is_alive, next, receipt, revoked, signal,
 };
 
-/// Leaves a process running that talks all the time: its output must not break with the daemon.
+/// Starts a process that prints continuously. Its output must survive the daemon's restart.
 const TALKS: &str =
     "setsid sh -c 'while :; do echo line; echo x >> $0/lines; sleep 0.02; done' $D & echo $! > $D/pid";
 
@@ -52,7 +52,7 @@ contained! {
         eventually("the deadline passes", || deadline.has_passed(sitegate_backend::leases::now())).await;
         let (client, _events) = site.up().await;
         let receipt = client.fence(db(), Token(10), revoked()).await.unwrap();
-        // Its own fence may have begun before the crash; either way it was not this order.
+        // The daemon's own fence may have started before the crash. Either way, the reason is not this order.
         assert!(["deadline", "not-receipted"].contains(&receipt.reason.as_str()), "{receipt:?}");
         assert!(!is_alive(pid));
         assert_eq!(site.text("fenced"), format!("{} paris\n", receipt.reason));
@@ -90,7 +90,7 @@ contained! {
         let status = client.status().await.unwrap();
         assert!(matches!(&status.resources[0].state, ResourceState::Armed { activity: Activity::Interrupted, .. }));
         assert!(is_alive(hook));
-        // Frozen, it would outlive a polite kill and go on after the thaw.
+        // A frozen hook would survive SIGTERM, and continue after the thaw.
         signal(hook, Signal::STOP);
         client.fence(db(), Token(10), revoked()).await.unwrap();
         fs::write(site.path("go"), "").unwrap();
@@ -196,7 +196,7 @@ async fn a_resource_taken_out_of_the_configuration_is_not_forgotten() {
     drop(site.running(Token(10)).await);
     assert!(site.terminate().success());
     let mine = site.text("fenced.toml");
-    // Without the record of what was in force, nobody knows its plan.
+    // Without the record of the configuration in force, the resource's plan is unknown.
     for record in ["run/accepted.toml", "state/in-force"] {
         fs::remove_file(site.path(record)).unwrap();
     }
@@ -262,7 +262,7 @@ async fn a_service_manager_that_does_not_listen_holds_up_nothing() {
     let manager = UnixDatagram::bind(site.path("notify")).unwrap();
     let sender = UnixDatagram::unbound().unwrap();
     sender.set_nonblocking(true).unwrap();
-    // There is no room for a word more, already when the daemon starts.
+    // Fill the socket's buffer before the daemon starts.
     while sender.send_to(b"STATUS=busy", site.path("notify")).is_ok() {}
     let environment = [("NOTIFY_SOCKET", site.path("notify")), ("WATCHDOG_USEC", "30000".into())];
     let fenced = async {
@@ -297,7 +297,7 @@ async fn a_lost_state_directory_does_not_keep_it_from_fencing() {
     eventually("it is fenced", || site.text("fenced") == "\n" && !is_alive(site.pid("pid").unwrap())).await;
     let error = client.arm(db(), Token(11), ahead(FAR_MS), Incarnation(1)).await.unwrap_err().to_string();
     assert!(error.contains("cannot write its state"), "{error}");
-    // Repaired, and started again: now there is proof.
+    // After the repair and a restart, there is a receipt.
     assert!(site.terminate().success());
     while events.next().await.is_some() {}
     fs::remove_file(site.path("state")).unwrap();

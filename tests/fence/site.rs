@@ -1,4 +1,4 @@
-//! A site to test at: directories, hooks, and the daemon's process.
+//! A test site: directories, hooks, and the daemon's process.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ use tempfile::TempDir;
 
 pub(crate) use sitegate_test_support::terms::{FAR_MS, SOON, db, eventually, is_alive, name, revoked};
 
-/// How often a deadline may come too late.
+/// The most attempts to set a deadline that passes before it arrives.
 const LATE_MAX: u32 = 50;
 
 pub(crate) struct Site {
@@ -37,7 +37,7 @@ pub(crate) fn signal(pid: i32, signal: Signal) {
 }
 
 impl Site {
-    /// A site whose daemon contains like this. Fails if this machine does not let it.
+    /// A site whose daemon uses this containment. Fails if this machine does not support it.
     pub(crate) fn with(containment: &str) -> Self {
         let has_cgroup = || Cgroup::own().is_some_and(|own| own.probe().is_ok());
         assert!(containment != "cgroup" || has_cgroup(), "there is no writable control group here");
@@ -107,18 +107,18 @@ impl Site {
         command
     }
 
-    /// Starts the daemon and connects, watching.
+    /// Starts the daemon, and connects as a watcher.
     pub(crate) async fn up(&mut self) -> (Client, Events) {
         self.up_with(&[]).await
     }
 
-    /// The same, with more in its environment.
+    /// Like `up`, with additional environment variables.
     pub(crate) async fn up_with(&mut self, environment: &[(&str, PathBuf)]) -> (Client, Events) {
         self.begin_with(environment);
         self.connect().await
     }
 
-    /// Starts the daemon and waits for nothing.
+    /// Starts the daemon without waiting for it.
     pub(crate) fn begin(&mut self) {
         self.begin_with(&[]);
     }
@@ -131,7 +131,7 @@ impl Site {
         self.daemon = Some(command.spawn().unwrap());
     }
 
-    /// Starts the daemon where files cannot grow beyond so many bytes, its log aside, and connects, watching.
+    /// Like `up`, but limits the daemon's files, except its log, to `bytes`.
     pub(crate) async fn up_with_small_files(&mut self, bytes: u64) -> (Client, Events) {
         let mut command = Command::new("/bin/sh");
         // POSIX counts blocks of 512 bytes. Ignored signals stay so across exec.
@@ -183,7 +183,7 @@ impl Site {
         eventually(&format!("the log has {words:?}"), || self.text("log").contains(words)).await;
     }
 
-    /// Has the daemon read its configuration again, and waits until it has said how that went.
+    /// Reloads the daemon, and waits until it has logged the result.
     pub(crate) async fn reload(&self) -> String {
         let before = self.text("log").len();
         signal(self.daemon_pid(), Signal::HUP);
@@ -200,7 +200,7 @@ impl Site {
         (client, events)
     }
 
-    /// Runs the daemon to its end and gives exit code and stderr.
+    /// Runs the daemon until it exits, and returns its exit code and stderr.
     pub(crate) fn fails(&self) -> (i32, String) {
         let mut child = self.command().stderr(Stdio::piped()).spawn().unwrap();
         let mut text = String::new();
@@ -210,7 +210,7 @@ impl Site {
 }
 
 impl Drop for Site {
-    /// Leaves nothing behind, whatever a test has found.
+    /// Kills all processes of the test, whatever its result.
     fn drop(&mut self) {
         if let Some(mut daemon) = self.daemon.take() {
             let _ = daemon.kill();
@@ -224,7 +224,7 @@ impl Drop for Site {
             return;
         }
         let cgroups = self.text("run/cgroup-parents").lines().map(|l| Cgroup::at(Path::new(l))).collect();
-        // A thread of its own, since this may run within a runtime.
+        // A separate thread, since this may run inside a runtime.
         let sweep = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             let target = Target { mark: id, cgroups, processes: BTreeSet::new() };
@@ -236,13 +236,13 @@ impl Drop for Site {
     }
 }
 
-/// Sets the deadline of `db` to so many milliseconds from now; gives it.
+/// Sets the deadline of `db` to `ms` from now, and returns it.
 pub(crate) async fn extend(client: &Client, token: Token, ms: u64) -> Deadline {
     for _ in 0..LATE_MAX {
         let deadline = ahead(ms);
         let set = vec![Extension::each(deadline, vec![(db(), token)])];
         let refused = client.extend(Incarnation(1), set).await.unwrap().refused;
-        // On a busy machine it may pass on its way; the one before is in force still.
+        // On a busy machine the deadline may pass in transit, and the previous one stays in force.
         if refused.iter().all(|no| no.refusal != Refusal::DeadlinePast) {
             assert_eq!(refused, []);
             return deadline;

@@ -1,4 +1,4 @@
-//! The socket: what stands in its way, and clients that ask too much.
+//! The daemon's socket: obstacles to creating it, and clients that flood it.
 
 use std::fs;
 use std::io::{self, Write};
@@ -75,7 +75,7 @@ async fn control_groups_that_are_gone_do_not_keep_it_from_fencing() {
     );
 }
 
-/// How much time of a processor a thread of the daemon has used, by its name; in ticks of 10 ms.
+/// The CPU time of the daemon's thread with this name, in ticks of 10 ms.
 fn used(site: &Site, thread: &str) -> u64 {
     let tasks = fs::read_dir(format!("/proc/{}/task", site.daemon_pid())).unwrap();
     let text = |file: PathBuf| fs::read_to_string(file).unwrap_or_default();
@@ -98,13 +98,13 @@ mod slow {
         let stream = UnixStream::connect(site.socket()).unwrap();
         let asks = {
             let mut stream = stream.try_clone().unwrap();
-            // Each line is answered at once, and more of them than may wait to be read.
+            // Each line is answered at once, and the replies overflow the client's queue.
             let lines = "{\"op\":\"start\",\"resource\":\"db\",\"token\":1}\n".repeat(1000);
             std::thread::spawn(move || while stream.write_all(lines.as_bytes()).is_ok() {})
         };
         eventually("it is cut off", || site.text("log").contains("does not read its replies")).await;
         stream.set_read_timeout(Some(SOON)).unwrap();
-        // What was under way still comes, then the end: closed, or reset with what it asked unread.
+        // Pending replies still arrive. Then the connection is closed, or reset because of unread requests.
         let ended = io::copy(&mut &stream, &mut io::sink());
         assert!(
             !matches!(&ended, Err(error) if error.kind() == io::ErrorKind::WouldBlock),
@@ -120,7 +120,8 @@ mod slow {
         let (client, mut events) = site.running(Token(4)).await;
         let stream = UnixStream::connect(site.socket()).unwrap();
         let sent = Arc::new(AtomicUsize::new(0));
-        // Long lines that take their time to be understood, if at all; what is answered is read, so that it is not cut off.
+        // Long lines that are slow to parse or invalid. The replies are read, so that the client is not
+        // disconnected.
         let flood = {
             let (mut stream, sent) = (stream.try_clone().unwrap(), Arc::clone(&sent));
             let line = format!("{{\"op\":\"none\",\"of\":[{}[]]}}\n", "[],".repeat(LINE_BYTES_MAX / 4));
@@ -139,14 +140,14 @@ mod slow {
         for _ in 0..20 {
             extend(&client, Token(4), FAR_MS).await;
         }
-        // It may take a while to be heard, beside such a neighbour; the deadline does not.
+        // The request may be delayed by the flood, but the deadline is not.
         extend(&client, Token(4), 5_000).await;
         receipt(&mut events).await;
         assert!(!is_alive(site.pid("pid").unwrap()));
         let at_the_receipt = sent();
         client.status().await.unwrap();
         eventually("the flood still runs", || sent() > at_the_receipt).await;
-        // The thread that fences has nothing to do with it.
+        // The flood must not load the thread that fences.
         eventually("the flood costs something", || used(&site, "clients") > 50).await;
         let fencing = used(&site, "sitegate-fenced");
         assert!(fencing < used(&site, "clients") / 2, "{fencing}");

@@ -1,4 +1,4 @@
-//! What runs without being armed (docs/fencing.md, "Resources that run without a ticket").
+//! Resources that run without being armed (docs/fencing.md, "Resources that run without a ticket").
 
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Incarnation, Notice, Reason, Token};
@@ -6,7 +6,7 @@ use sitegate_fence_client::wire::{Incarnation, Notice, Reason, Token};
 use crate::findings::Findings;
 use crate::site::*;
 
-/// `running` stands for a service of the machine that nothing of ours has started. How often it was looked at is counted.
+/// The file `running` stands for a service that sitegate has not started. Status checks are counted.
 fn configure(site: &Site) {
     let status =
         site.script("status", "echo >> $D/looks; [ ! -e $D/ill ] || exit 5; [ -e $D/running ] || exit 3");

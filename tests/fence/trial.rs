@@ -1,4 +1,4 @@
-//! `test`: what levels would fence by is looked at, and nothing is fenced.
+//! `test` checks the levels' prerequisites, and fences nothing.
 
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -64,7 +64,7 @@ async fn a_check_that_hangs_is_ended_and_holds_up_no_fence() {
         matches!(&another, ClientError::Failed(why) if why.contains("another fence test is running")),
         "{another}"
     );
-    // What is killed for a fence is everything of the resource.
+    // A fence kills every process of the resource, including the check.
     client.fence(db(), Token(1), revoked()).await.unwrap();
     receipt(&mut events).await;
     let tested = test.await.unwrap().unwrap();

@@ -1,19 +1,20 @@
-//! Units of systemd, as far as that can be tried on whatever machine this is: with a systemd that knows no such unit, or with none.
-//! What a real one does is in lab/suites/units/main.py.
+//! systemd units, as far as any machine can test them: with a systemd that lacks the unit, or without
+//! systemd. lab/suites/units/main.py tests real units.
 
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Incarnation, Notice, Token};
 
 use crate::site::*;
 
-/// Nobody's ticket: a file of this name may be removed from the real directory, if this is root.
+/// A ticket that no real site has, since as root the test may remove a file of this name from the real
+/// directory.
 const TICKET: &str = "sitegate-test/no-such-ticket";
 const UNIT: &str = "sitegate-test-no-such-unit.service";
 
 mod slow {
     use super::*;
 
-    /// A name that is misspelt proves nothing, and neither does a systemd that cannot be reached.
+    /// Neither a misspelt unit name nor an unreachable systemd proves a stop.
     #[tokio::test]
     async fn what_systemd_does_not_know_is_not_fenced_by_it() {
         let mut site = Site::new();

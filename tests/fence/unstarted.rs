@@ -25,7 +25,7 @@ async fn what_has_no_start_counts_as_started_until_it_is_stopped() {
     assert_eq!(arm(&client, name("bare")).await, (false, Activity::Stopped));
 }
 
-/// Whether the reply says that there is nothing to start, and how it stands then.
+/// Arms the resource. Returns whether the reply reports nothing to start, and the resulting activity.
 async fn arm(client: &Client, name: Name) -> (bool, Activity) {
     let (tell, told) = oneshot::channel();
     let request = Request::Arm {

@@ -1,4 +1,5 @@
-//! The watchdog, with a FIFO in the place of a device: what a device would be told can be read from it. No device is reset here.
+//! The watchdog, with a FIFO in place of the device so that the test can read the daemon's writes. No device
+//! is reset.
 
 use std::fs::File;
 use std::io::Read;
@@ -15,7 +16,7 @@ use crate::site::*;
 const PET: u8 = 0;
 const STOP: u8 = b'V';
 
-/// The shortest time-out there is.
+/// A watchdog with the shortest possible timeout.
 const WATCHDOG: &str = "[watchdog]\ndevice = \"watchdog\"\ntimeout = \"2s\"\n";
 
 struct Device(File);
@@ -32,7 +33,7 @@ impl Device {
         Self(File::options().read(true).custom_flags(flags).open(site.path("watchdog")).unwrap())
     }
 
-    /// What it was told since it was asked last.
+    /// The bytes written since the last call.
     fn told(&mut self) -> Vec<u8> {
         let mut told = Vec::new();
         match self.0.read_to_end(&mut told) {
@@ -119,12 +120,12 @@ mod slow {
         extend(&client, Token(1), 200).await;
         eventually("the level has begun", || site.text("log").contains("NO LONGER PETTED")).await;
         device.told();
-        // A whole time-out, after which a device would have reset the machine.
+        // A whole timeout, after which a real device would have reset the machine.
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         assert!(device.told().is_empty());
         assert!(!site.terminate().success() || site.text("log").contains("THE WATCHDOG KEEPS RUNNING"));
         assert!(device.told().is_empty(), "not stopped at the end either");
-        // The next daemon finds the fence open, and goes on so.
+        // The next daemon finds the fence unfinished, and does not feed the watchdog either.
         site.up().await;
         eventually("the level has begun again", || site.text("log").matches("NO LONGER PETTED").count() > 1)
             .await;

@@ -119,7 +119,7 @@ fn status(status: Status) {
     } = status;
     for ResourceStatus { name, cohort, state, receipt, plan } in resources {
         let PlanStatus { levels, within_ms, within_all_ms, certain, starts, stops } = plan;
-        // It is `non_exhaustive`.
+        // `Resetting` is `non_exhaustive`.
         let _: bool = matches!(Resetting::of(levels.len(), certain), Some(Resetting::AfterFailure | Resetting::Always));
         match state {
             ResourceState::Unarmed => {}
@@ -241,7 +241,7 @@ async fn nodes(socket: &Path, client: &Client, deadline: Deadline) -> Outcome {
                 for roll::Tenure { token, is_open, left, fence_within } in tenures.into_values() {}
             }
             roll::Reply::Attested { nodes } => {}
-            // It is `non_exhaustive`.
+            // The enum is `non_exhaustive`.
             _ => {}
         }
     }

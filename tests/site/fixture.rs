@@ -14,7 +14,7 @@ use sitegate_test_support::process::wait_for_line;
 use sitegate_test_support::programs;
 use sitegate_test_support::wait::wait_for;
 
-/// A pipe that takes nothing more; whoever writes to it waits until somebody reads.
+/// A full pipe, on which every write blocks until it is read.
 pub(crate) fn full_pipe() -> (PipeReader, PipeWriter) {
     let (reader, mut writer) = std::io::pipe().unwrap();
     let flags = fcntl_getfl(&writer).unwrap();
@@ -30,14 +30,14 @@ pub(crate) fn sitegate() -> Command {
 
 pub(crate) const SITES: [&str; 3] = ["paris", "lyon", "nice"];
 
-/// Its daemons are started one by one, and belong to the test.
+/// The files of a test formation. The test starts and owns its daemons.
 pub(crate) struct Fixture {
     formation: Formation,
     members: [(&'static str, &'static str, String); 3],
 }
 
 impl Fixture {
-    /// All files, every member initialised.
+    /// Writes all files, and initialises every member.
     pub(crate) fn new() -> Self {
         let fixture =
             Self { formation: Formation::empty(), members: SITES.map(|site| (site, "site", free_address())) };
@@ -68,13 +68,13 @@ impl Fixture {
         fs::write(self.of(site, "member.toml"), format!("{text}[ticket.db]\n{hooks}\n")).unwrap();
     }
 
-    /// Has all sites know these tickets and no others.
+    /// Replaces the tickets in every site's formation.toml.
     pub(crate) fn write_tickets(&self, tickets: &str) {
         let text = formation_toml("100ms", "50ms", self.members.clone()) + tickets;
         SITES.iter().for_each(|site| fs::write(self.of(site, "formation.toml"), &text).unwrap());
     }
 
-    /// Writes fenced.toml, whose only level may take so long.
+    /// Writes fenced.toml with one level, whose limit is `within`.
     pub(crate) fn write_fenced(&self, site: &str, within: &str) {
         let text = format!(
             "state-dir = \"fstate\"\nruntime-dir = \"frun\"\ncontainment = \"tree\"\nkill-within = \"200ms\"\n[resource.db]\n\
@@ -85,19 +85,19 @@ impl Fixture {
         fs::write(self.of(site, "fenced.toml"), text).unwrap();
     }
 
-    /// Writes an executable script; its path.
+    /// Writes an executable script, and returns its path.
     pub(crate) fn script(&self, site: &str, name: &str, text: &str) -> String {
         programs::script(&self.of(site, name), text)
     }
 
-    /// Runs sitegated with these words to its end; what it said comes back.
+    /// Runs sitegated with these arguments until it exits, and returns its status and messages.
     pub(crate) fn run(&self, site: &str, words: &[&str]) -> (ExitStatus, String) {
         let output = self.formation.daemon(site, "sitegated").args(words).output().unwrap();
         let said = [output.stdout, output.stderr].concat();
         (output.status, String::from_utf8_lossy(&said).into_owned())
     }
 
-    /// What the command line shows when it asks `site`.
+    /// The output of a `sitegate` command at `site`.
     pub(crate) fn shown(&self, site: &str, words: &[&str]) -> String {
         let output =
             sitegate().args(words).arg("--socket").arg(self.of(site, "run/sitegate.sock")).output().unwrap();
@@ -109,7 +109,7 @@ impl Fixture {
         Process::logging(&mut self.formation.daemon(site, "sitegated"), &self.of(site, "log"))
     }
 
-    /// Its fence daemon and its site daemon, whose logs go into a pipe that is full, and that nobody reads.
+    /// Starts both daemons of `site`, logging into a full pipe that is never read.
     pub(crate) fn start_unread(&self, site: &str, pipe: &PipeWriter) -> [Process; 2] {
         self.make_fenced_directories(site);
         ["sitegate-fenced", "sitegated"].map(|name| {
@@ -128,7 +128,7 @@ impl Fixture {
         Process::logging(&mut self.formation.daemon(site, "sitegate-fenced"), &self.of(site, "fenced.log"))
     }
 
-    /// Runs `sitegate reload` on the host of `site`; gives its exit code and all that it printed.
+    /// Runs `sitegate reload` on the host of `site`, and returns its exit code and output.
     pub(crate) fn reload_host(&self, site: &str) -> (Option<i32>, String) {
         let ended = self.formation.run(site, "reload");
         (ended.code, ended.out + &ended.err)
@@ -152,7 +152,7 @@ impl Fixture {
         fs::read_to_string(self.of(site, "log")).unwrap_or_default()
     }
 
-    /// Waits until a line with all of these stands in the log of `site`.
+    /// Waits until the log of `site` has a line with all `parts`.
     pub(crate) fn wait_for_log(&self, site: &str, parts: &[&str]) {
         wait_for_line(&self.of(site, "log"), parts);
     }
@@ -175,7 +175,7 @@ impl Fixture {
         self.get(site, "/v1/status").json()["tickets"][0].clone()
     }
 
-    /// Waits until `site` holds the ticket, armed; its token.
+    /// Waits until `site` holds the ticket and has armed it. Returns the token.
     pub(crate) fn wait_until_held(&self, site: &str) -> u64 {
         wait_for(&format!("{site} to hold the ticket"), || {
             let ticket = self.ticket(site);
@@ -183,7 +183,7 @@ impl Fixture {
         })
     }
 
-    /// Gives a command; the last line of the answer.
+    /// Sends a command, and returns the last line of the reply.
     pub(crate) fn give(&self, site: &str, command: &Value) -> Value {
         let answer = self.api(site).post("/v1/commands", command);
         assert_eq!(answer.status, 200, "{}", answer.body);

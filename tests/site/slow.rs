@@ -15,7 +15,7 @@ use sitegate_test_support::wait::wait_for;
 
 use crate::fixture::{Fixture, Process, SITES};
 
-/// All sites, and fence daemons for these.
+/// Starts all sites, and the fence daemons of those in `fenced`.
 fn started(fenced: &[&str]) -> (Fixture, Vec<Process>, Vec<Process>) {
     let fixture = Fixture::new();
     let fence_daemons = fenced.iter().map(|site| fixture.start_fenced(site)).collect();

@@ -1,4 +1,4 @@
-//! What the daemons of one host do without the other members.
+//! The daemons of one host, without the other members.
 
 use std::fs;
 
@@ -14,16 +14,16 @@ fn too_little_time_to_fence_is_an_error_with_numbers() {
     assert_eq!(status.code(), Some(2), "{said}");
     let parts = ["ticket db: fencing may take", "raise acquire-after to"];
     assert!(parts.iter().all(|part| said.contains(part)), "{said}");
-    // The formation needs its vote.
+    // The member starts anyway, because the formation needs its vote.
     let _paris = fixture.start("paris");
     fixture.wait_for_log("paris", &parts);
-    // Where it cannot be read it cannot be checked, which is said.
+    // An unreadable file cannot be checked, and the log reports that.
     fs::remove_file(fixture.of("paris", "fenced.toml")).unwrap();
     let (status, said) = fixture.run("paris", &["check"]);
     assert!(status.success() && said.contains("skipped the check"), "{said}");
 }
 
-/// It would keep no deadline, and nobody would know before the seat dies.
+/// Such a deputy would keep no deadline, which would go unnoticed until the seat died.
 #[test]
 fn a_deputy_without_a_cluster_says_so() {
     let fixture = Fixture::new();

@@ -18,7 +18,7 @@ fn a_text_is_checked_everywhere_committed_and_rolled_back() {
     formation.write("new.toml", &format!("{first}[ticket.mail]\nnever = \"paris\"\n"));
     formation.fails("tiebreak", APPLY, 1, &["lyon cannot run with this configuration", "resource.mail"]);
 
-    // Edited in place, and longer than any other request.
+    // The file is edited in place, and is longer than any other request.
     let second = format!("{first}\n# the shop\n[ticket.web]\n{}", "# \"padding\"\n".repeat(10_000));
     formation.write("paris/formation.toml", &second);
     assert!(
@@ -168,7 +168,7 @@ fn forgetting_a_ticket_frees_its_registers_and_its_tokens_go_on() {
     assert!(grant(&formation) > before);
 }
 
-/// Each command races with what the one before it has only just committed, so this takes several rounds.
+/// Each command races with the previous one's commit, so the test repeats them several times.
 #[test]
 fn a_script_can_rely_on_what_apply_and_forget_report() {
     let formation = Formation::start();
@@ -222,7 +222,7 @@ fn an_apply_leaves_the_formation_healthy() {
     formation.write("new.toml", &formation.ok("paris", "config show").replace("\"8s\"", "\"9s\""));
     formation.ok("paris", APPLY);
     assert_eq!(formation.status("lyon")["config_file_outdated"], true);
-    // A problem of the same age as this one would be shown by then.
+    // Once this newer problem is shown, any problem from the apply would be shown too.
     formation.ok("paris", "standby lyon --keep");
     formation.wait_for_warning("tiebreak", "lyon is on standby");
     formation.ok("paris", "online lyon");

@@ -29,7 +29,7 @@ impl Dashboard {
         Self { _process: process, address: address.into(), token: token.into() }
     }
 
-    /// `head` is the request line and headers, with `TOKEN` for the token.
+    /// Sends a request. `head` is the request line and headers, with `TOKEN` for the token.
     fn send(&self, head: &str, body: &str) -> HttpReply {
         let head = head.replace("TOKEN", &self.token).replace('\n', "\r\n");
         let request = format!("{head}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
@@ -45,7 +45,7 @@ impl Dashboard {
         self.send(head, &command.to_string())
     }
 
-    /// Gives a command until it is done. Members refuse commands for a moment after a start.
+    /// Repeats a command until it succeeds, since members refuse commands for a moment after a start.
     fn carry_out(&self, command: &Value) {
         wait_for("the command", || self.command(command).body.contains(r#""event":"done""#).then_some(()));
     }

@@ -1,4 +1,4 @@
-//! Tickets that depend on each other, as an operator meets them.
+//! Tickets that depend on each other, from the operator's side.
 
 use std::fs;
 

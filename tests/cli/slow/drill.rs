@@ -28,7 +28,7 @@ fn a_drill_fails_over_moves_back_and_is_remembered() {
         Some(formation.run("paris", "drill db")).filter(|ended| !ended.err.contains("not healthy"))
     });
     assert!(unconfirmed.code == Some(2) && unconfirmed.err.contains("--yes"), "{unconfirmed:?}");
-    // On a busy machine a late heartbeat bars the drill, or cancels it before anything is fenced.
+    // On a busy machine a late heartbeat blocks the drill, or cancels it before anything is fenced.
     let drilled = wait_for("a drill that fences", || {
         Some(formation.run("paris", "drill db --yes --within 1s"))
             .filter(|ended| ended.out.contains("paris fenced db"))

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sitegate_test_support::formation::{Formation, free_address, member};
 use sitegate_test_support::wait::wait_for;
 
-/// Notes its starts and its clean stops.
+/// A service that logs its starts and its clean stops.
 const WORKER: &str = r#"#!/bin/sh
 note() { echo "$1 $SITEGATE_SITE" >>"${0%/*}/notes"; }
 trap 'note stop; exit' TERM
@@ -39,7 +39,7 @@ fn confine(formation: &Formation, host: &str, is_site: bool) {
     }
 }
 
-/// Listens on loopback only.
+/// Joins `host`, listening on loopback only.
 fn join(formation: &mut Formation, host: &str, address: &str) {
     formation.ok(host, &format!("join {host}.bundle --no-start"));
     edit(

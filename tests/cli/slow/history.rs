@@ -38,7 +38,7 @@ fn a_failover_is_one_line_at_the_arbitrator_and_reaches_followers_and_the_comman
     for once in ["db granted to paris", failover, "tiebreak started after its daemon crashed or was killed"] {
         assert_eq!(followed.matches(once).count(), 1, "{once}: {followed}");
     }
-    // The problem that the failover has ended reaches the journal, and through it the story.
+    // The end of the problem reaches the journal, and from there the history.
     wait_for_text(&formation, "followed", "resolved: ");
     wait_for_text(&formation, "tiebreak/notified", "\"id\":\"critical:holder-unreachable:");
     let history = formation.run("tiebreak", "history db --since 1h");

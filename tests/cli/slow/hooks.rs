@@ -113,7 +113,7 @@ fn a_hangup_during_the_start_does_not_end_a_member() {
     lock.lock().unwrap();
     let mut command = formation.daemon("tiebreak", "sitegate-arbitrator");
     let member = Process::logging(&mut command, &formation.path("tiebreak/log"));
-    // Until it has the lock, the member does not get as far as its own handler.
+    // The member cannot install its own handler until it has the lock.
     wait_for("the member to catch SIGHUP", || {
         let status = fs::read_to_string(format!("/proc/{}/status", member.0.id())).ok()?;
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"))?;

@@ -81,7 +81,7 @@ fn mistakes_are_refused_with_advice() {
         formation.fails("lyon", &line, 1, &[words]);
     }
     formation.ok("lyon", &format!("member add rome --role arbitrator --address {free} --no-wait"));
-    // A majority has recorded it, and paris need not be part of that.
+    // A majority has recorded the change, and paris need not be part of it.
     formation.wait_until("paris", "the learner", |status| !member(status, "rome").is_null());
     let last = formation.ok("paris", "member remove rome --json");
     let last: serde_json::Value = serde_json::from_str(last.lines().last().unwrap()).unwrap();

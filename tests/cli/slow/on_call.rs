@@ -1,4 +1,4 @@
-//! What the person on call types: `health`, `status`, `explain`, dry runs, and waiting for a start.
+//! The on-call commands: `health`, `status`, `explain`, dry runs, and waiting for a start.
 
 use std::fs;
 

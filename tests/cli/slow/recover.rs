@@ -47,7 +47,7 @@ fn a_survivor_continues_alone_and_the_formation_grows_again() {
     assert_eq!(formation.db("lyon"), held);
 }
 
-/// Text, JSON and metrics agree that nobody holds `db`.
+/// Asserts that text, JSON and metrics all show `db` without a holder.
 fn assert_only_the_lost_holder_is_paris(formation: &Formation) {
     assert!(formation.ok("lyon", "status").contains("paris (LOST)"));
     formation.ok("lyon", "status db --holder none");

@@ -1,4 +1,4 @@
-//! Nothing stops a service that no site would start, and commands report what has come true.
+//! No command stops a service that no site would start, and commands report their true result.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What programs for earlier releases rely on.
+//! Behaviour that programs for earlier releases rely on.
 
 use serde_json::{Value, json};
 use sitegate_test_support::wait::wait_for;

@@ -7,7 +7,7 @@ use sitegate_test_support::wait::wait_for;
 
 use crate::fixture::Fixture;
 
-/// Needs no Pacemaker. If this host has one, that does not know the ticket.
+/// A configuration that needs no Pacemaker. If this host has one, it does not know the ticket.
 const FENCED: &str = r#"
 state-dir = "fstate"
 runtime-dir = "frun"

@@ -1,4 +1,4 @@
-//! The modes of all that a site's programs create, under any umask and after an earlier release.
+//! The modes of all files that a site's programs create, under any umask and after an earlier release.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};

@@ -12,7 +12,7 @@ const NODES: [&str; 2] = ["one", "two"];
 const DIRECTORIES: &str =
     "state-dir = \"fstate\"\nruntime-dir = \"frun\"\ncontainment = \"tree\"\nkill-within = \"200ms\"\n";
 
-/// The exit code, and all that it has printed.
+/// Runs a command, and returns its exit code and output.
 fn run(fixture: &Fixture, line: &str) -> (Option<i32>, String) {
     let output = sitegate().args(line.split(' ')).current_dir(fixture.of("paris", "..")).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
@@ -23,7 +23,7 @@ fn seat_address(fixture: &Fixture) -> String {
     member.split('"').find(|word| word.starts_with("127.")).unwrap().to_owned()
 }
 
-/// The resource is the file `running`.
+/// Starts a node's daemons. The resource is the file `running`.
 fn start_node(fixture: &Fixture, node: &str) -> [Process; 2] {
     let (running, seat) = (fixture.of(node, "running"), seat_address(fixture));
     fs::create_dir_all(fixture.of(node, "")).unwrap();
@@ -54,7 +54,7 @@ fn seat_plan(within: &str) -> String {
     )
 }
 
-/// db runs on both nodes of paris. Gives the daemons of the formation, and those of each node.
+/// Runs db on both nodes of paris. Returns the daemons of the formation, and those of each node.
 fn running() -> (Fixture, Vec<Process>, [[Process; 2]; 2]) {
     let fixture = Fixture::new();
     fixture.write_tickets("[ticket.db]\nexpire = \"5s\"\nacquire-after = \"6s\"\ntakeover = \"confirmed\"\n");
@@ -104,7 +104,7 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
     }
     assert_eq!(fixture.api("paris").post("/v1/site/roll", &json!({})).status, 403);
 
-    // Its fence daemon keeps the deadline, but nobody hands in the receipt.
+    // The node's fence daemon keeps the deadline, but no deputy hands in the receipt.
     second_deputy.signal(Signal::STOP);
     for member in ["paris", "lyon"] {
         let dry_run =

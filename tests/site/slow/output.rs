@@ -1,4 +1,4 @@
-//! What the command line and the daemons print of a command.
+//! The output of the command line and the daemons for a command.
 
 use std::io::pipe;
 

@@ -1,4 +1,4 @@
-//! What the fence daemon finds, as problems of the site.
+//! The fence daemon's findings, reported as problems of the site.
 
 use std::fs;
 

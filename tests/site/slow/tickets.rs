@@ -16,7 +16,7 @@ pub(super) fn wait_for_warning(fixture: &Fixture, site: &str, words: &str) {
     });
 }
 
-/// A grant of db to `site` comes to nothing.
+/// Asserts that a grant of db to `site` has no effect.
 fn assert_not_acquired(fixture: &Fixture, site: &str) {
     let grant = json!({ "command": "grant", "ticket": "db", "site": site, "timeout_ms": 1000 });
     let given = fixture.give(site, &grant);
@@ -36,7 +36,7 @@ fn a_site_without_its_fence_daemon_takes_nothing_and_keeps_what_is_armed() {
     assert!(explained.contains("its fence daemon does not answer"), "{explained}");
     assert_eq!(fixture.get("paris", "/v1/fence/status").status, 503);
 
-    // The wish was recorded: it comes true once it can.
+    // The request was recorded, and takes effect once it can.
     let fenced = fixture.start_fenced("paris");
     let token = fixture.wait_until_held("paris");
     let fence = fixture.get("paris", "/v1/fence/status").json();
@@ -45,7 +45,7 @@ fn a_site_without_its_fence_daemon_takes_nothing_and_keeps_what_is_armed() {
         (&json!("armed"), &json!(token))
     );
 
-    // Either daemon may be restarted: the tenure goes on.
+    // Either daemon may be restarted without ending the lease.
     fenced.kill();
     let _fenced = fixture.start_fenced("paris");
     wait_for("the fence daemon to answer again", || {
@@ -72,7 +72,8 @@ fn a_ticket_that_the_fence_daemon_does_not_know_is_never_acquired() {
     let fenced = fixture.start_fenced("lyon");
     wait_for_warning(&fixture, "lyon", "lyon cannot acquire db: its fenced.toml has no [resource.db]");
     assert_not_acquired(&fixture, "lyon");
-    // Nor one whose plan takes longer than the others wait, whatever this daemon has read at its own start.
+    // A ticket whose plan exceeds `acquire-after` is not acquired either, whatever this daemon read at its
+    // start.
     fs::write(
         fixture.of("lyon", "fenced.toml"),
         right.replace("\"/bin/true\"], within = \"", "\"/bin/true\"], within = \"1"),
@@ -82,7 +83,7 @@ fn a_ticket_that_the_fence_daemon_does_not_know_is_never_acquired() {
     wait_for_warning(&fixture, "lyon", "will not acquire the ticket, and");
     fixture.wait_for_log("lyon", &["WARN", "the fence plan loaded in sitegate-fenced takes up to"]);
     assert_eq!(fixture.ticket("lyon")["holder"], json!(null));
-    // Nobody has to restart anything when it is put right.
+    // Correcting the file needs no restart.
     fs::write(fixture.of("lyon", "fenced.toml"), right).unwrap();
     fenced.hang_up();
     fixture.wait_until_held("lyon");
@@ -181,7 +182,7 @@ fn a_health_check_that_fails_in_a_row_moves_the_ticket() {
     for kind in ["unhealthy", "relinquishing", "receipt", "released"] {
         assert!(kinds.contains(&format!("\"kind\":\"{kind}\"")), "{kind} is not in the history");
     }
-    // It rests: nothing bounces.
+    // The site rests, so the ticket does not bounce back.
     let explained = fixture.get("paris", "/v1/explain/db").json()["reasons"].to_string();
     assert!(explained.contains("health check failed there recently"), "{explained}");
 }
@@ -189,7 +190,7 @@ fn a_health_check_that_fails_in_a_row_moves_the_ticket() {
 #[test]
 fn a_shorter_time_to_fence_counts_from_the_reload_on() {
     let (fixture, _fence_daemons, _sites) = started(&["lyon"]);
-    // What cannot be read cannot be checked: the fence daemon knows better.
+    // The member cannot check a missing file, and relies on the fence daemon.
     fs::remove_file(fixture.of("lyon", "fenced.toml")).unwrap();
     let formation = fs::read_to_string(fixture.of("lyon", "formation.toml")).unwrap();
     let shorter = formation.replace("acquire-after = \"1500ms\"", "acquire-after = \"300ms\"");
@@ -250,7 +251,7 @@ fn a_manual_ticket_is_where_people_want_it() {
             json!({ "command": command, "ticket": "db", "site": to, "force": force, "timeout_ms": 10_000 });
         fixture.give(site, &asked)
     };
-    // Whoever is asked passes it on.
+    // Any member relays the command.
     assert_eq!(give("nice", "grant", "paris", false)["event"], "done");
     let refused = give("paris", "grant", "lyon", false);
     assert_eq!((&refused["event"], &refused["code"]), (&json!("refused"), &json!("held-elsewhere")));
@@ -258,13 +259,13 @@ fn a_manual_ticket_is_where_people_want_it() {
     wait_for("paris to learn of the move", || {
         (fixture.ticket("paris")["holders"] == json!(["lyon"])).then_some(())
     });
-    // Its site has gone, and nobody takes it over; nor does anybody else have a majority.
+    // The holder is gone, and no site takes over. The remaining site has no majority either.
     sites.truncate(1);
     let refused = give("paris", "grant", "paris", false);
     assert_eq!(refused["event"], "refused", "{refused}");
     assert_eq!(give("paris", "grant", "paris", true)["holder"], "paris");
     wait_for_warning(&fixture, "paris", "is granted twice");
-    // Lyon comes back, and its tenure is the older one.
+    // Lyon comes back with the older lease.
     let _lyon = fixture.start("lyon");
     fixture.wait_until_voting("lyon");
     wait_for("one of the two", || {
@@ -274,7 +275,7 @@ fn a_manual_ticket_is_where_people_want_it() {
     fixture.wait_for_log("lyon", &["paris and lyon both hold db"]);
 }
 
-/// As under a journald that was stopped: nothing that the daemons do may wait for their log.
+/// Simulates a stopped journald: the daemons must never block on their log.
 #[test]
 fn a_log_that_nobody_reads_costs_no_ticket() {
     let fixture = Fixture::new();
@@ -286,7 +287,7 @@ fn a_log_that_nobody_reads_costs_no_ticket() {
     }
     assert_eq!(fixture.grant("paris")["event"], "done");
     let token = fixture.wait_until_held("paris");
-    // Three leases, each of which would end if it were not renewed.
+    // Three lease periods, so the ticket is lost unless it is renewed.
     let until = std::time::Instant::now() + Duration::from_secs(6);
     wait_for("three leases", || (std::time::Instant::now() > until).then_some(()));
     assert_eq!(fixture.wait_until_held("paris"), token);
