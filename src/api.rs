@@ -3,4 +3,3 @@
 pub(crate) mod client;
 pub(crate) mod place;
 pub(crate) mod view;
-pub(crate) mod workstation;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 
-use crate::terminal::failure::Failure;
+use sitegate_terminal::failure::Failure;
 
 mod args;
 mod code;

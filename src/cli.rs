@@ -6,8 +6,8 @@ use sitegate_api::{Command as Kind, CommandRequest};
 use sitegate_config::MemberName;
 use sitegate_host::errln;
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 #[cfg(test)]
 mod advice;
@@ -15,16 +15,13 @@ mod args;
 mod attest;
 mod attr;
 mod booth;
-mod bundle;
 pub(crate) mod command;
 pub(crate) mod commit;
 mod completions;
 mod config;
-mod create;
-pub(crate) mod dashboard;
+mod dashboard;
 mod drill;
 mod fence;
-mod gate;
 mod give;
 mod groups;
 mod health;
@@ -36,7 +33,6 @@ mod member;
 mod notify;
 mod on_host;
 mod pattern;
-mod pki;
 mod postgres;
 mod recover;
 mod reload;
@@ -119,22 +115,22 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Attr(command) => attr::run(command).await,
         Command::Postgres(command) => postgres::run(command).await,
         Command::Replica(command) => replica::run(command).await,
-        Command::Recipe(command) => crate::playground::run_recipe(command).await,
+        Command::Recipe(command) => sitegate_playground::run_recipe(command).await,
         Command::Fence(command) => fence::run(command).await,
         Command::Check(args) => host::check(args),
         Command::Reload(args) => reload::run(args).await,
         Command::Import(ImportCommand::Booth(args)) => booth::import_booth(args),
         Command::Export(ExportCommand::Booth(args)) => booth::export_booth(args),
-        Command::Create(args) => create::run(args),
-        Command::Bundle(args) => bundle::run(args),
-        Command::Join(args) => crate::join::run(args).await,
+        Command::Create(args) => sitegate_setup::create::run(args),
+        Command::Bundle(args) => sitegate_setup::repack::run(args),
+        Command::Join(args) => sitegate_setup::join::run(args).await,
         Command::Init(args) => init::run(args),
         Command::Site(command) => site::run(command).await,
         Command::Verify(args) => verify::run(args),
         Command::Simulate(args) => crate::simulate::run(args),
-        Command::Pki(command) => pki::run(command),
-        Command::Playground(args) => crate::playground::run(args).await,
-        Command::PlaygroundWriter(command) => crate::playground::run_writer(command),
+        Command::Pki(command) => sitegate_setup::rollout::certificates::run(command),
+        Command::Playground(args) => sitegate_playground::run(args).await,
+        Command::PlaygroundWriter(command) => sitegate_playground::run_writer(command),
         Command::Completions { shell } => completions::run(*shell),
         Command::Control(command) => control(command).await,
     }

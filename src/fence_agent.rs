@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use sitegate_host::errln;
 
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 mod args;
 mod condemn;

@@ -1,30 +1,14 @@
-//! The command line `sitegate`, with certificates, simulations and the playground. The daemons in `src/bin` do not link this library.
+//! The command line `sitegate`, also under the names of the fence agent and of booth's programs. The daemons in `src/bin` do not link this library.
 
 use std::process::ExitCode;
 
 mod api;
 mod as_booth;
-mod bundle;
 pub mod cli;
-mod drafts;
-mod drop_ins;
 mod fence_agent;
-mod join;
-mod keys;
-mod own_directory;
-pub mod pki;
-mod playground;
-mod redact;
 #[cfg(test)]
 mod reference;
-mod reset_risk;
-mod roll;
-mod rollout;
 mod simulate;
-mod ssh;
-mod systemctl;
-mod terminal;
-mod workload;
 
 /// Runs the program as `sitegate`, the fence agent or one of booth's programs, depending on its name.
 /// `version` is printed for `--version`.

@@ -10,7 +10,7 @@ fn the_manual_has_every_key() {
         let name = format!("`{}`{}", row.name, if row.is(Trait::Restart) { " †" } else { "" });
         vec![name, row.default.to_owned(), row.help.to_owned()]
     };
-    for (name, rows) in crate::keys::tables() {
+    for (name, rows) in sitegate_setup::keys::tables() {
         assert_table(
             "configuration.md",
             &format!("keys of {name}"),

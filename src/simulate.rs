@@ -11,10 +11,10 @@ use clap::Args;
 use sitegate_config::{Formation, formation_file};
 use sitegate_host::diagnostic::{Period, Rejected, Source};
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json};
-use crate::terminal::style::Style;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json};
+use sitegate_terminal::style::Style;
 
 mod forecast;
 mod jobs;

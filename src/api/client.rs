@@ -1,30 +1,27 @@
-//! The API client of the command line: how it reaches a member, and which exit code and hint each error gets.
+//! The API client of the command line, and the ways in which it reaches a member.
 
-use std::error::Error as _;
-use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use hyper::StatusCode;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
-use sitegate_api::{Client, Connect, Connecting, Connection, Error};
+use sitegate_api::{Client, Connect, Connecting, Connection};
 use sitegate_config::{Address, Configuration, attribute_socket};
-use sitegate_host::causes::with_causes;
 use sitegate_member::net::Resolver;
-use sitegate_member::tls::{Credentials, Service, call, explain, handshake, is_tls};
+use sitegate_member::tls::{Credentials, Service, call, handshake};
 use sitegate_site::seat::{SeatCallError, WayToSeat};
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::place::{Place, PlaceArgs};
-use crate::ssh::args::SshArgs;
-use crate::ssh::tunnel;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_setup::ssh::args::SshArgs;
+use sitegate_setup::ssh::tunnel;
+use sitegate_terminal::connection::{not_connected, not_connected_tls};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// How long a member may take to accept a connection. Looking up its name takes as long as the host's resolver allows.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
@@ -39,10 +36,6 @@ const SSH_HEAD_START: Duration = Duration::from_millis(1500);
 static LAST_TUNNEL: Mutex<Option<Address>> = Mutex::new(None);
 /// How long a command may be held up by [`refresh`]. It covers a login through ssh.
 const REFRESH_MAX: Duration = Duration::from_secs(5);
-
-/// The hint for when either side rejects the other's certificate.
-const OTHER_PKI: &str = "check your certificate and CA with `sitegate pki show`: they must come from the same \
-                         `sitegate pki init` as the members' certificates";
 
 /// A client for the member at `place`. It does not connect yet.
 pub(crate) fn client_of(place: Place) -> Client {
@@ -199,58 +192,6 @@ pub(crate) async fn refresh(place: &PlaceArgs) {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        let text = with_causes(&error);
-        match error {
-            Error::Invalid(_) => Self::new(Exit::Usage, text),
-            // This file's connectors fail with a `Failure`, and a plain socket fails with an `io::Error`.
-            Error::Connect { member, source } => match (source.downcast_ref::<Self>(), source.downcast_ref())
-            {
-                (Some(failure), _) => failure.clone(),
-                (None, Some(error)) => not_connected(&member, error),
-                (None, None) => Self::new(Exit::Unreachable, text),
-            },
-            // In TLS 1.3, a rejected certificate only shows after the handshake, with the first reply.
-            Error::Closed { member, source } => {
-                // The cause is one level deeper if the alert arrived before the request was sent.
-                let causes = std::iter::successors(source.source(), |cause| (*cause).source());
-                match causes.filter_map(|cause| cause.downcast_ref()).find(|cause| is_tls(cause)) {
-                    Some(alert) => {
-                        let text =
-                            format!("the member at {member} closed the connection: {}", explain(alert));
-                        Self::new(Exit::Forbidden, text).hint(OTHER_PKI)
-                    }
-                    None => Self::new(Exit::Unreachable, text)
-                        .hint("check the member's log, or ask another member with --member"),
-                }
-            }
-            Error::Incomplete { .. } => Self::new(Exit::Unreachable, text),
-            Error::Timeout { .. } => {
-                Self::new(Exit::Unreachable, text).hint("ask another member with --member")
-            }
-            Error::Decode { .. } => Self::new(Exit::Failed, text)
-                .hint("check that the daemon and this program have the same version"),
-            Error::Refused { status, hint, .. } => refused(status, text, hint),
-        }
-    }
-}
-
-fn refused(status: StatusCode, error: String, hint: Option<String>) -> Failure {
-    let exit = match status {
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Exit::Forbidden,
-        StatusCode::UNPROCESSABLE_ENTITY => Exit::Configuration,
-        _ => Exit::Refused,
-    };
-    if error.starts_with("error: ") {
-        let hint = hint.map(|hint| format!("\n\nhint: {hint}")).unwrap_or_default();
-        return Failure::rendered(exit, format!("{}{hint}", error.trim_end()));
-    }
-    let mut failure = Failure::new(exit, error).maybe_hint(hint);
-    failure.is_not_found = status == StatusCode::NOT_FOUND;
-    failure
-}
-
 /// Calls `sitegated` on another node of this site, if the site has several and none listens here.
 async fn call_other_node(
     directory: &Path,
@@ -266,28 +207,4 @@ async fn call_other_node(
     }
     // Without the site's key, only this host's member can be asked.
     Some(WayToSeat::of(&configuration).ok()?.call(resolver).await)
-}
-
-fn not_connected(path: &dyn Display, error: &io::Error) -> Failure {
-    let (exit, hint) = match error.kind() {
-        io::ErrorKind::PermissionDenied => (
-            Exit::Forbidden,
-            "become root or a member of the socket's group, or use --member with a certificate",
-        ),
-        _ => (
-            Exit::Unreachable,
-            "check that sitegated or sitegate-arbitrator is running, or ask another member with --socket or --member",
-        ),
-    };
-    Failure::new(exit, format!("cannot connect to {path}: {error}")).hint(hint)
-}
-
-fn not_connected_tls(address: &dyn Display, error: &io::Error) -> Failure {
-    let text = format!("cannot connect to {address}: {}", explain(error));
-    if is_tls(error) {
-        Failure::new(Exit::Forbidden, text).hint(OTHER_PKI)
-    } else {
-        Failure::new(Exit::Unreachable, text)
-            .hint("check the address, DNS and the firewall, ask another member, or add --ssh")
-    }
 }

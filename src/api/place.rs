@@ -8,28 +8,19 @@ use clap::Args;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use sitegate_api::ConfigText;
-use sitegate_config::{
-    Address, DIRECTORY_DEFAULT, FENCE_SOCKET_DEFAULT, FENCED_FILE, Local, MEMBER_FILE, MemberName, TlsFiles,
-};
+use sitegate_config::{Address, FENCE_SOCKET_DEFAULT, Local, MEMBER_FILE, MemberName, TlsFiles};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use sitegate_host::instance::default_path;
 use sitegate_member::tls::{Credentials, validity_of};
 
-use super::workstation;
-use crate::own_directory::own_directory;
-use crate::pki::SetupDirectory;
-use crate::ssh::args::SshArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-
-/// The member's socket, unless its configuration names another.
-pub(crate) const SOCKET_DEFAULT: &str = "/run/sitegate/sitegate.sock";
-
-/// The variable that names another socket.
-pub(crate) const SOCKET_VARIABLE: &str = "SITEGATE_SOCKET";
-/// The variable that names another directory with the member's configuration.
-pub(crate) const CONFIG_VARIABLE: &str = "SITEGATE_CONFIG";
+use sitegate_setup::environment::{SOCKET_DEFAULT, directory, is_workstation, named_socket};
+use sitegate_setup::own_directory::own_directory;
+use sitegate_setup::pki::SetupDirectory;
+use sitegate_setup::ssh::args::SshArgs;
+use sitegate_setup::workstation;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// Options of every command that talks to a member.
 #[derive(Debug, Clone, Default, Args)]
@@ -223,26 +214,8 @@ pub(crate) fn deputy_directory() -> PathBuf {
     )
 }
 
-/// The directory with this host's configuration.
-pub(crate) fn directory() -> PathBuf {
-    std::env::var_os(CONFIG_VARIABLE).map_or_else(|| DIRECTORY_DEFAULT.into(), PathBuf::from)
-}
-
 fn configured(directory: &Path) -> Option<Local> {
     Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)).ok()
-}
-
-fn named_socket() -> Option<PathBuf> {
-    std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
-}
-
-/// Whether no member is set up on this machine, and the environment names none.
-pub(crate) fn is_workstation() -> bool {
-    let files =
-        [MEMBER_FILE, FENCED_FILE, SOCKET_DEFAULT].map(|name| Path::new(DIRECTORY_DEFAULT).join(name));
-    named_socket().is_none()
-        && std::env::var_os(CONFIG_VARIABLE).is_none()
-        && files.iter().all(|file| matches!(file.try_exists(), Ok(false)))
 }
 
 /// Whether the file `ca` contains the CA of `directory`.

@@ -14,9 +14,9 @@ use super::length::{NAME_MAX, check_length};
 use super::{code, hints, log, show};
 use crate::cli::command::{WaitArgs, obtain};
 use crate::cli::commit;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 /// The longest that any command waits.
 const PATIENCE: Period = Period::from_secs(300);

@@ -12,8 +12,8 @@ use super::args::DaemonArgs;
 use super::instance::Instance;
 use super::length::{PATH_MAX, check_length};
 use super::{code, log};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 mod follow;
 mod keep;

@@ -3,9 +3,9 @@
 use sitegate_api::{Command, CommandRequest, RefusalCode, TicketStatus, Wanted};
 
 use super::instance::Instance;
-use crate::api::place::CONFIG_VARIABLE;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_setup::environment::CONFIG_VARIABLE;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// Rewrites the hint of a failure to reach the member.
 pub(super) fn of_connection(failure: Failure, instance: &Instance) -> Failure {

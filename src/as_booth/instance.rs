@@ -11,9 +11,10 @@ use sitegate_host::diagnostic::{ConfigError, Source};
 use super::length::{CONF_NAME_MAX, PATH_MAX, check_length};
 use super::places::Places;
 use crate::api::client::client_of;
-use crate::api::place::{PlaceArgs, directory};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use crate::api::place::PlaceArgs;
+use sitegate_setup::environment::directory;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// booth's default for `-c`.
 const DEFAULT: &str = "booth";

@@ -11,9 +11,9 @@ use clap::{CommandFactory, Parser};
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::code;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 /// The same length as booth's keys.
 const KEY_BYTES: usize = 64;

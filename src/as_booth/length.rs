@@ -1,7 +1,7 @@
 //! booth's length limits, and its messages for them.
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// The longest configuration name that booth accepts, in bytes.
 pub(super) const CONF_NAME_MAX: usize = 4079;

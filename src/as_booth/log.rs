@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Zoned};
 use sitegate_host::errln;
 
-use crate::terminal::failure::Failure;
+use sitegate_terminal::failure::Failure;
 
 pub(super) fn info(text: &str) {
     write("info", text);

@@ -6,8 +6,8 @@ use sitegate_booth::{Conf, Peer};
 use sitegate_config::{Formation, Host, Member, Role};
 use sitegate_host::diagnostic::ConfigError;
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// The members with their addresses.
 pub(super) struct Places {

@@ -13,9 +13,9 @@ use super::places::Places;
 use super::{code, daemon, hints, log};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 /// The information available to a command.
 enum Known {

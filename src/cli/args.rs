@@ -12,10 +12,8 @@ use sitegate_protocol::TicketName;
 
 use super::attr::AttrCommand;
 use super::booth::{ExportCommand, ImportCommand};
-use super::bundle::BundleArgs;
 use super::command::{HowArgs, WaitArgs};
 use super::config::ConfigCommand;
-use super::create::CreateArgs;
 use super::dashboard::DashboardArgs;
 use super::drill::DrillArgs;
 use super::fence::FenceCommand;
@@ -42,11 +40,13 @@ use super::text;
 use super::ticket::{AddTicketArgs, ChangeArgs, EditSiteArgs};
 use super::tune::TuneArgs;
 use super::verify::VerifyArgs;
-use crate::join::JoinArgs;
-use crate::pki::PkiCommand;
-use crate::playground::{PlaygroundArgs, RecipeCommand, WriterCommand};
 use crate::simulate::SimulateArgs;
-use crate::terminal::exit::Exit;
+use sitegate_playground::{PlaygroundArgs, RecipeCommand, WriterCommand};
+use sitegate_setup::create::CreateArgs;
+use sitegate_setup::join::JoinArgs;
+use sitegate_setup::pki::PkiCommand;
+use sitegate_setup::repack::BundleArgs;
+use sitegate_terminal::exit::Exit;
 
 /// `sitegate`.
 #[derive(Debug, Parser)]

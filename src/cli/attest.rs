@@ -2,9 +2,9 @@
 
 use std::io;
 
-use crate::terminal::ask::{Questions, answer, is_interactive};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::ask::{Questions, answer, is_interactive};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// The full statement that the operator confirms.
 fn assertion(site: &str, ticket: Option<&str>) -> String {

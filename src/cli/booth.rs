@@ -13,10 +13,10 @@ use sitegate_host::diagnostic::{Period, Rejected, Source};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 use sitegate_host::{durable, errln};
 
-use crate::api::place::CONFIG_VARIABLE;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_setup::environment::CONFIG_VARIABLE;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 const IMPORT_ABOUT: &str = "\
 Import a booth configuration

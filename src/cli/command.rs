@@ -22,11 +22,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at
 
 use crate::api::client::{client_of, refresh};
 use crate::api::place::PlaceArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json_line};
-use crate::terminal::progress::Waiting;
-use crate::terminal::timeout::parse_timeout;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json_line};
+use sitegate_terminal::progress::Waiting;
+use sitegate_terminal::timeout::parse_timeout;
 
 /// How much longer than its timeout the client waits, so that the member can report what blocked the request.
 const GRACE: Duration = Duration::from_secs(2);

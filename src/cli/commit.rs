@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::progress::Waiting;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::progress::Waiting;
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 

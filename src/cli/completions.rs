@@ -5,8 +5,8 @@ use clap::{Command, CommandFactory};
 use clap_complete::Shell;
 
 use super::args::Cli;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 pub(super) fn run(shell: Shell) -> Result<(), Failure> {
     // clap needs command names with a static lifetime.

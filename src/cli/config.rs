@@ -15,13 +15,13 @@ use super::command::{Change, HowArgs, too_old};
 use super::text;
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::ask::{Questions, is_interactive};
-use crate::terminal::diff;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json, print_json_line};
-use crate::terminal::style::Style;
-use crate::terminal::table::Table;
+use sitegate_terminal::ask::{Questions, is_interactive};
+use sitegate_terminal::diff;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json, print_json_line};
+use sitegate_terminal::style::Style;
+use sitegate_terminal::table::Table;
 
 /// The commands of `sitegate config`.
 #[derive(Debug, Subcommand)]

@@ -10,10 +10,10 @@ use sitegate_member::tls::Credentials;
 
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
-use crate::ssh::args::SshArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output;
+use sitegate_setup::ssh::args::SshArgs;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output;
 
 const EXAMPLES: &str = "\
 The page shows problems, members, tickets, a timeline and the history. It is served on 127.0.0.1
@@ -42,7 +42,7 @@ pub(crate) async fn run(args: &DashboardArgs) -> Result<(), Failure> {
     let members = members(&args.place)?;
     let has_fallback = members.fallback.is_some();
     let mode = if args.operate { Mode::Operate } else { Mode::ReadOnly };
-    let dashboard = Dashboard::start(members, args.port.unwrap_or(0), mode).await?;
+    let dashboard = Dashboard::start(members, args.port.unwrap_or(0), mode).await.map_err(not_started)?;
     output::print(&format!("{}\n", dashboard.url()))?;
     let allows = match mode {
         Mode::Operate => "Anyone on this host who knows it can move tickets.",
@@ -95,7 +95,7 @@ fn with_host_certificate(socket: &Path, directory: &Path) -> Option<Fallback> {
 }
 
 /// Reads the files for every new client, so that a renewed certificate is used without a restart.
-pub(crate) fn with_certificate(files: TlsFiles) -> Fallback {
+fn with_certificate(files: TlsFiles) -> Fallback {
     let connect = move |address: &str| {
         let credentials = Box::new(Credentials::load(&files).ok()?);
         Some(client_of(Place::Member(vec![address.parse().ok()?], credentials, SshArgs::default())))
@@ -103,13 +103,11 @@ pub(crate) fn with_certificate(files: TlsFiles) -> Fallback {
     Fallback { addresses: Vec::new(), is_read_only: false, connect: Box::new(connect) }
 }
 
-impl From<StartError> for Failure {
-    fn from(error: StartError) -> Self {
-        match error {
-            StartError::Member(error) => error.into(),
-            StartError::Listen(..) => Self::new(Exit::Failed, with_causes(&error))
-                .hint("choose another port with --port, or omit --port to use any free port"),
-            StartError::Random(_) => Self::new(Exit::Failed, error.to_string()),
-        }
+fn not_started(error: StartError) -> Failure {
+    match error {
+        StartError::Member(error) => error.into(),
+        StartError::Listen(..) => Failure::new(Exit::Failed, with_causes(&error))
+            .hint("choose another port with --port, or omit --port to use any free port"),
+        StartError::Random(_) => Failure::new(Exit::Failed, error.to_string()),
     }
 }

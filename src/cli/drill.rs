@@ -23,13 +23,13 @@ use super::give::{self, GiveArgs};
 use super::verdict::Verdict;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, fence_socket};
-use crate::ssh::Reached;
-use crate::terminal::ask::{Questions, is_interactive};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
-use crate::terminal::progress::Waiting;
-use crate::terminal::timeout::parse_timeout;
+use sitegate_setup::ssh::Reached;
+use sitegate_terminal::ask::{Questions, is_interactive};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
+use sitegate_terminal::progress::Waiting;
+use sitegate_terminal::timeout::parse_timeout;
 
 /// The polling interval, which limits the precision of the measured times.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

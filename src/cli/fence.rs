@@ -17,9 +17,9 @@ use sitegate_host::text::one_line;
 use crate::api::client::client_of;
 use crate::api::place::{PlaceArgs, fence_socket};
 use crate::api::view::read;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json, print_json_line};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json, print_json_line};
 
 mod canary;
 mod render;
@@ -128,12 +128,12 @@ pub(crate) async fn run(command: &FenceCommand) -> Result<(), Failure> {
 }
 
 fn drop_ins() -> Result<(), Failure> {
-    let directory = crate::api::place::directory();
+    let directory = sitegate_setup::environment::directory();
     let fenced = sitegate_backend::config::load(
         &directory.join(sitegate_config::FENCED_FILE),
         &sitegate_fence::backends::registry(),
     )?;
-    let drop_ins = crate::drop_ins::DropIns::of(&directory, &fenced);
+    let drop_ins = sitegate_setup::drop_ins::DropIns::of(&directory, &fenced);
     drop_ins.install()?;
     let written = drop_ins.written().map(|file| format!("wrote {}\n", file.display()));
     let lines: String =

@@ -15,10 +15,10 @@ use super::commit;
 use super::look::last_transfer;
 use super::verdict::counted;
 use crate::api::client::client_of;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
-use crate::terminal::progress::Waiting;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
+use sitegate_terminal::progress::Waiting;
 
 /// How long a grant of one ticket watches the start by default. Most starts that fail do so at once.
 const WATCH_FOR: Duration = Duration::from_secs(1);

@@ -15,10 +15,10 @@ use tokio::time::timeout;
 use super::verdict::{State, Verdict, counted, counts, held, next_act, reachable};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json_line};
-use crate::terminal::timeout::parse_timeout;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json_line};
+use sitegate_terminal::timeout::parse_timeout;
 
 /// The longest text before the performance data, in characters: the whole line fits the 1024 bytes of NRPE version 2.
 const TEXT_CHARS_MAX: usize = 500;

@@ -15,9 +15,9 @@ use sitegate_protocol::TicketName;
 
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print_while_read;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print_while_read;
 
 mod render;
 mod since;

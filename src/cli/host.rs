@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use sitegate_config::DIRECTORY_DEFAULT;
 
-use crate::api::place::CONFIG_VARIABLE;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json};
-use crate::workload::check_on_host;
+use sitegate_setup::environment::CONFIG_VARIABLE;
+use sitegate_setup::workload::check_on_host;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json};
 
 /// `sitegate check`.
 #[derive(Debug, Args)]

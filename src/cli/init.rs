@@ -8,10 +8,10 @@ use sitegate_host::causes::with_causes;
 use sitegate_member::daemon::init::{InitError, init_once};
 use sitegate_member::store::CreateError;
 
-use crate::api::place::CONFIG_VARIABLE;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_setup::environment::CONFIG_VARIABLE;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 /// `sitegate init`.
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ pub(crate) struct InitArgs {
 /// The configuration is invalid, there is a damaged store or another member's, or it cannot be written.
 pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
     let configuration = Configuration::load(&args.config)?;
-    crate::roll::create_for_new_member(&args.config, &configuration)?;
+    sitegate_setup::roll::create_for_new_member(&args.config, &configuration)?;
     let done = init_once(&configuration).map_err(|error| not_created(&error))?;
     print(&format!("{done}\n"))
 }

@@ -14,10 +14,10 @@ use super::status::{learner, version};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::api::view::read;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json};
-use crate::terminal::style::Style;
-use crate::terminal::table::Table;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json};
+use sitegate_terminal::style::Style;
+use sitegate_terminal::table::Table;
 
 /// The most events that a member returns.
 const EVENTS_MAX: usize = 5000;

@@ -12,15 +12,15 @@ use tokio::sync::mpsc;
 use super::command::{Change, HowArgs, NewHost, too_old};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::api::workstation::setup_directory;
-use crate::pki::SetupDirectory;
-use crate::rollout::bundles::{self, Purpose};
-use crate::rollout::follow::{Edits, record};
-use crate::rollout::probe::{self, Peer};
-use crate::rollout::survey::Survey;
-use crate::ssh::{Host, Reached};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_setup::pki::SetupDirectory;
+pub(crate) use sitegate_setup::rollout::bundles::{self, Purpose};
+pub(crate) use sitegate_setup::rollout::follow::{Edits, record};
+use sitegate_setup::rollout::probe::{self, Peer};
+use sitegate_setup::rollout::survey::Survey;
+use sitegate_setup::ssh::{Host, Reached};
+use sitegate_setup::workstation::setup_directory;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// `sitegate member add`.
 #[derive(Debug, Args)]

@@ -6,9 +6,9 @@ use sitegate_host::text::one_line;
 
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json};
 
 const TEST: &str = "\
 Examples:

@@ -11,13 +11,13 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::drill;
-use crate::api::place::directory;
-use crate::rollout::installed::Installed;
-use crate::rollout::probe::try_ports;
-use crate::ssh::tunnel::CONNECTED;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json_line};
+use sitegate_setup::environment::directory;
+use sitegate_setup::rollout::installed::Installed;
+use sitegate_setup::rollout::probe::try_ports;
+use sitegate_setup::ssh::tunnel::CONNECTED;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json_line};
 
 /// More than the addresses of any formation.
 const LINE_BYTES_MAX: u64 = 1024 * 1024;
@@ -129,6 +129,6 @@ async fn retire() -> Result<(), Failure> {
         }
         sleep(POLL_EVERY).await;
     }
-    let stopped = crate::join::stop_daemons(&directory())?;
+    let stopped = sitegate_setup::join::stop_daemons(&directory())?;
     print(&stopped.iter().flat_map(|unit| ["stopped and disabled ", unit, "\n"]).collect::<String>())
 }

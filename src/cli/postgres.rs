@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use super::replica::force::{self, ForceArgs};
 use super::replica::requests::{self, MaintenanceArgs, ReinitArgs, RequestArgs};
-use crate::terminal::failure::Failure;
+use sitegate_terminal::failure::Failure;
 
 const MAINTENANCE: &str = "\
 The agents then neither start, stop nor rebuild a server. A primary that is down is not failed over, and a site in maintenance is not \

@@ -5,9 +5,9 @@ use sitegate_api::{MembersChange, MembersRequest};
 use sitegate_config::MemberName;
 
 use super::command::{Change, WaitArgs};
-use crate::terminal::ask::{Questions, is_interactive};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::ask::{Questions, is_interactive};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// `sitegate recover`.
 #[derive(Debug, Args)]

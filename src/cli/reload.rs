@@ -22,10 +22,11 @@ use sitegate_protocol::TicketName;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::client::client_of;
-use crate::api::place::{Place, PlaceArgs, deputy_directory, directory, fence_socket};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::timeout::parse_timeout;
+use crate::api::place::{Place, PlaceArgs, deputy_directory, fence_socket};
+use sitegate_setup::environment::directory;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::timeout::parse_timeout;
 
 mod summary;
 

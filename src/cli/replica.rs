@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use crate::terminal::failure::Failure;
+use sitegate_terminal::failure::Failure;
 
 pub(super) mod force;
 pub(super) mod requests;

@@ -23,13 +23,13 @@ use tokio::time::timeout;
 use super::history::{line_in, story};
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 mod archive;
 
-use crate::redact::{self, Secrets};
 use archive::Archive;
+use sitegate_setup::redact::{self, Secrets};
 
 const REPORT: &str = "\
 Examples:

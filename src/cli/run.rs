@@ -17,9 +17,9 @@ use sitegate_host::errln;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::api::place::fence_socket;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::progress::Waiting;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::progress::Waiting;
 
 mod args;
 mod child;

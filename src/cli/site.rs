@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json};
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json};
 
 mod join;
 mod leave;

@@ -18,11 +18,11 @@ use super::pattern::{is_pattern, parse_pattern};
 use crate::api::client::{client_of, refresh};
 use crate::api::place::PlaceArgs;
 use crate::api::view::read;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::manual::located;
-use crate::terminal::output::{print, print_json, print_while_read};
-use crate::terminal::style::Style;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::manual::located;
+use sitegate_terminal::output::{print, print_json, print_while_read};
+use sitegate_terminal::style::Style;
 
 /// `sitegate status`.
 #[derive(Debug, Args)]

@@ -1,6 +1,6 @@
 //! The longer texts of `--help`.
 
-use crate::terminal::exit::Exit;
+use sitegate_terminal::exit::Exit;
 
 /// `examples`, followed by all exit codes.
 #[must_use]

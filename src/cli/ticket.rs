@@ -14,23 +14,21 @@ use sitegate_host::errln;
 use sitegate_protocol::TicketName;
 
 use super::command::{Change, HowArgs, WaitArgs, obtain, too_old};
-use super::gate::tables::check_label;
-use super::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
 use crate::api::client::client_of;
-use crate::api::place::directory;
-use crate::reset_risk::ResetArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json_line};
-use crate::workload::KINDS;
+use sitegate_setup::environment::directory;
+use sitegate_setup::gate::tables::check_label;
+use sitegate_setup::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
+use sitegate_setup::reset_risk::ResetArgs;
+use sitegate_setup::ticket::draft::Base;
+use sitegate_setup::ticket::edit::{SiteEdit, without};
+use sitegate_setup::workload::KINDS;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json_line};
 
-mod draft;
-mod edit;
 mod releases;
 mod sites;
 
-use draft::Base;
-use edit::{SiteEdit, without};
 use sites::{Sites, UNCHANGED};
 
 /// `sitegate ticket add`.

@@ -13,10 +13,10 @@ use sitegate_protocol::TicketName;
 
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json};
-use crate::terminal::table::Table;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json};
+use sitegate_terminal::table::Table;
 
 /// The leases that are always compared, in seconds.
 const LEASES_S: [u64; 4] = [5, 10, 30, 60];

@@ -6,10 +6,10 @@ use sitegate_host::diagnostic::Period;
 use sitegate_protocol::TicketName;
 use sitegate_verify::{SourceError, Verdict, Verification, read, verify};
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json};
-use crate::terminal::style::Style;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json};
+use sitegate_terminal::style::Style;
 
 mod render;
 
@@ -38,7 +38,7 @@ pub(crate) struct VerifyArgs {
 /// # Errors
 /// A journal is unusable, or shows a violation.
 pub(crate) fn run(args: &VerifyArgs) -> Result<(), Failure> {
-    let journals = read(&args.journals)?;
+    let journals = read(&args.journals).map_err(|error| unusable(&error))?;
     let ticket = args.ticket.as_ref().map(TicketName::as_str);
     let found = verify(&journals, args.clock_uncertainty.get(), ticket);
     if args.json {
@@ -68,17 +68,15 @@ fn outcome(found: &Verification) -> Result<(), Failure> {
     Ok(())
 }
 
-impl From<SourceError> for Failure {
-    fn from(error: SourceError) -> Self {
-        let hint = match &error {
-            SourceError::Unreadable { .. } => return Self::new(Exit::Failed, error.to_string()),
-            SourceError::NoJournal(_) => "a member's journal is the directory `journal` in its state-dir",
-            SourceError::TooLarge(_) => "split the journal into several files",
-            SourceError::NotALine(..) | SourceError::LineTooLong(..) => {
-                "pass a member's `journal` directory, or the output of /v1/journal or \
+fn unusable(error: &SourceError) -> Failure {
+    let hint = match error {
+        SourceError::Unreadable { .. } => return Failure::new(Exit::Failed, error.to_string()),
+        SourceError::NoJournal(_) => "a member's journal is the directory `journal` in its state-dir",
+        SourceError::TooLarge(_) => "split the journal into several files",
+        SourceError::NotALine(..) | SourceError::LineTooLong(..) => {
+            "pass a member's `journal` directory, or the output of /v1/journal or \
                  `sitegate history --json`"
-            }
-        };
-        Self::new(Exit::Unusable, error.to_string()).hint(hint)
-    }
+        }
+    };
+    Failure::new(Exit::Unusable, error.to_string()).hint(hint)
 }

@@ -10,10 +10,10 @@ use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
-use crate::terminal::timeout::parse_timeout;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
+use sitegate_terminal::timeout::parse_timeout;
 
 pub(super) const NAME: &str = "fence_sitegate";
 const INPUT_BYTES_MAX: u64 = 64 * 1024;

@@ -8,7 +8,7 @@ use sitegate_host::errln;
 use tokio::time::{Instant, sleep};
 
 use super::nodes::{Node, Nodes, passing};
-use crate::terminal::failure::Failure;
+use sitegate_terminal::failure::Failure;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 

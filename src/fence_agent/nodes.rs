@@ -11,8 +11,8 @@ use sitegate_host::text::one_line;
 use super::args::Args;
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// A site that has a node ticket.
 pub(super) struct Node {

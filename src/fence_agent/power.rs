@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 use super::args::Args;
 use super::condemn::condemn;
 use super::nodes::{Node, Nodes, passing, refusal};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(500);
 const GRANT_WITHIN: Duration = Duration::from_secs(10);

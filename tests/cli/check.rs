@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use sitegate::pki::FormationCertificates;
 use sitegate_check::{Checked, check, check_on_host};
 use sitegate_fence::backends::registry;
+use sitegate_setup::pki::FormationCertificates;
 use tempfile::TempDir;
 
 const FORMATION: &str = concat!(

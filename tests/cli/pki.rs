@@ -8,9 +8,9 @@ use std::process::Command;
 use clap::Parser;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use sitegate::pki::{Authority, FormationCertificates, PkiCommand, PkiError, run};
 use sitegate_config::TlsFiles;
 use sitegate_member::tls::{Credentials, Principal};
+use sitegate_setup::pki::{Authority, FormationCertificates, PkiCommand, PkiError, run};
 use tempfile::TempDir;
 
 const FORMATION: &str = include_str!("../../crates/member/tests/acme.toml");

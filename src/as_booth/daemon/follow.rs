@@ -12,8 +12,8 @@ use super::own::Own;
 use super::settings::Settings;
 use super::units::{systemctl, unit};
 use crate::as_booth::log;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// Imports the current booth.conf, and returns whether anything changed. The member still has to reload.
 ///

@@ -10,7 +10,7 @@ use super::lock::Taken;
 use super::member::{Member, answers};
 use super::own::Own;
 use crate::as_booth::log;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::failure::Failure;
 
 /// The exit code of a member that asks to be restarted.
 const START_AGAIN: i32 = 75;

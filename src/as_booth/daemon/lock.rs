@@ -11,8 +11,8 @@ use sitegate_host::modes::{self, PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE};
 use sitegate_host::process;
 
 use super::own::Own;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 const DIRECTORY: &str = "/run/booth";
 /// The state in the lock file once the member answers.

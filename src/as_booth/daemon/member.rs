@@ -12,7 +12,7 @@ use super::own::Own;
 use super::set_up::set_up;
 use super::units::{systemctl, unit};
 use crate::api::place::configured_socket;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::failure::Failure;
 
 pub(super) enum Member {
     /// A child process, which ends with this one.

@@ -7,8 +7,8 @@ use sitegate_booth::{Conf, Peer};
 
 use crate::as_booth::instance::Instance;
 use crate::as_booth::places::looked_up;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// A booth.conf, with the entry that describes this host.
 pub(super) struct Own {

@@ -17,9 +17,9 @@ use sitegate_member::tls::Principal;
 use super::own::Own;
 use super::settings::Settings;
 use crate::as_booth::log;
-use crate::pki::{Authority, Hosts, MEMBER_DAYS};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_setup::pki::{Authority, Hosts, MEMBER_DAYS};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// Creates the member's files, unless they exist or `booth.toml` does not ask for it.
 ///

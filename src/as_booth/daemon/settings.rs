@@ -28,7 +28,8 @@ const fn stop_within() -> Period {
 impl Settings {
     /// The settings in `directory`. A named instance without the file uses the host's main one.
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, ConfigError> {
-        let mut files = [directory.join(FILE), crate::api::place::directory().join(FILE)].into_iter();
+        let mut files =
+            [directory.join(FILE), sitegate_setup::environment::directory().join(FILE)].into_iter();
         let Some(file) = files.find(|file| file.exists()) else { return Ok(None) };
         Source::read(&file)?.parse().map(Some)
     }

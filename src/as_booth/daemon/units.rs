@@ -6,8 +6,8 @@ use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::instance;
 use tokio::process::Command;
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// The unit that runs `program` with the files in `directory`, if systemd runs here and there is one.
 pub(super) fn unit(program: &str, directory: &Path) -> Option<String> {

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use sitegate_backend::drivers::kubernetes::{CANARY, CSI_DRIVER, TICKET_KEY};
 use sitegate_host::text::one_line;
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json_line};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json_line};
 
 const NODE_PODS: &str = "--selector=app.kubernetes.io/name=sitegate,app.kubernetes.io/component=node";
 const PROGRAM: &str = "/usr/sbin/sitegate-node";

@@ -8,8 +8,8 @@ use sitegate_fence_client::status::{
 };
 use sitegate_fence_client::wire::{Activity, Notice, Now, Receipt, Token};
 
-use crate::terminal::table::Table;
 use sitegate_host::clock::length;
+use sitegate_terminal::table::Table;
 
 pub(super) fn status_text(status: &Status) -> String {
     let node = status.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();

@@ -6,9 +6,9 @@ use serde::Serialize;
 use sitegate_api::Reloaded;
 use sitegate_host::reload::{Accepted, Change, Outcome};
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::{print, print_json};
 
 pub(super) const FENCE_DAEMON: &str = "sitegate-fenced";
 pub(super) const DEPUTY: &str = "sitegate-deputy";

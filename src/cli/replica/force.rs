@@ -15,9 +15,9 @@ use sitegate_protocol::TicketName;
 use crate::api::client::client_of;
 use crate::cli::command::HowArgs;
 use crate::cli::give::{self, GiveArgs};
-use crate::terminal::ask::{Questions, is_interactive};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::ask::{Questions, is_interactive};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// The most attempts to write the mark while other attributes of the site keep changing.
 const ATTEMPTS_MAX: usize = 5;

@@ -18,10 +18,10 @@ use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::cli::command::WaitArgs;
 use crate::cli::give::{self, GiveArgs};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
-use crate::terminal::timeout::parse_timeout;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
+use sitegate_terminal::timeout::parse_timeout;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 

@@ -9,8 +9,8 @@ use sitegate_host::clock::unix_ms;
 use sitegate_host::modes::PRIVATE_FILE;
 use tempfile::NamedTempFile;
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// An archive that is being written.
 pub(super) struct Archive {

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::args::RunArgs;
 use super::joined::RunJoinedArgs;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::failure::Failure;
 
 /// This program, also when its file has been replaced by an upgrade.
 const OWN_PROGRAM: &str = "/proc/self/exe";

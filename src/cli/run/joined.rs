@@ -14,8 +14,8 @@ use sitegate_host::causes::with_causes;
 use tokio::time::timeout;
 
 use super::refusal::{ANSWER_MAX, refused};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// `sitegate run-joined`.
 #[derive(Debug, Args)]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use sitegate_fence_client::wire::Refusal;
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// How long sitegate-fenced may take to answer.
 pub(super) const ANSWER_MAX: Duration = Duration::from_secs(5);

@@ -7,10 +7,11 @@ use sitegate_config::{Configuration, DIRECTORY_DEFAULT};
 use sitegate_member::daemon::init::join;
 
 use crate::api::client::client_of;
-use crate::api::place::{CONFIG_VARIABLE, Place};
+use crate::api::place::Place;
 use crate::cli::init::not_created;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_setup::environment::CONFIG_VARIABLE;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 /// The arguments of commands that work on this host's files.
 #[derive(Debug, Args)]

@@ -11,10 +11,10 @@ use sitegate_pacemaker::drain::Node;
 use tokio::time::{Instant, sleep};
 
 use super::join::HereArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
-use crate::terminal::timeout::parse_timeout;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
+use sitegate_terminal::timeout::parse_timeout;
 
 mod host;
 

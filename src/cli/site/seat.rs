@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
-use crate::terminal::progress::Waiting;
-use crate::terminal::timeout::parse_timeout;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
+use sitegate_terminal::progress::Waiting;
+use sitegate_terminal::timeout::parse_timeout;
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// The XPath of the clone of `ocf:sitegate:site`.

@@ -6,9 +6,9 @@ use sitegate_host::causes::with_causes;
 use sitegate_member::store::older::{OlderError, vouch};
 
 use super::join::HereArgs;
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
-use crate::terminal::output::print;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+use sitegate_terminal::output::print;
 
 /// `sitegate site vouch`.
 #[derive(Debug, Args)]

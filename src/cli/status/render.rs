@@ -10,8 +10,8 @@ use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 
 use crate::cli::verdict::{State, Verdict, counted, counts, next_act};
-use crate::terminal::style::Style;
-use crate::terminal::table::Table;
+use sitegate_terminal::style::Style;
+use sitegate_terminal::table::Table;
 
 /// How to render a status.
 #[derive(Debug)]
@@ -403,7 +403,7 @@ mod tests {
 
     use super::*;
     use crate::api::view::read;
-    use crate::terminal::exit::Exit;
+    use sitegate_terminal::exit::Exit;
 
     fn shown(change: impl FnOnce(&mut Value)) -> String {
         let mut answer = serde_json::from_str(include_str!("answer.json")).unwrap();

@@ -3,8 +3,8 @@
 use sitegate_api::MemberStatus;
 use sitegate_host::few::few;
 
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// The major and minor number of a release.
 type Release = (u32, u32);

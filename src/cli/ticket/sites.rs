@@ -7,16 +7,16 @@ use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use sitegate_member::tls::Credentials;
 
-use super::edit::SiteEdit;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
-use crate::pki::{HELM_UPGRADE, SetupDirectory};
-use crate::reset_risk::ResetRisk;
-use crate::rollout::follow::{follow_host, record};
-use crate::rollout::installed::Installed;
-use crate::ssh::{Host, Reached};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use sitegate_setup::pki::{HELM_UPGRADE, SetupDirectory};
+use sitegate_setup::reset_risk::ResetRisk;
+use sitegate_setup::rollout::follow::{follow_host, record};
+use sitegate_setup::rollout::installed::Installed;
+use sitegate_setup::ssh::{Host, Reached};
+use sitegate_setup::ticket::edit::SiteEdit;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// The result that `ticket edit-site` prints if it has nothing to do.
 pub(super) const UNCHANGED: &str = "up to date";

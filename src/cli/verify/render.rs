@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use sitegate_host::text::one_line;
 use sitegate_verify::{Judged, Line, Verdict, Verification};
 
-use crate::terminal::style::Style;
-use crate::terminal::table::Table;
+use sitegate_terminal::style::Style;
+use sitegate_terminal::table::Table;
 
 /// The most reasons shown for a ticket that is only consistent. `--json` has them all.
 const REASONS_SHOWN: usize = 3;

@@ -22,9 +22,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::api::client::client_of;
-use crate::api::place::{Place, SOCKET_DEFAULT};
-use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use crate::api::place::Place;
+use sitegate_setup::environment::SOCKET_DEFAULT;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
 
 /// Interval between polls of the daemons.
 pub(super) const POLL: Duration = Duration::from_millis(100);

@@ -1,0 +1,74 @@
+//! Installs and removes the drop-ins that keep gated units from starting without their ticket.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_fence::backends::systemd::drop_in::{UNITS, changes};
+use sitegate_host::durable;
+use sitegate_host::few::few;
+use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
+
+use crate::systemctl::{is_booted, suffix, systemctl};
+use sitegate_terminal::failure::Failure;
+
+/// The drop-ins that differ from what a configuration needs, each with its text or `None`.
+#[derive(Debug, Default)]
+pub struct DropIns(BTreeMap<PathBuf, Option<String>>);
+
+impl DropIns {
+    /// The drop-ins for `fenced` in `directory`. Only a directory that the shipped units read gets any.
+    pub fn of(directory: &Path, fenced: &FenceConfig) -> Self {
+        let suffix = suffix(directory).filter(|_| Path::new(UNITS).is_dir());
+        Self(suffix.map(|suffix| changes(Path::new(UNITS), &suffix, fenced)).unwrap_or_default())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The files that are written.
+    pub fn written(&self) -> impl Iterator<Item = PathBuf> {
+        self.0.iter().filter(|(_, text)| text.is_some()).map(|(file, _)| file.clone())
+    }
+
+    /// The files that are removed.
+    pub fn removed(&self) -> impl Iterator<Item = PathBuf> {
+        self.0.iter().filter(|(_, text)| text.is_none()).map(|(file, _)| file.clone())
+    }
+
+    /// The warnings of `sitegate check`.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let unit = |file: PathBuf| Some(file.parent()?.file_stem()?.to_string_lossy().into_owned());
+        let lacking = few(self.written().filter_map(unit));
+        let stale = few(self.removed().filter_map(unit));
+        [
+            (lacking, "can be started without its ticket, for example by a package upgrade"),
+            (stale, "cannot start, although no ticket gates it any more"),
+        ]
+        .into_iter()
+        .filter(|(units, _)| !units.is_empty())
+        .map(|(units, what)| format!("{units} {what}: run `sitegate fence drop-ins`"))
+    }
+
+    /// Changes the files, and reloads systemd.
+    pub fn install(&self) -> Result<(), Failure> {
+        for (file, text) in &self.0 {
+            let directory = file.parent().unwrap_or(Path::new(UNITS));
+            let changed = match text {
+                Some(text) => ensure_directory(directory, PUBLIC_DIRECTORY).and_then(|_| {
+                    durable::write_with_mode(file, text.as_bytes(), PUBLIC_FILE)
+                        .map_err(std::io::Error::other)
+                }),
+                // The directory stays if it has other drop-ins.
+                None => fs::remove_file(file).map(|()| drop(fs::remove_dir(directory))),
+            };
+            changed.map_err(|error| Failure::machine(format!("change {}", file.display()), &error))?;
+        }
+        if !self.is_empty() && is_booted() {
+            systemctl(&["daemon-reload"]).map_err(|error| Failure::machine("reload systemd", &error))?;
+        }
+        Ok(())
+    }
+}

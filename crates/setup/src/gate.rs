@@ -1,0 +1,10 @@
+//! The timers and configuration tables that `create` and `ticket add` derive from a ticket's workload.
+
+mod args;
+mod options;
+pub mod tables;
+mod timers;
+
+pub use args::{TimingArgs, Workloads};
+pub use options::{BalancerArgs, PerTicket};
+pub(crate) use timers::{ACQUIRE_AFTER_MAX, Timers, fitted, invalid};

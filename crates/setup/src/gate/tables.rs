@@ -1,0 +1,145 @@
+//! A new ticket's keys in the configuration files, and their summary for the user.
+
+use sitegate_backend::drivers::kubernetes::{CANARY, is_label};
+use sitegate_check::CheckedTicket;
+use sitegate_host::diagnostic::Period;
+use sitegate_host::few::few;
+
+use crate::workload::{CURL, Gate, Kind, Pace, TicketOptions, quoted};
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+
+/// The fewest members that can fail over by themselves.
+pub(crate) const MEMBERS_FOR_FAILOVER: usize = 3;
+
+pub(crate) const RUN_IF_ALONE: &str = "\
+# While no other site could take over, the holder needs no quorum. If it fails then, run `sitegate attest-dead`.
+without-quorum = \"run-if-alone\"\n";
+
+pub(crate) const HEALTH_LISTEN: &str =
+    "# Load balancers find the holder here, with GET /tickets/NAME (docs/clients.md).\n";
+
+/// The head of the table `[parent.TICKET]`, after an empty line.
+pub(crate) fn header(parent: &str, ticket: &str) -> String {
+    let is_bare = ticket.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    format!("\n[{parent}.{}]\n", if is_bare { ticket.to_owned() } else { quoted(ticket) })
+}
+
+pub(crate) fn acquire_after(period: Period) -> String {
+    format!(
+        "# How much longer the other sites wait, while the holder fences. It must cover the whole plan in fenced.toml.\n\
+         acquire-after = \"{period}\"\n"
+    )
+}
+
+/// The keys `with` and `after` of `[ticket.TICKET]` in formation.toml.
+pub(crate) fn dependencies(TicketOptions { with, after, .. }: &TicketOptions) -> String {
+    let mut text = String::new();
+    if let Some(leader) = with {
+        text += &format!(
+            "# Held only at the site of that ticket, and with its timers.\nwith = {}\n",
+            quoted(leader.as_str())
+        );
+    }
+    if !after.is_empty() {
+        let names = Vec::from_iter(after.iter().map(|name| quoted(name.as_str()))).join(", ");
+        text += &format!("# Started only once these tickets have started, at any site.\nafter = [{names}]\n");
+    }
+    text
+}
+
+/// The keys of `[ticket.TICKET]` in a site's member.toml; may be empty.
+pub(crate) fn checks(kind: &Kind, gate: &Gate<'_>) -> String {
+    let http = gate.options.http_check.as_deref().map(|url| {
+        format!(
+            "# The check fails on a status of 400 or more, or without an answer. Raise `failures` for a service that starts slowly.\n\
+             check = {{ command = [\"{CURL}\", \"-qfsSg\", \"--noproxy\", \"*\", \"-o\", \"/dev/null\", {}], \
+             user = \"nobody\", every = \"10s\", within = \"5s\", failures = 3 }}\n",
+            quoted(url)
+        )
+    });
+    (kind.checks)(gate) + &http.unwrap_or_default()
+}
+
+/// The keys of `[resource.TICKET]` in a site's fenced.toml.
+pub(crate) fn resource(kind: &Kind, gate: &Gate<'_>, pace: Pace) -> String {
+    let failover = kind.failover_after.filter(|_| !gate.is_manual).map(|after| {
+        format!(
+            "# Hand the ticket to another site once `status` has found the service down for this long.\n\
+             failover-after = \"{after}\"\n"
+        )
+    });
+    let last_level = kind.on_nodes.is_none().then(|| {
+        let within = if pace == Pace::Tight { ", within = \"1s\"" } else { "" };
+        format!("  # The last level resets this host, without stopping services or syncing disks.\n  {{ driver = \"reboot\"{within} }},\n")
+    });
+    format!(
+        "{}{}# The plan: when the ticket is lost, these levels are tried in order until one succeeds.\nfence = [\n{}{}]\n",
+        (kind.hooks)(gate),
+        failover.unwrap_or_default(),
+        (kind.level)(gate),
+        last_level.unwrap_or_default()
+    )
+}
+
+/// # Errors
+/// Pods cannot carry the name of `ticket`.
+pub fn check_label(ticket: &str) -> Result<(), Failure> {
+    if is_label(ticket) && ticket != CANARY {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Usage, format!("pods cannot name the ticket {ticket} in a label"))
+        .hint("use letters, digits, `-`, `_` and `.`, with a letter or digit at each end"))
+}
+
+/// Describes the ticket's workload and the effect of its timers.
+pub(crate) fn described(
+    kind: &Kind,
+    gate: &Gate<'_>,
+    ticket: Option<&CheckedTicket>,
+    heartbeat_ms: u64,
+    runs_alone: bool,
+) -> String {
+    let (seconds, in_pods) = (|ms: u64| ms.div_ceil(1000), kind.is_in_pods());
+    let timers = match ticket.and_then(|ticket| Some((ticket, ticket.failover_last_ms?))) {
+        None => "  Failover  only by an operator\n".to_owned(),
+        Some((ticket, failover_ms)) => format!(
+            "  Failover  within {} s of losing a site: a lease of {} s, then {} s for fencing\n  \
+             Network   outages of up to {} s {}\n  \
+             Health    the {} when {} for {} s\n",
+            seconds(failover_ms),
+            seconds(ticket.expire_ms),
+            seconds(ticket.acquire_after_ms),
+            // An outage may start just before one heartbeat and end just after another, and the connection
+            // may have to be reopened.
+            ticket.expire_ms.saturating_sub(3 * heartbeat_ms) / 1000,
+            kind.short_outages,
+            if gate.options.with.is_some() { "ticket restarts in place" } else { "ticket moves" },
+            if in_pods { "the site has had no node" } else { "the service has been down" },
+            kind.failover_after.map_or(0, |after| after.get().as_secs())
+        ),
+    };
+    let TicketOptions { with, after, http_check } = gate.options;
+    let remarks: String = [
+        http_check.as_ref().map(|url| format!("Check     three failures of {url} in a row, 10 s apart, count as down")),
+        with.as_ref().map(|leader| format!("With      it runs only where {leader} has started")),
+        (!after.is_empty()).then(|| format!("After     it starts only once {} has started", few(after.iter()))),
+        runs_alone.then(|| {
+            "Alone     while no other site could take over, the holder needs no quorum; if it fails then, the failover waits for \
+             `sitegate attest-dead`"
+                .to_owned()
+        }),
+        (!kind.replicates).then(|| "Data      sitegate does not replicate it: the other site starts with the files that it has".to_owned()),
+    ]
+    .into_iter()
+    .flatten()
+    .flat_map(|remark| ["  ".to_owned(), remark, "\n".to_owned()])
+    .collect();
+    format!(
+        "Ticket {} gates {}{}.\n{timers}  Fencing   if a lost ticket is not fenced within {} s, the last level RESETS THE HOST\n{remarks}",
+        gate.ticket,
+        if in_pods { "its pods in the namespace " } else { "" },
+        gate.subject,
+        gate.fence_within.get().as_secs_f64()
+    )
+}

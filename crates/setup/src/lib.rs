@@ -1,0 +1,26 @@
+//! Sets formations and hosts up: `sitegate create`, `bundle`, `join` and `pki`, and their rollout over ssh.
+//!
+//! [`create`] turns a [`workload`] into configuration files, with the timers and tables of [`gate`]. [`pki`]
+//! issues the certificates and keeps the operator's directory. Each member's files are packed into a bundle,
+//! which [`join`] installs on its host. [`rollout`] does that from a workstation, through [`ssh`].
+
+mod bundle;
+pub mod create;
+mod drafts;
+pub mod drop_ins;
+pub mod environment;
+pub mod gate;
+pub mod join;
+pub mod keys;
+pub mod own_directory;
+pub mod pki;
+pub mod redact;
+pub mod repack;
+pub mod reset_risk;
+pub mod roll;
+pub mod rollout;
+pub mod ssh;
+mod systemctl;
+pub mod ticket;
+pub mod workload;
+pub mod workstation;

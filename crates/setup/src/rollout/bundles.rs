@@ -1,0 +1,168 @@
+//! Installs bundles with `sitegate join` on their hosts.
+
+use std::path::PathBuf;
+
+use serde::Deserialize;
+use sitegate_config::Member;
+
+use super::follow::{difference, record};
+use super::installed::Installed;
+use super::probe::{self, Peer};
+use super::survey::Survey;
+use crate::bundle::Bundle;
+use crate::pki::SetupDirectory;
+use crate::reset_risk::ResetRisk;
+use crate::ssh::Host;
+use sitegate_terminal::failure::Failure;
+
+/// The change that a bundle is meant to make on its host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Set the host up, and start its daemons.
+    Join,
+    /// Also replace the host's configuration files.
+    Overwrite,
+    /// Only replace the host's certificate.
+    Renew,
+    /// Only install the revocation list, and put it into effect.
+    Revoke,
+}
+
+/// The part of the output of `join --dry-run --json` that matters here.
+#[derive(Debug, Deserialize)]
+pub struct Preview {
+    changed: bool,
+    written: Vec<PathBuf>,
+    #[serde(default)]
+    reset_risks: Vec<ResetRisk>,
+}
+
+impl Host {
+    /// Returns the changes that `bundle` would make on the host.
+    ///
+    /// # Errors
+    /// `join` would refuse.
+    pub fn try_bundle(&self, bundle: &[u8], purpose: Purpose) -> Result<Preview, Failure> {
+        let preview: Preview = self.read(&self.run(self.words(purpose)[0], bundle)?)?;
+        self.tell(if preview.changed { "ready" } else { "has these files already" });
+        Ok(preview)
+    }
+
+    /// Succeeds once the bundle is in force, or is installed where no daemon runs.
+    ///
+    /// # Errors
+    /// `join` fails.
+    pub fn install_bundle(&self, bundle: &[u8], purpose: Purpose) -> Result<(), Failure> {
+        let output = self.run(self.words(purpose)[1], bundle)?;
+        self.tell(&output.messages);
+        self.tell(output.out.lines().last().unwrap_or_default());
+        Ok(())
+    }
+
+    /// The `join` command lines for the dry run and the real run. A host that answers at the member's address
+    /// is the right one, also behind NAT. A member gets only one store.
+    const fn words(&self, purpose: Purpose) -> [&'static str; 2] {
+        macro_rules! join {
+            ($options:literal) => {
+                [
+                    concat!("join - --any-host --dry-run --json ", $options),
+                    concat!("join - --any-host ", $options),
+                ]
+            };
+        }
+        match (purpose, self.is_further) {
+            (Purpose::Join, false) => join!("--no-wait"),
+            (Purpose::Overwrite, false) => join!("--no-wait --overwrite"),
+            (Purpose::Overwrite, true) => join!("--files-only --overwrite"),
+            (Purpose::Join | Purpose::Renew, _) => join!("--files-only"),
+            (Purpose::Revoke, _) => join!("--files-only --use-crl"),
+        }
+    }
+}
+
+/// Bundles that have passed a dry run on their hosts.
+pub(crate) struct Rehearsal {
+    hosts: Vec<Host>,
+    purpose: Purpose,
+    pub(crate) is_changed: bool,
+    /// Whether the hosts are those of all members.
+    is_whole: bool,
+    pub(crate) risks: Vec<ResetRisk>,
+}
+
+impl Rehearsal {
+    /// Tries the bundles in `directory` on the hosts of `survey`, shows what they would replace, and changes nothing.
+    ///
+    /// # Errors
+    /// A host is not ready.
+    pub(crate) fn new(
+        mut survey: Survey,
+        directory: &SetupDirectory,
+        purpose: Purpose,
+    ) -> Result<Self, Failure> {
+        let mut reached = std::mem::take(&mut survey.reached);
+        let (mut is_changed, mut risks) = (false, Vec::new());
+        reached.on_each(|host| {
+            let bundle = read(directory, host)?;
+            let preview = host.try_bundle(&bundle, purpose)?;
+            if purpose == Purpose::Overwrite {
+                show_replaced(host, survey.installed(host), &bundle, &preview);
+            }
+            is_changed |= preview.changed;
+            risks.extend(preview.reset_risks);
+            Ok(())
+        });
+        let peers = peers(&survey.members, &reached.hosts);
+        let is_whole = peers.len() == survey.members.len();
+        let probing = reached.hosts.iter().filter(|_| purpose == Purpose::Join);
+        let unreached =
+            probing.filter_map(|host| Some((host.member.clone(), probe::check(host, &peers).err()?)));
+        reached.failures.extend(unreached);
+        Ok(Self { hosts: reached.ready()?, purpose, is_changed, is_whole, risks })
+    }
+
+    /// # Errors
+    /// A host fails. The later ones are left alone.
+    pub(crate) fn install(self, directory: &SetupDirectory) -> Result<(), Failure> {
+        let installed =
+            self.hosts.iter().try_for_each(|host| host.install_bundle(&read(directory, host)?, self.purpose));
+        record(directory, &self.hosts);
+        installed?;
+        // Voting begins once all members have connected.
+        let is_new = self.purpose == Purpose::Join && self.is_whole;
+        for host in self.hosts.iter().filter(|host| is_new && !host.is_further) {
+            host.run("join - --timeout 1m", &read(directory, host)?)?;
+            host.tell("votes");
+        }
+        Ok(())
+    }
+}
+
+/// Those of `members` that have one of `hosts`.
+pub fn peers<'a>(members: &'a [Member], hosts: &'a [Host]) -> Vec<Peer<'a>> {
+    let peer = |Member { name, addresses, .. }: &'a Member| {
+        Some(Peer { name, addresses, host: hosts.iter().find(|host| host.member == *name)? })
+    };
+    members.iter().filter_map(peer).collect()
+}
+
+fn show_replaced(host: &Host, installed: Option<&Installed>, bundle: &[u8], preview: &Preview) {
+    let offered = Bundle::from_bytes(bundle).map(|bundle| bundle.configuration()).unwrap_or_default();
+    for (name, new) in &offered {
+        let Some(path) = preview.written.iter().find(|path| path.ends_with(name)) else { continue };
+        let path = path.to_string_lossy();
+        match installed.map(|installed| installed.files.get(name)) {
+            Some(Some(old)) => host.tell(&difference((&format!("{path}.old"), old), (&path, new))),
+            Some(None) => {}
+            None => host.tell(&format!(
+                "warning: its release cannot show {path}; any edit made there is kept only in {name}.old"
+            )),
+        }
+    }
+}
+
+/// The bundle of `host`.
+pub fn read(directory: &SetupDirectory, host: &Host) -> Result<Vec<u8>, Failure> {
+    let file = directory.bundle_file(&host.member);
+    std::fs::read(&file).map_err(|error| Failure::machine(format!("read {}", file.display()), &error))
+}

@@ -1,0 +1,4 @@
+//! The changes to the configuration files that add a ticket to a running formation, or remove one.
+
+pub mod draft;
+pub mod edit;

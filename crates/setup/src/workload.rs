@@ -1,0 +1,111 @@
+//! The kinds of workload that `sitegate create` can put under a ticket.
+//!
+//! To add a kind, write a module with a [`Kind`] and list it in [`KINDS`]. The flag, its help, the question on a terminal, the timers
+//! and the checks of `join` all follow from that.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_check::Checked;
+use sitegate_host::diagnostic::{ConfigError, Period};
+
+use crate::drop_ins::DropIns;
+
+mod command;
+mod kind;
+pub(crate) mod kubernetes;
+pub(crate) mod node;
+mod pacemaker;
+pub(crate) mod patroni;
+mod postgres;
+pub mod replica;
+mod seat;
+mod unit;
+
+pub use kind::{Gate, Kind, Pace, TicketOptions, quoted};
+
+/// The program that runs an HTTP check.
+pub(crate) const CURL: &str = "/usr/bin/curl";
+
+/// Every kind, in the order of the help.
+pub const KINDS: [&Kind; 7] = [
+    &unit::KIND,
+    &pacemaker::KIND,
+    &command::KIND,
+    &postgres::KIND,
+    &kubernetes::KIND,
+    &replica::MARIADB,
+    &replica::FILES,
+];
+
+impl Kind {
+    /// Whether the sites of this kind are Kubernetes clusters.
+    pub(crate) fn is_in_pods(&self) -> bool {
+        self.flag == kubernetes::KIND.flag
+    }
+}
+
+/// The service that a ticket gates.
+#[derive(Clone, Debug)]
+pub struct Workload {
+    /// The kind of workload, such as a unit or PostgreSQL.
+    pub kind: &'static Kind,
+    /// The value of the kind's flag, as its `parse` returned it.
+    pub(crate) subject: String,
+    /// The units that are stopped once their processes are gone.
+    pub(crate) kill_is_enough: Vec<String>,
+    /// The ticket's dependencies and health check.
+    pub options: TicketOptions,
+}
+
+impl Workload {
+    pub(crate) fn new(kind: &'static Kind, subject: String) -> Self {
+        Self { kind, subject, kill_is_enough: Vec::new(), options: TicketOptions::default() }
+    }
+
+    /// The workload under `ticket`. `fence_within` replaces the kind's usual limit.
+    pub(crate) fn gate<'a>(
+        &'a self,
+        ticket: &'a str,
+        fence_within: Option<Period>,
+        pace: Pace,
+        is_manual: bool,
+    ) -> Gate<'a> {
+        Gate {
+            ticket,
+            is_manual,
+            options: &self.options,
+            subject: &self.subject,
+            kill_is_enough: &self.kill_is_enough,
+            fence_within: fence_within.unwrap_or((self.kind.fence_within)(pace)),
+        }
+    }
+}
+
+/// Why this host is not ready to run the resources of `fenced`; see [`Kind::obstacles`].
+pub(crate) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
+    KINDS.iter().flat_map(|kind| (kind.obstacles)(fenced, is_new)).collect()
+}
+
+/// The services that the resources of `fenced` need beside the daemons.
+pub(crate) fn agents(fenced: &FenceConfig) -> Vec<&'static str> {
+    all_agents().filter(|agent| fenced.uses(agent.trim_start_matches("sitegate-"))).collect()
+}
+
+/// The services that any kind of workload needs beside the daemons.
+pub(crate) fn all_agents() -> impl Iterator<Item = &'static str> {
+    BTreeSet::from_iter(KINDS.iter().filter_map(|kind| kind.agent)).into_iter()
+}
+
+/// Checks the configuration at `path`, and the services that it gates on this host.
+pub fn check_on_host(path: &Path) -> Result<Checked, ConfigError> {
+    sitegate_check::check_on_host(path, &sitegate_fence::backends::registry(), |fenced, checked| {
+        let found = sitegate_postgres::check::check(fenced, false);
+        checked.problems.extend(found.problems);
+        checked.warnings.extend(found.warnings);
+        checked.warnings.extend(replica::obstacles(fenced, false));
+        let directory = if path.is_dir() { path } else { path.parent().unwrap_or(path) };
+        checked.warnings.extend(DropIns::of(directory, fenced).warnings());
+    })
+}

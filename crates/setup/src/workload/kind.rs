@@ -1,0 +1,93 @@
+//! The description of a kind of workload.
+
+use std::collections::BTreeSet;
+
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_host::diagnostic::{Period, Rejected};
+use sitegate_protocol::TicketName;
+
+/// Time for systemd or Pacemaker to restart a service.
+pub(super) const FAILOVER_AFTER: Option<Period> = Some(Period::from_secs(30));
+
+/// How fast a failover has to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
+    /// The lease is given, and there is no target.
+    Relaxed,
+    /// The target leaves the plan some time to spare.
+    Quick,
+    /// The target is so short that the plan has no time to spare.
+    Tight,
+}
+
+/// The time limit for a first level that only kills.
+pub(super) fn kill_within(pace: Pace) -> Period {
+    Period::from_secs(if pace == Pace::Tight { 1 } else { 2 })
+}
+
+/// A kind of workload: its flag, and the configuration that follows from it.
+#[derive(Debug)]
+pub struct Kind {
+    /// The flag of `create`, without dashes.
+    pub flag: &'static str,
+    pub(crate) value_name: &'static str,
+    /// A description of the flag's value, as in "a systemd unit".
+    pub(crate) what: &'static str,
+    /// Validates and completes the flag's value.
+    pub(crate) parse: fn(&str) -> Result<String, Rejected>,
+    /// The usual time limit of the first fence level.
+    pub(crate) fence_within: fn(Pace) -> Period,
+    /// Whether a site has several nodes. Its lease must then outlast a move of the active one, and it never runs alone.
+    pub(crate) spans_nodes: bool,
+    /// How long the service may be down before its site gives the ticket up; `None` if no other site could take it.
+    pub(crate) failover_after: Option<Period>,
+    /// The effect of network outages that the lease outlasts, as in "change nothing".
+    pub(crate) short_outages: &'static str,
+    /// Whether sitegate replicates the service's data to the other site.
+    pub(crate) replicates: bool,
+    /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.
+    pub(crate) terms: fn() -> String,
+    /// The keys `start`, `stop` and `status` of `[resource.TICKET]` in fenced.toml, with comments.
+    pub(crate) hooks: fn(&Gate<'_>) -> String,
+    /// The first fence level, with comments and a trailing comma. A `reboot` level follows it.
+    pub(crate) level: fn(&Gate<'_>) -> String,
+    /// The keys of `[ticket.TICKET]` in member.toml, with comments; may be empty.
+    pub(crate) checks: fn(&Gate<'_>) -> String,
+    /// The steps that the operator has to take at each site before `join`.
+    pub(crate) preparation: fn(&Gate<'_>) -> String,
+    /// Why `join` should not start the daemons on this host yet, each with its remedy. The flag is set if the resources are new here, so none may run.
+    pub(crate) obstacles: fn(&FenceConfig, bool) -> Vec<String>,
+    /// The service that `join` starts beside the daemons, if fenced.toml uses the back end NAME of `sitegate-NAME`.
+    pub(crate) agent: Option<&'static str>,
+    /// The flag's value if it is left out; `None` if it is required. Several tickets may then have the same.
+    pub(crate) usual_subject: Option<&'static str>,
+    /// For a site that is a seat with nodes: the keys of `[resource.TICKET]` on its nodes, which have the `reboot` level instead.
+    pub on_nodes: Option<fn(&Gate<'_>) -> String>,
+}
+
+/// One workload under its ticket.
+#[derive(Debug)]
+pub struct Gate<'a> {
+    pub(crate) ticket: &'a str,
+    pub(crate) subject: &'a str,
+    pub(crate) kill_is_enough: &'a [String],
+    pub(crate) fence_within: Period,
+    pub(crate) is_manual: bool,
+    pub(crate) options: &'a TicketOptions,
+}
+
+/// The options that a ticket of any kind can have.
+#[derive(Clone, Debug, Default)]
+pub struct TicketOptions {
+    /// The ticket that this one must run with.
+    pub with: Option<TicketName>,
+    /// The tickets that must have started before this one.
+    pub after: BTreeSet<TicketName>,
+    /// A URL that must answer at the holder.
+    pub(crate) http_check: Option<String>,
+}
+
+/// `text` as a TOML string.
+pub fn quoted(text: &str) -> String {
+    toml::Value::from(text).to_string()
+}

@@ -1,0 +1,108 @@
+//! `--mariadb` and `--files`: a primary with its standby at the other site, run by a built-in recipe.
+
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::postgres::{PREREQUISITE, parse_data_dir};
+use sitegate_backend::drivers::replica::PROGRAM;
+use sitegate_host::diagnostic::Period;
+use sitegate_replica::recipe::{Server, levels};
+
+use super::kind::{Gate, Kind, kill_within, quoted};
+
+/// How old a copy of files may be for its site to take over, unless the operator changes it.
+const FILES_MAX_LAG: &str = "30s";
+
+pub(super) const MARIADB: Kind = Kind {
+    flag: "mariadb",
+    value_name: "DIRECTORY",
+    what: "a MariaDB primary, by its data directory; the other site runs its standby",
+    parse: |text| parse_data_dir(text).map(|path| path.display().to_string()),
+    fence_within: kill_within,
+    spans_nodes: false,
+    failover_after: Some(Period::from_secs(10)),
+    short_outages: "move nothing, but commits wait while the standby is cut off",
+    replicates: true,
+    terms,
+    hooks: |gate| hooks(gate.subject),
+    level: |gate| level(gate, "recipe = \"mariadb\""),
+    checks,
+    preparation: |_| {
+        "prepare MariaDB and write /etc/sitegate/mariadb.password, as in docs/mariadb.md".to_owned()
+    },
+    obstacles,
+    agent: Some(PROGRAM),
+    usual_subject: Some("/var/lib/mysql"),
+    on_nodes: None,
+};
+
+pub(super) const FILES: Kind = Kind {
+    flag: "files",
+    what: "a directory, which the other site copies with rsync",
+    short_outages: "move nothing",
+    level: |gate| level(gate, &format!("recipe = \"files\", max-lag = \"{FILES_MAX_LAG}\"")),
+    preparation: |_| {
+        "let the sites reach each other with /etc/sitegate/files.key, as in docs/files.md".to_owned()
+    },
+    // The obstacles of all recipes are reported once, by the kind above.
+    obstacles: |_, _| Vec::new(),
+    usual_subject: None,
+    ..MARIADB
+};
+
+/// The keys of a replicated ticket in formation.toml.
+pub fn terms() -> String {
+    format!(
+        "# Only a standby that is in sync takes over by itself.\nprerequisites = [{}]\n",
+        quoted(PREREQUISITE)
+    )
+}
+
+/// The hooks of a recipe whose data is in `directory`.
+pub fn hooks(directory: &str) -> String {
+    let directory = quoted(directory);
+    format!(
+        r#"# Applies all that the standby has received, and promotes it.
+start = {{ replica = {directory}, within = "10m" }}
+# Demotes the primary once the other site has all writes, before a move, revoke or standby.
+stop = {{ replica = {directory}, within = "2m" }}
+# The health check at the holder. Elsewhere, it finds a primary that runs without the ticket.
+status = {{ replica = {directory}, within = "10s" }}
+"#
+    )
+}
+
+fn level(Gate { subject, fence_within, .. }: &Gate<'_>, keys: &str) -> String {
+    format!(
+        r#"  # Ends a primary, and leaves a standby running. This level also configures the agent (docs/recipes.md, "Settings").
+  {{ driver = "replica", directory = {}, {keys}, within = "{fence_within}" }},
+"#,
+        quoted(subject)
+    )
+}
+
+fn checks(gate: &Gate<'_>) -> String {
+    format!(
+        r#"# The site takes the ticket only if its standby is in sync.
+before-acquire = {{ command = ["/usr/sbin/{PROGRAM}", "ready", {}], within = "10s" }}
+"#,
+        quoted(gate.subject)
+    )
+}
+
+/// The problems that each recipe's `check` finds on this host. Only root can run the verbs.
+pub(super) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
+    let levels = levels(fenced);
+    if levels.is_empty() || !rustix::process::geteuid().is_root() {
+        return Vec::new();
+    }
+    let check_all = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let failures = levels.iter().filter_map(|(directory, (ticket, options))| {
+            let error = runtime.block_on(Server::new(directory, options).check(is_new)).err()?;
+            Some(format!("ticket {ticket}: {error}"))
+        });
+        Some(failures.collect())
+    };
+    // A separate thread, because the caller may already be inside a runtime.
+    let failures = std::thread::scope(|scope| scope.spawn(check_all).join().ok().flatten());
+    failures.unwrap_or_else(|| vec!["the recipes could not be checked".to_owned()])
+}
