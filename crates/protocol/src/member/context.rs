@@ -39,7 +39,7 @@ pub const ATTRIBUTE_REGISTERS_MAX: usize = REGISTERS_MAX / 2;
 /// This member's settings, registers, peers, timers and outbox. Every part gets this context, and only the
 /// other state that it needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Context {
+pub(crate) struct Context {
     pub(super) settings: Arc<Settings>,
     /// The life of this process.
     pub(super) life: Life,
