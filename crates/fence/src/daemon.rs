@@ -20,59 +20,23 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{error, info};
 
-mod access;
-mod admission;
-mod announcer;
-mod bound;
-mod clients;
-mod clusters;
-mod completion;
-mod connection;
+mod configuration;
 mod core;
-mod deferred;
-mod error;
-mod failed_tests;
-mod files;
-mod findings;
 #[cfg(test)]
 mod fixture;
-mod history;
-mod joined;
-mod launcher;
-mod listen;
-mod machine;
-mod monitor;
-mod node_role;
-mod open_files;
-mod plan_test;
-mod plan_try;
-mod plans;
+mod host;
+mod process;
 mod pump;
-mod queries;
-mod readiness;
-mod reload;
-mod removed;
-mod requester;
-mod resets;
-mod restart;
-mod review;
-mod roll;
-mod room;
-mod runs;
-mod setup;
-mod signals;
-mod site_checks;
-mod site_name;
-mod status;
-mod status_checks;
-mod watchdog_review;
+mod socket;
+mod supervision;
+mod work;
 
-use access::Access;
-use completion::Completion;
-use connection::{FromClient, REQUESTS_MAX};
-pub use error::DaemonError;
-use reload::{Reloader, Reread};
-use signals::{ServiceCommand, Signals};
+use configuration::reload::{Reloader, Reread};
+pub use process::error::DaemonError;
+use process::signals::{ServiceCommand, Signals};
+use socket::access::Access;
+use socket::connection::{FromClient, REQUESTS_MAX};
+use work::completion::Completion;
 
 use self::core::{Core, Writers};
 
@@ -85,7 +49,7 @@ use self::core::{Core, Writers};
 pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), DaemonError> {
     // After a re-execution for another role in its cluster, the process would be listed as `exe`.
     let _ = rustix::thread::set_name(c"sitegate-fenced");
-    let (locks, mut core, mut writers, mut done) = setup::set_up(config, path)?;
+    let (locks, mut core, mut writers, mut done) = process::setup::set_up(config, path)?;
     // Held until the process ends, since its threads may be in the middle of a kill.
     let _locks = ManuallyDrop::new(locks);
     let mut signals = Signals::new().map_err(DaemonError::machine("handle signals"))?;
@@ -105,7 +69,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
         next,
     };
     core.plans.keeper()();
-    reload::log_pending(&core.plans.report(&core.pump, Changes::default()));
+    configuration::reload::log_pending(&core.plans.report(&core.pump, Changes::default()));
     reloader.manager.ready();
     let mut watchdog = tokio::time::interval(watchdog_period(&reloader.manager));
     let mut status_checks = tokio::time::interval(core.plans.config.status_every);
@@ -235,7 +199,7 @@ fn take_completions(core: &mut Core, done: &mut mpsc::Receiver<Completion>) {
 /// being fenced: fencing it without clients is better than not running.
 async fn begin_to_listen(core: &Core, to: mpsc::Sender<FromClient>) -> Result<Access, DaemonError> {
     let (access, gate) = Access::new(&core.plans.config);
-    let made = listen::start(core.plans.config.socket.clone(), gate, to)?;
+    let made = socket::listen::start(core.plans.config.socket.clone(), gate, to)?;
     match made.await.unwrap_or(Err(DaemonError::Gone("the thread that serves clients"))) {
         Ok(()) => {}
         Err(error) if core.is_idle() => return Err(error),

@@ -14,30 +14,30 @@ use sitegate_sans_io::FencePump;
 use sitegate_sans_io::fence::ClientId;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::access::{Peer, Rights};
-use super::announcer::Announcer;
-use super::clients::Clients;
-use super::clusters::Clusters;
-use super::completion::{COMPLETIONS_MAX, Completion};
-use super::connection::{Line, OUT_BYTES_MAX, Outbox};
+use super::configuration::plans::Plans;
+use super::configuration::review::Review;
 use super::core::{Core, Writers};
-use super::failed_tests::FailedTests;
-use super::findings::Findings;
-use super::history::History;
-use super::machine::Machine;
-use super::monitor::Monitor;
-use super::node_role::NodeRole;
-use super::plans::Plans;
-use super::queries::Queries;
-use super::readiness::Readiness;
-use super::requester::Requester;
-use super::resets::Resets;
-use super::review::Review;
-use super::roll::SeatRoll;
-use super::room::Room;
-use super::runs::Runs;
-use super::site_name::SiteName;
-use super::status_checks::StatusChecks;
+use super::host::clusters::Clusters;
+use super::host::machine::Machine;
+use super::host::node_role::NodeRole;
+use super::host::resets::Resets;
+use super::host::roll::SeatRoll;
+use super::host::site_name::SiteName;
+use super::socket::access::{Peer, Rights};
+use super::socket::clients::Clients;
+use super::socket::connection::{Line, OUT_BYTES_MAX, Outbox};
+use super::socket::findings::Findings;
+use super::socket::history::History;
+use super::socket::queries::Queries;
+use super::socket::requester::Requester;
+use super::supervision::announcer::Announcer;
+use super::supervision::failed_tests::FailedTests;
+use super::supervision::monitor::Monitor;
+use super::supervision::readiness::Readiness;
+use super::supervision::room::Room;
+use super::supervision::status_checks::StatusChecks;
+use super::work::completion::{COMPLETIONS_MAX, Completion};
+use super::work::runs::Runs;
 use crate::containment::Containment;
 use crate::journal::Journal;
 use crate::programs::{Accounts, Places, Programs};
@@ -79,8 +79,8 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         runs: Runs::new(programs, done),
         records: Records::new(),
         status_checks: StatusChecks::new(),
-        site_checks: super::site_checks::SiteChecks::new(&dir.join("fenced.toml")),
-        plan_tries: super::plan_try::PlanTries::default(),
+        site_checks: super::supervision::site_checks::SiteChecks::new(&dir.join("fenced.toml")),
+        plan_tries: super::supervision::plan_try::PlanTries::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(dir, &mut findings),

@@ -4,7 +4,7 @@ use sitegate_deadman::State;
 use sitegate_fence_client::wire::{Activity, Name, Token};
 use sitegate_sans_io::FencePump;
 
-use super::requester::Requester;
+use super::socket::requester::Requester;
 
 pub(super) type Pump = FencePump<Requester>;
 

@@ -8,14 +8,14 @@ use sitegate_backend::config::{Config, Plan};
 use sitegate_deadman::State;
 use sitegate_fence_client::wire::Name;
 
-use super::pump::{Pump, is_idle};
+use crate::daemon::pump::{Pump, is_idle};
 
 /// How long fencing may take, for the armed resources whose lease `sitegated` has described.
-pub(super) type Allowed = BTreeMap<Name, Duration>;
+pub(crate) type Allowed = BTreeMap<Name, Duration>;
 
 /// The fencing time that a reload must not raise while a resource is armed or being fenced.
 #[derive(Debug)]
-pub(super) struct Bound {
+pub(crate) struct Bound {
     /// Nothing is armed or being fenced, so no site relies on the bound.
     idle: bool,
     /// Whether the leases of all armed resources are known.
@@ -27,7 +27,7 @@ pub(super) struct Bound {
 
 impl Bound {
     /// The bound that holds now.
-    pub(super) fn new(config: &Config, pump: &Pump, allowed: &Allowed) -> Self {
+    pub(crate) fn new(config: &Config, pump: &Pump, allowed: &Allowed) -> Self {
         let in_use = pump.deadman().views().filter(|(_, view)| view.state != State::Unarmed);
         // `None` sorts first, so one unknown lease is enough.
         let least = (!allowed.is_empty())
@@ -44,7 +44,7 @@ impl Bound {
     }
 
     /// Whether `plan` keeps to the bound, beside all others and `more` resources.
-    pub(super) fn admits(&self, config: &Config, plan: &Plan, more: usize) -> bool {
+    pub(crate) fn admits(&self, config: &Config, plan: &Plan, more: usize) -> bool {
         let longest = self.longest.max(plan.levels_within(config.kill_within));
         // While every plan has its turn at once, a lease only has to cover its own plan.
         let none_waits = self.known && self.count + more <= config.concurrency.get();
@@ -52,7 +52,7 @@ impl Bound {
     }
 
     /// Records that a plan whose levels take `levels` is in force now, and that `more` resources were added.
-    pub(super) fn add(&mut self, levels: Duration, more: usize) {
+    pub(crate) fn add(&mut self, levels: Duration, more: usize) {
         self.longest = self.longest.max(levels);
         self.count += more;
     }

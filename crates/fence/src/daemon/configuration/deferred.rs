@@ -19,7 +19,7 @@ impl Deferred {
         self.limits.is_none() && self.earlier.is_empty() && self.absent.is_empty()
     }
 
-    pub(super) fn keep(&self, runtime_dir: &Path) -> Result<(), DurableError> {
+    pub(crate) fn keep(&self, runtime_dir: &Path) -> Result<(), DurableError> {
         let path = runtime_dir.join(FILE_NAME);
         if self.is_empty() && !path.exists() {
             return Ok(());
@@ -31,7 +31,7 @@ impl Deferred {
 }
 
 /// The accepted file and what was deferred, from the runtime directory; `None` if no daemon has run since the boot.
-pub(super) fn of_this_boot(runtime_dir: &Path) -> Result<Option<(String, Deferred)>, String> {
+pub(crate) fn of_this_boot(runtime_dir: &Path) -> Result<Option<(String, Deferred)>, String> {
     let read = |name| durable::read(&runtime_dir.join(name)).map_err(|error| error.to_string());
     let Some(text) = read(crate::accepted::FILE_NAME)? else { return Ok(None) };
     let deferred = read(FILE_NAME)?.map(|text| serde_json::from_slice::<Deferred>(&text)).transpose();
@@ -40,7 +40,7 @@ pub(super) fn of_this_boot(runtime_dir: &Path) -> Result<Option<(String, Deferre
 }
 
 /// The configuration that the file `text` and `deferred` make up; `None` if it is the same as `config`, which was read from `path`.
-pub(super) fn in_force_before(
+pub(crate) fn in_force_before(
     config: &Config,
     path: &Path,
     text: &str,

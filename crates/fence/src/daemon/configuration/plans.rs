@@ -23,26 +23,26 @@ use sitegate_sans_io::fence::{ClientId, Edit};
 use tracing::{info, warn};
 
 use super::bound::{Allowed, Bound};
-use super::pump::{Pump, is_unarmed};
 use super::removed::is_removed;
 use crate::accepted;
+use crate::daemon::pump::{Pump, is_unarmed};
 use crate::definition::{Deferred, Definition};
 
 #[derive(Debug)]
-pub(super) struct Plans {
-    pub(super) config: Config,
+pub(crate) struct Plans {
+    pub(crate) config: Config,
     /// The changes of a reload that cannot be in force yet.
-    pub(super) deferred: BTreeMap<Name, Pending>,
+    pub(crate) deferred: BTreeMap<Name, Pending>,
     /// The last receipts of resources that are not in `fenced.toml`, should they come back.
-    pub(super) forgotten: BTreeMap<Name, Arc<Receipt>>,
+    pub(crate) forgotten: BTreeMap<Name, Arc<Receipt>>,
     /// The file's limits, if a start had to keep the earlier ones.
-    pub(super) deferred_limits: Option<Limits>,
+    pub(crate) deferred_limits: Option<Limits>,
     /// Earlier versions of the file, each with the resources that still have its plan.
-    pub(super) earlier: Vec<(String, BTreeSet<Name>)>,
+    pub(crate) earlier: Vec<(String, BTreeSet<Name>)>,
     /// The clients that have asked for a reload in this turn, each with the resources whose plans it replaces.
-    pub(super) reloads_asked: Vec<(ClientId, Vec<Name>)>,
+    pub(crate) reloads_asked: Vec<(ClientId, Vec<Name>)>,
     /// The boots in which the open resources were armed, and this one.
-    pub(super) boots: BTreeSet<String>,
+    pub(crate) boots: BTreeSet<String>,
     /// The resources whose new steps need not wait for a fence, because the operator has overridden that.
     replacing: BTreeSet<Name>,
     /// Whether the configuration in force has been passed to the store.
@@ -52,7 +52,7 @@ pub(super) struct Plans {
 }
 
 impl Plans {
-    pub(super) fn new(config: Config) -> Self {
+    pub(crate) fn new(config: Config) -> Self {
         Self {
             config,
             deferred: BTreeMap::new(),
@@ -72,7 +72,7 @@ impl Plans {
     ///
     /// # Errors
     /// Names the settings that a running daemon cannot change. Nothing has changed then.
-    pub(super) fn replace(
+    pub(crate) fn replace(
         &mut self,
         pump: &mut Pump,
         new: Config,
@@ -96,7 +96,7 @@ impl Plans {
     }
 
     /// Puts the deferred changes in force that need not wait any more; `None` if all still must.
-    pub(super) fn take_up_deferred(&mut self, pump: &mut Pump, allowed: &Allowed) -> Option<Changes> {
+    pub(crate) fn take_up_deferred(&mut self, pump: &mut Pump, allowed: &Allowed) -> Option<Changes> {
         let (mut changes, before) = (Changes::default(), self.deferred.len());
         self.take_up(pump, allowed, &mut changes);
         (self.deferred.len() < before).then(|| {
@@ -212,7 +212,7 @@ impl Plans {
     }
 
     /// The report of a reload: `changes`, and all deferred changes.
-    pub(super) fn report(&self, pump: &Pump, changes: Changes) -> Accepted {
+    pub(crate) fn report(&self, pump: &Pump, changes: Changes) -> Accepted {
         const OWN_LEASE: &str =
             "waits until the running lease ends, or its acquire-after is known to cover the longer plan";
         const OTHER_LEASES: &str =
@@ -268,7 +268,7 @@ impl Plans {
     }
 
     /// Notes which resources keep their plan of `old_text`, the file that has just been replaced.
-    pub(super) fn note_origins(&mut self, old_text: String) {
+    pub(crate) fn note_origins(&mut self, old_text: String) {
         let is_noted = |name: &&Name| self.earlier.iter().any(|(_, names)| names.contains(*name));
         let names = self.deferred.keys().filter(|name| !is_noted(name)).cloned().collect();
         self.earlier.push((old_text, names));
@@ -276,7 +276,7 @@ impl Plans {
     }
 
     /// Forgets the earlier files that no plan in force comes from.
-    pub(super) fn forget_origins(&mut self) {
+    pub(crate) fn forget_origins(&mut self) {
         self.earlier.retain_mut(|(_, names)| {
             names.retain(|name| matches!(self.deferred.get(name), Some(Pending::Steps(_) | Pending::Gone)));
             !names.is_empty()
@@ -293,7 +293,7 @@ impl Plans {
     }
 
     /// The configuration in force, for the store, if it has changed since the last call.
-    pub(super) fn take_definition(&mut self) -> Option<Definition> {
+    pub(crate) fn take_definition(&mut self) -> Option<Definition> {
         (!mem::replace(&mut self.is_stored, true)).then(|| Definition {
             text: self.config.text.clone(),
             deferred: self.differences(),
@@ -311,7 +311,7 @@ impl Plans {
     }
 
     /// The work of [`keep`](Self::keep). It does nothing if a later call has overtaken it.
-    pub(super) fn keeper(&self) -> impl FnOnce() + Send + 'static {
+    pub(crate) fn keeper(&self) -> impl FnOnce() + Send + 'static {
         let deferred = self.differences();
         let (directory, text) = (self.config.runtime_dir.clone(), self.config.text.clone());
         let kept = Arc::clone(&self.kept);
@@ -330,7 +330,7 @@ impl Plans {
 
 /// A deferred change of a resource.
 #[derive(Debug)]
-pub(super) enum Pending {
+pub(crate) enum Pending {
     New(Box<Resource>),
     /// New hooks and a new plan.
     Steps(Box<Resource>),
@@ -392,7 +392,7 @@ fn needs_restart(old: &Config, new: &Config, limits_are_deferred: bool) -> Resul
 /// The settings that a reload would change and cannot.
 #[derive(Debug, thiserror::Error)]
 #[error("error: a reload cannot change: {}\nhint: {}", .0.join(", "), self.hint())]
-pub(super) struct NeedsRestart(Vec<&'static str>);
+pub(crate) struct NeedsRestart(Vec<&'static str>);
 
 impl NeedsRestart {
     fn hint(&self) -> &'static str {

@@ -17,14 +17,14 @@ use sitegate_sans_io::fence::ClientId;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
-use super::access::Access;
-use super::core::Core;
 use super::plans::NeedsRestart;
 use super::review::examine;
+use crate::daemon::core::Core;
+use crate::daemon::socket::access::Access;
 
 /// Reads the file again on a thread of its own: it may lie on a file system that hangs, and fencing must not wait for that.
 #[derive(Debug)]
-pub(super) struct Reread {
+pub(crate) struct Reread {
     path: PathBuf,
     backends: Registry,
     reading: Option<oneshot::Receiver<Result<Config, ReloadError>>>,
@@ -33,11 +33,11 @@ pub(super) struct Reread {
 }
 
 impl Reread {
-    pub(super) fn new(path: &Path, backends: Registry) -> Self {
+    pub(crate) fn new(path: &Path, backends: Registry) -> Self {
         Self { path: path.to_path_buf(), backends, reading: None, again: false }
     }
 
-    pub(super) fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         if self.reading.is_some() {
             self.again = true;
             return;
@@ -54,7 +54,7 @@ impl Reread {
 
     /// The configuration that was read, or its errors. Never returns while no read is under way. Safe to
     /// cancel.
-    pub(super) async fn done(&mut self) -> Result<Config, ReloadError> {
+    pub(crate) async fn done(&mut self) -> Result<Config, ReloadError> {
         let Some(reading) = &mut self.reading else { return pending().await };
         let read = reading.await;
         self.reading = None;
@@ -67,7 +67,7 @@ impl Reread {
 
 /// Why a reload has changed nothing.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReloadError {
+pub(crate) enum ReloadError {
     #[error("{0}")]
     Invalid(ConfigError),
     /// The file is valid, and does not fit this host.
@@ -83,25 +83,25 @@ pub(super) enum ReloadError {
 
 /// Carries out reloads.
 #[derive(Debug)]
-pub(super) struct Reloader {
-    pub(super) reread: Reread,
-    pub(super) filter: LogFilter,
-    pub(super) access: Access,
-    pub(super) manager: ServiceManager,
+pub(crate) struct Reloader {
+    pub(crate) reread: Reread,
+    pub(crate) filter: LogFilter,
+    pub(crate) access: Access,
+    pub(crate) manager: ServiceManager,
     /// The clients that wait for the file that is being read.
-    pub(super) waiting: Vec<(ClientId, Vec<Name>)>,
+    pub(crate) waiting: Vec<(ClientId, Vec<Name>)>,
     /// The clients that asked while it was being read, and wait for the next reading.
-    pub(super) next: Vec<(ClientId, Vec<Name>)>,
+    pub(crate) next: Vec<(ClientId, Vec<Name>)>,
 }
 
 impl Reloader {
-    pub(super) fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         self.manager.reloading();
         self.reread.begin();
     }
 
     /// Begins the reloads that clients have asked for.
-    pub(super) fn serve(&mut self, core: &mut Core) {
+    pub(crate) fn serve(&mut self, core: &mut Core) {
         for client in mem::take(&mut core.plans.reloads_asked) {
             if self.reread.reading.is_some() { &mut self.next } else { &mut self.waiting }.push(client);
             self.begin();
@@ -109,7 +109,7 @@ impl Reloader {
     }
 
     /// Applies the configuration that was read if it is valid and acceptable. Otherwise nothing changes.
-    pub(super) fn reload(&mut self, core: &mut Core, read: Result<Config, ReloadError>) {
+    pub(crate) fn reload(&mut self, core: &mut Core, read: Result<Config, ReloadError>) {
         let replacing: BTreeSet<Name> = self.waiting.iter().flat_map(|(_, names)| names).cloned().collect();
         let outcome = match read.and_then(|new| Ok(core.reload(new, replacing.clone())?)) {
             Ok(report) => {
@@ -141,7 +141,7 @@ impl Reloader {
     }
 }
 
-pub(super) fn log_pending(report: &Accepted) {
+pub(crate) fn log_pending(report: &Accepted) {
     for change in &report.pending {
         warn!("not in force yet: {change}");
     }

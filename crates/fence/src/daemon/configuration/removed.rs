@@ -14,7 +14,7 @@ use sitegate_fence_client::status::Found;
 const WITHIN: Duration = Duration::from_secs(1);
 
 /// A resource that has only the failing plan.
-pub(super) fn resource() -> Resource {
+pub(crate) fn resource() -> Resource {
     let level = Level { driver: Driver::new(Arc::new(Removed), Removed), within: WITHIN };
     Resource {
         start: None,
@@ -28,7 +28,7 @@ pub(super) fn resource() -> Resource {
 }
 
 /// Whether `plan` is the failing plan of a removed resource. Any other plan is better.
-pub(super) fn is_removed(plan: &Plan) -> bool {
+pub(crate) fn is_removed(plan: &Plan) -> bool {
     plan.drivers().any(|driver| driver.settings::<Removed>().is_some())
 }
 

@@ -15,7 +15,7 @@ use crate::definition::Definition;
 
 /// The plans to start with. `config` was read from `path`. `open` are the resources that are armed or being fenced, since the boots
 /// `armed_in`.
-pub(super) fn plans_at_start(
+pub(crate) fn plans_at_start(
     config: Config,
     path: &Path,
     open: &BTreeSet<Name>,

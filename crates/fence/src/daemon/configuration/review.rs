@@ -14,16 +14,16 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{error, warn};
 
-use super::completion::{Completion, Reviewed, tell};
-use super::findings::Findings;
 use super::plans::Plans;
-use super::pump::{Pump, is_unarmed};
+use crate::daemon::pump::{Pump, is_unarmed};
+use crate::daemon::socket::findings::Findings;
+use crate::daemon::work::completion::{Completion, Reviewed, tell};
 
 /// The interval between reviews while there is an error, or an old plan is in force.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct Review {
+pub(crate) struct Review {
     path: PathBuf,
     /// Whether the file that the daemon has started with is still in force, and is not known to be right.
     doubts_file: bool,
@@ -33,7 +33,7 @@ pub(super) struct Review {
 }
 
 impl Review {
-    pub(super) fn new(path: &Path) -> Self {
+    pub(crate) fn new(path: &Path) -> Self {
         Self {
             path: path.to_path_buf(),
             doubts_file: true,
@@ -44,13 +44,13 @@ impl Review {
     }
 
     /// A reload has checked the file itself.
-    pub(super) fn reloaded(&mut self, findings: &mut Findings) {
+    pub(crate) fn reloaded(&mut self, findings: &mut Findings) {
         (self.doubts_file, self.due) = (false, Instant::now());
         findings.end(&[Kind::ConfigError], None);
     }
 
     /// Begins a review if one is due.
-    pub(super) fn step(&mut self, plans: &Plans, pump: &Pump, done: &mpsc::Sender<Completion>) {
+    pub(crate) fn step(&mut self, plans: &Plans, pump: &Pump, done: &mpsc::Sender<Completion>) {
         if self.is_running || Instant::now() < self.due {
             return;
         }
@@ -70,7 +70,7 @@ impl Review {
         });
     }
 
-    pub(super) fn end(&mut self, reviewed: Option<Reviewed>, plans: &Plans, findings: &mut Findings) {
+    pub(crate) fn end(&mut self, reviewed: Option<Reviewed>, plans: &Plans, findings: &mut Findings) {
         self.is_running = false;
         let Some(Reviewed { error, mut broken }) = reviewed else { return };
         match error.filter(|_| self.doubts_file) {
@@ -103,7 +103,7 @@ fn review(mut config: Config, old: &BTreeSet<Name>, path: Option<&Path>, is_firs
 }
 
 /// The errors and the warnings of `config`, which was read from `path`, on this host. May hang.
-pub(super) fn examine(config: &Config, path: &Path) -> (Vec<String>, Vec<String>) {
+pub(crate) fn examine(config: &Config, path: &Path) -> (Vec<String>, Vec<String>) {
     let unusable = config.unusable_programs();
     let unusable = unusable.iter().map(|(name, why)| format!("resource {name}: {}", with_causes(why)));
     let sitegate_backend::Findings { errors, warnings } = config.findings(path);

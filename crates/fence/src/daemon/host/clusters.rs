@@ -10,10 +10,10 @@ use sitegate_fence_client::wire::{Name, Token};
 
 /// By the back end's name.
 #[derive(Debug, Default)]
-pub(super) struct Clusters(BTreeMap<&'static str, Arc<dyn Cluster>>);
+pub(crate) struct Clusters(BTreeMap<&'static str, Arc<dyn Cluster>>);
 
 impl Clusters {
-    pub(super) fn join(backends: &Registry, setup: &ClusterSetup) -> Self {
+    pub(crate) fn join(backends: &Registry, setup: &ClusterSetup) -> Self {
         let joined = backends
             .entries()
             .filter_map(|backend| Some((backend.descriptor().name, backend.join_cluster(setup)?)));
@@ -21,21 +21,21 @@ impl Clusters {
     }
 
     /// Gives each cluster the tickets that it has in `config`.
-    pub(super) fn set_tickets(&self, config: &Config) {
+    pub(crate) fn set_tickets(&self, config: &Config) {
         self.0.iter().for_each(|(backend, cluster)| cluster.set_tickets(config.cluster_tickets(backend)));
     }
 
-    pub(super) fn set_site(&self, site: Option<&Name>) {
+    pub(crate) fn set_site(&self, site: Option<&Name>) {
         self.0.values().for_each(|cluster| cluster.set_site(site.cloned()));
     }
 
     /// Sets the token in every cluster, because a reload may give the resource a ticket in any of them.
-    pub(super) fn set_token(&self, resource: &Name, token: Option<Token>) {
+    pub(crate) fn set_token(&self, resource: &Name, token: Option<Token>) {
         self.0.values().for_each(|cluster| cluster.set_token(resource, token));
     }
 
     /// Does nothing unless `resource` runs in a cluster.
-    pub(super) fn set_attributes(
+    pub(crate) fn set_attributes(
         &self,
         config: &Config,
         resource: &Name,

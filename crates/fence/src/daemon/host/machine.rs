@@ -12,37 +12,37 @@ use crate::records::Records;
 use crate::watchdog::WatchdogControl;
 
 #[derive(Debug)]
-pub(super) struct Machine {
-    pub(super) boot_id: String,
+pub(crate) struct Machine {
+    pub(crate) boot_id: String,
     /// Tokens that were armed in an earlier boot of the machine, and have had no receipt since.
-    pub(super) restarted: BTreeMap<Name, Token>,
-    pub(super) restarter: Restarter,
-    pub(super) role: NodeRole,
+    pub(crate) restarted: BTreeMap<Name, Token>,
+    pub(crate) restarter: Restarter,
+    pub(crate) role: NodeRole,
 }
 
 impl Machine {
     /// Whether the machine has restarted since `resource` was armed under `token`.
-    pub(super) fn has_restarted(&self, resource: &Name, token: Token) -> bool {
+    pub(crate) fn has_restarted(&self, resource: &Name, token: Token) -> bool {
         self.restarted.get(resource) == Some(&token)
     }
 
     /// Records a start in this boot, after which an earlier reboot proves nothing.
-    pub(super) fn started(&mut self, resource: &Name) {
+    pub(crate) fn started(&mut self, resource: &Name) {
         self.restarted.remove(resource);
     }
 
     /// Records a receipt. Anything found running under the same token from now on was started after the
     /// reboot.
-    pub(super) fn receipted(&mut self, receipt: &Receipt) {
+    pub(crate) fn receipted(&mut self, receipt: &Receipt) {
         self.restarted.retain(|resource, token| *resource != receipt.resource || *token > receipt.token);
     }
 }
 
 /// The means that a level has to reset the machine.
-pub(super) struct Switches<'a> {
-    pub(super) records: &'a Records,
-    pub(super) restarter: &'a Restarter,
-    pub(super) watchdog: &'a mut WatchdogControl,
+pub(crate) struct Switches<'a> {
+    pub(crate) records: &'a Records,
+    pub(crate) restarter: &'a Restarter,
+    pub(crate) watchdog: &'a mut WatchdogControl,
 }
 
 impl sitegate_backend::Machine for Switches<'_> {

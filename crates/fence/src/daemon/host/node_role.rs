@@ -30,19 +30,19 @@ const RESTARTED_FILE: &str = "restarted";
 
 /// This node's role in the current process.
 #[derive(Debug)]
-pub(super) struct NodeRole {
+pub(crate) struct NodeRole {
     runtime_dir: PathBuf,
     state_dir: PathBuf,
-    pub(super) is_seat: bool,
+    pub(crate) is_seat: bool,
     /// Tokens that were armed before this machine restarted, and not since.
-    pub(super) restarted: BTreeMap<Name, Token>,
+    pub(crate) restarted: BTreeMap<Name, Token>,
     /// The role for the next process, which starts as soon as no work is pending.
-    pub(super) next: Option<bool>,
+    pub(crate) next: Option<bool>,
 }
 
 impl NodeRole {
     /// Reads the role that the last process left. The only node of a site is its seat.
-    pub(super) fn read(runtime_dir: &Path, state_dir: &Path, roster: &Roster) -> Result<Self, DurableError> {
+    pub(crate) fn read(runtime_dir: &Path, state_dir: &Path, roster: &Roster) -> Result<Self, DurableError> {
         let restarted = durable::read(&runtime_dir.join(RESTARTED_FILE))?.unwrap_or_default();
         let restarted = String::from_utf8_lossy(&restarted).lines().filter_map(parse).collect();
         let is_seat = !roster.is_shared() || durable::read(&runtime_dir.join(SEAT_FILE))?.is_some();
@@ -51,14 +51,14 @@ impl NodeRole {
     }
 
     /// On a seat, drops the receipts that it gave as a deputy, because they cover only one node.
-    pub(super) fn amend(&self, loaded: &mut Loaded) {
+    pub(crate) fn amend(&self, loaded: &mut Loaded) {
         if self.is_seat && self.state_dir.join(DEPUTY_FILE).exists() && !planted!(NodeSpeaksForCluster) {
             loaded.records.values_mut().for_each(|record| record.receipt = None);
         }
     }
 
     /// Records that the result of [`amend`](Self::amend) is durable.
-    pub(super) fn amended(&self) -> Result<(), DurableError> {
+    pub(crate) fn amended(&self) -> Result<(), DurableError> {
         let file = self.state_dir.join(DEPUTY_FILE);
         match (self.is_seat, file.exists()) {
             (true, true) => remove(&file),
@@ -70,7 +70,7 @@ impl NodeRole {
     /// After a reboot, a cluster node has nothing to fence: nothing runs here, and the lease may continue on
     /// other nodes. Once the seat answers, the node is armed again under the same token. If the lease is
     /// over, the seat orders a fence, which needs no second reboot.
-    pub(super) fn rejoin(&mut self, loaded: &mut Loaded, leases: &Leases, boot_id: &str) {
+    pub(crate) fn rejoin(&mut self, loaded: &mut Loaded, leases: &Leases, boot_id: &str) {
         for (name, token) in restarted(&loaded.boots, boot_id) {
             if leases.contains_key(&name) {
                 continue;
@@ -93,7 +93,7 @@ impl NodeRole {
     }
 
     /// Re-executes the daemon in its other role. Returns only if that fails.
-    pub(super) fn change(&self) {
+    pub(crate) fn change(&self) {
         let Some(seat) = self.next else { return };
         let file = self.runtime_dir.join(SEAT_FILE);
         let written = if seat { durable::write(&file, b"") } else { remove(&file) };
@@ -117,7 +117,7 @@ fn parse(line: &str) -> Option<(Name, Token)> {
 
 /// The open tokens of earlier boots. The machine has rebooted since, which is all that the driver `reboot`
 /// could do for them.
-pub(super) fn restarted(boots: &Boots, boot_id: &str) -> BTreeMap<Name, Token> {
+pub(crate) fn restarted(boots: &Boots, boot_id: &str) -> BTreeMap<Name, Token> {
     let earlier = boots.iter().filter(|(_, (_, boot))| **boot != *boot_id);
     earlier.map(|(name, (token, _))| (name.clone(), *token)).collect()
 }

@@ -18,7 +18,7 @@ use sitegate_host::durable;
 use sitegate_host::modes::PRIVATE_FILE;
 use tracing::warn;
 
-use super::findings::Findings;
+use crate::daemon::socket::findings::Findings;
 
 /// In the state directory. Private, because failures quote the output of programs.
 const FILE_NAME: &str = "resets.json";
@@ -33,7 +33,7 @@ struct Reset {
 }
 
 #[derive(Debug)]
-pub(super) struct Resets {
+pub(crate) struct Resets {
     path: PathBuf,
     boot_id: String,
     resets: BTreeMap<Name, Reset>,
@@ -46,7 +46,7 @@ pub(super) struct Resets {
 }
 
 impl Resets {
-    pub(super) fn load(state_dir: &Path, boot_id: &str, findings: &mut Findings) -> Self {
+    pub(crate) fn load(state_dir: &Path, boot_id: &str, findings: &mut Findings) -> Self {
         let path = state_dir.join(FILE_NAME);
         let bytes = durable::read(&path).map_err(|error| with_causes(&error));
         let parse = |bytes: Vec<u8>| serde_json::from_slice(&bytes).map_err(|error| error.to_string());
@@ -76,22 +76,22 @@ impl Resets {
         self.resets.get(resource).filter(|reset| reset.boot_id != self.boot_id)
     }
 
-    pub(super) fn bars(&self, resource: &Name) -> bool {
+    pub(crate) fn bars(&self, resource: &Name) -> bool {
         self.past(resource).is_some_and(|reset| reset.bars)
     }
 
     /// The remark on a reset that a receipt for `token` carries beside its proof.
-    pub(super) fn remark(&self, resource: &Name, token: Token) -> Option<String> {
+    pub(crate) fn remark(&self, resource: &Name, token: Token) -> Option<String> {
         let reset = self.past(resource).filter(|reset| reset.token == token)?;
         Some(format!("sitegate reset this host, because {}", reset.why))
     }
 
-    pub(super) fn level_failed(&mut self, resource: &Name, why: &str) {
+    pub(crate) fn level_failed(&mut self, resource: &Name, why: &str) {
         self.failures.insert(resource.clone(), why.to_owned());
     }
 
     /// A level is about to reset the host, after `failed` others. The result is ready once that is on disk, or cannot be.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         resource: &Name,
         token: Token,
@@ -111,7 +111,7 @@ impl Resets {
     }
 
     /// The fence of `resource` is over.
-    pub(super) fn receipted(&mut self, resource: &Name) {
+    pub(crate) fn receipted(&mut self, resource: &Name) {
         self.failures.remove(resource);
         if !self.bars(resource) && self.resets.remove(resource).is_some() {
             drop(self.write());
@@ -119,7 +119,7 @@ impl Resets {
     }
 
     /// Forgets the resets of resources that `config` no longer has.
-    pub(super) fn reconcile(&mut self, config: &Config, findings: &mut Findings) {
+    pub(crate) fn reconcile(&mut self, config: &Config, findings: &mut Findings) {
         let is_removed = |name: &Name| !config.resources.contains_key(name);
         if self.resets.extract_if(.., |name, _| is_removed(name)).count() > 0 {
             findings
@@ -130,12 +130,12 @@ impl Resets {
 
     /// A test of plans begins. Only a test that names a resource counts as an operator's action, because
     /// timers run tests of all.
-    pub(super) fn test_begins(&mut self, resource: Option<&Name>) {
+    pub(crate) fn test_begins(&mut self, resource: Option<&Name>) {
         self.tested = resource.cloned();
     }
 
     /// Unblocks the resource that was tested, unless its plan `has_failed`.
-    pub(super) fn test_ends(&mut self, has_failed: impl Fn(&Name) -> bool, findings: &mut Findings) {
+    pub(crate) fn test_ends(&mut self, has_failed: impl Fn(&Name) -> bool, findings: &mut Findings) {
         if let Some(resource) = self.tested.take().filter(|name| self.bars(name) && !has_failed(name)) {
             self.resets.remove(&resource);
             findings.end(&[Kind::ResetHost], Some(&resource));

@@ -18,10 +18,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
 
-use super::findings::Findings;
-use super::pump::Pump;
 use crate::backends::nodes::file::RollFiles;
 use crate::backends::nodes::{self, NodesBackend};
+use crate::daemon::pump::Pump;
+use crate::daemon::socket::findings::Findings;
 
 /// How long an answer waits for the disk.
 const DURABLE_WITHIN: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const DURABLE_WITHIN: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) struct SeatRoll {
+pub(crate) struct SeatRoll {
     roll: Arc<watch::Sender<Roll>>,
     disk: watch::Receiver<Disk>,
 }
@@ -43,7 +43,7 @@ struct Disk {
 
 impl SeatRoll {
     /// A roll that cannot be read counts as lost. Needs the daemon's runtime.
-    pub(super) fn open(config: &Config) -> Self {
+    pub(crate) fn open(config: &Config) -> Self {
         let shared = |backend: &NodesBackend| Arc::clone(&backend.0);
         let roll = config.backends.backend().map_or_else(|| NodesBackend::default().0, shared);
         let files = RollFiles::of(config);
@@ -58,7 +58,7 @@ impl SeatRoll {
         Self { roll, disk }
     }
 
-    pub(super) fn hear(&self, report: &Report, config: &Config, pump: &Pump) -> BoxFuture<Reply> {
+    pub(crate) fn hear(&self, report: &Report, config: &Config, pump: &Pump) -> BoxFuture<Reply> {
         let is_served = |name: &Name| config.resources.get(name).is_some_and(|it| it.plan.waits_for_nodes());
         if !config.resources.keys().any(is_served) {
             return refuse(
@@ -75,7 +75,7 @@ impl SeatRoll {
     }
 
     /// Records the lease of `name` on the roll, if the resource runs on nodes and is armed or being fenced.
-    pub(super) fn witness(&self, name: &Name, config: &Config, pump: &Pump) {
+    pub(crate) fn witness(&self, name: &Name, config: &Config, pump: &Pump) {
         if !config.resources.get(name).is_some_and(|it| it.plan.waits_for_nodes()) {
             return;
         }
@@ -89,7 +89,7 @@ impl SeatRoll {
         self.roll.send_if_modified(|roll| roll.witness(name, token, is_inherited));
     }
 
-    pub(super) fn attest(&self, names: Option<&[String]>) -> BoxFuture<Reply> {
+    pub(crate) fn attest(&self, names: Option<&[String]>) -> BoxFuture<Reply> {
         let (now, mut struck) = (leases::now(), Vec::new());
         if let Some(why) = objection(&self.roll.borrow(), now, names.unwrap_or_default()) {
             return refuse(why);
@@ -139,7 +139,7 @@ impl SeatRoll {
     }
 
     /// Reports the obstacles to a receipt of the site.
-    pub(super) fn review(&self, config: &Config, pump: &Pump, findings: &mut Findings) {
+    pub(crate) fn review(&self, config: &Config, pump: &Pump, findings: &mut Findings) {
         self.trust_silence(config);
         let roll = self.roll.borrow();
         let is_lost = roll.stored().is_lost && config.resources.values().any(|it| it.plan.waits_for_nodes());

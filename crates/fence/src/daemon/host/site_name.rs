@@ -15,7 +15,7 @@ use tracing::warn;
 const FILE_NAME: &str = "site";
 
 #[derive(Debug)]
-pub(super) struct SiteName {
+pub(crate) struct SiteName {
     name: Option<Name>,
     /// One permit, for the thread that writes the file.
     remembering: Arc<Semaphore>,
@@ -23,22 +23,22 @@ pub(super) struct SiteName {
 
 impl SiteName {
     /// The configured name, or else the one that a client sent last.
-    pub(super) fn new(configured: Option<Name>, state_dir: &Path) -> Self {
+    pub(crate) fn new(configured: Option<Name>, state_dir: &Path) -> Self {
         let name = configured.or_else(|| remembered(state_dir));
         Self { name, remembering: Arc::new(Semaphore::new(1)) }
     }
 
-    pub(super) fn get(&self) -> Option<Name> {
+    pub(crate) fn get(&self) -> Option<Name> {
         self.name.clone()
     }
 
-    pub(super) fn set(&mut self, name: Name) {
+    pub(crate) fn set(&mut self, name: Name) {
         self.name = Some(name);
     }
 
     /// Stores the name in the background. Only a fence between a restart and the next `hello` would miss it.
     /// Does nothing while an earlier write hangs.
-    pub(super) fn remember(&self, state_dir: &Path) {
+    pub(crate) fn remember(&self, state_dir: &Path) {
         let Some(name) = &self.name else { return };
         let Ok(place) = Arc::clone(&self.remembering).try_acquire_owned() else { return };
         let file = state_dir.join(FILE_NAME);

@@ -9,12 +9,12 @@ use sitegate_fence_client::status::FencePhase;
 use sitegate_host::clock::duration_ns;
 
 use super::machine::Machine;
-use super::pump::{Pump, is_idle};
+use crate::daemon::pump::{Pump, is_idle};
 use crate::watchdog::WatchdogControl;
 
 /// Prepares the first review after a start. A fence counts from its deadline, even if no daemon was running
 /// then.
-pub(super) fn resume(watchdog: &mut WatchdogControl, config: &Config, leases: &Leases) {
+pub(crate) fn resume(watchdog: &mut WatchdogControl, config: &Config, leases: &Leases) {
     let (now, petted_ns) = (leases::now(), duration_ns(config.petted_for()));
     for lease in leases.values().filter(|lease| lease.deadline.has_passed(now)) {
         watchdog.missed(lease.deadline.boot.0.saturating_add(petted_ns));
@@ -22,7 +22,7 @@ pub(super) fn resume(watchdog: &mut WatchdogControl, config: &Config, leases: &L
 }
 
 /// Pets the watchdog, unless something should be fenced by now and is not.
-pub(super) fn review(watchdog: &mut WatchdogControl, config: &Config, pump: &Pump, machine: &Machine) {
+pub(crate) fn review(watchdog: &mut WatchdogControl, config: &Config, pump: &Pump, machine: &Machine) {
     let petted_ns = duration_ns(config.petted_for());
     let (mut armed, mut fences) = (u64::MAX, BTreeMap::new());
     for (name, view) in pump.deadman().views() {
@@ -49,8 +49,8 @@ mod tests {
     use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
     use sitegate_fence_client::wire::{Name, Span, Token};
 
-    use super::super::fixture;
     use super::*;
+    use crate::daemon::fixture;
     use crate::reboot::Restarter;
 
     #[tokio::test]

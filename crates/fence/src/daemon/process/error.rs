@@ -51,7 +51,7 @@ pub enum DaemonError {
 }
 
 impl DaemonError {
-    pub(super) fn machine(what: &'static str) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn machine(what: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Machine { what, source }
     }
 }

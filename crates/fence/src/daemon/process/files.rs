@@ -10,7 +10,7 @@ const PUBLIC_IN_STATE_DIR: [&str; 3] = ["containment-id", "site", "deputy"];
 /// Receipts quote the output of fence commands, and commands may hold passwords.
 const PRIVATE_IN_STATE_DIR: [&str; 3] = ["journal", "journal.corrupt", "in-force"];
 
-pub(super) fn correct_modes(config: &Config) {
+pub(crate) fn correct_modes(config: &Config) {
     for (directory, names, mode) in [
         (&config.runtime_dir, &PUBLIC_IN_RUNTIME_DIR[..], PUBLIC_FILE),
         (&config.state_dir, &PUBLIC_IN_STATE_DIR, PUBLIC_FILE),

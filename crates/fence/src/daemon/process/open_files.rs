@@ -12,7 +12,7 @@ const FILES_PER_PROGRAM: u64 = 4;
 const FILES_BESIDE: u64 = 768;
 
 /// Raises the limit of open files to what the configuration needs, as far as the hard limit allows.
-pub(super) fn raise_open_files(config: &Config) {
+pub(crate) fn raise_open_files(config: &Config) {
     let plans = config.concurrency.get().min(config.resources.len());
     let programs = config.resources.values().map(|r| r.plan.programs_at_once()).max().unwrap_or_default();
     let steps = config.resources.values().map(|r| r.start.as_ref().map_or(1, |start| start.parts().len()));

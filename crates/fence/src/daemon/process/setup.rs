@@ -19,31 +19,31 @@ use sitegate_sans_io::FencePump;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::{error, info, warn};
 
-use super::announcer::Announcer;
-use super::clients::Clients;
-use super::clusters::Clusters;
-use super::completion::{COMPLETIONS_MAX, Completion};
-use super::core::{Core, Writers};
 use super::error::DaemonError;
-use super::failed_tests::FailedTests;
 use super::files::correct_modes;
-use super::findings::Findings;
-use super::history::History;
-use super::machine::Machine;
-use super::monitor::Monitor;
-use super::node_role::{NodeRole, restarted};
 use super::open_files::raise_open_files;
-use super::queries::Queries;
-use super::readiness::Readiness;
-use super::resets::Resets;
-use super::restart::plans_at_start;
-use super::review::Review;
-use super::roll::SeatRoll;
-use super::room::Room;
-use super::runs::{Runs, for_sweeper};
-use super::site_name::SiteName;
-use super::status_checks::StatusChecks;
 use crate::containment::{Containment, ContainmentError};
+use crate::daemon::configuration::restart::plans_at_start;
+use crate::daemon::configuration::review::Review;
+use crate::daemon::core::{Core, Writers};
+use crate::daemon::host::clusters::Clusters;
+use crate::daemon::host::machine::Machine;
+use crate::daemon::host::node_role::{NodeRole, restarted};
+use crate::daemon::host::resets::Resets;
+use crate::daemon::host::roll::SeatRoll;
+use crate::daemon::host::site_name::SiteName;
+use crate::daemon::socket::clients::Clients;
+use crate::daemon::socket::findings::Findings;
+use crate::daemon::socket::history::History;
+use crate::daemon::socket::queries::Queries;
+use crate::daemon::supervision::announcer::Announcer;
+use crate::daemon::supervision::failed_tests::FailedTests;
+use crate::daemon::supervision::monitor::Monitor;
+use crate::daemon::supervision::readiness::Readiness;
+use crate::daemon::supervision::room::Room;
+use crate::daemon::supervision::status_checks::StatusChecks;
+use crate::daemon::work::completion::{COMPLETIONS_MAX, Completion};
+use crate::daemon::work::runs::{Runs, for_sweeper};
 use crate::guard::LOCK_FILE;
 use crate::journal::{self, Journal, Loaded};
 use crate::programs::{Accounts, Places, Programs};
@@ -53,7 +53,7 @@ use crate::records::Records;
 use crate::store::Store;
 use crate::watchdog::WatchdogControl;
 
-pub(super) fn set_up(
+pub(crate) fn set_up(
     config: Config,
     path: &Path,
 ) -> Result<(Locks, Core, Writers, mpsc::Receiver<Completion>), DaemonError> {
@@ -137,8 +137,8 @@ pub(super) fn set_up(
         runs: Runs::new(programs, done),
         records: Records::new(),
         status_checks: StatusChecks::new(),
-        site_checks: super::site_checks::SiteChecks::new(path),
-        plan_tries: super::plan_try::PlanTries::default(),
+        site_checks: crate::daemon::supervision::site_checks::SiteChecks::new(path),
+        plan_tries: crate::daemon::supervision::plan_try::PlanTries::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(&config.state_dir, &mut findings),
@@ -186,7 +186,7 @@ const fn token_of(state: &State) -> Option<Token> {
 
 /// The locks that the daemon holds while it runs.
 #[derive(Debug)]
-pub(super) struct Locks {
+pub(crate) struct Locks {
     /// `None` if the state directory cannot be used, but armed resources must still be fenced.
     _state: Option<LockFile>,
     _runtime: LockFile,
@@ -338,7 +338,7 @@ fn known_records(
                 continue;
             }
             error!(ticket = %name, "the ticket was armed or being fenced, but is no longer in fenced.toml: put it back and reload");
-            resources.insert(name.clone(), super::removed::resource());
+            resources.insert(name.clone(), crate::daemon::configuration::removed::resource());
         }
         known.insert(name, record);
     }
@@ -432,7 +432,7 @@ mod tests {
         let state = loaded(&[("gone", Some(Token(5))), ("over", None), ("a", None)], false);
         let (known, _) = known_records(state.records, &mut resources);
         assert_eq!(known.keys().collect::<Vec<_>>(), [&name("a"), &name("gone")]);
-        assert!(super::super::removed::is_removed(&resources[&name("gone")].plan));
+        assert!(crate::daemon::configuration::removed::is_removed(&resources[&name("gone")].plan));
         assert!(!resources.contains_key(&name("over")));
     }
 

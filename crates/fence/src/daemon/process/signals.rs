@@ -5,7 +5,7 @@ use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 #[derive(Debug)]
-pub(super) struct Signals {
+pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hang_up: Signal,
@@ -13,13 +13,13 @@ pub(super) struct Signals {
 
 /// The meaning of a signal, in a service manager's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ServiceCommand {
+pub(crate) enum ServiceCommand {
     Reload,
     Stop,
 }
 
 impl Signals {
-    pub(super) fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -28,7 +28,7 @@ impl Signals {
     }
 
     /// Waits for the next signal. Safe to cancel.
-    pub(super) async fn next(&mut self) -> ServiceCommand {
+    pub(crate) async fn next(&mut self) -> ServiceCommand {
         tokio::select! {
             _ = self.hang_up.recv() => ServiceCommand::Reload,
             _ = self.terminate.recv() => ServiceCommand::Stop,

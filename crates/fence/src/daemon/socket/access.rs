@@ -15,22 +15,22 @@ use tracing::warn;
 
 /// The loop's handle on the access rules.
 #[derive(Debug)]
-pub(super) struct Access(watch::Sender<Allowed>);
+pub(crate) struct Access(watch::Sender<Allowed>);
 
 /// Users who may connect, beside root and the daemon's own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Allowed {
+pub(crate) struct Allowed {
     everything: Vec<u32>,
     join: Vec<u32>,
 }
 
 /// The listener's view of the access rules.
 #[derive(Clone, Debug)]
-pub(super) struct Gate(watch::Receiver<Allowed>);
+pub(crate) struct Gate(watch::Receiver<Allowed>);
 
 /// The requests that a client may make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rights {
+pub(crate) enum Rights {
     /// All requests.
     Everything,
     /// Reading, watching, and joining the resources that list the client's user.
@@ -39,21 +39,21 @@ pub(super) enum Rights {
 
 /// A connected client's identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Peer {
-    pub(super) uid: u32,
+pub(crate) struct Peer {
+    pub(crate) uid: u32,
     /// The client's process at the time of connecting; `None` if it is not visible from here.
-    pub(super) process: Option<Process>,
-    pub(super) rights: Rights,
+    pub(crate) process: Option<Process>,
+    pub(crate) rights: Rights,
 }
 
 impl Access {
-    pub(super) fn new(config: &Config) -> (Self, Gate) {
+    pub(crate) fn new(config: &Config) -> (Self, Gate) {
         let (access, allowed) = watch::channel(Allowed::of(config));
         (Self(access), Gate(allowed))
     }
 
     /// Applies the rules of `config` to new connections. Connected clients stay connected.
-    pub(super) fn change(&self, config: &Config) {
+    pub(crate) fn change(&self, config: &Config) {
         let allowed = Allowed::of(config);
         if *self.0.borrow() == allowed {
             return;
@@ -78,12 +78,12 @@ impl Allowed {
 }
 
 impl Gate {
-    pub(super) fn open(&self) -> bool {
+    pub(crate) fn open(&self) -> bool {
         self.0.borrow().open()
     }
 
     /// The client's identity, if it may connect.
-    pub(super) fn admits(&self, peer: UCred) -> Option<Peer> {
+    pub(crate) fn admits(&self, peer: UCred) -> Option<Peer> {
         let uid = peer.uid();
         let allowed = self.0.borrow();
         let own = uid == 0 || uid == rustix::process::geteuid().as_raw();
@@ -102,7 +102,7 @@ impl Gate {
 
 impl Rights {
     /// Whether these rights permit `request`. Each resource decides separately who may join it.
-    pub(super) fn permit(self, request: &Request) -> bool {
+    pub(crate) fn permit(self, request: &Request) -> bool {
         match self {
             Self::Everything => true,
             Self::Join => matches!(
@@ -119,7 +119,7 @@ impl Rights {
 
 /// Sets the socket's mode: `open` to all users, whose credentials are then checked, or only to root and the
 /// daemon's user.
-pub(super) fn admit_users(path: &Path, open: bool) -> io::Result<()> {
+pub(crate) fn admit_users(path: &Path, open: bool) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(if open { 0o666 } else { 0o600 }))
 }
 

@@ -61,7 +61,7 @@ impl Rooms {
 }
 
 /// Accepts clients for ever.
-pub(super) async fn accept(listener: UnixListener, gate: Gate, to: mpsc::Sender<FromClient>) {
+pub(crate) async fn accept(listener: UnixListener, gate: Gate, to: mpsc::Sender<FromClient>) {
     let mut rooms = Rooms::default();
     let mut next = 0;
     loop {

@@ -11,37 +11,37 @@ use super::access::Peer;
 use super::connection::Outbox;
 
 #[derive(Debug)]
-pub(super) struct Client {
-    pub(super) peer: Peer,
+pub(crate) struct Client {
+    pub(crate) peer: Peer,
     outbox: Outbox,
     cut: oneshot::Sender<()>,
-    pub(super) watches: bool,
+    pub(crate) watches: bool,
     /// Whether the client watches all resources, but without the events for arming, starting and stopping.
-    pub(super) quiet: bool,
+    pub(crate) quiet: bool,
     /// Whether it has subscribed to the findings.
-    pub(super) follows_findings: bool,
+    pub(crate) follows_findings: bool,
     /// The resources whose new deadlines the client also receives.
-    pub(super) watched: BTreeSet<Name>,
+    pub(crate) watched: BTreeSet<Name>,
     /// Whether the client's process is joining a resource.
-    pub(super) joining: bool,
+    pub(crate) joining: bool,
     /// Whether the test that it has asked for is under way.
-    pub(super) testing: bool,
+    pub(crate) testing: bool,
     /// How many of its status and history queries are pending.
-    pub(super) reading: usize,
+    pub(crate) reading: usize,
     /// Whether it waits for the end of a reload.
-    pub(super) reloading: bool,
+    pub(crate) reloading: bool,
     finished: bool,
 }
 
 #[derive(Debug)]
-pub(super) struct Clients(BTreeMap<ClientId, Client>);
+pub(crate) struct Clients(BTreeMap<ClientId, Client>);
 
 impl Clients {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(BTreeMap::new())
     }
 
-    pub(super) fn connected(
+    pub(crate) fn connected(
         &mut self,
         client: ClientId,
         peer: Peer,
@@ -67,44 +67,44 @@ impl Clients {
         self.0.insert(client, connected);
     }
 
-    pub(super) fn get(&self, client: ClientId) -> Option<&Client> {
+    pub(crate) fn get(&self, client: ClientId) -> Option<&Client> {
         self.0.get(&client)
     }
 
-    pub(super) fn get_mut(&mut self, client: ClientId) -> Option<&mut Client> {
+    pub(crate) fn get_mut(&mut self, client: ClientId) -> Option<&mut Client> {
         self.0.get_mut(&client)
     }
 
-    pub(super) fn remove(&mut self, client: ClientId) {
+    pub(crate) fn remove(&mut self, client: ClientId) {
         self.0.remove(&client);
     }
 
     /// Records that the client will send no more requests.
-    pub(super) fn finished(&mut self, client: ClientId) {
+    pub(crate) fn finished(&mut self, client: ClientId) {
         if let Some(connected) = self.0.get_mut(&client) {
             connected.finished = true;
         }
     }
 
     /// Whether the client will send no more requests, and has none pending.
-    pub(super) fn is_finished(&self, client: ClientId) -> bool {
+    pub(crate) fn is_finished(&self, client: ClientId) -> bool {
         self.0
             .get(&client)
             .is_some_and(|c| c.finished && !c.joining && !c.testing && !c.reloading && c.reading == 0)
     }
 
     /// The resources whose new deadlines any client receives.
-    pub(super) fn all_watched(&self) -> BTreeSet<Name> {
+    pub(crate) fn all_watched(&self) -> BTreeSet<Name> {
         self.0.values().flat_map(|connected| &connected.watched).cloned().collect()
     }
 
     /// The clients that `wants` selects.
-    pub(super) fn who(&self, wants: impl Fn(&Client) -> bool) -> Vec<ClientId> {
+    pub(crate) fn who(&self, wants: impl Fn(&Client) -> bool) -> Vec<ClientId> {
         self.0.iter().filter(|(_, connected)| wants(connected)).map(|(client, _)| *client).collect()
     }
 
     /// Sends a line. Returns false, and disconnects the client, if the client does not read.
-    pub(super) fn send(&mut self, client: ClientId, line: String) -> bool {
+    pub(crate) fn send(&mut self, client: ClientId, line: String) -> bool {
         let Some(connected) = self.0.get(&client) else { return true };
         if connected.outbox.push(line) {
             return true;

@@ -20,7 +20,7 @@ use tracing::debug;
 use super::access::Peer;
 
 /// How many requests of all clients may wait for the daemon to take them.
-pub(super) const REQUESTS_MAX: usize = 1024;
+pub(crate) const REQUESTS_MAX: usize = 1024;
 /// How many extensions one request may have: two for each of 10 000 resources. A request is handled in one
 /// go.
 const EXTENSIONS_MAX: usize = 20_000;
@@ -28,12 +28,12 @@ const EXTENSIONS_MAX: usize = 20_000;
 /// 000 resources.
 const LINES_MAX: usize = 32 * 1024;
 /// How many bytes may be queued for a client: two of the longest replies.
-pub(super) const OUT_BYTES_MAX: usize = 2 * REPLY_BYTES_MAX;
+pub(crate) const OUT_BYTES_MAX: usize = 2 * REPLY_BYTES_MAX;
 /// How many lines are written at a time.
 const WRITE_LINES_MAX: usize = 64;
 
 /// How long a client may take to read one batch of lines before it is disconnected.
-pub(super) const WRITE_WITHIN: Duration = Duration::from_secs(10);
+pub(crate) const WRITE_WITHIN: Duration = Duration::from_secs(10);
 
 /// How often to check whether a client that has closed its sending side still reads. A client that is gone
 /// must not keep its slot while a fence that it ordered is running.
@@ -41,7 +41,7 @@ const LOOK_FOR_READER: Duration = Duration::from_secs(1);
 
 /// Lines on their way to a client, bounded in number and bytes.
 #[derive(Clone, Debug)]
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     lines: mpsc::Sender<Line>,
     /// This client's quota of bytes.
     room: Arc<Semaphore>,
@@ -50,16 +50,16 @@ pub(super) struct Outbox {
 }
 
 /// A queued line. It holds its shares of the client's and the user's quota until it is written.
-pub(super) type Line = (String, [OwnedSemaphorePermit; 2]);
+pub(crate) type Line = (String, [OwnedSemaphorePermit; 2]);
 
 impl Outbox {
-    pub(super) fn new(room_of_all: Arc<Semaphore>) -> (Self, mpsc::Receiver<Line>) {
+    pub(crate) fn new(room_of_all: Arc<Semaphore>) -> (Self, mpsc::Receiver<Line>) {
         let (lines, queue) = mpsc::channel(LINES_MAX);
         (Self { lines, room: Arc::new(Semaphore::new(OUT_BYTES_MAX)), room_of_all }, queue)
     }
 
     /// Queues a line. Returns false if the quota is used up, or the client is gone.
-    pub(super) fn push(&self, line: String) -> bool {
+    pub(crate) fn push(&self, line: String) -> bool {
         let share = share(line.len());
         let Ok(own) = Arc::clone(&self.room).try_acquire_many_owned(share) else { return false };
         let Ok(of_all) = Arc::clone(&self.room_of_all).try_acquire_many_owned(share) else { return false };
@@ -82,7 +82,7 @@ fn share(bytes: usize) -> u32 {
 }
 
 #[derive(Debug)]
-pub(super) enum FromClient {
+pub(crate) enum FromClient {
     Connected {
         client: ClientId,
         peer: Peer,
@@ -113,18 +113,18 @@ pub(super) enum FromClient {
 
 /// The state of one connection.
 #[derive(Debug)]
-pub(super) struct Connection {
-    pub(super) client: ClientId,
-    pub(super) peer: Peer,
-    pub(super) to: mpsc::Sender<FromClient>,
+pub(crate) struct Connection {
+    pub(crate) client: ClientId,
+    pub(crate) peer: Peer,
+    pub(crate) to: mpsc::Sender<FromClient>,
     /// The user's quota for pending requests.
-    pub(super) room_in: Arc<Semaphore>,
+    pub(crate) room_in: Arc<Semaphore>,
     /// The user's quota for queued replies and events.
-    pub(super) room_out: Arc<Semaphore>,
+    pub(crate) room_out: Arc<Semaphore>,
 }
 
 impl Connection {
-    pub(super) async fn serve(self, stream: UnixStream, _place: OwnedSemaphorePermit) {
+    pub(crate) async fn serve(self, stream: UnixStream, _place: OwnedSemaphorePermit) {
         let Self { client, peer, to, .. } = &self;
         let (client, peer) = (*client, *peer);
         let (read, write) = stream.into_split();

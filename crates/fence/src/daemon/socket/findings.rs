@@ -14,14 +14,14 @@ type Key = (Option<Name>, Kind);
 
 /// At most one finding of each kind for each resource.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     current: BTreeMap<Key, Finding>,
     changed: BTreeSet<Key>,
 }
 
 impl Findings {
     /// Begins a finding, and returns whether it is new. An existing finding keeps its first cause, so that its text is stable.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         kind: Kind,
         resource: Option<&Name>,
@@ -32,13 +32,13 @@ impl Findings {
     }
 
     /// Like [`begin`](Self::begin), for a finding with further fields.
-    pub(super) fn begin_with(&mut self, kind: Kind, resource: Option<&Name>, finding: Finding) -> bool {
+    pub(crate) fn begin_with(&mut self, kind: Kind, resource: Option<&Name>, finding: Finding) -> bool {
         let key = (resource.cloned(), kind);
         !self.current.contains_key(&key) && self.set(key, finding)
     }
 
     /// Begins a finding or replaces its cause, and returns whether that is a change. For causes that are worded alike each time.
-    pub(super) fn restate(
+    pub(crate) fn restate(
         &mut self,
         kind: Kind,
         resource: Option<&Name>,
@@ -56,7 +56,7 @@ impl Findings {
     }
 
     /// Ends the findings of these kinds, and returns whether there was one.
-    pub(super) fn end(&mut self, kinds: &[Kind], resource: Option<&Name>) -> bool {
+    pub(crate) fn end(&mut self, kinds: &[Kind], resource: Option<&Name>) -> bool {
         let before = self.current.len();
         for &kind in kinds {
             self.changed.extend(self.current.remove_entry(&(resource.cloned(), kind)).map(|(key, _)| key));
@@ -65,7 +65,7 @@ impl Findings {
     }
 
     /// Ends the findings about resources that `is_obsolete` selects.
-    pub(super) fn end_where(&mut self, is_obsolete: impl Fn(Kind, &Name) -> bool) {
+    pub(crate) fn end_where(&mut self, is_obsolete: impl Fn(Kind, &Name) -> bool) {
         self.current.retain(|key @ (resource, kind), _| {
             let ends = resource.as_ref().is_some_and(|resource| is_obsolete(*kind, resource));
             self.changed.extend(ends.then(|| key.clone()));
@@ -74,16 +74,16 @@ impl Findings {
     }
 
     /// All findings, for a new subscriber.
-    pub(super) fn all(&self) -> Vec<Change> {
+    pub(crate) fn all(&self) -> Vec<Change> {
         self.current.keys().map(|key| self.change(key)).collect()
     }
 
-    pub(super) fn has_changes(&self) -> bool {
+    pub(crate) fn has_changes(&self) -> bool {
         !self.changed.is_empty()
     }
 
     /// The changes since the last call.
-    pub(super) fn take_changes(&mut self) -> Vec<Change> {
+    pub(crate) fn take_changes(&mut self) -> Vec<Change> {
         take(&mut self.changed).iter().map(|key| self.change(key)).collect()
     }
 

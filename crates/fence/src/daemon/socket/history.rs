@@ -13,14 +13,14 @@ use tracing::{error, info, warn};
 const EVENTS_MAX: usize = 1000;
 
 #[derive(Clone, Debug)]
-pub(super) struct History {
+pub(crate) struct History {
     entries: VecDeque<HistoryEntry>,
     /// The events that have not been logged yet.
     unlogged: Vec<Notice>,
 }
 
 impl History {
-    pub(super) fn new(receipts: impl IntoIterator<Item = Receipt>) -> Self {
+    pub(crate) fn new(receipts: impl IntoIterator<Item = Receipt>) -> Self {
         let entry = |receipt: Receipt| HistoryEntry {
             unix_ms: receipt.proof.unix_ms,
             event: Notice::Receipt(receipt),
@@ -29,7 +29,7 @@ impl History {
     }
 
     /// Notes an event, also for the log.
-    pub(super) fn note(&mut self, notice: &Notice) {
+    pub(crate) fn note(&mut self, notice: &Notice) {
         self.unlogged.push(notice.clone());
         self.entries.push_back(HistoryEntry { unix_ms: unix_ms(), event: notice.clone() });
         if self.entries.len() > EVENTS_MAX {
@@ -38,14 +38,14 @@ impl History {
     }
 
     /// Logs the pending events. The same event for many resources takes one line.
-    pub(super) fn log(&mut self) {
+    pub(crate) fn log(&mut self) {
         for (notice, others) in lines(&take(&mut self.unlogged)) {
             log(notice, &others);
         }
     }
 
     /// The newest `limit` events of one resource or of all, oldest first.
-    pub(super) fn of(&self, resource: Option<&Name>, limit: Option<usize>) -> Vec<HistoryEntry> {
+    pub(crate) fn of(&self, resource: Option<&Name>, limit: Option<usize>) -> Vec<HistoryEntry> {
         let wanted = |entry: &&HistoryEntry| resource.is_none_or(|name| entry.event.resource() == name);
         let mut newest: Vec<HistoryEntry> =
             self.entries.iter().rev().filter(wanted).take(limit.unwrap_or(EVENTS_MAX)).cloned().collect();
@@ -55,7 +55,7 @@ impl History {
 }
 
 /// Renewals happen all the time and are no news.
-pub(super) fn is_news(notice: &Notice) -> bool {
+pub(crate) fn is_news(notice: &Notice) -> bool {
     !matches!(notice, Notice::Extended { .. })
 }
 

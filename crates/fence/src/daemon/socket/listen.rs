@@ -15,7 +15,7 @@ use tracing::info;
 use super::access::{Gate, admit_users};
 use super::admission::accept;
 use super::connection::FromClient;
-use super::error::DaemonError;
+use crate::daemon::process::error::DaemonError;
 
 /// How long to wait before trying again to make a socket.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ const TRY_AGAIN: Duration = Duration::from_secs(1);
 /// Serves clients on a separate thread and runtime. Their requests are read and parsed there, so that no
 /// input can delay the loop that fences. Returns whether the socket could be created, and keeps trying if
 /// not.
-pub(super) fn start(
+pub(crate) fn start(
     path: PathBuf,
     gate: Gate,
     to: mpsc::Sender<FromClient>,

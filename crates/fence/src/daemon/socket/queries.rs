@@ -11,28 +11,28 @@ use super::history::History;
 use super::requester::Requester;
 
 /// How many replies are serialized at a time. They are in memory together.
-pub(super) const AT_ONCE: usize = 4;
+pub(crate) const AT_ONCE: usize = 4;
 /// How many queries of one client may wait. A client with more is not reading its replies.
-pub(super) const EACH_MAX: usize = 4;
+pub(crate) const EACH_MAX: usize = 4;
 
 #[derive(Debug, Default)]
-pub(super) struct Queries {
-    pub(super) waiting: VecDeque<Query>,
+pub(crate) struct Queries {
+    pub(crate) waiting: VecDeque<Query>,
     /// Whether replies are being serialized.
-    pub(super) writing: bool,
+    pub(crate) writing: bool,
 }
 
 /// A query that waits for its reply.
 #[derive(Debug)]
-pub(super) struct Query {
-    pub(super) requester: Requester,
+pub(crate) struct Query {
+    pub(crate) requester: Requester,
     question: Question,
     _room: OwnedSemaphorePermit,
 }
 
 /// The subject of a query.
 #[derive(Debug)]
-pub(super) enum Question {
+pub(crate) enum Question {
     /// The daemon's status.
     Status,
     /// The newest events, of one resource or of all.
@@ -41,12 +41,12 @@ pub(super) enum Question {
 
 impl Queries {
     /// Queues a query. `room` is its share of the user's quota, held until it is answered.
-    pub(super) fn add(&mut self, requester: Requester, question: Question, room: OwnedSemaphorePermit) {
+    pub(crate) fn add(&mut self, requester: Requester, question: Question, room: OwnedSemaphorePermit) {
         self.waiting.push_back(Query { requester, question, _room: room });
     }
 
     /// The next queries of clients that are still `there`; none while others are being answered.
-    pub(super) fn next(&mut self, there: impl Fn(ClientId) -> bool) -> Vec<Query> {
+    pub(crate) fn next(&mut self, there: impl Fn(ClientId) -> bool) -> Vec<Query> {
         self.waiting.retain(|query| there(query.requester.client));
         let some = if self.writing { 0 } else { self.waiting.len().min(AT_ONCE) };
         self.waiting.drain(..some).collect()
@@ -54,7 +54,7 @@ impl Queries {
 }
 
 impl Query {
-    pub(super) fn answer(&self, status: &Reply, history: &History) -> String {
+    pub(crate) fn answer(&self, status: &Reply, history: &History) -> String {
         let line = match &self.question {
             Question::Status => reply_line(self.requester.id, status),
             Question::History { resource, limit } => {

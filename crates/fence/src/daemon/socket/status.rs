@@ -12,22 +12,22 @@ use sitegate_fence_client::request::PROTOCOL_VERSION;
 use sitegate_fence_client::status::{Deadlines, PlanStatus, ResourceStatus, Status, Watched};
 use sitegate_fence_client::wire::{Boot, Deadline, Name, Raw};
 
-use super::machine::Machine;
-use super::pump::Pump;
-use super::site_name::SiteName;
+use crate::daemon::host::machine::Machine;
+use crate::daemon::host::site_name::SiteName;
+use crate::daemon::pump::Pump;
 
 /// The parts of the daemon that a status is made from.
-pub(super) struct StatusSource<'a> {
-    pub(super) pump: &'a Pump,
-    pub(super) config: &'a Config,
-    pub(super) machine: &'a Machine,
-    pub(super) site: &'a SiteName,
+pub(crate) struct StatusSource<'a> {
+    pub(crate) pump: &'a Pump,
+    pub(crate) config: &'a Config,
+    pub(crate) machine: &'a Machine,
+    pub(crate) site: &'a SiteName,
     /// The name of the kind of containment.
-    pub(super) containment: &'a str,
+    pub(crate) containment: &'a str,
 }
 
 impl StatusSource<'_> {
-    pub(super) fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         let all = self.config.all_fenced_within(None);
         let roster = &self.config.roster;
         let resources = self.pump.deadman().views().map(|(name, view)| self.resource(name, view, all));
@@ -49,7 +49,7 @@ impl StatusSource<'_> {
     }
 
     /// The deadlines, which the other nodes of a cluster poll several times a second.
-    pub(super) fn deadlines(&self) -> Deadlines {
+    pub(crate) fn deadlines(&self) -> Deadlines {
         const SHARED: Deadline = Deadline { boot: Boot(0), raw: Raw(0) };
         let (mut hasher, mut cohorts) = (DefaultHasher::new(), BTreeMap::new());
         let deadman = self.pump.deadman();
@@ -67,7 +67,7 @@ impl StatusSource<'_> {
     }
 
     /// The state of one resource, if it exists.
-    pub(super) fn watched(&self, name: &Name) -> Option<Watched> {
+    pub(crate) fn watched(&self, name: &Name) -> Option<Watched> {
         let resource = self.resource(name, self.pump.view(name)?, self.config.all_fenced_within(None));
         let join = self.config.resources[name].join.as_ref();
         Some(Watched {
@@ -100,6 +100,6 @@ fn plan(config: &Config, name: &Name, all: Duration) -> PlanStatus {
     }
 }
 
-pub(super) fn milliseconds(duration: Duration) -> u64 {
+pub(crate) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

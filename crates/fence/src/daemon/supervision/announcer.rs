@@ -17,11 +17,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{error, info};
 
-use super::completion::{Completion, tell};
-use super::findings::Findings;
-use super::launcher::Launcher;
 use super::monitor::{instant, span};
-use super::pump::{Pump, activity};
+use crate::daemon::pump::{Pump, activity};
+use crate::daemon::socket::findings::Findings;
+use crate::daemon::work::completion::{Completion, tell};
+use crate::daemon::work::launcher::Launcher;
 
 /// The pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(30);
 
 /// The started resources that have announcements. Other resources cost nothing.
 #[derive(Debug, Default)]
-pub(super) struct Announcer {
+pub(crate) struct Announcer {
     resources: BTreeMap<Name, Announced>,
     schedule: Schedule,
 }
@@ -54,7 +54,7 @@ enum Progress {
 
 impl Announcer {
     /// Follows all resources. Called at startup and after a reload.
-    pub(super) fn reconcile(&mut self, config: &Config, pump: &Pump, findings: &mut Findings) {
+    pub(crate) fn reconcile(&mut self, config: &Config, pump: &Pump, findings: &mut Findings) {
         let configured = config.resources.iter().filter(|(_, resource)| !resource.announcements.is_empty());
         let names: Vec<Name> =
             configured.map(|(name, _)| name).chain(self.resources.keys()).cloned().collect();
@@ -62,7 +62,7 @@ impl Announcer {
     }
 
     /// Announces a resource at once if it has started or its hooks have changed, and forgets it unless it is started.
-    pub(super) fn follow(&mut self, name: &Name, config: &Config, pump: &Pump, findings: &mut Findings) {
+    pub(crate) fn follow(&mut self, name: &Name, config: &Config, pump: &Pump, findings: &mut Findings) {
         let hooks = config.resources.get(name).map(|resource| &resource.announcements);
         let wanted = hooks.filter(|hooks| !hooks.is_empty()).and_then(|hooks| match activity(pump, name)? {
             (token, Activity::Started) => Some((token, hooks)),
@@ -81,7 +81,7 @@ impl Announcer {
     }
 
     /// Ends the announcements of a resource.
-    pub(super) fn remove(&mut self, name: &Name, findings: &mut Findings) {
+    pub(crate) fn remove(&mut self, name: &Name, findings: &mut Findings) {
         let Some(Announced { progress, .. }) = self.resources.remove(name) else { return };
         if let Progress::Waiting(turn) = progress {
             self.schedule.remove(turn, name.clone());
@@ -90,12 +90,12 @@ impl Announcer {
     }
 
     /// When [`begin`](Self::begin) is due.
-    pub(super) fn due(&self) -> Option<Instant> {
+    pub(crate) fn due(&self) -> Option<Instant> {
         self.schedule.due().map(instant)
     }
 
     /// Runs the hooks of the resource that is due, one after the other.
-    pub(super) fn begin(&mut self, launcher: &Launcher, done: &mpsc::Sender<Completion>) {
+    pub(crate) fn begin(&mut self, launcher: &Launcher, done: &mpsc::Sender<Completion>) {
         let Some(resource) = self.schedule.pop(Boot(boot_ns())) else { return };
         let Some(announced) = self.resources.get_mut(&resource) else { return self.schedule.ended() };
         let run = boot_ns();
@@ -120,7 +120,7 @@ impl Announcer {
     }
 
     /// Takes the result of a run, and schedules the next one.
-    pub(super) fn end(&mut self, ticket: &Name, run: u64, failure: Option<String>, findings: &mut Findings) {
+    pub(crate) fn end(&mut self, ticket: &Name, run: u64, failure: Option<String>, findings: &mut Findings) {
         self.schedule.ended();
         let Some(announced) = self.resources.get_mut(ticket) else { return };
         if !matches!(announced.progress, Progress::Running { run: current, .. } if current == run) {

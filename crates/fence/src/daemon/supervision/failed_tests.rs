@@ -16,7 +16,7 @@ use sitegate_host::modes::PRIVATE_FILE;
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::findings::Findings;
+use crate::daemon::socket::findings::Findings;
 
 /// In the state directory. Private, because failures quote the output of programs.
 const FILE_NAME: &str = "failed-tests.json";
@@ -31,7 +31,7 @@ struct Failure {
 }
 
 #[derive(Debug)]
-pub(super) struct FailedTests {
+pub(crate) struct FailedTests {
     /// The receiver writes the file.
     failures: watch::Sender<Failures>,
     /// The plans of the running test whose results still count.
@@ -40,7 +40,7 @@ pub(super) struct FailedTests {
 
 impl FailedTests {
     /// Reads the file, and keeps it up to date from then on.
-    pub(super) fn load(state_dir: &Path, findings: &mut Findings) -> Self {
+    pub(crate) fn load(state_dir: &Path, findings: &mut Findings) -> Self {
         let path = state_dir.join(FILE_NAME);
         let failures = read(&path).unwrap_or_else(|error| {
             warn!("the results of earlier fence tests are lost: {}", with_causes(&error));
@@ -55,7 +55,7 @@ impl FailedTests {
     }
 
     /// Forgets the failures of plans that have changed or are gone.
-    pub(super) fn reconcile(&mut self, config: &Config, findings: &mut Findings) {
+    pub(crate) fn reconcile(&mut self, config: &Config, findings: &mut Findings) {
         let plan = |name: &Name| config.resources.get(name).map(|resource| &resource.plan);
         self.testing.retain(|name, tested| plan(name) == Some(tested));
         self.failures.send_if_modified(|failures| {
@@ -67,22 +67,22 @@ impl FailedTests {
     }
 
     /// A test begins, of one plan or of all.
-    pub(super) fn begin(&mut self, config: &Config, only: Option<&Name>) {
+    pub(crate) fn begin(&mut self, config: &Config, only: Option<&Name>) {
         let tested = config.resources.iter().filter(|(name, _)| only.is_none_or(|only| only == *name));
         self.testing = tested.map(|(name, resource)| (name.clone(), resource.plan.clone())).collect();
     }
 
     /// Voids the running test of a resource that is fenced: the fence kills the test's programs.
-    pub(super) fn void(&mut self, resource: &Name) {
+    pub(crate) fn void(&mut self, resource: &Name) {
         self.testing.remove(resource);
     }
 
-    pub(super) fn has_failed(&self, resource: &Name) -> bool {
+    pub(crate) fn has_failed(&self, resource: &Name) -> bool {
         self.failures.borrow().contains_key(resource)
     }
 
     /// Records the results of the test.
-    pub(super) fn end(&mut self, tested: &[TestedResource], findings: &mut Findings) {
+    pub(crate) fn end(&mut self, tested: &[TestedResource], findings: &mut Findings) {
         let plans = take(&mut self.testing);
         self.failures.send_if_modified(|failures| {
             let mut has_changed = false;

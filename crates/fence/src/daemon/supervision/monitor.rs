@@ -21,10 +21,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use super::completion::{Completion, tell};
-use super::findings::Findings;
-use super::pump::{Pump, activity};
-use super::runs::Runs;
+use crate::daemon::pump::{Pump, activity};
+use crate::daemon::socket::findings::Findings;
+use crate::daemon::work::completion::{Completion, tell};
+use crate::daemon::work::runs::Runs;
 use crate::programs::named_process;
 
 /// How long a service without a `start` hook may take to restart.
@@ -36,7 +36,7 @@ const CHECKED: [Kind; 3] = [Kind::ServiceDown, Kind::StatusFails, Kind::Failover
 
 /// Runs the checks that [`monitor::Monitor`] asks for.
 #[derive(Debug, Default)]
-pub(super) struct Monitor {
+pub(crate) struct Monitor {
     services: monitor::Monitor,
     /// Dropping a sender cancels its check.
     running: BTreeMap<Name, oneshot::Sender<()>>,
@@ -48,18 +48,18 @@ pub(super) struct Monitor {
     watches: BTreeMap<Name, oneshot::Sender<()>>,
 }
 
-pub(super) fn span(duration: Duration) -> Span {
+pub(crate) fn span(duration: Duration) -> Span {
     Span::from_nanos(duration_ns(duration))
 }
 
 /// The time `at` on the clock of the runtime's timers.
-pub(super) fn instant(at: Boot) -> Instant {
+pub(crate) fn instant(at: Boot) -> Instant {
     Instant::now() + Duration::from_nanos(at.0.saturating_sub(boot_ns()))
 }
 
 impl Monitor {
     /// Monitors exactly the started resources that have a `status` hook. Called at startup and after a reload.
-    pub(super) fn reconcile(&mut self, config: &Config, pump: &Pump, findings: &mut Findings) {
+    pub(crate) fn reconcile(&mut self, config: &Config, pump: &Pump, findings: &mut Findings) {
         let has_status = |name: &Name| config.resources.get(name).is_some_and(|r| r.status.is_some());
         let dropped: Vec<Name> = self.services.services().filter(|name| !has_status(name)).cloned().collect();
         dropped.iter().for_each(|name| self.remove(name));
@@ -77,7 +77,7 @@ impl Monitor {
     }
 
     /// Follows a resource through its start and its fence.
-    pub(super) fn notice(&mut self, notice: &Notice, config: &Config, pump: &Pump, findings: &mut Findings) {
+    pub(crate) fn notice(&mut self, notice: &Notice, config: &Config, pump: &Pump, findings: &mut Findings) {
         let name = notice.resource();
         match notice {
             // A start that a stop or a fence has cancelled is no failure.
@@ -110,18 +110,18 @@ impl Monitor {
     }
 
     /// Suspends the checks of a resource whose `stop` begins. A service that was down stays so until a check finds it running.
-    pub(super) fn stopping(&mut self, name: &Name, findings: &mut Findings) {
+    pub(crate) fn stopping(&mut self, name: &Name, findings: &mut Findings) {
         self.remove(name);
         findings.end(&[Kind::FailoverDue], Some(name));
     }
 
     /// When [`begin`](Self::begin) is due.
-    pub(super) fn due(&self) -> Option<Instant> {
+    pub(crate) fn due(&self) -> Option<Instant> {
         self.services.due().map(instant)
     }
 
     /// Begins the check that is due.
-    pub(super) fn begin(&mut self, config: &Config, runs: &Runs, site: Option<Name>) {
+    pub(crate) fn begin(&mut self, config: &Config, runs: &Runs, site: Option<Name>) {
         let Some(check) = self.services.begin(Boot(boot_ns())) else { return };
         let name = &check.resource;
         let Some(resource @ Resource { status: Some(hook), .. }) = config.resources.get(name) else {
@@ -159,12 +159,12 @@ impl Monitor {
         });
     }
 
-    pub(super) fn died(&mut self, name: &Name) {
+    pub(crate) fn died(&mut self, name: &Name) {
         self.services.died(Boot(boot_ns()), name);
     }
 
     /// Takes the result of a check.
-    pub(super) fn end(
+    pub(crate) fn end(
         &mut self,
         check: &Check,
         result: Result<Health, BackendError>,

@@ -12,15 +12,15 @@ use sitegate_fence_client::wire::Name;
 use sitegate_host::clock::boot_ns;
 use tokio::sync::Semaphore;
 
-use super::launcher::Launcher;
-use super::pump::{Pump, is_idle};
-use super::status::milliseconds;
+use crate::daemon::pump::{Pump, is_idle};
+use crate::daemon::socket::status::milliseconds;
+use crate::daemon::work::launcher::Launcher;
 
 /// How many levels are tested at once: no more than a small machine can do beside its work.
 const AT_ONCE: usize = 4;
 
 /// Tests the plan of `only`, or all plans, as they are now. Nothing runs until the future is polled.
-pub(super) fn test_plans(
+pub(crate) fn test_plans(
     config: &Config,
     pump: &Pump,
     launcher: &Launcher,

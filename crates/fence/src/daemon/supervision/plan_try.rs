@@ -15,19 +15,19 @@ use sitegate_host::clock::boot_ns;
 use tokio::sync::oneshot;
 use tracing::error;
 
-use super::completion::{Completion, Tried, tell};
-use super::findings::Findings;
-use super::launcher::Launcher;
-use super::requester::Requester;
-use super::runs::Runs;
 use crate::containment::Containment;
+use crate::daemon::socket::findings::Findings;
+use crate::daemon::socket::requester::Requester;
+use crate::daemon::work::completion::{Completion, Tried, tell};
+use crate::daemon::work::launcher::Launcher;
+use crate::daemon::work::runs::Runs;
 
 /// The try of each resource that still counts. Dropping its senders cancels its levels.
 #[derive(Debug, Default)]
-pub(super) struct PlanTries(BTreeMap<Name, (u64, Vec<oneshot::Sender<()>>)>);
+pub(crate) struct PlanTries(BTreeMap<Name, (u64, Vec<oneshot::Sender<()>>)>);
 
 impl PlanTries {
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         requester: Requester,
         (resource, token, why): (Name, Token, String),
@@ -61,7 +61,7 @@ impl PlanTries {
         });
     }
 
-    pub(super) fn end(&mut self, Tried { resource, run, why, failure }: &Tried, findings: &mut Findings) {
+    pub(crate) fn end(&mut self, Tried { resource, run, why, failure }: &Tried, findings: &mut Findings) {
         if self.0.get(resource).is_none_or(|(current, _)| current != run) {
             return;
         }
@@ -73,7 +73,7 @@ impl PlanTries {
     }
 
     /// Cancels the resource's try, because the resource is started or fenced, or the try has succeeded.
-    pub(super) fn cancel(&mut self, resource: &Name, findings: &mut Findings) {
+    pub(crate) fn cancel(&mut self, resource: &Name, findings: &mut Findings) {
         self.0.remove(resource);
         findings.end(&[Kind::StopFails], Some(resource));
     }

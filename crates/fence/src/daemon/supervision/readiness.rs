@@ -12,18 +12,18 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::completion::{Completion, tell};
-use super::findings::Findings;
-use super::pump::{Pump, is_unarmed};
 use crate::backends::systemd::drop_in;
+use crate::daemon::pump::{Pump, is_unarmed};
+use crate::daemon::socket::findings::Findings;
+use crate::daemon::work::completion::{Completion, tell};
 
 /// The time between two rounds while all is well. Otherwise there is one at each heartbeat.
-pub(super) const EVERY: Duration = Duration::from_secs(5);
+pub(crate) const EVERY: Duration = Duration::from_secs(5);
 /// How many resources one round tests in turn, beside as many that have failed. So a round costs the same at any size.
 const ROUND_MAX: usize = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct Readiness {
+pub(crate) struct Readiness {
     unready: BTreeSet<Name>,
     /// The last resource that has had its turn.
     cursor: Option<Name>,
@@ -32,14 +32,14 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    pub(super) fn reloaded(&mut self, config: &Config, findings: &mut Findings) {
+    pub(crate) fn reloaded(&mut self, config: &Config, findings: &mut Findings) {
         self.not_before = None;
         self.unready.retain(|name| config.resources.contains_key(name));
         findings.end_where(|kind, name| kind == Kind::NotReady && !self.unready.contains(name));
     }
 
     /// Begins a round if one is due.
-    pub(super) fn step(&mut self, config: &Config, pump: &Pump, done: &mpsc::Sender<Completion>) {
+    pub(crate) fn step(&mut self, config: &Config, pump: &Pump, done: &mpsc::Sender<Completion>) {
         let is_due = !self.unready.is_empty() || self.not_before.is_none_or(|at| Instant::now() >= at);
         if self.is_running || !is_due {
             return;
@@ -70,7 +70,7 @@ impl Readiness {
         });
     }
 
-    pub(super) fn end(&mut self, tested: Vec<(Name, Option<String>)>, pump: &Pump, findings: &mut Findings) {
+    pub(crate) fn end(&mut self, tested: Vec<(Name, Option<String>)>, pump: &Pump, findings: &mut Findings) {
         self.is_running = false;
         for (ticket, why) in tested {
             if let Some(why) = why.filter(|_| is_unarmed(pump, &ticket)) {

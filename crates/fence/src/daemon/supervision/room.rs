@@ -9,14 +9,14 @@ use sitegate_host::causes::with_causes;
 use sitegate_host::durable;
 use tokio::time::Instant;
 
-use super::findings::Findings;
 use super::readiness::EVERY;
+use crate::daemon::socket::findings::Findings;
 
 const PROBE_FILE: &str = "probe";
 
 /// Probes the runtime directory. An idle daemon publishes nothing, so only a probe shows whether it could.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(crate) struct Room {
     /// `None` while there is no room: then each review begins a probe.
     not_before: Option<Instant>,
     /// Shared with the probe while that runs.
@@ -24,7 +24,7 @@ pub(super) struct Room {
 }
 
 impl Room {
-    pub(super) fn publication_failed(&mut self, why: &str, findings: &mut Findings) {
+    pub(crate) fn publication_failed(&mut self, why: &str, findings: &mut Findings) {
         self.not_before = None;
         // An earlier probe no longer counts.
         self.probe.get_or_init(|| Err(why.to_owned()));
@@ -32,7 +32,7 @@ impl Room {
     }
 
     /// Takes the result of the last probe, and begins the next one if it is due.
-    pub(super) fn review(&mut self, runtime_dir: &Path, findings: &mut Findings) {
+    pub(crate) fn review(&mut self, runtime_dir: &Path, findings: &mut Findings) {
         let Some(probe) = Arc::get_mut(&mut self.probe) else { return };
         match probe.take() {
             Some(Ok(())) => {

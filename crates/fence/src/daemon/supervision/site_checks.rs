@@ -17,9 +17,9 @@ use sitegate_host::diagnostic::Source;
 use sitegate_sans_io::fence::ClientId;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::completion::{Completion, tell};
-use super::launcher::Launcher;
-use super::requester::Requester;
+use crate::daemon::socket::requester::Requester;
+use crate::daemon::work::completion::{Completion, tell};
+use crate::daemon::work::launcher::Launcher;
 use crate::programs::limit_from;
 
 /// How many checks run at once. The time limit of another begins when it has its turn.
@@ -31,7 +31,7 @@ const PENDING_MAX: usize = 64 * 1024;
 type Hook = (Vec<String>, Option<String>);
 
 #[derive(Debug)]
-pub(super) struct SiteChecks {
+pub(crate) struct SiteChecks {
     shared: Arc<Shared>,
     /// Dropping a sender cancels its check.
     pending: BTreeMap<(ClientId, u64), oneshot::Sender<()>>,
@@ -48,7 +48,7 @@ struct Shared {
 
 impl SiteChecks {
     /// For the `member.toml` beside `fenced_file`.
-    pub(super) fn new(fenced_file: &Path) -> Self {
+    pub(crate) fn new(fenced_file: &Path) -> Self {
         let shared = Shared {
             member_file: fenced_file.with_file_name("member.toml"),
             known: Mutex::default(),
@@ -59,7 +59,7 @@ impl SiteChecks {
     }
 
     /// Returns the reply if there is one at once.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         requester: Requester,
         check: Check,
@@ -80,11 +80,11 @@ impl SiteChecks {
         None
     }
 
-    pub(super) fn end(&mut self, client: ClientId, number: u64) {
+    pub(crate) fn end(&mut self, client: ClientId, number: u64) {
         self.pending.remove(&(client, number));
     }
 
-    pub(super) fn client_gone(&mut self, client: ClientId) {
+    pub(crate) fn client_gone(&mut self, client: ClientId) {
         self.pending.retain(|(of, _), _| *of != client);
     }
 }

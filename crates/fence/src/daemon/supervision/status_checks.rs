@@ -15,10 +15,10 @@ use sitegate_host::clock::boot_ns;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::{error, warn};
 
-use super::completion::{Completion, tell};
-use super::findings::Findings;
-use super::launcher::Launcher;
-use super::pump::{Pump, is_unarmed};
+use crate::daemon::pump::{Pump, is_unarmed};
+use crate::daemon::socket::findings::Findings;
+use crate::daemon::work::completion::{Completion, tell};
+use crate::daemon::work::launcher::Launcher;
 
 /// How many `status` hooks run at once.
 const AT_ONCE: usize = 8;
@@ -26,19 +26,19 @@ const AT_ONCE: usize = 8;
 const ROLE: Role = Role::Trial { run: 0, part: 0 };
 
 #[derive(Debug)]
-pub(super) struct StatusChecks {
+pub(crate) struct StatusChecks {
     room: Arc<Semaphore>,
     /// The check of each resource whose result still counts.
     under_way: BTreeMap<Name, RunId>,
 }
 
 impl StatusChecks {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { room: Arc::new(Semaphore::new(AT_ONCE)), under_way: BTreeMap::new() }
     }
 
     /// Runs the `status` hook of each of `resources` that is neither armed nor being checked.
-    pub(super) fn begin<'a>(
+    pub(crate) fn begin<'a>(
         &mut self,
         resources: impl Iterator<Item = (&'a Name, &'a Resource)>,
         pump: &Pump,
@@ -67,12 +67,12 @@ impl StatusChecks {
     }
 
     /// Voids the check under way: a client arms or fences the resource, and the check may see the effects of that.
-    pub(super) fn forget(&mut self, resource: &Name) {
+    pub(crate) fn forget(&mut self, resource: &Name) {
         self.under_way.remove(resource);
     }
 
     /// Has the resource fenced if the check has found it running.
-    pub(super) fn end(
+    pub(crate) fn end(
         &mut self,
         pump: &mut Pump,
         findings: &mut Findings,

@@ -13,15 +13,15 @@ use sitegate_sans_io::monitor::Check;
 use tokio::sync::mpsc;
 
 use super::joined::NotJoined;
-use super::requester::Requester;
+use crate::daemon::socket::requester::Requester;
 
 /// How many completions may wait for the loop, which takes them all in one turn. A sender that finds the
 /// queue full waits for that turn.
-pub(super) const COMPLETIONS_MAX: usize = 1024;
+pub(crate) const COMPLETIONS_MAX: usize = 1024;
 
 /// The result of work outside the loop.
 #[derive(Debug)]
-pub(super) enum Completion {
+pub(crate) enum Completion {
     /// The end of something that the deadman has ordered.
     Run { resource: Name, run: RunId, end: End },
     /// The end of a `status` hook.
@@ -54,36 +54,36 @@ pub(super) enum Completion {
 
 /// The result of a plan that was run short of its reset.
 #[derive(Debug)]
-pub(super) struct Tried {
-    pub(super) resource: Name,
-    pub(super) run: u64,
+pub(crate) struct Tried {
+    pub(crate) resource: Name,
+    pub(crate) run: u64,
     /// Why the host must not be reset.
-    pub(super) why: String,
-    pub(super) failure: Option<String>,
+    pub(crate) why: String,
+    pub(crate) failure: Option<String>,
 }
 
 /// The result of a review.
 #[derive(Debug, Default)]
-pub(super) struct Reviewed {
+pub(crate) struct Reviewed {
     /// The first error for which a reload would refuse the file.
-    pub(super) error: Option<String>,
+    pub(crate) error: Option<String>,
     /// The old plans that cannot stop anything any more, each with the cause.
-    pub(super) broken: Vec<(Name, String)>,
+    pub(crate) broken: Vec<(Name, String)>,
 }
 
 /// A process that is joining a resource.
 #[derive(Clone, Debug)]
-pub(super) struct Joining {
-    pub(super) requester: Requester,
-    pub(super) resource: Name,
-    pub(super) process: Process,
+pub(crate) struct Joining {
+    pub(crate) requester: Requester,
+    pub(crate) resource: Name,
+    pub(crate) process: Process,
     /// Whether the process was not part of the resource before.
-    pub(super) new: bool,
-    pub(super) token: Token,
+    pub(crate) new: bool,
+    pub(crate) token: Token,
 }
 
 /// Sends a completion to the loop. Waits if the queue is full, so that none is lost.
-pub(super) async fn tell(done: &mpsc::Sender<Completion>, end: Completion) {
+pub(crate) async fn tell(done: &mpsc::Sender<Completion>, end: Completion) {
     // The receiver is dropped only when the daemon ends.
     let _ = done.send(end).await;
 }

@@ -14,7 +14,7 @@ use crate::containment::{JoinError, ensure_killable};
 
 /// Why a process does not join.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NotJoined {
+pub(crate) enum NotJoined {
     #[error("{0}")]
     Refused(Refusal),
     #[error("it is already joining")]
@@ -49,7 +49,7 @@ impl From<NotJoined> for Reply {
 }
 
 /// The process, if it is still the one that connected and can be killed from here.
-pub(super) fn killable(process: Process, uid: u32) -> Result<Process, NotJoined> {
+pub(crate) fn killable(process: Process, uid: u32) -> Result<Process, NotJoined> {
     // Held, so that the pid cannot be reused during the check.
     let _held = process::hold(process).map_err(NotJoined::Hold)?.ok_or(NotJoined::Ended)?;
     if process::user(process.pid) != Some(uid) {
@@ -64,9 +64,9 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// The joined processes that a stop must end.
 #[derive(Debug)]
-pub(super) struct JoinedProcesses {
-    pub(super) processes: BTreeSet<Process>,
-    pub(super) within: Duration,
+pub(crate) struct JoinedProcesses {
+    pub(crate) processes: BTreeSet<Process>,
+    pub(crate) within: Duration,
 }
 
 impl JoinedProcesses {
@@ -74,7 +74,7 @@ impl JoinedProcesses {
     ///
     /// # Errors
     /// A sentence that names the processes that did not end in time.
-    pub(super) async fn terminate(mut self) -> Result<(), String> {
+    pub(crate) async fn terminate(mut self) -> Result<(), String> {
         for process in &self.processes {
             if let Err(error) = process::ask_to_end(*process) {
                 warn!(pid = process.pid, "cannot send SIGTERM to the joined processes: {error}");

@@ -13,15 +13,15 @@ use crate::programs::limit_from;
 
 /// The data that all attempts share.
 #[derive(Clone, Debug)]
-pub(super) struct Launcher {
-    pub(super) programs: Arc<dyn Runner>,
-    pub(super) site: Option<Name>,
+pub(crate) struct Launcher {
+    pub(crate) programs: Arc<dyn Runner>,
+    pub(crate) site: Option<Name>,
 }
 
 impl Launcher {
     /// An attempt under token 0, whose reason is `verb` and whose deadline is `within` from now. Sending or dropping the sender
     /// cancels it.
-    pub(super) fn attempt(
+    pub(crate) fn attempt(
         &self,
         verb: Verb,
         resource: Name,
@@ -55,7 +55,7 @@ impl Launcher {
     }
 
     /// A run of the `status` hook, if `resource` has one, limited to `within_max`. Nothing runs until the future is polled.
-    pub(super) fn status(
+    pub(crate) fn status(
         &self,
         name: &Name,
         resource: &Resource,

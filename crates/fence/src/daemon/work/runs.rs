@@ -30,16 +30,16 @@ const RECORD_SHARE: u32 = 4;
 const PROGRAMS_AT_ONCE: usize = 64;
 
 /// The resource and lease for which a hook or level runs.
-pub(super) struct Job<'a> {
-    pub(super) run: RunId,
-    pub(super) name: Name,
-    pub(super) resource: &'a Resource,
-    pub(super) token: Token,
-    pub(super) site: Option<Name>,
+pub(crate) struct Job<'a> {
+    pub(crate) run: RunId,
+    pub(crate) name: Name,
+    pub(crate) resource: &'a Resource,
+    pub(crate) token: Token,
+    pub(crate) site: Option<Name>,
 }
 
 /// A level's effect on the boot in which the token was armed.
-pub(super) enum Boot {
+pub(crate) enum Boot {
     /// The level does not reset the host.
     Irrelevant,
     /// The level resets the host, once the cause is recorded.
@@ -49,27 +49,27 @@ pub(super) enum Boot {
 }
 
 #[derive(Debug)]
-pub(super) struct Runs {
-    pub(super) programs: Programs,
+pub(crate) struct Runs {
+    pub(crate) programs: Programs,
     cancels: HashMap<RunId, oneshot::Sender<()>>,
     /// The channel for completions.
-    pub(super) done: mpsc::Sender<Completion>,
+    pub(crate) done: mpsc::Sender<Completion>,
     room: Arc<Semaphore>,
     /// The previous holder of each resource, with the token of the lease that follows it.
-    pub(super) predecessors: HashMap<Name, (Token, Predecessor)>,
+    pub(crate) predecessors: HashMap<Name, (Token, Predecessor)>,
 }
 
 impl Runs {
-    pub(super) fn new(programs: Programs, done: mpsc::Sender<Completion>) -> Self {
+    pub(crate) fn new(programs: Programs, done: mpsc::Sender<Completion>) -> Self {
         let room = Arc::new(Semaphore::new(PROGRAMS_AT_ONCE));
         Self { programs, cancels: HashMap::new(), done, room, predecessors: HashMap::new() }
     }
 
-    pub(super) fn launcher(&self, site: Option<Name>) -> Launcher {
+    pub(crate) fn launcher(&self, site: Option<Name>) -> Launcher {
         Launcher { programs: Arc::new(self.programs.clone()), site }
     }
 
-    pub(super) fn kill(&self, run: RunId, resource: Name, until: Deadline) {
+    pub(crate) fn kill(&self, run: RunId, resource: Name, until: Deadline) {
         let left = until.remaining(leases::now());
         let within = for_sweeper(Duration::from_nanos(left.as_nanos()));
         let (containment, done) = (self.programs.containment.clone(), self.done.clone());
@@ -80,12 +80,12 @@ impl Runs {
         });
     }
 
-    pub(super) fn start(&mut self, job: Job<'_>, hook: &Hook, deadline: Deadline) {
+    pub(crate) fn start(&mut self, job: Job<'_>, hook: &Hook, deadline: Deadline) {
         self.hook(job, hook, deadline, None);
     }
 
     /// Runs the `stop` hook, if there is one, and then ends the processes that have joined.
-    pub(super) fn stop(&mut self, job: Job<'_>, deadline: Deadline, joined: JoinedProcesses) {
+    pub(crate) fn stop(&mut self, job: Job<'_>, deadline: Deadline, joined: JoinedProcesses) {
         if let Some(hook) = &job.resource.stop {
             return self.hook(job, hook, deadline, Some(joined));
         }
@@ -128,7 +128,7 @@ impl Runs {
     }
 
     /// Runs level `number` of the plan, counted from 0.
-    pub(super) fn level(
+    pub(crate) fn level(
         &mut self,
         job: Job<'_>,
         number: usize,
@@ -172,19 +172,19 @@ impl Runs {
         });
     }
 
-    pub(super) fn give_up(&mut self, run: RunId) {
+    pub(crate) fn give_up(&mut self, run: RunId) {
         // The run may have ended already.
         let _ = self.cancels.remove(&run).map(|cancel| cancel.send(()));
     }
 
-    pub(super) fn ended(&mut self, run: RunId) {
+    pub(crate) fn ended(&mut self, run: RunId) {
         self.cancels.remove(&run);
     }
 }
 
 /// The sweeper's time limit. It is a little shorter than the deadman's limit for a kill, so that the sweeper
 /// has stopped before the next step begins.
-pub(super) fn for_sweeper(kill_within: Duration) -> Duration {
+pub(crate) fn for_sweeper(kill_within: Duration) -> Duration {
     kill_within * 4 / 5
 }
 
@@ -234,10 +234,10 @@ mod tests {
     use sitegate_fence_client::wire::Notice;
     use tokio::sync::mpsc::Receiver;
 
-    use super::super::core::{Core, Writers};
-    use super::super::fixture::{core, fence, publish, writers};
-    use super::super::pump::is_unarmed;
     use super::*;
+    use crate::daemon::core::{Core, Writers};
+    use crate::daemon::fixture::{core, fence, publish, writers};
+    use crate::daemon::pump::is_unarmed;
     use crate::journal::{Journal, Loaded};
     use crate::reboot::Restarter;
 

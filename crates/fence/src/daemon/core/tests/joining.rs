@@ -14,9 +14,9 @@ use sitegate_sans_io::fence::{ClientId, End};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::super::*;
-use crate::daemon::access::Rights;
-use crate::daemon::connection::{FromClient, OUT_BYTES_MAX, Outbox};
 use crate::daemon::fixture;
+use crate::daemon::socket::access::Rights;
+use crate::daemon::socket::connection::{FromClient, OUT_BYTES_MAX, Outbox};
 use crate::journal::Journal;
 use crate::reboot::Restarter;
 

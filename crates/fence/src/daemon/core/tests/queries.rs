@@ -7,7 +7,7 @@ use tokio::sync::Semaphore;
 
 use super::super::*;
 use crate::daemon::fixture;
-use crate::daemon::queries::AT_ONCE;
+use crate::daemon::socket::queries::AT_ONCE;
 use crate::reboot::Restarter;
 
 #[tokio::test]
