@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::command::{WaitArgs, obtain, too_old};
 use super::fence;
 use super::give::{self, GiveArgs};
-use super::verdict::Verdict;
+use super::verdict::FormationHealth;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, fence_socket};
 use sitegate_setup::ssh::Reached;
@@ -198,7 +198,7 @@ impl<'a> Drill<'a> {
         if let Some(leader) = ticket.with {
             return Err(refusal(format!("{name} fails over only with {leader}"), "drill that ticket"));
         }
-        if let Some(problem) = Verdict::of(&status).problems.first() {
+        if let Some(problem) = FormationHealth::of(&status).problems.first() {
             return Err(refusal(
                 format!("the formation is not healthy: {}", problem.text),
                 "see `sitegate status`",

@@ -12,7 +12,7 @@ use sitegate_host::diagnostic::Period;
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::timeout;
 
-use super::verdict::{State, Verdict, counted, counts, held, next_act, reachable};
+use super::verdict::{FormationHealth, State, counted, counts, held, next_act, reachable};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use sitegate_terminal::exit::Exit;
@@ -98,7 +98,7 @@ fn not_running(status: &Status, problems: &[Problem]) -> usize {
 
 impl Health {
     fn of(status: &Status) -> Self {
-        let verdict = Verdict::of(status);
+        let verdict = FormationHealth::of(status);
         let next = next_act(status, Timestamp::now()).map(|act| format!("; next: {act}")).unwrap_or_default();
         let text = match &verdict.problems[..] {
             [] => counts(status),

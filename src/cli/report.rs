@@ -65,7 +65,7 @@ pub(crate) struct ReportArgs {
 }
 
 /// A report that is being written.
-struct Report {
+struct BugReport {
     archive: Archive,
     secrets: Secrets,
     /// What is missing or altered, and why.
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: &ReportArgs) -> Result<(), Failure> {
     let top = format!("sitegate-report-{}", now.strftime("%Y%m%dT%H%M%SZ"));
     let path = args.output.clone().unwrap_or_else(|| format!("{top}.tar.gz").into());
     let mut report =
-        Report { archive: Archive::create(path, top)?, secrets: Secrets::default(), notes: Vec::new() };
+        BugReport { archive: Archive::create(path, top)?, secrets: Secrets::default(), notes: Vec::new() };
     let directory = (!matches!(place, Place::Member(..))).then(|| args.place.directory());
     match &directory {
         // The host comes first, because its configuration identifies the secrets to remove from the rest.
@@ -99,7 +99,7 @@ pub(crate) async fn run(args: &ReportArgs) -> Result<(), Failure> {
         (None, Some(directory)) => report.add_stored(directory)?,
         (None, None) => {}
     }
-    let Report { mut archive, secrets, notes } = report;
+    let BugReport { mut archive, secrets, notes } = report;
     let notes: Vec<String> = notes.iter().map(|note| secrets.remove(&one_line(note))).collect();
     archive.add("README.txt", &readme(now, status.as_ref(), &notes))?;
     let path = archive.finish()?;
@@ -107,7 +107,7 @@ pub(crate) async fn run(args: &ReportArgs) -> Result<(), Failure> {
     print(&format!("{}\n", path.display()))
 }
 
-impl Report {
+impl BugReport {
     /// Adds the file `name`, or notes why it is missing.
     fn add(&mut self, name: &str, text: Result<String, String>) -> Result<(), Failure> {
         match text {

@@ -33,7 +33,7 @@ impl State {
 
 /// The state of a formation, as one member sees it.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(super) struct FormationHealth {
     pub(super) state: State,
     /// The problems, most urgent first.
     pub(super) problems: Vec<Problem>,
@@ -41,7 +41,7 @@ pub(super) struct Verdict {
     pub(super) critical: usize,
 }
 
-impl Verdict {
+impl FormationHealth {
     pub(super) fn of(status: &Status) -> Self {
         let mut problems = status.problems.clone().unwrap_or_else(|| infer_problems(status));
         problems.sort_by_key(|problem| State::of(problem) != State::Critical);
@@ -189,7 +189,7 @@ mod tests {
             (status.problems, status.members[1].reachable, status.members[1].quarantined) =
                 (None, true, false);
             change(&mut status);
-            let verdict = Verdict::of(&status);
+            let verdict = FormationHealth::of(&status);
             (
                 verdict.state,
                 verdict.problems.first().map_or_else(|| counts(&status), |first| first.text.clone()),

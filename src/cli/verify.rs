@@ -4,7 +4,7 @@ use clap::Args;
 use sitegate_config::parse_ticket;
 use sitegate_host::diagnostic::Period;
 use sitegate_protocol::TicketName;
-use sitegate_verify::{SourceError, Verdict, Verification, read, verify};
+use sitegate_verify::{Conclusion, SourceError, Verification, read, verify};
 
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -51,7 +51,7 @@ pub(crate) fn run(args: &VerifyArgs) -> Result<(), Failure> {
 
 /// Maps the result to the exit code.
 fn outcome(found: &Verification) -> Result<(), Failure> {
-    if found.verdict == Verdict::Violated {
+    if found.verdict == Conclusion::Violated {
         return Err(Failure::new(Exit::Violated, "the journals show a safety violation, see above")
             .hint("keep these journals and report a bug: this must never happen"));
     }

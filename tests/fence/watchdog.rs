@@ -91,7 +91,7 @@ async fn nothing_is_armed_without_it() {
     assert!(said.contains("there is no watchdog at"), "{said}");
     let device = Device::at(&site);
     let (client, _events) = site.up().await;
-    drop(device); // nobody reads: as if the device were gone
+    drop(device); // without a reader, the device seems to be gone
     let refused = client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap_err();
     assert!(
         matches!(&refused, ClientError::Failed(why) if why.contains("without the watchdog")),

@@ -2,8 +2,8 @@
 
 use sitegate_mutant::planted;
 use sitegate_protocol::{
-    Command, CommandRefusal, Hindrance, Intent, MemberId, Occasion, Refusal, Registers, StandingView,
-    TicketName,
+    Command, CommandRefusal, Hindrance, Intent, MemberId, Occasion, Registers, StandingView, TicketName,
+    TicketRefusal,
 };
 
 use crate::facts::Facts;
@@ -119,9 +119,11 @@ impl Facts<'_> {
         let refusal = match self.hindrance(ticket, site, Occasion::Held) {
             Some(why @ Hindrance::NotReady) => return Err(hindered(site, why)),
             Some(why) => why.refusal(),
-            None if self.rests(site, ticket) && !self.rules().may_end_rest(ticket, site) => Refusal::Resting,
+            None if self.rests(site, ticket) && !self.rules().may_end_rest(ticket, site) => {
+                TicketRefusal::Resting
+            }
             None if !self.settings.dependencies.needs(ticket).after.iter().all(has_started) => {
-                Refusal::Dependency
+                TicketRefusal::Dependency
             }
             None => return Ok(()),
         };
@@ -147,7 +149,7 @@ impl Facts<'_> {
                 Obstacle::Waits(_, why) => match *why {
                     Obstacle::NoReceipt(holder, _) => Ok(Route::Receipt(holder)),
                     Obstacle::Unconfirmed { holder, .. } => Ok(Route::Attestation(holder)),
-                    _ => Err(CommandRefusal::Unwilling(site, Refusal::Dependency).into()),
+                    _ => Err(CommandRefusal::Unwilling(site, TicketRefusal::Dependency).into()),
                 },
                 obstacle => Err(Objection::Blocked(obstacle)),
             },
@@ -170,7 +172,8 @@ impl Facts<'_> {
         });
         // The holder acquires nothing, so it runs no check.
         let counts = |why: &Hindrance| {
-            *why != Hindrance::NotReady && (holder != Some(site) || why.refusal() != Refusal::CheckFailed)
+            *why != Hindrance::NotReady
+                && (holder != Some(site) || why.refusal() != TicketRefusal::CheckFailed)
         };
         let hindrance = self.hindrance(ticket, site, Occasion::Granted).filter(counts);
         Ok(match (command, other_holder, silent) {

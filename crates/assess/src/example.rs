@@ -6,7 +6,7 @@ use sitegate_protocol::{
     Tenancy, TicketName, TicketView, Token, View,
 };
 
-use crate::report::{Report, Runs};
+use crate::report::{PeerReport, Runs};
 use crate::snapshot::{Snapshot, nothing_known};
 
 /// The status of a healthy site.
@@ -32,8 +32,8 @@ pub fn member_status(name: &str) -> MemberStatus {
 }
 
 /// The report of a healthy site that holds nothing.
-pub fn report() -> Report {
-    Report {
+pub fn report() -> PeerReport {
+    PeerReport {
         presence: 1,
         boot_began_ms: 0,
         standing: Standing::Voting,

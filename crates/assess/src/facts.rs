@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_protocol::{
-    Attributes, Hindrance, Intent, MemberId, NoReceipt, Occasion, Ownership, Refusal, Registers, Rules,
-    Settings, SiteState, StandbyMode, StandingView, TicketName,
+    Attributes, Hindrance, Intent, MemberId, NoReceipt, Occasion, Ownership, Registers, Rules, Settings,
+    SiteState, StandbyMode, StandingView, TicketName, TicketRefusal,
 };
 
 use crate::prospects::Prospects;
@@ -90,7 +90,7 @@ impl<'f> Facts<'f> {
     /// Why this member would refuse `ticket` if it were asked, its prerequisites and its check aside. Its own state is newer than its
     /// last report.
     #[must_use]
-    pub fn own_refusal(&self, ticket: &TicketName) -> Option<Refusal> {
+    pub fn own_refusal(&self, ticket: &TicketName) -> Option<TicketRefusal> {
         let (view, local) = (&self.snapshot.view, self.ticket(ticket)?.view.local.as_ref()?);
         let state = SiteState {
             lacks_vote: view.standing != StandingView::Voting,
@@ -100,8 +100,8 @@ impl<'f> Facts<'f> {
             ..SiteState::default()
         };
         let hindrance = self.rules().hindrance(ticket, view.me, state, Occasion::Held);
-        let refusal = hindrance.map(|why| why.refusal()).filter(|why| *why != Refusal::Unmet);
-        refusal.or(local.resting.then_some(Refusal::Resting))
+        let refusal = hindrance.map(|why| why.refusal()).filter(|why| *why != TicketRefusal::Unmet);
+        refusal.or(local.resting.then_some(TicketRefusal::Resting))
     }
 
     /// Why this site could not prove that it has stopped `ticket` and its followers. Its own state is newer than its last report.

@@ -12,7 +12,7 @@ use crate::prospects::Prospects;
 use crate::report::Runs;
 use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
-use crate::symptom::Finding;
+use crate::symptom::OwnProblem;
 
 /// One state of the members. With it, a ticket's service and forecast follow from the ticket alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub struct ReportedServices {
 
 impl OwnServices {
     /// The services according to the site's `findings`.
-    pub fn of(findings: &[Finding], manual_starts: BTreeSet<TicketName>) -> Self {
+    pub fn of(findings: &[OwnProblem], manual_starts: BTreeSet<TicketName>) -> Self {
         let with = |id: ProblemId| {
             let found = findings.iter().filter(move |finding| finding.id == id);
             found.filter_map(|finding| Some((finding.ticket.clone()?, &finding.text)))

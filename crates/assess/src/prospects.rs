@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sitegate_api::{ProblemId, Standby};
 use sitegate_mutant::planted;
-use sitegate_protocol::{Date, MemberId, Refusal, Settings, SiteState, StandbyMode, TicketName};
+use sitegate_protocol::{Date, MemberId, Settings, SiteState, StandbyMode, TicketName, TicketRefusal};
 
 use crate::quorum::{Quorum, Voter};
 use crate::report::{Readiness, Runs};
@@ -43,7 +43,7 @@ pub(crate) struct Participant {
     pub(crate) standby: StandbyMode,
     /// Its state for every ticket.
     pub(crate) state: SiteState,
-    refusals: Runs<Refusal>,
+    refusals: Runs<TicketRefusal>,
     readiness: Readiness,
     /// The text of its problem `roll-incomplete`, which names the silent nodes.
     pub(crate) roll_problem: Option<String>,
@@ -148,8 +148,8 @@ impl Participant {
     pub(crate) fn state_for(&self, ticket: &TicketName) -> SiteState {
         let refusal = self.refusals.get(ticket);
         SiteState {
-            lacks_plan: refusal == Some(&Refusal::NotConfigured),
-            fails_check: refusal == Some(&Refusal::CheckFailed),
+            lacks_plan: refusal == Some(&TicketRefusal::NotConfigured),
+            fails_check: refusal == Some(&TicketRefusal::CheckFailed),
             is_unready: self.state.is_unready || self.readiness.unready.get(ticket).is_some(),
             plan_fault: self.readiness.plan_faults.get(ticket).copied(),
             ..self.state
@@ -163,7 +163,7 @@ impl Participant {
 
     /// Whether it rests after a failure of `ticket`.
     pub(crate) fn rests(&self, ticket: &TicketName) -> bool {
-        self.refusals.get(ticket) == Some(&Refusal::Resting)
+        self.refusals.get(ticket) == Some(&TicketRefusal::Resting)
     }
 
     /// Whether it has a quorum, also without the vote of `lost`.

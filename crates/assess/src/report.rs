@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use sitegate_api::{Bar, ProblemId, ServiceState, Severity, Standing};
-use sitegate_protocol::{MemberId, NoReceipt, Refusal, TicketName};
+use sitegate_protocol::{MemberId, NoReceipt, TicketName, TicketRefusal};
 
 /// The most problems in a report.
 pub const REPORTED_MAX: usize = 32;
@@ -13,7 +13,7 @@ const WORD_BYTES_MAX: usize = 40;
 
 /// The state of one member. Later versions may add fields at the end, which are ignored here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct PeerReport {
     /// Changes whenever the member has been away, or has changed its configuration. It distinguishes one
     /// outage from the next.
     pub presence: u64,
@@ -36,7 +36,7 @@ pub struct Report {
     /// The services of the tickets that it holds.
     pub services: Runs<ServiceState>,
     /// Why it would refuse single tickets.
-    pub refusals: Runs<Refusal>,
+    pub refusals: Runs<TicketRefusal>,
     /// The problems that only this member can see, the most urgent first.
     pub problems: Vec<ReportedProblem>,
     /// Since version 6 of the wire, which sends it after the other fields.
@@ -68,7 +68,7 @@ pub struct ReportedLink {
     pub reachable: bool,
     /// The round trip in microseconds, updated only when it changes much.
     pub round_trip_us: Option<u32>,
-    /// The last known [`Report::presence`] of an unreachable member, for members that have started since.
+    /// The last known [`PeerReport::presence`] of an unreachable member, for members that have started since.
     pub presence: Option<u64>,
 }
 
@@ -125,7 +125,7 @@ impl<T: PartialEq> Runs<T> {
     }
 }
 
-impl Report {
+impl PeerReport {
     /// A report from another member, with its lists cut to their bounds. `None` if an id or a state in it is not a plain word.
     #[must_use]
     pub fn bounded(mut self) -> Option<Self> {

@@ -7,7 +7,7 @@ use sitegate_api::{MemberStatus, Vote};
 use sitegate_protocol::MemberId;
 
 use crate::quorum::Voter;
-use crate::report::{Readiness, Report};
+use crate::report::{PeerReport, Readiness};
 
 /// One member, with its recent past taken into account.
 #[derive(Clone, Debug)]
@@ -23,10 +23,10 @@ pub struct Seen<'s> {
     /// The Unix time in ms of the last contact, if the member has been unreachable for longer than the grace.
     pub absent_since_ms: Option<u64>,
     /// Its report, if that is current.
-    pub report: Option<Arc<Report>>,
+    pub report: Option<Arc<PeerReport>>,
     /// Its last report, also if the member has only just returned.
-    pub last_report: Option<Arc<Report>>,
-    /// See [`Report::presence`].
+    pub last_report: Option<Arc<PeerReport>>,
+    /// See [`PeerReport::presence`].
     pub presence: Option<u64>,
 }
 

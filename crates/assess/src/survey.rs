@@ -8,7 +8,8 @@ use siphasher::sip::SipHasher13;
 use sitegate_api::postgres::Database;
 use sitegate_api::{ProblemId, ServiceState};
 use sitegate_protocol::{
-    CheckState, Date, LocalState, MemberId, NoReceipt, Now, Refusal, SiteState, Span, Tenancy, TicketName,
+    CheckState, Date, LocalState, MemberId, NoReceipt, Now, SiteState, Span, Tenancy, TicketName,
+    TicketRefusal,
 };
 
 use crate::databases;
@@ -45,7 +46,7 @@ pub struct Survey {
     /// See [`Report::services`](crate::Report::services).
     pub services: Runs<ServiceState>,
     /// See [`Report::refusals`](crate::Report::refusals).
-    pub refusals: Runs<Refusal>,
+    pub refusals: Runs<TicketRefusal>,
     /// See [`Readiness::unready`](crate::Readiness::unready).
     pub unready: Runs<()>,
     /// See [`Readiness::plan_faults`](crate::Readiness::plan_faults).
@@ -149,9 +150,9 @@ impl Surveyor<'_> {
             survey.plan_faults.push(name, state.plan_fault);
             survey.resets.push(name, self.snapshot.view.reviews.of(name).has_reset_host.then_some(()));
             let refusals = [
-                (state.lacks_plan, Refusal::NotConfigured),
-                (self.failed_checks.contains(name), Refusal::CheckFailed),
-                (local.resting, Refusal::Resting),
+                (state.lacks_plan, TicketRefusal::NotConfigured),
+                (self.failed_checks.contains(name), TicketRefusal::CheckFailed),
+                (local.resting, TicketRefusal::Resting),
             ];
             survey.refusals.push(name, refusals.into_iter().find_map(|(holds, why)| holds.then_some(why)));
         }

@@ -43,7 +43,7 @@ pub struct Symptom {
 
 /// A problem that a site has found in itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct OwnProblem {
     /// The kind of problem.
     pub id: ProblemId,
     /// The ticket, if it is about one.
@@ -54,7 +54,7 @@ pub struct Finding {
     pub handover_after_ms: Option<u64>,
 }
 
-impl Finding {
+impl OwnProblem {
     /// A finding without a hand-over.
     pub const fn new(id: ProblemId, ticket: Option<TicketName>, text: String) -> Self {
         Self { id, ticket, text, handover_after_ms: None }

@@ -87,7 +87,7 @@ pub enum NotLeased {
     Unreadable(LeaseError),
     /// There is no valid lease under this token.
     #[error("{0}")]
-    Barred(sitegate_deadman::Barred),
+    Barred(sitegate_deadman::ExecRefusal),
 }
 
 /// Whether a program of (`resource`, `token`) may be executed now.

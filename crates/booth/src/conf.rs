@@ -25,7 +25,7 @@ pub struct Conf {
     /// The tickets, in the order of the file.
     pub tickets: Vec<Ticket>,
     /// Every line with a setting.
-    pub(crate) said: Vec<Said>,
+    pub(crate) said: Vec<SettingLine>,
 }
 
 /// A member.
@@ -39,7 +39,7 @@ pub struct Peer {
 
 /// A line with a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct SettingLine {
     pub(crate) line: usize,
     pub(crate) key: String,
     pub(crate) value: String,
@@ -145,7 +145,7 @@ impl<'s> Reading<'s> {
         }
         let ticket = self.ticket.as_ref().and_then(|draft| draft.name.as_ref()).map(|(name, _)| name.clone());
         let (key, value) = (entry.key.to_owned(), entry.value.to_owned());
-        self.conf.said.push(Said { line: entry.line, key, value, ticket });
+        self.conf.said.push(SettingLine { line: entry.line, key, value, ticket });
         Ok(())
     }
 

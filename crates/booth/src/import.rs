@@ -11,7 +11,7 @@ use sitegate_config::{ClockDrift, Formation, FormationName, Host, Local, MemberN
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, Period, Source};
 use sitegate_protocol::TicketName;
 
-use crate::conf::{Conf, Peer, Said};
+use crate::conf::{Conf, Peer, SettingLine};
 use crate::files::{self, Handler, Named, Terms};
 use crate::ticket::Ticket;
 
@@ -103,7 +103,7 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
         least.get(ticket.name.as_str()).copied().unwrap_or(ticket.acquire_after).max(ticket.acquire_after)
     };
     let by_name: BTreeMap<_, _> = conf.tickets.iter().map(|ticket| (&ticket.name, ticket)).collect();
-    let ticket_of = |said: &Said| said.ticket.as_ref().and_then(|name| by_name.get(name).copied());
+    let ticket_of = |said: &SettingLine| said.ticket.as_ref().and_then(|name| by_name.get(name).copied());
     let became =
         conf.said.iter().map(|said| became(said, ticket_of(said), conf, &named, &acquire_after)).collect();
     let members = named.iter().map(|member| MemberFiles {
@@ -228,13 +228,13 @@ fn is_service_runnable(handler: &[String]) -> bool {
 pub(crate) const RUNNABLE: &str = "/usr/sbin/sitegate-runnable";
 
 fn became(
-    said: &Said,
+    said: &SettingLine,
     ticket: Option<&Ticket>,
     conf: &Conf,
     named: &[Named<'_>],
     acquire_after: &impl Fn(&Ticket) -> Period,
 ) -> Became {
-    let Said { line, key, value, .. } = said;
+    let SettingLine { line, key, value, .. } = said;
     let (now, attention) = match (key.as_str(), ticket) {
         ("transport", _) => ("not needed: members use TLS over TCP".into(), false),
         ("port", _) => (format!("the members' addresses: TCP {}", conf.port), false),

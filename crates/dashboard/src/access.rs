@@ -11,7 +11,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use subtle::ConstantTimeEq;
 
-use crate::refusal::Refusal;
+use crate::refusal::RequestError;
 
 /// Sent with every response. Trusted Types make the browser refuse any string that is assigned as HTML.
 const HEADERS: [(HeaderName, &str); 5] = [
@@ -41,8 +41,8 @@ impl Token {
         &self.0
     }
 
-    fn admit(&self, request: &Request) -> Result<(), Refusal> {
-        let forbidden = |error, hint| Err(Refusal::new(StatusCode::FORBIDDEN, error).hint(hint));
+    fn admit(&self, request: &Request) -> Result<(), RequestError> {
+        let forbidden = |error, hint| Err(RequestError::new(StatusCode::FORBIDDEN, error).hint(hint));
         let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
         let Some(host) = host.filter(|host| is_loopback(host)) else {
             return forbidden(
@@ -64,7 +64,7 @@ impl Token {
         if bool::from(given.as_bytes().ct_eq(self.0.as_bytes())) {
             return Ok(());
         }
-        Err(Refusal::new(StatusCode::UNAUTHORIZED, "the token in the URL is missing or wrong")
+        Err(RequestError::new(StatusCode::UNAUTHORIZED, "the token in the URL is missing or wrong")
             .hint("open the URL that `sitegate dashboard` printed; it changes with every start"))
     }
 }

@@ -11,7 +11,7 @@ use sitegate_api::{Client, Command, CommandRequest, Progress};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
-use crate::refusal::{Refusal, describe};
+use crate::refusal::{RequestError, describe};
 
 /// How long the member reports progress, in ms. A recorded command takes effect even after that.
 const TIMEOUT_MS: u64 = 120_000;
@@ -22,8 +22,8 @@ const GRACE: Duration = Duration::from_secs(10);
 pub(crate) struct Allowed(CommandRequest);
 
 impl Allowed {
-    pub(crate) fn parse(body: &[u8]) -> Result<Self, Refusal> {
-        let invalid = |error: String| Refusal::new(StatusCode::BAD_REQUEST, error);
+    pub(crate) fn parse(body: &[u8]) -> Result<Self, RequestError> {
+        let invalid = |error: String| RequestError::new(StatusCode::BAD_REQUEST, error);
         let given: CommandRequest =
             serde_json::from_slice(body).map_err(|error| invalid(format!("invalid command: {error}")))?;
         let CommandRequest { command, ticket, tickets, site, keep, reason, request, dry_run, .. } = given;
@@ -34,7 +34,7 @@ impl Allowed {
         if !is_allowed || !tickets.is_empty() {
             let error =
                 "the dashboard only allows move, pause, resume, standby and online, for one ticket or site";
-            return Err(Refusal::new(StatusCode::FORBIDDEN, error).hint("use the command line"));
+            return Err(RequestError::new(StatusCode::FORBIDDEN, error).hint("use the command line"));
         }
         if reason.as_deref().is_none_or(|reason| reason.trim().is_empty()) {
             return Err(invalid("the command needs a `reason`".into()));
@@ -56,10 +56,14 @@ impl Allowed {
     }
 
     /// Sends the command once, and returns its progress as JSON lines. Only the user repeats a command, with the same key.
-    pub(crate) async fn send(&self, client: &Client, running: OwnedSemaphorePermit) -> Result<Body, Refusal> {
+    pub(crate) async fn send(
+        &self,
+        client: &Client,
+        running: OwnedSemaphorePermit,
+    ) -> Result<Body, RequestError> {
         const SILENT: &str = "the member has stopped answering";
         let accepted = timeout_at(Instant::now() + GRACE, client.command(&self.0)).await;
-        let lines = accepted.map_err(|_| Refusal::new(StatusCode::GATEWAY_TIMEOUT, SILENT))??;
+        let lines = accepted.map_err(|_| RequestError::new(StatusCode::GATEWAY_TIMEOUT, SILENT))??;
         let end = Instant::now() + Duration::from_millis(TIMEOUT_MS) + GRACE;
         let progress = stream::unfold(Some((lines, running)), move |open| async move {
             let (mut lines, running) = open?;

@@ -9,13 +9,13 @@ use sitegate_api::ErrorBody;
 
 /// Why a request was not served.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct RequestError {
     pub(crate) status: StatusCode,
     error: String,
     hint: Option<String>,
 }
 
-impl Refusal {
+impl RequestError {
     pub(crate) fn new(status: StatusCode, error: impl Into<String>) -> Self {
         Self { status, error: error.into(), hint: None }
     }
@@ -25,7 +25,7 @@ impl Refusal {
     }
 }
 
-impl From<sitegate_api::Error> for Refusal {
+impl From<sitegate_api::Error> for RequestError {
     fn from(error: sitegate_api::Error) -> Self {
         match error {
             sitegate_api::Error::Refused { status, error, hint } => Self { status, error, hint },
@@ -34,7 +34,7 @@ impl From<sitegate_api::Error> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for RequestError {
     fn into_response(self) -> Response {
         (self.status, Json(ErrorBody { error: self.error, hint: self.hint })).into_response()
     }

@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, watch};
 use crate::cache::Cache;
 use crate::command::Allowed;
 use crate::follow::Latest;
-use crate::refusal::Refusal;
+use crate::refusal::RequestError;
 use crate::{assets, runbook};
 
 /// Tickets on one page.
@@ -36,7 +36,7 @@ const COMMANDS_MAX: usize = 4;
 const COMMAND_BYTES_MAX: usize = 8 * 1024;
 
 /// Replies by the fallback address of the member that gave them, and the request's URI.
-type Replies = Cache<(Option<String>, String), Result<Arc<Value>, Refusal>>;
+type Replies = Cache<(Option<String>, String), Result<Arc<Value>, RequestError>>;
 
 struct Shared {
     latest: watch::Receiver<Latest>,
@@ -71,9 +71,9 @@ pub(crate) fn router(latest: watch::Receiver<Latest>, operate: bool) -> Router {
         .with_state(Arc::new(shared))
 }
 
-fn asset(name: &str) -> Result<Response, Refusal> {
+fn asset(name: &str) -> Result<Response, RequestError> {
     let (media_type, content) =
-        assets::find(name).ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "no such file"))?;
+        assets::find(name).ok_or_else(|| RequestError::new(StatusCode::NOT_FOUND, "no such file"))?;
     Ok(([(CONTENT_TYPE, media_type)], content).into_response())
 }
 
@@ -135,8 +135,8 @@ async fn runbook(Query(Named { name }): Query<Named>) -> Json<Value> {
     aged(Duration::ZERO, &json!({ "markdown": runbook::find(&name) }))
 }
 
-async fn command(State(shared): App, body: Bytes) -> Result<Response, Refusal> {
-    let read_only = |error, hint| Err(Refusal::new(StatusCode::FORBIDDEN, error).hint(hint));
+async fn command(State(shared): App, body: Bytes) -> Result<Response, RequestError> {
+    let read_only = |error, hint| Err(RequestError::new(StatusCode::FORBIDDEN, error).hint(hint));
     if !shared.operate {
         return read_only("the dashboard is read-only", "start it with --operate");
     }
@@ -149,8 +149,11 @@ async fn command(State(shared): App, body: Bytes) -> Result<Response, Refusal> {
         );
     }
     let running = Arc::clone(&shared.commands).try_acquire_owned().map_err(|_| {
-        Refusal::new(StatusCode::TOO_MANY_REQUESTS, format!("{COMMANDS_MAX} commands are already running"))
-            .hint("wait for one of them to finish")
+        RequestError::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            format!("{COMMANDS_MAX} commands are already running"),
+        )
+        .hint("wait for one of them to finish")
     })?;
     let progress = command.send(&source.client, running).await?;
     Ok(([(CONTENT_TYPE, "application/x-ndjson")], progress).into_response())

@@ -96,21 +96,21 @@ fn merge<K: Ord, V>(changes: &mut Vec<(K, V)>, later: Vec<(K, V)>) {
 ///
 /// # Errors
 /// Why the program may not be executed.
-pub fn may_exec(leases: &Leases, resource: &Name, token: Token, now: Now) -> Result<(), Barred> {
+pub fn may_exec(leases: &Leases, resource: &Name, token: Token, now: Now) -> Result<(), ExecRefusal> {
     if planted!(StartsAfterReceipt) {
         return Ok(());
     }
     match leases.get(resource) {
-        None => Err(Barred::NotArmed),
-        Some(lease) if lease.token != token => Err(Barred::ArmedOtherwise(lease.token)),
-        Some(lease) if lease.deadline.has_passed(now) => Err(Barred::DeadlinePassed),
+        None => Err(ExecRefusal::NotArmed),
+        Some(lease) if lease.token != token => Err(ExecRefusal::ArmedOtherwise(lease.token)),
+        Some(lease) if lease.deadline.has_passed(now) => Err(ExecRefusal::DeadlinePassed),
         Some(_) => Ok(()),
     }
 }
 
 /// Why a program may not be executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Barred {
+pub enum ExecRefusal {
     /// The resource has no lease.
     #[error("the ticket is no longer armed")]
     NotArmed,

@@ -36,7 +36,7 @@ mod view;
 
 pub use cohort::NotExtended;
 pub use deadman::{Deadman, RETRY_PAUSE_NS};
-pub use lease::{Barred, Changes, Lease, Leases, may_exec};
+pub use lease::{Changes, ExecRefusal, Lease, Leases, may_exec};
 pub use resource::{InUse, Schedule};
 pub use sitegate_types::{Phase, State};
 pub use step::{Acts, Directive, Record, RunId, Save, Saved, Step, Unsaved};

@@ -13,7 +13,7 @@ use sitegate_journal::content::{
     TokenDetail, Until, Vote, Wanted, Witnesses,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
-use sitegate_protocol::{Bar, Boot, FreeReason, GiveUp, Incarnation, Now, Raw, StandbyMode, Token};
+use sitegate_protocol::{Boot, FreeReason, GiveUp, Incarnation, Now, Raw, StandbyMode, Suspension, Token};
 
 const GOLDEN: &str = include_str!("kinds.jsonl");
 const GIVING_UP: GivingUp =
@@ -153,7 +153,10 @@ fn all() -> Vec<Content> {
     );
     let modes = [StandbyMode::Online, StandbyMode::Keep, StandbyMode::Vacate];
     all.extend(modes.map(|standby| Content::Standby(Mode { standby })));
-    all.extend([Bar::Disk, Bar::Fence, Bar::Unheard].map(|bar| Content::Barred(Silence { bar })));
+    all.extend(
+        [Suspension::Disk, Suspension::Fence, Suspension::Unheard]
+            .map(|bar| Content::Barred(Silence { bar })),
+    );
     all.extend(votes());
     all.extend(intents());
     all.push(Content::GrantedTwice(Holders { holders: vec!["paris".into(), "lyon".into()] }));

@@ -350,7 +350,7 @@ impl EventLoop {
                 running.votes.into_iter().filter_map(move |voted| voted.describe(&shared.names)),
                 now(),
             );
-            self.publish(); // before anybody is told what this commit has led to
+            self.publish(); // before any client learns the result of this commit
         }
         self.pump.committed(committed, now());
         Ok(())

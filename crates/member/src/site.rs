@@ -17,7 +17,7 @@ use crate::state::shared::Shared;
 pub(crate) mod facts;
 
 pub use facts::{SiteFacts, SiteNodes};
-pub use sitegate_assess::Finding;
+pub use sitegate_assess::OwnProblem;
 
 /// How many events of the site may wait for the loop.
 const EVENTS_WAITING_MAX: usize = 256;

@@ -39,7 +39,7 @@ pub use member::MemberTls;
 pub use principal::{Principal, Subject};
 pub use refused::with_refusal;
 pub use service::Service;
-pub use trust::{Peer, Refusal, Role};
+pub use trust::{CertificateRefusal, Peer, Role};
 
 /// The identity at the other end of a connection that [`Credentials`] have accepted.
 pub fn principal_of(chain: &[CertificateDer<'_>]) -> Result<Peer, Rejected> {

@@ -32,7 +32,7 @@ mod review;
 mod standby;
 
 use primary::Primary;
-use report::{Finding, Reporter};
+use report::{AgentPass, Reporter};
 use requests::Requests;
 use standby::Standby;
 
@@ -141,7 +141,7 @@ async fn tend(server: &Server, password: &str) {
                     };
                     continue;
                 }
-                (Err(error), _) => Finding::new(ServerRole::Stopped).failing(&error),
+                (Err(error), _) => AgentPass::new(ServerRole::Stopped).failing(&error),
             };
             let pause = if finding.is_busy { BUSY_EVERY } else { IDLE_EVERY };
             reporter.set(finding);

@@ -11,7 +11,7 @@ use crate::attributes::{Attribute, Attributes, Change, Prerequisite};
 use crate::ids::{Epoch, MemberId, TicketName, Token};
 use crate::membership::{MemberRequest, Membership, Obstacle};
 use crate::ownership::Ownership;
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 use crate::revision::Draft;
 use crate::value::{Intent, StandbyMode};
 
@@ -191,7 +191,7 @@ pub enum CommandRefusal {
     /// The site is on standby: take it online first.
     OnStandby(MemberId),
     /// The site declines the ticket.
-    Unwilling(MemberId, Refusal),
+    Unwilling(MemberId, TicketRefusal),
     /// The site did not answer.
     Unreachable(MemberId),
     /// The site has sent a message since the command was given, so it is not dead.

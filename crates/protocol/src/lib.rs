@@ -78,12 +78,12 @@ pub use membership::{
     Identities, MEMBERS_MAX, MemberChange, MemberEntry, MemberRequest, MemberStatus, Membership,
     MembershipPhase, Obstacle, Profile, Role,
 };
-pub use message::{Body, Report, RequestId, Sureness};
-pub use note::{Bar, GiveUp, Note};
+pub use message::{Body, RequestId, Sureness, SurveyReply};
+pub use note::{GiveUp, Note, Suspension};
 pub use order::{Extension, FenceEvent, FenceReason, FenceReport, Order, Tickets};
 pub use ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
 pub use quorum::{majority, readmitters, witnesses};
-pub use refusal::Refusal;
+pub use refusal::TicketRefusal;
 pub use register::{Accepted, Outbid, Register, Vote};
 pub use review::{NoReceipt, Review, Reviews};
 pub use revision::{Draft, Revision};

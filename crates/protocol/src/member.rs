@@ -202,7 +202,7 @@ impl Member {
             Event::Reviewed(reviews) => self.on_reviewed(now, &reviews),
             Event::Dated(boot_began) => {
                 self.cx.boot_began = Some(boot_began);
-                self.cx.drive_conditioned_soon(now); // what was said may be too old now, or young enough
+                self.cx.drive_conditioned_soon(now); // an attribute may have become too old, or young enough
             }
             Event::Reload(settings) => self.on_reload(now, settings),
             Event::Departing(departing) => self.on_departing(now, departing),
@@ -229,7 +229,7 @@ impl Member {
         self.cx.settings = Settings::of_store(settings, self.cx.memory.durable());
         self.heartbeats.hasten(&mut self.cx, None);
         for ticket in before.iter().chain(&self.cx.known_tickets()) {
-            self.tickets.touched.add(ticket); // what this site can run may be more or less
+            self.tickets.touched.add(ticket); // the set of tickets that this site can run may have changed
         }
         self.drive_all(now);
     }

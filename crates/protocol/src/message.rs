@@ -12,7 +12,7 @@ use crate::ids::{Ballot, Identity, Incarnation, Lsn, MemberId, TicketName, Token
 use crate::key::Key;
 use crate::membership::{Identities, Membership};
 use crate::ownership::Ownership;
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 use crate::register::{Accepted, Register};
 use crate::value::{Intent, Value};
 use sitegate_types::{Boot, Now, Span};
@@ -195,7 +195,7 @@ pub enum Body {
         /// The request's id.
         id: RequestId,
         /// Why the site declines; `None` if it would take the ticket.
-        refusal: Option<Refusal>,
+        refusal: Option<TicketRefusal>,
     },
     /// Asks the receiver to object if it gets a message from `site` from now on.
     HeardAsk {
@@ -298,7 +298,7 @@ pub enum Body {
         /// Copied from the survey.
         asked: Boot,
         /// The sender's state.
-        report: Box<Report>,
+        report: Box<SurveyReply>,
     },
     /// Asks the holder of a ticket to reply as soon as the ticket has started.
     StartedAsk {
@@ -320,7 +320,7 @@ pub enum Body {
 
 /// One member's answer to a survey before a change of members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Report {
+pub struct SurveyReply {
     /// Whether the member has its full state, and so promises and votes.
     pub votes: bool,
     /// Whether the member has finished this epoch's carry-over.
@@ -415,7 +415,7 @@ impl Body {
                 registers.iter().filter_map(|(_, register)| register.accepted()).any(is_new)
             }
             Self::StartedAsk { .. } | Self::Started { .. } => true,
-            Self::Willingness { refusal, .. } => *refusal == Some(Refusal::Dependency),
+            Self::Willingness { refusal, .. } => *refusal == Some(TicketRefusal::Dependency),
             _ => false,
         }
     }

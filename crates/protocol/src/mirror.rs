@@ -153,7 +153,7 @@ impl Mirror {
             self.newest = self.newest.max(Some(base));
             self.behind = if state.version == latest { 0 } else { self.behind.saturating_add(1) };
             if self.behind == 0 && !self.listed.is_empty() {
-                self.listed.retain(|_, (_, listed)| *listed > base); // this ack renews all that there is
+                self.listed.retain(|_, (_, listed)| *listed > base); // this ack renews every lease
             }
             return self.behind < BEHIND_MAX;
         }

@@ -79,7 +79,7 @@ pub enum Note {
     /// No other site would take the ticket, so this site restarts its resources.
     RestartsHere(TicketName, Token),
     /// This site has suspended its renewals.
-    Barred(Bar),
+    Barred(Suspension),
     /// This site has resumed its renewals.
     Unbarred,
     /// This member has parked a candidate until another site's lease expires.
@@ -125,7 +125,7 @@ pub enum GiveUp {
 
 /// Why a holder suspends its renewals, and sends pings in place of heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Bar {
+pub enum Suspension {
     /// No commit has finished within a quarter of the smallest E.
     Disk,
     /// The fence daemon does not answer.

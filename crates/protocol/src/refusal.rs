@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Why a site declines a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum TicketRefusal {
     /// The ticket is not in the site's configuration.
     NotConfigured,
     /// The site is on standby.

@@ -10,7 +10,7 @@ use crate::ids::{Ballot, MemberId, TicketName, Token};
 use crate::membership::MemberStatus;
 use crate::note::GiveUp;
 use crate::ownership::Ownership;
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 use crate::review::{NoReceipt, Reviews};
 use crate::settings::Settings;
 use crate::value::{Intent, StandbyMode, Wanted};
@@ -125,14 +125,14 @@ impl SiteState {
 impl Hindrance {
     /// The reason as a site sends it to another member.
     #[must_use]
-    pub const fn refusal(&self) -> Refusal {
+    pub const fn refusal(&self) -> TicketRefusal {
         match self {
-            Self::NotASite | Self::Excluded | Self::NotConfigured => Refusal::NotConfigured,
-            Self::Standby | Self::Membership | Self::Departed => Refusal::Standby,
-            Self::Unreachable | Self::NotVoting | Self::Disk => Refusal::NotVoting,
-            Self::NoFence => Refusal::NoFence,
-            Self::Unmet(..) => Refusal::Unmet,
-            _ => Refusal::CheckFailed,
+            Self::NotASite | Self::Excluded | Self::NotConfigured => TicketRefusal::NotConfigured,
+            Self::Standby | Self::Membership | Self::Departed => TicketRefusal::Standby,
+            Self::Unreachable | Self::NotVoting | Self::Disk => TicketRefusal::NotVoting,
+            Self::NoFence => TicketRefusal::NoFence,
+            Self::Unmet(..) => TicketRefusal::Unmet,
+            _ => TicketRefusal::CheckFailed,
         }
     }
 

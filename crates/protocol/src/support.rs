@@ -146,7 +146,7 @@ impl Support {
             self.forget_life(tenancy.site);
             self.sites.insert(tenancy.site, fresh());
         } else if incarnation > tenancy.incarnation {
-            return; // a proposal of a life that is over: accepted, but nobody is there to renew it
+            return; // accept the proposal of an ended life, but do not renew it
         }
         let Some(site) = self.sites.get_mut(&tenancy.site) else { return };
         if site.entries.get(ticket).is_none_or(|entry| entry.ballot != ballot) {

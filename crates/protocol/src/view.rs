@@ -9,7 +9,7 @@ use litemap::LiteMap;
 use crate::attributes::Attributes;
 use crate::ids::{Ballot, CohortId, Epoch, Life, Lsn, MemberId, TicketName, Token};
 use crate::membership::{Membership, Obstacle};
-use crate::note::Bar;
+use crate::note::Suspension;
 use crate::ownership::Ownership;
 use crate::review::Reviews;
 use crate::revision::Revision;
@@ -31,7 +31,7 @@ pub struct View {
     /// Whether the member votes.
     pub standing: StandingView,
     /// Why the member has suspended its renewals, if it has.
-    pub bar: Option<Bar>,
+    pub bar: Option<Suspension>,
     /// Whether the member's fence daemon answers.
     pub fence_up: bool,
     /// The results of this site's self-tests.

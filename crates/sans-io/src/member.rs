@@ -226,7 +226,7 @@ impl MemberPump {
     }
 
     fn handle(&mut self, now: Now, event: Event) -> Handled {
-        let prompt = self.member.is_prompt(&event); // such an event runs no timers: what those lead to may rest on what is not durable
+        let prompt = self.member.is_prompt(&event); // a prompt event runs no timers, whose effects may depend on state that is not durable
         Handled { step: self.member.handle(now, event), prompt }
     }
 

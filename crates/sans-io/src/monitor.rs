@@ -10,7 +10,7 @@ mod record;
 mod schedule;
 
 use record::Record;
-pub use record::{Terms, Verdict};
+pub use record::{Liveness, Terms};
 pub use schedule::{Schedule, Turn};
 
 /// The longest wait before a first failure is checked again.
@@ -131,7 +131,7 @@ impl Monitor {
         check: &Check,
         (result, timed_out): (Result<Health, String>, bool),
         terms: Terms,
-    ) -> Option<Verdict> {
+    ) -> Option<Liveness> {
         self.schedule.ended();
         let is_awaited = self.awaits(check);
         let service = self.services.get_mut(&check.resource).filter(|_| is_awaited)?;
@@ -164,13 +164,13 @@ mod tests {
             if is_during_check {
                 monitor.died(at(0), &db);
             }
-            assert_eq!(monitor.end(at(1), &check, (Ok(Health::Up), false), terms), Some(Verdict::Up));
+            assert_eq!(monitor.end(at(1), &check, (Ok(Health::Up), false), terms), Some(Liveness::Up));
             if !is_during_check {
                 monitor.died(at(1), &db);
             }
             let check = monitor.begin(at(1)).unwrap();
             let verdict = monitor.end(at(1), &check, (Ok(Health::Ended(String::new())), false), terms);
-            assert!(matches!(verdict, Some(Verdict::Down { is_due: true, .. })), "{verdict:?}");
+            assert!(matches!(verdict, Some(Liveness::Down { is_due: true, .. })), "{verdict:?}");
         }
     }
 }

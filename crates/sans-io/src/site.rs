@@ -17,7 +17,7 @@ mod findings;
 use deadlines::Deadlines;
 
 pub use deadlines::{Renewal, Renewed};
-pub use findings::Finding;
+pub use findings::SiteFault;
 
 /// Numbers the connections to the fence daemon, so that late replies on an older connection are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,7 +43,7 @@ pub enum SiteAction {
     Watch(TicketName, Token),
     /// Stop the ticket's health checks.
     Unwatch(TicketName),
-    /// A [`Finding::FailoverDue`] has been acted on. Omit it from now on: after the service restarts here,
+    /// A [`SiteFault::FailoverDue`] has been acted on. Omit it from now on: after the service restarts here,
     /// only a new failure counts.
     FailsOver(TicketName),
     /// Log that the fence daemon failed an order, and why.
@@ -185,7 +185,7 @@ impl SitePump {
     }
 
     /// Replaces the current findings.
-    pub fn found(&mut self, findings: impl IntoIterator<Item = Finding>) {
+    pub fn found(&mut self, findings: impl IntoIterator<Item = SiteFault>) {
         let (reviews, failovers) = findings::sort(findings);
         if *self.reviews != reviews {
             self.reviews = Arc::new(reviews);

@@ -38,7 +38,7 @@ pub(crate) enum Message {
     Notice(Notice),
     Checked(TicketName, CheckId, CheckResult),
     Ill(TicketName, Token),
-    Found(Vec<sitegate_sans_io::site::Finding>),
+    Found(Vec<sitegate_sans_io::site::SiteFault>),
 }
 
 impl Asker for Asked {

@@ -77,7 +77,7 @@ impl World {
     /// Changes the rate of one clock, within ±ρ.
     pub(crate) fn change_rate(&mut self, i: usize) -> bool {
         if self.fences(i) {
-            return false; // limits of programs that run are counted out already
+            return false; // the time limits of running programs are already fixed
         }
         let drift = i64::from(self.plan.settings.timing.drift.ppm());
         let (ppm, boot) = (draw_rate(&mut self.rng, drift), self.rng.percent(50));

@@ -153,7 +153,7 @@ impl World {
         node.proof = Some((node.boot, node.disk.lsn));
         self.checks_committed(i);
         if self.rng.per_million(if self.calm { 0 } else { self.plan.faults.crash_at_commit }) {
-            return self.crash_member(i); // durable, and nobody was told
+            return self.crash_member(i); // after the commit, before its effects
         }
         let node = &mut self.nodes[i];
         let now = node.clocks.now(self.time);
@@ -200,7 +200,7 @@ impl World {
         let (clocks, generation) = (node.clocks, node.generation);
         let Some(process) = &mut node.process else { return };
         if process.frozen_until > self.time {
-            return; // looked at again when that is over
+            return; // checked again afterwards
         }
         let timeouts = process.pump.next_timeout();
         let Some(due) = clocks.when_due(timeouts.boot, timeouts.raw) else { return };

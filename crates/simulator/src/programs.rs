@@ -32,7 +32,7 @@ impl World {
             }
             Directive::Level { run, resource, level, .. } => {
                 if self.hangs(i, &resource, level) {
-                    return; // until the deadman gives up on it, and kills it with all that it has started
+                    return; // it hangs until the deadman kills it and its children
                 }
                 let within = self.plan.fence.stretched(self.nodes[i].edits.long_plan).levels[level];
                 let now = self.nodes[i].now(self.time);

@@ -9,7 +9,7 @@ use sitegate_api::ProblemId;
 use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics};
 use sitegate_host::text::one_line;
-use sitegate_member::site::Finding;
+use sitegate_member::site::OwnProblem;
 use sitegate_protocol::TicketName;
 
 /// Checks `configuration` against the fence daemon's file, if this daemon may read it. Returns warnings.
@@ -76,7 +76,7 @@ impl Errors {
     }
 
     /// The errors as problems of `site`.
-    pub(crate) fn problems(&self, site: &str) -> impl Iterator<Item = Finding> {
+    pub(crate) fn problems(&self, site: &str) -> impl Iterator<Item = OwnProblem> {
         let void = self.void.iter().map(move |(ticket, error)| {
             (
                 Some(ticket.clone()),
@@ -86,6 +86,6 @@ impl Errors {
         let other = self.others.first().map(|error| {
             (None, format!("{site} runs with an error in its configuration: {}", one_line(error)))
         });
-        void.chain(other).map(|(ticket, text)| Finding::new(ProblemId::ConfigError, ticket, text))
+        void.chain(other).map(|(ticket, text)| OwnProblem::new(ProblemId::ConfigError, ticket, text))
     }
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use sitegate_api::ProblemId;
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::findings::{self as fenced, Change, Kind, Subscription};
-use sitegate_member::site::Finding;
+use sitegate_member::site::OwnProblem;
 use sitegate_protocol::{NoReceipt, TicketName, Token};
-use sitegate_sans_io::site::Finding as Cause;
+use sitegate_sans_io::site::SiteFault;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -102,32 +102,32 @@ impl FenceFindings {
     }
 
     /// The findings as problems of `site`.
-    pub(super) fn problems(&self, site: &str) -> Vec<Finding> {
+    pub(super) fn problems(&self, site: &str) -> Vec<OwnProblem> {
         let current = self.current.borrow();
         let silence = current.is_silent.then(|| {
             let text = format!("the fence daemon at {site} hangs: it is connected, but does not answer");
-            Finding::new(ProblemId::FenceDaemonDown, None, text)
+            OwnProblem::new(ProblemId::FenceDaemonDown, None, text)
         });
         let found = current.found.iter().filter_map(|((kind, ticket), found)| {
             let problem = problem(*kind, ticket.as_ref(), site, &found.why)?;
-            Some(Finding { handover_after_ms: found.failover_after_ms, ..problem })
+            Some(OwnProblem { handover_after_ms: found.failover_after_ms, ..problem })
         });
         silence.into_iter().chain(found).collect()
     }
 
     /// The findings that the site acts on.
-    pub(super) fn causes(&self) -> Vec<Cause> {
+    pub(super) fn causes(&self) -> Vec<SiteFault> {
         let cause = |((kind, ticket), found): (&(Kind, Option<TicketName>), &fenced::Finding)| {
             Some(match kind {
-                Kind::CannotPublish | Kind::WatchdogFails => Cause::CannotArm,
-                Kind::ResetDue => Cause::ResetDue,
-                Kind::NotReady => Cause::NotReady(ticket.clone()?),
-                Kind::ResetHost => Cause::ResetHost(ticket.clone()?),
-                Kind::StopFails => Cause::NoReceipt(ticket.clone()?, NoReceipt::StopFails),
-                Kind::NoReceipt => Cause::NoReceipt(ticket.clone()?, NoReceipt::Nodes),
-                Kind::PlanBroken => Cause::NoReceipt(ticket.clone()?, NoReceipt::BrokenPlan),
-                Kind::AwaitsNodes => Cause::AwaitsNodes(ticket.clone()?, found.token?),
-                Kind::FailoverDue => Cause::FailoverDue(ticket.clone()?, found.token?),
+                Kind::CannotPublish | Kind::WatchdogFails => SiteFault::CannotArm,
+                Kind::ResetDue => SiteFault::ResetDue,
+                Kind::NotReady => SiteFault::NotReady(ticket.clone()?),
+                Kind::ResetHost => SiteFault::ResetHost(ticket.clone()?),
+                Kind::StopFails => SiteFault::NoReceipt(ticket.clone()?, NoReceipt::StopFails),
+                Kind::NoReceipt => SiteFault::NoReceipt(ticket.clone()?, NoReceipt::Nodes),
+                Kind::PlanBroken => SiteFault::NoReceipt(ticket.clone()?, NoReceipt::BrokenPlan),
+                Kind::AwaitsNodes => SiteFault::AwaitsNodes(ticket.clone()?, found.token?),
+                Kind::FailoverDue => SiteFault::FailoverDue(ticket.clone()?, found.token?),
                 _ => return None,
             })
         };
@@ -179,7 +179,7 @@ async fn copy(socket: &Path, current: &watch::Sender<Current>) -> Result<(), Cli
     }
 }
 
-fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Option<Finding> {
+fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Option<OwnProblem> {
     let name = ticket.map_or("", TicketName::as_str);
     let (id, text) = match kind {
         Kind::StartFailed => (ProblemId::ServiceDown, format!("{name} failed to start at {site}: {why}")),
@@ -250,5 +250,5 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         ),
         _ => return None,
     };
-    Some(Finding::new(id, ticket.cloned(), text))
+    Some(OwnProblem::new(id, ticket.cloned(), text))
 }

@@ -23,7 +23,7 @@ use sitegate_member::api::ApiThread;
 use sitegate_member::event_loop::{Handle, now};
 use sitegate_member::peers::port::listen;
 use sitegate_member::state::shared::Shared;
-use sitegate_protocol::{Bar, LocalState, TicketName, Token};
+use sitegate_protocol::{LocalState, Suspension, TicketName, Token};
 use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinHandle, yield_now};
@@ -131,7 +131,7 @@ impl Site {
             |name| own.and_then(|(_, attributes)| attributes.of.get(name)).map(|attribute| &*attribute.value);
         if ticket.ownership.held().is_some_and(|tenancy| tenancy.site == me) || value(READABLE).is_none() {
             Err("no readable standby")
-        } else if snapshot.view.bar == Some(Bar::Unheard) {
+        } else if snapshot.view.bar == Some(Suspension::Unheard) {
             Err("no quorum")
         } else if value(IN_SYNC) == Some(InSync::Yes.as_str()) {
             Ok(())

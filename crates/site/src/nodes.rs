@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sitegate_api::{NodeStatus, ProblemId};
 use sitegate_config::Configuration;
-use sitegate_member::site::{Finding, SiteFacts, SiteNodes};
+use sitegate_member::site::{OwnProblem, SiteFacts, SiteNodes};
 
 pub(crate) mod deputies;
 pub(crate) mod hand_over;
@@ -29,11 +29,11 @@ impl Nodes {
 }
 
 impl SiteNodes for Nodes {
-    fn status(&self, facts: &SiteFacts, findings: &mut Vec<Finding>) -> Vec<NodeStatus> {
+    fn status(&self, facts: &SiteFacts, findings: &mut Vec<OwnProblem>) -> Vec<NodeStatus> {
         let nodes = self.deputies.of(&facts.nodes, &facts.node);
         findings.extend(
             deputies::warnings(&self.site, &nodes)
-                .map(|text| Finding::new(ProblemId::DeputySilent, None, text)),
+                .map(|text| OwnProblem::new(ProblemId::DeputySilent, None, text)),
         );
         nodes
     }

@@ -21,7 +21,7 @@ use crate::node::config::is_node_name;
 
 pub(crate) mod twins;
 
-use twins::{Twins, Verdict};
+use twins::{ReportDecision, Twins};
 
 /// Longer than the fence daemon waits for its disk.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
@@ -63,14 +63,14 @@ async fn report(
     let hear = |instance| {
         twins.lock().unwrap_or_else(PoisonError::into_inner).hear(Instant::now(), &report.node, instance)
     };
-    match instance.map_or(Verdict::Accept, hear) {
-        Verdict::Accept => {}
-        Verdict::Wait => {
+    match instance.map_or(ReportDecision::Accept, hear) {
+        ReportDecision::Accept => {}
+        ReportDecision::Wait => {
             let why =
                 "this node has reported from another host or boot, which may still run a ticket".to_owned();
             return Err(ApiError::unavailable(why, "the deputy tries again"));
         }
-        Verdict::Twin => {
+        ReportDecision::Twin => {
             let why = format!(
                 "two hosts report as {}, with one identity: one is a copy of the other",
                 report.node.name

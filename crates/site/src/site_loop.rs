@@ -18,13 +18,13 @@ use sitegate_member::journal::content::{
     Failed, Fence, FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail,
 };
 use sitegate_member::journal::{Content, Draft, Moment};
-use sitegate_member::site::{Finding, Lookout, SiteFacts, SitePort, SiteTask};
+use sitegate_member::site::{Lookout, OwnProblem, SiteFacts, SitePort, SiteTask};
 use sitegate_member::state::settings::late_plans;
 use sitegate_member::state::shared::TrialCheck;
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
 use sitegate_sans_io::SitePump;
 use sitegate_sans_io::site::{
-    Finding as Cause, Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction,
+    Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction, SiteFault,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet, spawn_blocking, yield_now};
@@ -83,7 +83,7 @@ pub(super) struct SiteLoop {
     /// The tickets whose fence plans take too long, each with the reason.
     late: BTreeMap<TicketName, String>,
     /// Why the configuration or the fence daemon keeps this site from acquiring tickets.
-    obstacles: Vec<Finding>,
+    obstacles: Vec<OwnProblem>,
     /// Whether the fence daemon cannot write its state.
     is_store_failed: bool,
     /// The errors in this site's configuration files.
@@ -436,7 +436,7 @@ impl SiteLoop {
         let disk = status.store_failed.iter().map(|why| {
             (None, format!("{site} cannot acquire tickets: its fence daemon cannot write its state: {why}"))
         });
-        let finding = |(ticket, text)| Finding::new(ProblemId::CannotAcquire, ticket, text);
+        let finding = |(ticket, text)| OwnProblem::new(ProblemId::CannotAcquire, ticket, text);
         self.obstacles = disk.chain(per_ticket).map(finding).collect();
         let plans = status
             .resources
@@ -462,16 +462,16 @@ impl SiteLoop {
 
     /// Passes the findings on to the pump, which decides what follows from them.
     fn review(&mut self) {
-        let late = self.late.keys().cloned().map(Cause::NotReady);
-        let own = late.chain(self.is_store_failed.then_some(Cause::CannotArm));
+        let late = self.late.keys().cloned().map(SiteFault::NotReady);
+        let own = late.chain(self.is_store_failed.then_some(SiteFault::CannotArm));
         let mut causes = self.findings.causes();
         causes.retain(
-            |cause| !matches!(cause, Cause::FailoverDue(ticket, _) if self.unmanaged.contains(ticket)),
+            |cause| !matches!(cause, SiteFault::FailoverDue(ticket, _) if self.unmanaged.contains(ticket)),
         );
         self.pump.found(causes.into_iter().chain(own));
     }
 
-    fn all_findings(&self) -> Vec<Finding> {
+    fn all_findings(&self) -> Vec<OwnProblem> {
         let site = self.port.shared.configuration.get().local.name.to_string();
         let mut findings = self.findings.problems(&site);
         findings.iter_mut().for_each(|finding| self.unmanaged.reword(finding, &site));

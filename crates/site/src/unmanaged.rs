@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sitegate_api::ProblemId;
-use sitegate_member::site::{Finding, Lookout};
+use sitegate_member::site::{Lookout, OwnProblem};
 use sitegate_protocol::TicketName;
 use tokio::time::{Instant, sleep_until};
 
@@ -42,7 +42,7 @@ impl Unmanaged {
     }
 
     /// Takes the forecast of a restart out of `finding`, a problem of `site`.
-    pub(super) fn reword(&self, finding: &mut Finding, site: &str) {
+    pub(super) fn reword(&self, finding: &mut OwnProblem, site: &str) {
         if let Some(ticket) =
             finding.ticket.as_ref().filter(|it| finding.id == ProblemId::ServiceDown && self.contains(it))
         {

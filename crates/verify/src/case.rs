@@ -19,7 +19,7 @@ const FACTS_MAX: usize = 2000;
 
 /// One member's journal entries about one ticket.
 #[derive(Clone, Debug)]
-pub(crate) struct Witness<'a> {
+pub(crate) struct TicketJournal<'a> {
     pub(crate) name: &'a str,
     pub(crate) id: Option<u8>,
     pub(crate) facts: &'a [Fact],
@@ -33,7 +33,7 @@ pub(crate) struct Witness<'a> {
     pub(crate) whole: bool,
 }
 
-impl Witness<'_> {
+impl TicketJournal<'_> {
     /// Whether this journal would show the member's part in the ballot of `token`: it has an older entry, and
     /// the member did not restart between that and the next. A killed process may lose its last entries, and
     /// a lost or restored disk loses more.
@@ -52,7 +52,7 @@ pub(crate) struct Case<'a> {
     /// The voters of all epochs. More than one entry only if the members have changed.
     pub(crate) voters: &'a BTreeSet<Voters>,
     pub(crate) drift_ppm: u64,
-    pub(crate) witnesses: Vec<Witness<'a>>,
+    pub(crate) witnesses: Vec<TicketJournal<'a>>,
 }
 
 /// The site that a token names.
@@ -101,7 +101,7 @@ impl<'a> Case<'a> {
         all.any(|epoch| epoch.recoveries() > earlier && rounds.contains(&epoch.floor))
     }
 
-    pub(crate) fn witness_of(&self, token: Token) -> Option<&Witness<'a>> {
+    pub(crate) fn witness_of(&self, token: Token) -> Option<&TicketJournal<'a>> {
         self.witnesses.iter().find(|witness| witness.id == Some(site_of(token)))
     }
 

@@ -13,7 +13,7 @@ use crate::succession::{Basis, Relation, relate};
 /// The verdict on a ticket, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verdict {
+pub enum Conclusion {
     /// No lease overlapped the next.
     Proven,
     /// No overlap was found, but facts are missing to prove that there was none.
@@ -28,7 +28,7 @@ pub struct Judged {
     /// Its name.
     pub ticket: String,
     /// The overall verdict.
-    pub verdict: Verdict,
+    pub verdict: Conclusion,
     /// The number of leases.
     pub tenures: usize,
     /// The sites that held the ticket.
@@ -46,7 +46,7 @@ pub struct Judged {
     /// Each lease with the next.
     pub successions: Vec<Succeeded>,
     /// The findings that an operator should look at.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<Anomaly>,
 }
 
 /// One lease following another.
@@ -79,7 +79,7 @@ pub struct TenureId {
 
 /// A violation or oddity that an operator should look at.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub struct Anomaly {
     /// The kind of finding.
     pub what: Kind,
     /// The finding in a sentence.
@@ -148,7 +148,7 @@ pub(crate) fn judge(
         }
         if let Some(text) = late {
             let at = entries_of(case, pair[0], &|what| matches!(what, What::Receipt(t) if *t >= pair[0]));
-            findings.push(Finding::new(Kind::LateReceipt, text, at));
+            findings.push(Anomaly::new(Kind::LateReceipt, text, at));
         }
         successions.push(succeeded);
     }
@@ -161,11 +161,11 @@ pub(crate) fn judge(
     let count = |basis: Basis| successions.iter().filter(|s| s.basis == Some(basis.name())).count();
     let consistent = successions.iter().filter(|s| s.verdict == "consistent").count();
     let verdict = if findings.iter().any(|finding| finding.what.is_violation()) {
-        Verdict::Violated
+        Conclusion::Violated
     } else if consistent > 0 {
-        Verdict::Consistent
+        Conclusion::Consistent
     } else {
-        Verdict::Proven
+        Conclusion::Proven
     };
     let sites: BTreeSet<String> = tenures.iter().map(|token| name(site_of(*token))).collect();
     let gaps = successions.iter().filter_map(|s| s.gap_ms);
@@ -198,7 +198,7 @@ impl Succeeded {
     }
 }
 
-impl Finding {
+impl Anomaly {
     fn new(what: Kind, text: String, at: Vec<(String, u64)>) -> Self {
         Self { what, text, at, lines: Vec::new() }
     }
@@ -225,7 +225,7 @@ fn entries_of(case: &Case<'_>, token: Token, says: &dyn Fn(&What) -> bool) -> Ve
     said.map(|fact| (witness.name.to_owned(), fact.seq)).collect()
 }
 
-fn overlap(case: &Case<'_>, succeeded: &Succeeded, by_ns: i128) -> Finding {
+fn overlap(case: &Case<'_>, succeeded: &Succeeded, by_ns: i128) -> Anomaly {
     let Succeeded { from, to, basis, .. } = succeeded;
     let text = format!(
         "split brain: {} still held the ticket (token {}) after {} had acquired it (token {}); they overlapped for at least {} ms (by {})",
@@ -238,11 +238,11 @@ fn overlap(case: &Case<'_>, succeeded: &Succeeded, by_ns: i128) -> Finding {
     );
     let mut at = entries_of(case, from.token, &|what| what.is_held(from.token));
     at.extend(entries_of(case, to.token, &|what| *what == What::Acquired(to.token)));
-    Finding::new(Kind::Overlap, text, at)
+    Anomaly::new(Kind::Overlap, text, at)
 }
 
 /// Checks that one member's tokens are its own, and grow.
-fn tokens(name: &str, id: Option<u8>, facts: &[Fact]) -> Vec<Finding> {
+fn tokens(name: &str, id: Option<u8>, facts: &[Fact]) -> Vec<Anomaly> {
     let mut found = Vec::new();
     let mut last: Option<Token> = None;
     for fact in facts {
@@ -257,13 +257,13 @@ fn tokens(name: &str, id: Option<u8>, facts: &[Fact]) -> Vec<Finding> {
             _ => None,
         };
         last = last.max(Some(token));
-        found.extend(wrong.map(|text| Finding::new(Kind::Token, text, vec![(name.to_owned(), fact.seq)])));
+        found.extend(wrong.map(|text| Anomaly::new(Kind::Token, text, vec![(name.to_owned(), fact.seq)])));
     }
     found
 }
 
 /// Finds tokens under which two members acquired the ticket.
-fn shared_tokens(case: &Case<'_>) -> Vec<Finding> {
+fn shared_tokens(case: &Case<'_>) -> Vec<Anomaly> {
     let mut by_token: BTreeMap<Token, BTreeMap<&str, u64>> = BTreeMap::new();
     for witness in &case.witnesses {
         for fact in witness.facts {
@@ -278,14 +278,14 @@ fn shared_tokens(case: &Case<'_>) -> Vec<Finding> {
             let names: Vec<&str> = by.keys().copied().collect();
             let text = format!("{} acquired the ticket with the same token {token}", names.join(" and "));
             let at = by.into_iter().map(|(name, seq)| (name.to_owned(), seq)).collect();
-            Finding::new(Kind::Token, text, at)
+            Anomaly::new(Kind::Token, text, at)
         })
         .collect()
 }
 
 /// Checks that every release had a receipt. A receipt that was given while the member or its fence daemon was
 /// down is not in the journal.
-fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
+fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Anomaly> {
     let mut acquired: BTreeMap<Token, u64> = BTreeMap::new();
     let mut receipt: Option<Token> = None;
     let mut found = Vec::new();
@@ -298,7 +298,7 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
                 let began_anew = starts.iter().any(|start| *since < start.seq && start.seq < fact.seq);
                 if !began_anew {
                     let text = format!("{name} released the ticket (token {token}) without a fence receipt");
-                    found.push(Finding::new(Kind::Release, text, vec![(name.to_owned(), fact.seq)]));
+                    found.push(Anomaly::new(Kind::Release, text, vec![(name.to_owned(), fact.seq)]));
                 }
             }
             _ => {}
@@ -310,7 +310,7 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
 /// Checks that the member never voted for a new lease against a desired state that it knew
 /// (docs/dev/protocol.md, "Confirming a command"). The votes of one turn are recorded together, so a desired
 /// state that came with the vote was not known before it.
-fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Finding> {
+fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Anomaly> {
     let mut epochs = epochs.iter().filter(|epoch| epoch.rank.is_some()).peekable();
     let mut known: Option<(Wish, i128)> = None;
     let mut begun: BTreeSet<Token> = BTreeSet::new();
@@ -350,7 +350,7 @@ fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Finding> {
             let text = format!(
                 "{name} voted for a new lease (token {token}) although it knew that the desired state (version {version}) ruled that out"
             );
-            found.push(Finding::new(Kind::Wish, text, vec![(name.to_owned(), fact.seq)]));
+            found.push(Anomaly::new(Kind::Wish, text, vec![(name.to_owned(), fact.seq)]));
         }
     }
     found

@@ -21,10 +21,10 @@ mod succession;
 #[cfg(test)]
 mod tests;
 
-pub use judge::{Finding, Judged, Kind, Line, Verdict};
+pub use judge::{Anomaly, Conclusion, Judged, Kind, Line};
 pub use source::{Condition, Journal, SourceError, read};
 
-use case::{Case, Witness};
+use case::{Case, TicketJournal};
 use fact::Clocks;
 use index::Index;
 use quorum::Voters;
@@ -41,7 +41,7 @@ const LINES_AFTER: usize = 2;
 #[derive(Debug, Serialize)]
 pub struct Verification {
     /// The verdict of the worst ticket.
-    pub verdict: Verdict,
+    pub verdict: Conclusion,
     /// How wrong a time of day may have been.
     pub clock_uncertainty_ms: u64,
     /// The journals that were given.
@@ -92,7 +92,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     for ticket in tickets.into_iter().filter(|ticket| only.is_none_or(|only| only == ticket.as_str())) {
         let witnesses = journals.iter().zip(&read).map(|(journal, read)| {
             let facts = read.facts.get(ticket).map(Vec::as_slice).unwrap_or_default();
-            Witness {
+            TicketJournal {
                 name: &journal.member,
                 id: numbers.get(&journal.member).copied(),
                 facts,
@@ -116,7 +116,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     let whole = journals.iter().zip(&read).filter(|(journal, read)| journal.is_whole() && read.is_whole());
     let whole: Vec<Option<u8>> = whole.map(|(journal, _)| numbers.get(&journal.member).copied()).collect();
     let mut missing = missing(journals, &read, &numbers, &voters);
-    let mut worst = judged.iter().map(|judged| judged.verdict).max().unwrap_or(Verdict::Consistent);
+    let mut worst = judged.iter().map(|judged| judged.verdict).max().unwrap_or(Conclusion::Consistent);
     // Otherwise a lease that only the missing members voted for would not show at all.
     for voters in voters.iter().filter(|it| whole.iter().filter(|id| it.has(**id)).count() < it.blocking()) {
         let whose = match voters {
@@ -129,7 +129,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
             "complete journals of {} {whose}, so that every lease appears in at least one",
             voters.blocking()
         ));
-        worst = worst.max(Verdict::Consistent);
+        worst = worst.max(Conclusion::Consistent);
     }
     Verification {
         verdict: worst,
@@ -254,7 +254,7 @@ fn missing(
 }
 
 /// Entries of all members around those that a finding names, in the order of their times of day.
-fn lines_around(finding: &Finding, journals: &[Journal]) -> Vec<Line> {
+fn lines_around(finding: &Anomaly, journals: &[Journal]) -> Vec<Line> {
     let moments = finding.at.iter().filter_map(|(member, seq)| {
         let journal = journals.iter().find(|journal| journal.member == *member)?;
         journal.entry(*seq).map(|entry| entry.at.clone())
@@ -283,9 +283,9 @@ impl Verification {
     #[must_use]
     pub const fn word(&self) -> &'static str {
         match self.verdict {
-            Verdict::Proven => "proven",
-            Verdict::Consistent => "consistent",
-            Verdict::Violated => "violated",
+            Conclusion::Proven => "proven",
+            Conclusion::Consistent => "consistent",
+            Conclusion::Violated => "violated",
         }
     }
 

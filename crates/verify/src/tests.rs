@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use sitegate_journal::{Content, Entry};
 
-use crate::judge::{Kind, Verdict};
+use crate::judge::{Conclusion, Kind};
 use crate::source::{Condition, Journal};
 use crate::{Verification, verify};
 
@@ -218,7 +218,7 @@ fn by(found: &Verification) -> (Option<&'static str>, Option<&'static str>) {
 #[test]
 fn a_move_is_proven_without_any_clock() {
     let found = moved().verify(&ALL, 0);
-    assert_eq!((found.verdict, kinds(&found)), (Verdict::Proven, vec![]), "{found:?}");
+    assert_eq!((found.verdict, kinds(&found)), (Conclusion::Proven, vec![]), "{found:?}");
     assert_eq!(by(&found), (Some("receipt"), Some("order")));
     let ticket = &found.tickets[0];
     assert_eq!((ticket.tenures, ticket.sites.len()), (2, 2));
@@ -252,7 +252,7 @@ fn moves_are_proven_wherever_the_entries_in_view_begin() {
             (0..padding).for_each(|_| d.intent(PARIS, ms + 50, n + 1, "managed"));
         }
         let found = d.verify(&ALL, 0);
-        assert_eq!(found.verdict, Verdict::Proven, "{padding}: {:?}", found.tickets[0].successions);
+        assert_eq!(found.verdict, Conclusion::Proven, "{padding}: {:?}", found.tickets[0].successions);
     }
 }
 
@@ -268,29 +268,33 @@ fn a_promise_that_shares_its_commit_with_a_later_one_is_no_contradiction() {
     d.promise(LYON, 1116, "2.1", None);
     d.acquire(LYON, 1200, "3.2", 770, &ALL);
     let found = d.verify(&ALL, 0);
-    assert_eq!(found.verdict, Verdict::Proven, "{found:?}");
+    assert_eq!(found.verdict, Conclusion::Proven, "{found:?}");
 }
 
 #[test]
 fn nothing_is_proven_without_who_knew() {
     let found = moved().verify(&[LYON], 0);
-    assert_eq!(found.verdict, Verdict::Consistent, "{found:?}");
+    assert_eq!(found.verdict, Conclusion::Consistent, "{found:?}");
     assert_eq!(found.missing.len(), 3, "{found:?}");
     // The other members' records of the receipt are enough.
-    assert_eq!(moved().verify(&[LYON, TIEBREAK], 0).verdict, Verdict::Proven);
+    assert_eq!(moved().verify(&[LYON, TIEBREAK], 0).verdict, Conclusion::Proven);
 }
 
 #[test]
 fn a_failover_is_proven_by_those_who_let_the_guard_end() {
     let lease = EXPIRE_MS + ACQUIRE_AFTER_MS;
     let found = failed_over(1000 + lease + 100).verify(&ALL, 0);
-    assert_eq!((found.verdict, by(&found)), (Verdict::Proven, (Some("guards"), Some("order"))), "{found:?}");
+    assert_eq!(
+        (found.verdict, by(&found)),
+        (Conclusion::Proven, (Some("guards"), Some("order"))),
+        "{found:?}"
+    );
     // The dead site's journal is lost, so it may have voted for lyon.
     let without = failed_over(1000 + lease + 100).verify(&[LYON, TIEBREAK], 0);
-    assert_eq!(without.verdict, Verdict::Consistent, "{without:?}");
+    assert_eq!(without.verdict, Conclusion::Consistent, "{without:?}");
     // If the members promised too soon, nothing shows that the lease of paris had ended.
     let soon = failed_over(1000 + lease - 100).verify(&ALL, 0);
-    assert_eq!(soon.verdict, Verdict::Consistent, "{soon:?}");
+    assert_eq!(soon.verdict, Conclusion::Consistent, "{soon:?}");
 }
 
 #[test]
@@ -331,7 +335,7 @@ fn an_overlap_is_found_by_order_alone() {
     d.round(LYON, 1500, "3.2", &held(LYON, SECOND), &ALL);
     d.about(PARIS, 3000, "relinquishing", FIRST);
     let found = d.verify(&ALL, 0);
-    assert_eq!((found.verdict, kinds(&found)), (Verdict::Violated, vec![Kind::Overlap]), "{found:?}");
+    assert_eq!((found.verdict, kinds(&found)), (Conclusion::Violated, vec![Kind::Overlap]), "{found:?}");
     let lines = &found.tickets[0].findings[0].lines;
     assert!(lines.iter().any(|line| line.member == "paris" && line.text == "relinquishing"), "{lines:?}");
     assert!(lines.iter().any(|line| line.member == "lyon" && line.text == "acquired"), "{lines:?}");
@@ -366,8 +370,8 @@ fn an_overlap_by_the_time_of_day_must_be_larger_than_that_is_wrong() {
     d.acquire(LYON, 100_000_000, "2.2", SECOND, &[LYON, TIEBREAK]);
     d.about(PARIS, 100_003_000, "relinquishing", FIRST);
     assert_eq!(kinds(&d.verify(&ALL, 1000)), [Kind::Overlap]);
-    assert_eq!(d.verify(&ALL, 5000).verdict, Verdict::Consistent);
-    assert_eq!(d.verify(&ALL, 0).verdict, Verdict::Consistent);
+    assert_eq!(d.verify(&ALL, 5000).verdict, Conclusion::Consistent);
+    assert_eq!(d.verify(&ALL, 0).verdict, Conclusion::Consistent);
 }
 
 #[test]
@@ -376,7 +380,7 @@ fn wrong_times_of_day_prove_nothing_and_hide_nothing() {
     // Lyon's clock is set back by a minute, so its times contradict the order of the messages.
     d.wall_off_ms[LYON] = -60_000;
     d.round(LYON, 2000, "3.2", &held(LYON, SECOND), &ALL);
-    assert_eq!(d.verify(&ALL, 100).verdict, Verdict::Proven);
+    assert_eq!(d.verify(&ALL, 100).verdict, Conclusion::Proven);
 }
 
 #[test]
@@ -387,7 +391,7 @@ fn a_receipt_after_the_next_tenure_is_told_of() {
     d.receipt(PARIS, 9000, FIRST);
     d.round(LYON, 9500, "4.2", &held(LYON, SECOND), &ALL);
     let found = d.verify(&ALL, 100);
-    assert_eq!((found.verdict, kinds(&found)), (Verdict::Proven, vec![Kind::LateReceipt]), "{found:?}");
+    assert_eq!((found.verdict, kinds(&found)), (Conclusion::Proven, vec![Kind::LateReceipt]), "{found:?}");
 }
 
 #[test]
@@ -448,7 +452,7 @@ fn what_came_to_nothing_is_no_tenure() {
     d.promise(PARIS, 2000, "9.1", None);
     d.accept(PARIS, 2001, "9.1", &held(PARIS, 2305));
     let found = d.verify(&ALL, 0);
-    assert_eq!((found.tickets[0].tenures, found.verdict), (2, Verdict::Proven));
+    assert_eq!((found.tickets[0].tenures, found.verdict), (2, Conclusion::Proven));
 }
 
 #[test]
@@ -457,7 +461,7 @@ fn what_cannot_be_read_proves_nothing() {
     let misshapen = ("vote", json!({ "register": "ownership/db", "promised": 7 }));
     for (kind, detail) in [unknown, misshapen] {
         let mut d = moved();
-        assert_eq!(d.verify(&ALL, 0).verdict, Verdict::Proven);
+        assert_eq!(d.verify(&ALL, 0).verdict, Conclusion::Proven);
         for member in ALL {
             let last = d.entries[member].last().unwrap().clone();
             d.entries[member].push(Entry {
@@ -468,7 +472,7 @@ fn what_cannot_be_read_proves_nothing() {
             });
         }
         let found = d.verify(&ALL, 0);
-        assert_eq!(found.verdict, Verdict::Consistent, "{found:?}");
+        assert_eq!(found.verdict, Conclusion::Consistent, "{found:?}");
         assert!(found.missing.iter().any(|missing| missing.contains(kind)), "{:?}", found.missing);
     }
 }
@@ -482,11 +486,11 @@ fn guards_count_among_the_voters_of_their_epoch() {
     };
     for voters in [&[1, 2, 3][..], &[1, 2, 3, 4]] {
         let found = with(voters);
-        assert_eq!((found.verdict, by(&found).0), (Verdict::Proven, Some("guards")), "{found:?}");
+        assert_eq!((found.verdict, by(&found).0), (Conclusion::Proven, Some("guards")), "{found:?}");
     }
     // Two of five are not in every majority, and neither is one of three.
     for voters in [&[1, 2, 3, 4, 5][..], &[1, 2, 4]] {
-        assert_eq!(with(voters).verdict, Verdict::Consistent, "{voters:?}");
+        assert_eq!(with(voters).verdict, Conclusion::Consistent, "{voters:?}");
     }
 }
 
@@ -495,7 +499,7 @@ fn a_later_change_leaves_a_proof_as_it_was() {
     let mut d = failed_over(7000);
     d.change(LYON, 9000, (0, 5), &[1, 2, 3, 4, 5]);
     let found = d.verify(&ALL, 0);
-    assert_eq!((found.verdict, by(&found).0), (Verdict::Proven, Some("guards")), "{found:?}");
+    assert_eq!((found.verdict, by(&found).0), (Conclusion::Proven, Some("guards")), "{found:?}");
     assert!(found.missing.contains(&"the journal of site4 was not given".to_owned()), "{found:?}");
 }
 
@@ -507,10 +511,10 @@ fn a_recovery_is_proven_only_by_the_journal_of_the_lost_holder() {
     d.promise(LYON, 21_000, "2.2", Some((FIRST, 1000)));
     d.acquire(LYON, 21_001, "2.2", SECOND, &[LYON]);
     let found = d.verify(&ALL, 1000);
-    assert_eq!(found.verdict, Verdict::Consistent);
+    assert_eq!(found.verdict, Conclusion::Consistent);
     assert!(found.tickets[0].successions[0].why.as_ref().unwrap().contains("sitegate recover"), "{found:?}");
     d.receipt(PARIS, 5000, FIRST);
-    assert_eq!(d.verify(&ALL, 1000).verdict, Verdict::Proven);
+    assert_eq!(d.verify(&ALL, 1000).verdict, Conclusion::Proven);
 }
 
 #[test]

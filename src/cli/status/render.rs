@@ -9,7 +9,7 @@ use sitegate_api::{
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 
-use crate::cli::verdict::{State, Verdict, counted, counts, next_act};
+use crate::cli::verdict::{FormationHealth, State, counted, counts, next_act};
 use sitegate_terminal::style::Style;
 use sitegate_terminal::table::Table;
 
@@ -29,7 +29,7 @@ pub(super) struct Layout {
 
 /// The verdict, the problems, the members and the tickets. Each line ends with a newline.
 pub(super) fn render(status: &Status, layout: &Layout) -> String {
-    let verdict = Verdict::of(status);
+    let verdict = FormationHealth::of(status);
     let word = coloured(verdict.state, verdict.state.word(), layout.style);
     let mut text = format!("{word}: {}\n", layout.style.bold(&one_line(&verdict.headline(status))));
     if !verdict.problems.is_empty() {
@@ -62,7 +62,7 @@ fn coloured(state: State, text: &str, style: Style) -> String {
     }
 }
 
-fn problems(verdict: &Verdict, layout: &Layout) -> String {
+fn problems(verdict: &FormationHealth, layout: &Layout) -> String {
     let mut text = String::new();
     for problem in verdict.problems.iter().take(layout.problems_max) {
         let severity =
@@ -112,7 +112,7 @@ fn viewpoint(status: &Status, style: Style) -> String {
     )
 }
 
-fn members(status: &Status, verdict: &Verdict) -> Table {
+fn members(status: &Status, verdict: &FormationHealth) -> Table {
     let mut table =
         Table::new(&["MEMBER", "ROLE", "REACHABLE", "VERSION", "FENCE DAEMON", "SERVICES", "NOTES"]);
     for member in &status.members {
@@ -167,7 +167,7 @@ fn fence_daemon(member: &MemberStatus, status: &Status) -> String {
 }
 
 /// Summarises the services of all tickets that `member` holds.
-fn services(member: &MemberStatus, status: &Status, verdict: &Verdict) -> String {
+fn services(member: &MemberStatus, status: &Status, verdict: &FormationHealth) -> String {
     let Some(held) = status.summary.held.get(&member.name) else { return "-".to_owned() };
     let is_down = |problem: &Problem| {
         matches!(problem.id, ProblemId::ServiceDown | ProblemId::TicketNotRunning)

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use sitegate_host::text::one_line;
-use sitegate_verify::{Judged, Line, Verdict, Verification};
+use sitegate_verify::{Conclusion, Judged, Line, Verification};
 
 use sitegate_terminal::style::Style;
 use sitegate_terminal::table::Table;
@@ -57,19 +57,21 @@ pub(super) fn text(found: &Verification, style: Style) -> String {
         details(&mut text, judged, style);
     }
     let verdict = match found.verdict {
-        Verdict::Proven => style.good("PROVEN: no two holders of a ticket overlapped"),
-        Verdict::Consistent => style.bold("CONSISTENT: no overlap was found, but the evidence is incomplete"),
-        Verdict::Violated => style.bad("VIOLATED: see above"),
+        Conclusion::Proven => style.good("PROVEN: no two holders of a ticket overlapped"),
+        Conclusion::Consistent => {
+            style.bold("CONSISTENT: no overlap was found, but the evidence is incomplete")
+        }
+        Conclusion::Violated => style.bad("VIOLATED: see above"),
     };
     put(&mut text, format_args!("\n{verdict}\n"));
     text
 }
 
-const fn word(verdict: Verdict) -> &'static str {
+const fn word(verdict: Conclusion) -> &'static str {
     match verdict {
-        Verdict::Proven => "proven",
-        Verdict::Consistent => "consistent",
-        Verdict::Violated => "VIOLATED",
+        Conclusion::Proven => "proven",
+        Conclusion::Consistent => "consistent",
+        Conclusion::Violated => "VIOLATED",
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize, Serializer};
-use sitegate_protocol::{Bar, Deadline, GiveUp, Incarnation, Now, StandbyMode, Token};
+use sitegate_protocol::{Deadline, GiveUp, Incarnation, Now, StandbyMode, Suspension, Token};
 
 /// A field of an entry that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -321,7 +321,7 @@ pub struct Mode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Silence {
     /// The reason.
-    pub bar: Bar,
+    pub bar: Suspension,
 }
 
 /// A problem, with the fields of the API that the entry does not have itself.

@@ -22,7 +22,7 @@ use tonic::server::{Grpc, UnaryService};
 use tonic_prost::ProstCodec;
 use tracing::{error, info, warn};
 
-use super::publish::{Publisher, Wish};
+use super::publish::{Publisher, VolumeRequest};
 use super::settings::Settings;
 use crate::program::{Fatal, termination};
 
@@ -138,7 +138,7 @@ fn routes(publisher: &Arc<Publisher>) -> Router {
         let publisher = Arc::clone(&first);
         async move {
             let said = |key| request.volume_context.get(key).map_or("", String::as_str);
-            let wish = Wish {
+            let wish = VolumeRequest {
                 ticket: said("ticket"),
                 pod: said("csi.storage.k8s.io/pod.uid"),
                 namespace: said("csi.storage.k8s.io/pod.namespace"),

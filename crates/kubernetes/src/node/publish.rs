@@ -28,7 +28,7 @@ pub(super) struct Publisher {
 }
 
 /// Kubelet's request for a volume.
-pub(super) struct Wish<'a> {
+pub(super) struct VolumeRequest<'a> {
     pub(super) ticket: &'a str,
     /// The pod's UID.
     pub(super) pod: &'a str,
@@ -45,11 +45,11 @@ impl Publisher {
     /// Every refusal is `UNAVAILABLE`. After an error that it deems final, kubelet removes the link and its
     /// own record of the volume. The pod could then get a newer token, and a restarted kubelet would never
     /// finish deleting it.
-    pub(super) async fn publish(&self, wish: &Wish<'_>) -> Result<(), Status> {
+    pub(super) async fn publish(&self, wish: &VolumeRequest<'_>) -> Result<(), Status> {
         self.link(wish).await.map_err(|error| Status::unavailable(error.to_string()))
     }
 
-    async fn link(&self, wish: &Wish<'_>) -> Result<(), Fatal> {
+    async fn link(&self, wish: &VolumeRequest<'_>) -> Result<(), Fatal> {
         let (ticket, volumes) = (self.admit(wish)?, &self.settings.volumes);
         let marker = volumes.wanted().join(ticket.as_str()).join(wish.pod);
         ensure_directory(&volumes.wanted().join(ticket.as_str()), PUBLIC_DIRECTORY)?;
@@ -77,7 +77,7 @@ impl Publisher {
         Ok(linked.map_or_else(|| symlink(&volume, wish.target), |_| Ok(()))?)
     }
 
-    fn admit(&self, wish: &Wish<'_>) -> Result<Name, String> {
+    fn admit(&self, wish: &VolumeRequest<'_>) -> Result<Name, String> {
         let known =
             Name::new(wish.ticket).ok().and_then(|name| self.settings.namespaces.get_key_value(&name));
         let Some((ticket, namespaces)) = known else {
@@ -178,14 +178,19 @@ mod tests {
             (Publisher { settings, pods_dir: root.join("pods") }, root.join("pods/a-1/ticket/mount"));
         fs::create_dir_all(target.parent().unwrap()).unwrap();
         volumes.open(&shop, Token(7)).unwrap();
-        let wish =
-            || Wish { ticket: "shop", pod: "a-1", namespace: "web", is_read_only: true, target: &target };
+        let wish = || VolumeRequest {
+            ticket: "shop",
+            pod: "a-1",
+            namespace: "web",
+            is_read_only: true,
+            target: &target,
+        };
         for (wrong, cause) in [
-            (Wish { ticket: "../shop", ..wish() }, "has no ticket"),
-            (Wish { namespace: "other", ..wish() }, "`namespaces`"),
-            (Wish { is_read_only: false, ..wish() }, "readOnly"),
-            (Wish { pod: "b-2", ..wish() }, "pod's directory"),
-            (Wish { target: &root.join("pods/a-1/../b-2/mount"), ..wish() }, "pod's directory"),
+            (VolumeRequest { ticket: "../shop", ..wish() }, "has no ticket"),
+            (VolumeRequest { namespace: "other", ..wish() }, "`namespaces`"),
+            (VolumeRequest { is_read_only: false, ..wish() }, "readOnly"),
+            (VolumeRequest { pod: "b-2", ..wish() }, "pod's directory"),
+            (VolumeRequest { target: &root.join("pods/a-1/../b-2/mount"), ..wish() }, "pod's directory"),
         ] {
             assert!(publisher.publish(&wrong).await.unwrap_err().message().contains(cause), "{cause}");
         }

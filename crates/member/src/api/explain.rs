@@ -10,7 +10,7 @@ use sitegate_api::{
 };
 use sitegate_assess::{Outcome, Quorum, Voter};
 use sitegate_host::clock::length;
-use sitegate_protocol::{Refusal, StandingView, TicketName};
+use sitegate_protocol::{StandingView, TicketName, TicketRefusal};
 
 use super::conditions::kept_away;
 use super::dependencies::{Relations, Wait};
@@ -117,7 +117,7 @@ impl Explainer {
             bar: observed.snapshot.view.bar.map(barred),
             fence_up: observed.snapshot.view.fence_up,
             kept_away: kept_away(ticket, facts.rules(), &api.shared.names),
-            is_resting: facts.own_refusal(ticket) == Some(Refusal::Resting),
+            is_resting: facts.own_refusal(ticket) == Some(TicketRefusal::Resting),
             destination: match facts.settle(ticket) {
                 Outcome::Runs(_) => None,
                 outcome @ Outcome::Starts(_) => {

@@ -2,7 +2,7 @@
 
 use sitegate_api::{Progress, RefusalCode};
 use sitegate_protocol::{
-    Attributes, Command, CommandRefusal, MemberId, OnlyIf, Refusal, Revocation, TicketName,
+    Attributes, Command, CommandRefusal, MemberId, OnlyIf, Revocation, TicketName, TicketRefusal,
 };
 
 use super::conditions::lack;
@@ -300,33 +300,37 @@ impl RefusedCommand<'_> {
 }
 
 /// Why a site does not take a ticket.
-pub(super) const fn unwilling(why: Refusal) -> &'static str {
+pub(super) const fn unwilling(why: TicketRefusal) -> &'static str {
     match why {
-        Refusal::NotConfigured => "the ticket is not configured there, or its fence daemon does not know it",
-        Refusal::Standby => "the site is on standby",
-        Refusal::Resting => "the ticket's health check failed there recently",
-        Refusal::CheckFailed => "its before-acquire check fails",
-        Refusal::NoFence => "its fence daemon does not answer",
-        Refusal::NotVoting => "the site is not voting",
-        Refusal::Unmet => "a prerequisite of the ticket is not met there",
-        Refusal::Dependency => "a ticket that it depends on has not started",
+        TicketRefusal::NotConfigured => {
+            "the ticket is not configured there, or its fence daemon does not know it"
+        }
+        TicketRefusal::Standby => "the site is on standby",
+        TicketRefusal::Resting => "the ticket's health check failed there recently",
+        TicketRefusal::CheckFailed => "its before-acquire check fails",
+        TicketRefusal::NoFence => "its fence daemon does not answer",
+        TicketRefusal::NotVoting => "the site is not voting",
+        TicketRefusal::Unmet => "a prerequisite of the ticket is not met there",
+        TicketRefusal::Dependency => "a ticket that it depends on has not started",
     }
 }
 
-fn unwilling_hint(why: Refusal, site: &str, ticket: &str) -> String {
+fn unwilling_hint(why: TicketRefusal, site: &str, ticket: &str) -> String {
     match why {
-        Refusal::NotConfigured => {
+        TicketRefusal::NotConfigured => {
             format!("add [resource.{ticket}] to fenced.toml at {site}, and run `sitegate reload` there")
         }
-        Refusal::Standby => format!("bring the site online first: `sitegate online {site}`"),
-        Refusal::Resting => {
+        TicketRefusal::Standby => format!("bring the site online first: `sitegate online {site}`"),
+        TicketRefusal::Resting => {
             format!("wait until `check-hold` has passed, or end the hold with `sitegate resume {ticket}`")
         }
-        Refusal::Dependency => format!("`sitegate explain {ticket}` names the tickets that it depends on"),
-        Refusal::CheckFailed => format!("the log of sitegated at {site} has the check's output"),
-        Refusal::NoFence => format!("start sitegate-fenced at {site}"),
-        Refusal::NotVoting => format!("`sitegate status` at {site} shows why"),
-        Refusal::Unmet => {
+        TicketRefusal::Dependency => {
+            format!("`sitegate explain {ticket}` names the tickets that it depends on")
+        }
+        TicketRefusal::CheckFailed => format!("the log of sitegated at {site} has the check's output"),
+        TicketRefusal::NoFence => format!("start sitegate-fenced at {site}"),
+        TicketRefusal::NotVoting => format!("`sitegate status` at {site} shows why"),
+        TicketRefusal::Unmet => {
             format!("`sitegate explain {ticket}` shows which prerequisite {site} does not meet")
         }
     }
@@ -356,7 +360,10 @@ mod tests {
             ["held-elsewhere", "lyon holds db", "move it instead: `sitegate move db --to paris`"]
         );
         assert_eq!(
-            told(&Command::Move(db.clone(), id(2)), &CommandRefusal::Unwilling(id(2), Refusal::NoFence)),
+            told(
+                &Command::Move(db.clone(), id(2)),
+                &CommandRefusal::Unwilling(id(2), TicketRefusal::NoFence)
+            ),
             [
                 "unwilling",
                 "lyon cannot take db: its fence daemon does not answer",

@@ -2,7 +2,7 @@
 
 use sitegate_api::Standing;
 use sitegate_host::few::few;
-use sitegate_protocol::{Bar, Obstacle, StandingView};
+use sitegate_protocol::{Obstacle, StandingView, Suspension};
 
 use super::members::obstacles::{Blocked, name};
 use super::state::{Api, Observed};
@@ -91,10 +91,10 @@ pub(super) const fn standing(standing: &StandingView) -> Standing {
     }
 }
 
-pub(super) const fn bar(bar: Bar) -> sitegate_api::Bar {
+pub(super) const fn bar(bar: Suspension) -> sitegate_api::Bar {
     match bar {
-        Bar::Disk => sitegate_api::Bar::Disk,
-        Bar::Fence => sitegate_api::Bar::Fence,
-        Bar::Unheard => sitegate_api::Bar::Unheard,
+        Suspension::Disk => sitegate_api::Bar::Disk,
+        Suspension::Fence => sitegate_api::Bar::Fence,
+        Suspension::Unheard => sitegate_api::Bar::Unheard,
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode, SiteVerdict};
 use sitegate_assess::Obstacle;
-use sitegate_protocol::{Command, CommandRefusal, MemberId, Refusal, TicketName};
+use sitegate_protocol::{Command, CommandRefusal, MemberId, TicketName, TicketRefusal};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -72,13 +72,13 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
             continue;
         }
         let has_check = settings.local.get(name).is_some_and(|local| local.check.is_some());
-        let is_final = |why: &Refusal| match why {
+        let is_final = |why: &TicketRefusal| match why {
             // A grant ends the rest that follows a failed health check.
-            Refusal::Resting => {
+            TicketRefusal::Resting => {
                 asked.command != Kind::Grant && !(has_check && model.rules().may_end_rest(name, names.me()))
             }
             // The caller tests `never` itself, perhaps by a new configuration.
-            Refusal::NotConfigured => !settings.local.contains_key(name),
+            TicketRefusal::NotConfigured => !settings.local.contains_key(name),
             _ => true,
         };
         match model.own_refusal(name).filter(is_final) {
@@ -96,7 +96,7 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
         match timeout_at(until, result).await {
             Ok(Ok(None)) => {}
             Ok(Ok(Some(error))) => {
-                verdict.refusals.push(declined(api, name, Refusal::CheckFailed, Some(&error)));
+                verdict.refusals.push(declined(api, name, TicketRefusal::CheckFailed, Some(&error)));
             }
             Ok(Err(_)) | Err(_) => verdict.unchecked += 1,
         }
@@ -111,7 +111,7 @@ fn begin_check(api: &Api, ticket: &TicketName) -> Option<oneshot::Receiver<Optio
     Some(result)
 }
 
-fn declined(api: &Api, ticket: &TicketName, why: Refusal, error: Option<&str>) -> Progress {
+fn declined(api: &Api, ticket: &TicketName, why: TicketRefusal, error: Option<&str>) -> Progress {
     let names = &api.shared.names;
     let command = Command::Move(ticket.clone(), names.me());
     let mut line = refused(&command, &CommandRefusal::Unwilling(names.me(), why), names).of_ticket(ticket);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sitegate_api::{Event, EventKind};
 use sitegate_host::few::few;
 use sitegate_host::text::one_line;
-use sitegate_protocol::{Bar, StandbyMode};
+use sitegate_protocol::{StandbyMode, Suspension};
 
 use super::account::{Account, Cause, Note, author};
 use super::merge::Selection;
@@ -248,11 +248,11 @@ impl Reader {
     }
 }
 
-const fn cause_of(bar: Bar) -> Cause {
+const fn cause_of(bar: Suspension) -> Cause {
     match bar {
-        Bar::Disk => Cause::DiskStalled,
-        Bar::Fence => Cause::FenceDaemonLost,
-        Bar::Unheard => Cause::NoQuorum,
+        Suspension::Disk => Cause::DiskStalled,
+        Suspension::Fence => Cause::FenceDaemonLost,
+        Suspension::Unheard => Cause::NoQuorum,
     }
 }
 

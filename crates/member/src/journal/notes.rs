@@ -6,7 +6,7 @@ use sitegate_journal::content::{
     Offset, Parked, Silence, TokenDetail, Until, Wanted as WantedDetail, Witnesses,
 };
 use sitegate_journal::{Content, Draft};
-use sitegate_protocol::{Bar, GiveUp, Intent, MemberId, Note, Now, Span, StandbyMode, TicketName};
+use sitegate_protocol::{GiveUp, Intent, MemberId, Note, Now, Span, StandbyMode, Suspension, TicketName};
 
 use super::formation::{RETIRED, by, describe_membership, describe_revision};
 use crate::state::settings::Names;
@@ -266,11 +266,11 @@ const fn standby(mode: StandbyMode) -> &'static str {
 }
 
 /// Why renewals are suspended.
-pub(crate) const fn barred(bar: Bar) -> &'static str {
+pub(crate) const fn barred(bar: Suspension) -> &'static str {
     match bar {
-        Bar::Disk => "the disk is too slow to finish a commit",
-        Bar::Fence => "the fence daemon is not responding",
-        Bar::Unheard => "quorum is lost",
+        Suspension::Disk => "the disk is too slow to finish a commit",
+        Suspension::Fence => "the fence daemon is not responding",
+        Suspension::Unheard => "quorum is lost",
     }
 }
 

@@ -18,7 +18,7 @@ const REMEMBERED_MAX: usize = 256;
 
 /// The peers that were logged recently.
 #[derive(Debug, Default)]
-pub struct Complaints(Mutex<BTreeMap<About, Said>>);
+pub struct Complaints(Mutex<BTreeMap<About, LastLogged>>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum About {
@@ -28,7 +28,7 @@ enum About {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Said {
+struct LastLogged {
     at: Instant,
     held_back: u64,
 }
@@ -82,7 +82,7 @@ impl Complaints {
             let oldest = said.iter().min_by_key(|(_, said)| said.at).map(|(about, _)| about.clone());
             oldest.and_then(|oldest| said.remove(&oldest));
         }
-        let before = said.insert(about, Said { at: now, held_back: 0 });
+        let before = said.insert(about, LastLogged { at: now, held_back: 0 });
         Some(before.map_or(0, |before| before.held_back))
     }
 }

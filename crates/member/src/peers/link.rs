@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use sitegate_assess::Report;
+use sitegate_assess::PeerReport;
 use sitegate_config::MemberName;
 use sitegate_protocol::{Body, MemberId};
 use tokio::sync::{Notify, watch};
@@ -76,7 +76,7 @@ pub struct LinkState {
     /// When a connection to it was last replaced because it had gone silent.
     pub replaced_silent: Option<Instant>,
     /// Its last report.
-    pub report: Option<Arc<Report>>,
+    pub report: Option<Arc<PeerReport>>,
     /// The number of the connection that brought the report, and the boot of the member's host.
     pub report_source: (u64, u128),
 }
@@ -231,7 +231,7 @@ impl Link {
     }
 
     /// Records a report, unless a newer connection has brought one: a replaced connection still delivers what it holds.
-    pub(super) fn reported(&self, report: Report, connection: u64, boot: u128) {
+    pub(super) fn reported(&self, report: PeerReport, connection: u64, boot: u128) {
         self.with_state(|state| {
             if connection >= state.report_source.0 {
                 (state.report, state.report_source) = (Some(Arc::new(report)), (connection, boot));

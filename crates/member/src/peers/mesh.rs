@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sitegate_assess::Report;
+use sitegate_assess::PeerReport;
 use sitegate_protocol::{Boot, Frame, MemberId};
 use tokio::sync::watch;
 
@@ -30,7 +30,7 @@ pub struct Peers {
     /// Changes with each reload.
     pub(super) reloads: watch::Sender<()>,
     /// This member's report; `None` until the first assessment.
-    pub(super) report: watch::Sender<Option<Arc<Report>>>,
+    pub(super) report: watch::Sender<Option<Arc<PeerReport>>>,
 }
 
 impl Peers {
@@ -109,7 +109,7 @@ impl Peers {
     }
 
     /// Sends `report` to all members, unless they have it already.
-    pub fn report(&self, report: Arc<Report>) {
+    pub fn report(&self, report: Arc<PeerReport>) {
         self.report.send_if_modified(|sent| sent.replace(Arc::clone(&report)) != Some(report));
     }
 

@@ -26,7 +26,9 @@ use crate::api::{ApiThread, Connections, Who};
 use crate::peers::repeats::Repeats;
 use crate::peers::{Peers, repeat_soon, serve};
 use crate::state::shared::Shared;
-use crate::tls::{Peer, Principal, Refusal, Role, Service, Standing, explain, principal_of, with_refusal};
+use crate::tls::{
+    CertificateRefusal, Peer, Principal, Role, Service, Standing, explain, principal_of, with_refusal,
+};
 
 mod gate;
 
@@ -66,7 +68,7 @@ pub enum HandshakeError {
     Connection(io::Error),
     /// The client's certificate is not trusted, or not for the service that the client asks for.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] CertificateRefusal),
     /// The client's certificate names no principal.
     #[error("{}", .0.cause())]
     NoPrincipal(Rejected),

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_assess::Report;
+use sitegate_assess::PeerReport;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -19,7 +19,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 
 /// The reports of one connection.
 pub(super) struct Reports<'p> {
-    latest: watch::Receiver<Option<Arc<Report>>>,
+    latest: watch::Receiver<Option<Arc<PeerReport>>>,
     /// Whether the other member lacks the latest report.
     is_owed: bool,
     not_before: Instant,

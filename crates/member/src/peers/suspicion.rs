@@ -35,12 +35,12 @@ const AGREE_SHARE: u64 = 4;
 #[derive(Debug)]
 pub struct Suspicion {
     leap_min_ns: u64,
-    clocks: Mutex<BTreeMap<Witness, Clock>>,
+    clocks: Mutex<BTreeMap<OtherClock, Clock>>,
 }
 
 /// A clock other than this machine's boot clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Witness {
+enum OtherClock {
     /// The boot clock of another member.
     Member(MemberId),
     /// The wall clock.
@@ -68,20 +68,20 @@ impl Suspicion {
 
     /// A message of `member` has arrived that was made at `sent` by its boot clock, in its boot `run`.
     pub fn heard(&self, member: MemberId, run: u128, sent: Boot) {
-        self.look(Witness::Member(member), run, sent.0, boot_ns());
+        self.look(OtherClock::Member(member), run, sent.0, boot_ns());
     }
 
     /// How far the boot clock of `member`, in its boot `run`, is ahead of ours, in ns. It is taken from the
     /// least delayed recent message.
     pub fn ahead(&self, member: MemberId, run: u128) -> Option<i128> {
         let (clocks, now) = (self.clocks.lock().unwrap_or_else(PoisonError::into_inner), boot_ns());
-        let clock = clocks.get(&Witness::Member(member)).filter(|clock| clock.run == run)?;
+        let clock = clocks.get(&OtherClock::Member(member)).filter(|clock| clock.run == run)?;
         clock.ahead.iter().filter(|(at, _)| now.abs_diff(*at) <= WINDOW).map(|(_, ahead)| *ahead).max()
     }
 
     /// Takes a reading of the wall clock.
     pub fn look_at_wall(&self) {
-        self.look(Witness::Wall, 0, unix_ms().saturating_mul(1_000_000), boot_ns());
+        self.look(OtherClock::Wall, 0, unix_ms().saturating_mul(1_000_000), boot_ns());
     }
 
     /// How far this machine was put back, if two clocks agree that it was. Each leap is reported once.
@@ -89,7 +89,7 @@ impl Suspicion {
         self.judge(boot_ns()).map(Duration::from_nanos)
     }
 
-    fn look(&self, witness: Witness, run: u128, theirs: u64, ours: u64) {
+    fn look(&self, witness: OtherClock, run: u128, theirs: u64, ours: u64) {
         let mut clocks = self.clocks.lock().unwrap_or_else(PoisonError::into_inner);
         let clock = clocks.entry(witness).or_default();
         if clock.run != run {
@@ -163,9 +163,9 @@ mod tests {
             for second in 0..seconds {
                 self.ours += 1;
                 let now = self.ours * SECOND;
-                self.suspicion.look(Witness::Wall, 0, now + self.wall_ahead * SECOND, now);
+                self.suspicion.look(OtherClock::Wall, 0, now + self.wall_ahead * SECOND, now);
                 for id in [2, 3] {
-                    let member = Witness::Member(MemberId::new(id).unwrap());
+                    let member = OtherClock::Member(MemberId::new(id).unwrap());
                     let late = delay_ms * (second % 7) / 7 * 1_000_000;
                     let sent = now + self.others_ahead * SECOND * u64::from(id) - late;
                     self.suspicion.look(member, u128::from(id), sent, now);
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(world.live(300, 1500), None);
         // This machine stands still for two minutes, so all other clocks leap by that much.
         for id in [2, 3] {
-            let member = Witness::Member(MemberId::new(id).unwrap());
+            let member = OtherClock::Member(MemberId::new(id).unwrap());
             let ahead = world.others_ahead * u64::from(id) + 120;
             world.suspicion.look(member, u128::from(id), (world.ours + ahead) * SECOND, world.ours * SECOND);
         }
@@ -197,7 +197,7 @@ mod tests {
         let now = world.ours * SECOND;
         for queued in 1..=30 {
             for id in [2, 3] {
-                let member = Witness::Member(MemberId::new(id).unwrap());
+                let member = OtherClock::Member(MemberId::new(id).unwrap());
                 let sent = now + world.others_ahead * u64::from(id) * SECOND + queued * SECOND / 2;
                 world.suspicion.look(member, u128::from(id), sent, now);
             }
@@ -212,10 +212,10 @@ mod tests {
         world.ours -= 50; // resumed with the memory of 50 seconds ago, half an hour later
         let now = world.ours * SECOND;
         let leap = 1800 * SECOND;
-        let member = Witness::Member(MemberId::new(2).unwrap());
+        let member = OtherClock::Member(MemberId::new(2).unwrap());
         world.suspicion.look(member, 2, now + world.others_ahead * SECOND * 2 + leap, now);
         assert_eq!(world.suspicion.judge(now), None, "one witness");
-        world.suspicion.look(Witness::Wall, 0, now + world.wall_ahead * SECOND + leap + SECOND, now);
+        world.suspicion.look(OtherClock::Wall, 0, now + world.wall_ahead * SECOND + leap + SECOND, now);
         assert!(world.suspicion.judge(now).is_some());
     }
 
@@ -235,7 +235,7 @@ mod tests {
         assert_eq!(world.live(50, 10_000), None, "late messages");
         assert_eq!(world.live(50, 0), None, "and quick ones again");
         let now = world.ours * SECOND;
-        let member = Witness::Member(MemberId::new(2).unwrap());
+        let member = OtherClock::Member(MemberId::new(2).unwrap());
         world.wall_ahead += 9000;
         world.suspicion.look(member, 77, now + 30_000 * SECOND, now);
         assert_eq!(world.live(100, 0), None, "its host was restarted");

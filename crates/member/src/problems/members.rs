@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use sitegate_api::{MemberStatus, Standing};
-use sitegate_assess::{Report, Seen};
+use sitegate_assess::{PeerReport, Seen};
 use sitegate_protocol::MemberId;
 
 use super::tracker::Moment;
@@ -60,7 +60,7 @@ impl Attendance {
     pub(super) fn see<'s>(&mut self, others: &[&'s Sighting], votes: bool, now: Moment) -> Vec<Seen<'s>> {
         self.members.retain(|id, _| others.iter().any(|other| other.id == *id));
         let mut seen: Vec<Seen<'s>> = others.iter().map(|other| self.see_one(other, votes, now)).collect();
-        let reports: Vec<Arc<Report>> = seen.iter().filter_map(|member| member.report.clone()).collect();
+        let reports: Vec<Arc<PeerReport>> = seen.iter().filter_map(|member| member.report.clone()).collect();
         for member in seen.iter_mut().filter(|member| member.presence.is_none()) {
             member.presence = reports.iter().find_map(|report| report.link(member.id)?.presence);
         }

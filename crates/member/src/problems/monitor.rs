@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use sitegate_api::postgres::Database;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
 use sitegate_assess::{
-    Formation, Outlook, OwnServices, Prospects, REPORTED_MAX, Readiness, Report, ReportedLink,
+    Formation, Outlook, OwnServices, PeerReport, Prospects, REPORTED_MAX, Readiness, ReportedLink,
     ReportedProblem, ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom, digest, timestamp,
 };
 use sitegate_config::Configuration;
@@ -78,7 +78,7 @@ pub(crate) struct Inputs<'i> {
 /// The result of one assessment.
 pub(crate) struct Assessment {
     pub(crate) problems: Vec<Problem>,
-    pub(crate) report: Arc<Report>,
+    pub(crate) report: Arc<PeerReport>,
     /// Whether names should be looked up again, to find out when DNS has recovered.
     pub(crate) doubts_dns: bool,
 }
@@ -91,7 +91,7 @@ struct Memory {
     tracker: Tracker,
     /// How often this process has stood still.
     stalls: u64,
-    report: Option<Arc<Report>>,
+    report: Option<Arc<PeerReport>>,
     /// The site's facts, and what follows from them.
     site: (Arc<SiteFacts>, Arc<OwnServices>, Vec<Symptom>),
     prospects: Option<Arc<Prospects>>,
@@ -153,7 +153,7 @@ impl Monitor {
     }
 
     /// This member's last report.
-    pub(crate) fn report(&self) -> Option<Arc<Report>> {
+    pub(crate) fn report(&self) -> Option<Arc<PeerReport>> {
         self.memory().report.clone()
     }
 
@@ -211,7 +211,7 @@ impl Monitor {
         tracked.sort_by_key(|(problem, _)| urgency(problem));
 
         let reported = tracked.iter().filter(|(_, scope)| *scope == Scope::Reported);
-        let report = Arc::new(Report {
+        let report = Arc::new(PeerReport {
             holdings: memory.survey.held.get(&view.me).map_or(0, |held| held.digest),
             services: memory.survey.services.clone(),
             refusals: memory.survey.refusals.clone(),
@@ -283,7 +283,7 @@ impl Memory {
     }
 
     /// This member's report, with the tickets and problems of the last one. Noise in measurements does not change it.
-    fn report_of_member(&self, inputs: &Inputs<'_>, me: &Sighting, others: &[Seen<'_>]) -> Report {
+    fn report_of_member(&self, inputs: &Inputs<'_>, me: &Sighting, others: &[Seen<'_>]) -> PeerReport {
         let (view, before) = (&inputs.snapshot.view, self.report.as_deref());
         let boot_began_ms = inputs.unix_ms.saturating_sub(inputs.now.boot.0 / 1_000_000);
         let link = |(other, sighting): (&Seen<'_>, &Sighting)| {
@@ -303,7 +303,7 @@ impl Memory {
         };
         let configuration = me.status.config_digest.as_deref().unwrap_or_default();
         let (life, returns) = (view.life.nonce.0, self.attendance.returns);
-        Report {
+        PeerReport {
             presence: digest(format_args!("{life} {returns} {} {configuration}", self.stalls)),
             boot_began_ms: before
                 .map(|before| before.boot_began_ms)

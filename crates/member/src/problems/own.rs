@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use sitegate_api::{ProblemId, Role};
-use sitegate_assess::{Finding, Folded, Seen, Symptom, TicketSample, expiry, unix_seconds};
-use sitegate_protocol::{ATTRIBUTE_REGISTERS_MAX, Bar, MemberId, REGISTERS_MAX, StandingView, View};
+use sitegate_assess::{Folded, OwnProblem, Seen, Symptom, TicketSample, expiry, unix_seconds};
+use sitegate_protocol::{ATTRIBUTE_REGISTERS_MAX, MemberId, REGISTERS_MAX, StandingView, Suspension, View};
 
 use super::members::Sighting;
 use crate::peers::{LinkState, Slowness};
@@ -46,7 +46,7 @@ pub(crate) struct Host {
     /// The names whose lookups fail or are slow, each with the reason.
     pub(crate) dns: Vec<(String, String)>,
     /// The site's findings about its other nodes.
-    pub(crate) node_findings: Vec<Finding>,
+    pub(crate) node_findings: Vec<OwnProblem>,
     /// How many connections were rejected since the start.
     pub(crate) rejected: u64,
     /// How often the connection to the fence daemon was lost since the start.
@@ -112,17 +112,17 @@ impl Own<'_> {
     }
 
     fn fencing(&self) -> Option<Symptom> {
-        let is_down = !self.view.fence_up || self.view.bar == Some(Bar::Fence);
+        let is_down = !self.view.fence_up || self.view.bar == Some(Suspension::Fence);
         (is_down && self.me.status.role == Role::Site)
             .then(|| fence_daemon_down(self.me, self.here).after(DAEMON_GRACE))
     }
 
     fn renewals(&self) -> Option<Symptom> {
-        let lost = if self.view.bar == Some(Bar::Fence) { self.leased } else { self.needs_quorum };
+        let lost = if self.view.bar == Some(Suspension::Fence) { self.leased } else { self.needs_quorum };
         let why = match self.view.bar.filter(|_| lost.count > 0)? {
-            Bar::Disk => "its disk does not commit in time",
-            Bar::Fence => "its fence daemon does not answer",
-            Bar::Unheard => "it has lost quorum",
+            Suspension::Disk => "its disk does not commit in time",
+            Suspension::Fence => "its fence daemon does not answer",
+            Suspension::Unheard => "it has lost quorum",
         };
         let text = format!("{} has suspended renewals and will lose {lost}: {why}", self.me.name());
         Some(self.symptom(ProblemId::RenewalsSuspended, text).after(DAEMON_GRACE / 2))
@@ -288,9 +288,9 @@ pub(super) fn fence_daemon_down(me: &Seen<'_>, here: &TicketSample) -> Symptom {
 }
 
 /// The findings of the site `me`, a few of each kind.
-pub(super) fn of_findings(findings: &[Finding], me: MemberId) -> Vec<Symptom> {
+pub(super) fn of_findings(findings: &[OwnProblem], me: MemberId) -> Vec<Symptom> {
     let mut kinds: BTreeMap<&str, Folded> = BTreeMap::new();
-    for Finding { id, ticket, text, handover_after_ms } in findings {
+    for OwnProblem { id, ticket, text, handover_after_ms } in findings {
         kinds.entry(id.as_str()).or_default().add(|| {
             let symptom = Symptom {
                 ticket: ticket.clone(),

@@ -8,17 +8,18 @@ use sitegate_api::{
     FenceDaemon, Forecast, MemberReport, MemberStatus, Problem, ProblemId, Role, ServiceState, Severity,
     Standby, Standing,
 };
-use sitegate_assess::{Report, Snapshot};
+use sitegate_assess::{PeerReport, Snapshot};
 use sitegate_protocol::{
-    Asked, Attribute, Attributes, Author, Bar, CheckState, Claim, Comparison, Conditions, Date, Dependencies,
+    Asked, Attribute, Attributes, Author, CheckState, Claim, Comparison, Conditions, Date, Dependencies,
     GuardView, Intent, LocalState, LocalView, MemberId, Needs, Nonce, Ownership, Prerequisite, Settings,
-    Span, StandingView, Takeover, Takeovers, Tenancy, TicketName, TicketView, Token, Twice, Wanted,
+    Span, StandingView, Suspension, Takeover, Takeovers, Tenancy, TicketName, TicketView, Token, Twice,
+    Wanted,
 };
 
 use super::{Host, Inputs, Monitor, Sighting};
 use crate::example;
 use crate::peers::{BlackHole, LinkState, Slowness};
-use crate::site::{Finding, SiteFacts};
+use crate::site::{OwnProblem, SiteFacts};
 use crate::tls::Validity;
 use crate::wire::{VERSION_NEWEST, report_message};
 
@@ -43,7 +44,7 @@ struct Node {
     links: [LinkState; 3],
     /// The second at which it last had a message from each member.
     heard: [u64; 3],
-    report: Option<Arc<Report>>,
+    report: Option<Arc<PeerReport>>,
     problems: Vec<Problem>,
 }
 
@@ -143,7 +144,7 @@ impl Node {
     }
 
     fn find(&mut self, id: ProblemId, ticket: Option<TicketName>) {
-        let findings = vec![Finding::new(id, ticket, "a reason".into())];
+        let findings = vec![OwnProblem::new(id, ticket, "a reason".into())];
         self.site = Arc::new(SiteFacts { findings, ..SiteFacts::default() });
     }
 }
@@ -253,7 +254,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("fence-daemon-down", |it| it.nodes[PARIS].snapshot.view.fence_up = false),
     ("fence-daemon-down", |it| it.nodes[PARIS].find(ProblemId::FenceDaemonDown, None)),
     ("fence-daemon-down no-failover-target", |it| it.nodes[LYON].snapshot.view.fence_up = false),
-    ("renewals-suspended", |it| it.nodes[PARIS].snapshot.view.bar = Some(Bar::Disk)),
+    ("renewals-suspended", |it| it.nodes[PARIS].snapshot.view.bar = Some(Suspension::Disk)),
     ("service-down", |it| it.nodes[PARIS].find(ProblemId::ServiceDown, Some(db()))),
     ("service-unknown", |it| it.nodes[PARIS].find(ProblemId::ServiceUnknown, Some(db()))),
     ("dns-update-fails", |it| it.nodes[PARIS].find(ProblemId::DnsUpdateFails, Some(db()))),
@@ -559,9 +560,11 @@ fn a_ticket_that_starts_after_a_revoked_one_has_no_successor() {
 
 #[test]
 fn a_manual_ticket_needs_no_renewals() {
-    for (bar, manual) in
-        [(Bar::Unheard, None), (Bar::Unheard, Some(Twice::Alarm)), (Bar::Fence, Some(Twice::Alarm))]
-    {
+    for (bar, manual) in [
+        (Suspension::Unheard, None),
+        (Suspension::Unheard, Some(Twice::Alarm)),
+        (Suspension::Fence, Some(Twice::Alarm)),
+    ] {
         let mut world = World::new();
         let paris = &mut world.nodes[PARIS];
         Arc::make_mut(Arc::make_mut(&mut paris.settings).tickets.get_mut(&db()).unwrap()).manual = manual;

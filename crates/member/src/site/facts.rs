@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use sitegate_api::NodeStatus;
-use sitegate_assess::Finding;
+use sitegate_assess::OwnProblem;
 use sitegate_config::Configuration;
 use sitegate_protocol::TicketName;
 
@@ -27,13 +27,13 @@ pub struct SiteFacts {
     /// The name of this node.
     pub node: String,
     /// The problems that only the site can see.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<OwnProblem>,
 }
 
 /// The nodes of a site's cluster. `sitegated` keeps track of them.
 pub trait SiteNodes: Debug + Send + Sync {
     /// The state of each node in `facts`. Adds their problems to `findings`.
-    fn status(&self, facts: &SiteFacts, findings: &mut Vec<Finding>) -> Vec<NodeStatus>;
+    fn status(&self, facts: &SiteFacts, findings: &mut Vec<OwnProblem>) -> Vec<NodeStatus>;
 
     /// Called after the member has stopped cleanly: passes its store to the next active node, if there is one.
     fn hand_over(&self, configuration: Arc<Configuration>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;

@@ -17,7 +17,7 @@ use super::certificate::{CertificateReport, Fingerprint, subject_of};
 use super::files;
 use super::principal::{Principal, Subject};
 use super::service::Service;
-use super::trust::{Refusal, Role, Trust};
+use super::trust::{CertificateRefusal, Role, Trust};
 use super::verifier::{Callee, ClientVerifier, ServerVerifier};
 
 /// A process's own certificate and the CAs that it trusts, as loaded at one moment. It never changes.
@@ -108,9 +108,10 @@ impl Credentials {
     }
 
     /// Checks a chain that another side has shown, as of now.
-    pub fn check(&self, chain: &[CertificateDer<'_>], role: Role) -> Result<(), Refusal> {
-        let (certificate, intermediates) =
-            chain.split_first().ok_or_else(|| Refusal::Unusable("none was presented".to_owned()))?;
+    pub fn check(&self, chain: &[CertificateDer<'_>], role: Role) -> Result<(), CertificateRefusal> {
+        let (certificate, intermediates) = chain
+            .split_first()
+            .ok_or_else(|| CertificateRefusal::Unusable("none was presented".to_owned()))?;
         let usage = match role {
             Role::Client => KeyUsage::client_auth(),
             Role::Server => KeyUsage::server_auth(),
@@ -205,21 +206,21 @@ fn check_own(
     };
     checked.map_err(|refusal| {
         let (cause, hint) = match &refusal {
-            Refusal::OtherCa(_) => (
+            CertificateRefusal::OtherCa(_) => (
                 format!("not signed by the CA in {}", files.ca.display()),
                 "copy ca.pem and the certificate from the same certificate directory; if an intermediate CA issued the \
                  certificate, append the intermediate to it".to_owned(),
             ),
-            Refusal::Expired(who, days) => (
+            CertificateRefusal::Expired(who, days) => (
                 format!("the certificate of {who} expired {days} days ago"),
                 "run `sitegate pki renew`".to_owned(),
             ),
-            Refusal::Revoked(who) => (
+            CertificateRefusal::Revoked(who) => (
                 format!("the certificate of {who} was revoked"),
                 "issue a new one with `sitegate pki renew`".to_owned(),
             ),
-            Refusal::NotYetValid(_) => (refusal.to_string(), "check this host's clock".to_owned()),
-            Refusal::Unusable(why) => (
+            CertificateRefusal::NotYetValid(_) => (refusal.to_string(), "check this host's clock".to_owned()),
+            CertificateRefusal::Unusable(why) => (
                 format!("the certificate is unusable: {why}"),
                 "see \"Use your own CA\" in docs/operations.md, or issue one with `sitegate pki issue`".to_owned(),
             ),

@@ -4,7 +4,7 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-use super::trust::Refusal;
+use super::trust::CertificateRefusal;
 
 /// Why connecting, accepting, reading or writing failed: the TLS error if there is one, or else the operating
 /// system's.
@@ -25,7 +25,7 @@ pub fn is_tls(error: &io::Error) -> bool {
 pub fn explain_tls(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(CertificateError::Other(other)) => {
-            match other.0.downcast_ref::<Refusal>() {
+            match other.0.downcast_ref::<CertificateRefusal>() {
                 Some(refusal) => refusal.to_string(),
                 None => other.to_string(),
             }
@@ -44,7 +44,7 @@ pub fn explain_tls(error: &Error) -> String {
     }
 }
 
-/// The meaning of an alert from the other side (RFC 8446 §6.2). [`Refusal`] chooses the alerts.
+/// The meaning of an alert from the other side (RFC 8446 §6.2). [`CertificateRefusal`] chooses the alerts.
 const fn refused_because(alert: AlertDescription) -> Option<&'static str> {
     match alert {
         AlertDescription::CertificateExpired => Some("it has expired, or one of the clocks is wrong"),

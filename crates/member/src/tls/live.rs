@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::member::MemberTls;
-use super::trust::{Refusal, Role};
+use super::trust::{CertificateRefusal, Role};
 
 /// How often the certificate of an open connection is checked for expiry. Each check verifies a signature.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ impl LiveTls {
         &self,
         connection: &rustls::CommonState,
         role: Role,
-    ) -> impl Future<Output = Refusal> + use<> {
+    ) -> impl Future<Output = CertificateRefusal> + use<> {
         let chain: Vec<CertificateDer<'static>> = connection.peer_certificates().unwrap_or_default().to_vec();
         let mut current = self.0.subscribe();
         async move {

@@ -1,7 +1,7 @@
 //! The service that a connection is for.
 
 use super::principal::Principal;
-use super::trust::Refusal;
+use super::trust::CertificateRefusal;
 
 /// The service that a connection is for, agreed by ALPN (RFC 7301).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,12 +25,12 @@ impl Service {
 
     /// The service of an accepted connection. A client that offers no ALPN gets the API, and only members get
     /// [`Service::Peer`].
-    pub fn of(alpn: Option<&[u8]>, client: &Principal) -> Result<Self, Refusal> {
+    pub fn of(alpn: Option<&[u8]>, client: &Principal) -> Result<Self, CertificateRefusal> {
         match alpn {
             Some(id) if id == Self::Peer.alpn() => match client {
                 Principal::Member(_) => Ok(Self::Peer),
                 Principal::Operator(_) | Principal::Viewer(_) | Principal::Deputy(_) => {
-                    Err(Refusal::NotForPeers(client.clone()))
+                    Err(CertificateRefusal::NotForPeers(client.clone()))
                 }
             },
             _ => Ok(Self::Api),

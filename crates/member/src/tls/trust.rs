@@ -52,7 +52,7 @@ impl Peer {
 
 /// Why a certificate was refused. The fault is usually on the side that sent it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum CertificateRefusal {
     /// The certificate cannot be parsed, or has no usable identity.
     #[error("its certificate is unusable: {0}")]
     Unusable(String),
@@ -87,7 +87,7 @@ pub enum Refusal {
     NotForPeers(Principal),
 }
 
-impl Refusal {
+impl CertificateRefusal {
     /// The closest TLS error, so that the other side learns the reason too.
     pub(super) fn for_the_other_side(&self) -> CertificateError {
         match self {
@@ -115,9 +115,10 @@ impl Trust {
         intermediates: &[CertificateDer<'_>],
         usage: KeyUsage,
         now: UnixTime,
-    ) -> Result<Peer, Refusal> {
-        let unusable =
-            |rejected: sitegate_host::diagnostic::Rejected| Refusal::Unusable(rejected.cause().to_owned());
+    ) -> Result<Peer, CertificateRefusal> {
+        let unusable = |rejected: sitegate_host::diagnostic::Rejected| {
+            CertificateRefusal::Unusable(rejected.cause().to_owned())
+        };
         let validity = validity_of(certificate).map_err(unusable)?;
         let subject = subject_of(certificate);
         let lenient = !self.strict_expiry && matches!(&subject, Ok(subject) if is_daemon(subject));
@@ -125,16 +126,16 @@ impl Trust {
         match self.check_chain(certificate, intermediates, usage, moment) {
             Ok(()) => {}
             Err(webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey) => {
-                return Err(Refusal::OtherCa(self.formation.clone()));
+                return Err(CertificateRefusal::OtherCa(self.formation.clone()));
             }
             Err(error) => return Err(self.refusal(error, subject.as_ref().ok(), &validity, now)),
         }
         let subject = subject.map_err(unusable)?;
         if subject.formation != self.formation {
-            return Err(Refusal::OtherFormation(subject, self.formation.clone()));
+            return Err(CertificateRefusal::OtherFormation(subject, self.formation.clone()));
         }
         if self.revokes_name(certificate, &subject, &validity) {
-            return Err(Refusal::Revoked(subject.principal));
+            return Err(CertificateRefusal::Revoked(subject.principal));
         }
         Ok(Peer { principal: subject.principal, validity })
     }
@@ -180,20 +181,22 @@ impl Trust {
         subject: Option<&Subject>,
         validity: &Validity,
         now: UnixTime,
-    ) -> Refusal {
+    ) -> CertificateRefusal {
         match (error, subject) {
             // With valid dates of its own, the error concerns an intermediate CA.
             (webpki::Error::CertExpired { .. }, Some(subject)) if system_time(now) > validity.not_after => {
                 let days = -validity.days_left(system_time(now));
-                Refusal::Expired(subject.principal.clone(), days)
+                CertificateRefusal::Expired(subject.principal.clone(), days)
             }
             (webpki::Error::CertNotValidYet { .. }, Some(subject))
                 if system_time(now) < validity.not_before =>
             {
-                Refusal::NotYetValid(subject.principal.clone())
+                CertificateRefusal::NotYetValid(subject.principal.clone())
             }
-            (webpki::Error::CertRevoked, Some(subject)) => Refusal::Revoked(subject.principal.clone()),
-            (error, _) => Refusal::Unusable(in_words(&error)),
+            (webpki::Error::CertRevoked, Some(subject)) => {
+                CertificateRefusal::Revoked(subject.principal.clone())
+            }
+            (error, _) => CertificateRefusal::Unusable(in_words(&error)),
         }
     }
 }

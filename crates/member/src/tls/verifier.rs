@@ -13,7 +13,7 @@ use sitegate_config::MemberName;
 use webpki::KeyUsage;
 
 use super::principal::Principal;
-use super::trust::{Refusal, Trust};
+use super::trust::{CertificateRefusal, Trust};
 
 /// The methods for checking signatures, which both of rustls's verifier traits require.
 macro_rules! signatures_of_tls13 {
@@ -64,18 +64,18 @@ impl ServerVerifier {
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CertificateRefusal> {
         let peer = self.trust.check(certificate, intermediates, KeyUsage::server_auth(), now)?;
         match (&peer.principal, &self.callee) {
             (Principal::Member(name), Callee::Member(expected)) if name != expected => {
-                Err(Refusal::SomebodyElse {
+                Err(CertificateRefusal::SomebodyElse {
                     expected: Principal::Member(expected.clone()),
                     found: peer.principal,
                 })
             }
             (Principal::Member(_), _) => Ok(()),
             (Principal::Operator(_) | Principal::Viewer(_) | Principal::Deputy(_), _) => {
-                Err(Refusal::NotAMember(peer.principal))
+                Err(CertificateRefusal::NotAMember(peer.principal))
             }
         }
     }
@@ -113,7 +113,7 @@ impl ClientVerifier {
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CertificateRefusal> {
         self.trust.check(certificate, intermediates, KeyUsage::client_auth(), now).map(drop)
     }
 }

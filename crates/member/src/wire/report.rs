@@ -1,9 +1,9 @@
-//! A member's [`Report`] on the wire. Since version 4.
+//! A member's [`PeerReport`] on the wire. Since version 4.
 //!
 //! A report takes the place of a packet on the bulk lane, and its length has the second highest bit set. It is sent on each new
 //! connection and whenever it changes.
 
-use sitegate_assess::Report;
+use sitegate_assess::PeerReport;
 use sitegate_host::text::{one_line, shortened};
 
 use super::message::{WireError, encode};
@@ -19,7 +19,7 @@ const REPORT_BIT: u32 = 1 << 30;
 
 /// The message with `report`, with its length in front.
 #[must_use]
-pub fn report_message(report: &Report) -> Vec<u8> {
+pub fn report_message(report: &PeerReport) -> Vec<u8> {
     let handovers: Vec<Option<u64>> = report.problems.iter().map(|it| it.handover_after_ms).collect();
     let bytes = encode(&(report, &report.readiness, handovers));
     let length = u32::try_from(bytes.len()).expect("every list in a report is bounded");
@@ -30,8 +30,8 @@ pub fn report_message(report: &Report) -> Vec<u8> {
 ///
 /// # Errors
 /// [`WireError::Garbage`].
-pub fn decode_report(message: &[u8]) -> Result<Report, WireError> {
-    let (mut report, later) = postcard::take_from_bytes::<Report>(message)?;
+pub fn decode_report(message: &[u8]) -> Result<PeerReport, WireError> {
+    let (mut report, later) = postcard::take_from_bytes::<PeerReport>(message)?;
     // Before version 6, a report ends here.
     let handovers: Vec<Option<u64>>;
     (report.readiness, handovers) =
@@ -61,7 +61,7 @@ pub fn report_length(length: usize) -> Option<usize> {
 mod tests {
     use sitegate_api::{ServiceState, Severity};
     use sitegate_assess::{REPORTED_MAX, ReportedProblem};
-    use sitegate_protocol::{Refusal, TicketName};
+    use sitegate_protocol::{TicketName, TicketRefusal};
 
     use super::*;
     use crate::example;
@@ -90,7 +90,7 @@ mod tests {
         for number in 0..10_000 {
             let state = if number % 2 == 0 { ServiceState::Starting } else { ServiceState::Running };
             report.services.push(&name(number), Some(state));
-            report.refusals.push(&name(number), (number % 2 == 0).then_some(Refusal::Resting));
+            report.refusals.push(&name(number), (number % 2 == 0).then_some(TicketRefusal::Resting));
         }
         report.problems = vec![problem("service-down", &"\u{1f4a5}".repeat(9000)); REPORTED_MAX];
         let message = report_message(&report);
@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn texts_are_made_printable_and_odd_ids_are_refused() {
-        let read = |problem| decode_report(&encode(&Report { problems: vec![problem], ..example::report() }));
+        let read =
+            |problem| decode_report(&encode(&PeerReport { problems: vec![problem], ..example::report() }));
         let escape = ReportedProblem { text: "a\x1b[2J\nb".into(), ..problem("of-a-later-release", "") };
         assert!(!read(escape).unwrap().problems[0].text.contains(char::is_control));
         assert!(read(problem("a\"} 1", "")).is_err());

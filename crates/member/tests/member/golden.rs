@@ -16,13 +16,13 @@ use sitegate_member::wire::{
 };
 use sitegate_protocol::{
     Accepted, Author, Ballot, Body, Boot, Claim, Done, Epoch, Errand, Frame, FreeReason, Header, Identities,
-    Identity, Incarnation, Intent, Key, Life, Lsn, MemberId, Nonce, Ownership, Refusal, Register, Reply,
-    RequestId, Span, Standby, StandbyMode, Sureness, Takeover, Takeovers, Tenancy, TicketName, Token, Value,
-    Wanted,
+    Identity, Incarnation, Intent, Key, Life, Lsn, MemberId, Nonce, Ownership, Register, Reply, RequestId,
+    Span, Standby, StandbyMode, Sureness, Takeover, Takeovers, Tenancy, TicketName, TicketRefusal, Token,
+    Value, Wanted,
 };
 use sitegate_protocol::{
-    Attribute, Attributes, Date, MemberEntry, MemberStatus, Membership, MembershipPhase, Profile, Report,
-    Revision, Role, Writers,
+    Attribute, Attributes, Date, MemberEntry, MemberStatus, Membership, MembershipPhase, Profile, Revision,
+    Role, SurveyReply, Writers,
 };
 
 const VERSION_1: &str = include_str!("../golden/version-1.txt");
@@ -190,7 +190,10 @@ fn bodies() -> Vec<(&'static str, Body)> {
             },
         ),
         ("willing", Body::Willing { ticket: db.clone(), id }),
-        ("willingness", Body::Willingness { ticket: db.clone(), id, refusal: Some(Refusal::CheckFailed) }),
+        (
+            "willingness",
+            Body::Willingness { ticket: db.clone(), id, refusal: Some(TicketRefusal::CheckFailed) },
+        ),
         ("heard-ask", Body::HeardAsk { site: member(1), id }),
         ("heard", Body::Heard { id }),
         ("meet", Body::Meet { ask: id }),
@@ -358,7 +361,7 @@ fn membership(phase: MembershipPhase) -> Arc<Membership> {
 fn bodies_of_version_3() -> [(&'static str, Body); 5] {
     let (text, reason) = ("formation = \"acme\"\n".into(), "drill".into());
     let revision = Revision { version: 2, text, author: Author::none(), reason, at: Date(1_800_000_000_000) };
-    let report = Report {
+    let report = SurveyReply {
         votes: true,
         carried_over: false,
         highest: 299,
@@ -417,11 +420,11 @@ fn version_3_is_written_and_read_as_ever() {
     }
 }
 
-fn report_of_version_4() -> sitegate_assess::Report {
+fn report_of_version_4() -> sitegate_assess::PeerReport {
     let (mut services, mut refusals) = (Runs::default(), Runs::default());
     services.push(&ticket("db"), Some(ServiceState::Down));
-    refusals.push(&ticket("web"), Some(sitegate_protocol::Refusal::Resting));
-    sitegate_assess::Report {
+    refusals.push(&ticket("web"), Some(sitegate_protocol::TicketRefusal::Resting));
+    sitegate_assess::PeerReport {
         presence: 7,
         boot_began_ms: 1_800_000_000_000,
         standing: sitegate_api::Standing::Voting,
@@ -467,7 +470,7 @@ fn version_6_is_written_and_read_as_ever() {
     readiness.unready.push(&ticket("web"), Some(()));
     readiness.plan_faults.push(&ticket("db"), Some(sitegate_protocol::NoReceipt::Nodes));
     readiness.resets.push(&ticket("db"), Some(()));
-    let mut report = sitegate_assess::Report { readiness, ..report_of_version_4() };
+    let mut report = sitegate_assess::PeerReport { readiness, ..report_of_version_4() };
     report.problems[0].handover_after_ms = Some(30_000);
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
         return write_anew("version-6.txt", VERSION_6, &[("report".into(), wire::report_message(&report))]);
@@ -489,7 +492,7 @@ fn bodies_of_version_5() -> Vec<(&'static str, Body)> {
     let accepted = register.accepted().unwrap().clone();
     let promise = |key, accepted, context| Body::Promise { key, ballot, accepted, context };
     let asked = sitegate_protocol::Now { boot: Boot(5), raw: sitegate_protocol::Raw(6) };
-    let refusal = Some(sitegate_protocol::Refusal::Dependency);
+    let refusal = Some(sitegate_protocol::TicketRefusal::Dependency);
     vec![
         ("started-ask", Body::StartedAsk { ticket: ticket("db"), asked }),
         ("started", Body::Started { ticket: ticket("db"), asked, token: Token(514) }),

@@ -12,9 +12,9 @@ use sitegate_host::diagnostic::Source;
 use sitegate_member::journal::{Draft, Voted, describe, describe_command};
 use sitegate_member::state::settings::Names;
 use sitegate_protocol::{
-    Author, Ballot, Bar, Boot, Caller, Command, Deadline, Epoch, FreeReason, GiveUp, Identities, Incarnation,
-    Intent, Key, MemberId, Note, Now, Ownership, Raw, Record, Register, Span, Standby, StandbyMode, Takeover,
-    Takeovers, Tenancy, TicketName, Token, Value, Wanted,
+    Author, Ballot, Boot, Caller, Command, Deadline, Epoch, FreeReason, GiveUp, Identities, Incarnation,
+    Intent, Key, MemberId, Note, Now, Ownership, Raw, Record, Register, Span, Standby, StandbyMode,
+    Suspension, Takeover, Takeovers, Tenancy, TicketName, Token, Value, Wanted,
 };
 
 const GOLDEN: &str = include_str!("../golden/notes.jsonl");
@@ -95,7 +95,7 @@ fn notes() -> Vec<Note> {
     notes.extend(why.map(|why| Note::Relinquishing(db(), TOKEN, why)));
     let modes = [StandbyMode::Online, StandbyMode::Keep, StandbyMode::Vacate];
     notes.extend(modes.map(|mode| Note::Standby(member(2), mode)));
-    notes.extend([Bar::Disk, Bar::Fence, Bar::Unheard].map(Note::Barred));
+    notes.extend([Suspension::Disk, Suspension::Fence, Suspension::Unheard].map(Note::Barred));
     notes.extend([Note::Taken(db(), TOKEN), Note::GrantedTwice(db(), member(1), member(2))]);
     notes
 }

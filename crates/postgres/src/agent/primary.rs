@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use super::policy::progress::Progress;
-use super::report::Finding;
+use super::report::AgentPass;
 use crate::error::{Error, Result};
 use crate::peer::Peer;
 use crate::replication::Sending;
@@ -71,19 +71,21 @@ impl<'a> Primary<'a> {
         }
     }
 
-    pub(super) async fn pass(&mut self) -> Finding {
+    pub(super) async fn pass(&mut self) -> AgentPass {
         let session = match self.session.take() {
             Some(session) => session,
             None => match self.connect().await {
                 Ok(Some(session)) => session,
-                Ok(None) => return Finding::new(ServerRole::Standby).busy(),
+                Ok(None) => return AgentPass::new(ServerRole::Standby).busy(),
                 // The `status` hook reports a primary that is down.
-                Err(Error::NotRunning | Error::NotReady) => return Finding::new(ServerRole::Stopped).busy(),
-                Err(error) => return Finding::new(ServerRole::Primary).failing(&error),
+                Err(Error::NotRunning | Error::NotReady) => {
+                    return AgentPass::new(ServerRole::Stopped).busy();
+                }
+                Err(error) => return AgentPass::new(ServerRole::Primary).failing(&error),
             },
         };
         let result = self.replicate(&session).await;
-        let finding = Finding {
+        let finding = AgentPass {
             lag: self.progress.lag(),
             replay_lag: self.progress.last.and_then(|sending| sending.unreplayed),
             problem: self
@@ -92,12 +94,12 @@ impl<'a> Primary<'a> {
                 .or_else(|| self.settings.problem())
                 .or_else(|| self.trouble.clone()),
             pending_restart: self.settings.pending_restart.clone(),
-            ..Finding::new(ServerRole::Primary)
+            ..AgentPass::new(ServerRole::Primary)
         };
         match result {
             Ok(()) => {
                 self.session = Some(session);
-                Finding {
+                AgentPass {
                     is_busy: matches!(self.phase, Phase::Unknown | Phase::Switching | Phase::Waiting(_))
                         && !self.is_gone()
                         && self.server.instance.max_lag.is_none(),

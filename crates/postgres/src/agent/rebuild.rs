@@ -21,7 +21,7 @@ use super::archive;
 use super::kept::{self, STALE_SUFFIX};
 use super::outside::{self, LOST_AND_FOUND, Outside};
 use super::policy::rebuild::{Reason, Remedy};
-use super::report::{Finding, Reporter};
+use super::report::{AgentPass, Reporter};
 use crate::error::{Error, Result};
 use crate::lineage::Relation;
 use crate::peer::{Peer, Primary};
@@ -68,7 +68,7 @@ impl Rebuild<'_> {
         server.shut_down(SHUTDOWN_WITHIN).await?;
         bypass::end(server)?;
         if remedy != Remedy::Rewind || !self.rewind().await? {
-            self.reporter.set(Finding::new(ServerRole::Cloning));
+            self.reporter.set(AgentPass::new(ServerRole::Cloning));
             self.empty(remedy == Remedy::ReplaceStale).await?;
             archive::forget_position(server)?;
             if mark == InSync::Diverged {
@@ -102,7 +102,7 @@ impl Rebuild<'_> {
     /// Rewinds the directory. Returns false if it needs a base backup instead.
     async fn rewind(&self) -> Result<bool> {
         let (server, peer) = (self.server, Peer(self.server));
-        self.reporter.set(Finding::new(ServerRole::Rewinding));
+        self.reporter.set(AgentPass::new(ServerRole::Rewinding));
         if !server.state.has(Flag::Replicated) && !server.instance.discard_diverged {
             let kept = kept::new_path(&self.directory()?)?;
             self.copy_to(&kept).await?;

@@ -32,7 +32,7 @@ const RESTART_BYTES_MAX: usize = 100;
 
 /// The result of one pass.
 #[derive(Clone, Debug)]
-pub(super) struct Finding {
+pub(super) struct AgentPass {
     pub(super) role: ServerRole,
     pub(super) lag: Option<u64>,
     pub(super) replay_lag: Option<u64>,
@@ -46,7 +46,7 @@ pub(super) struct Finding {
     pub(super) is_busy: bool,
 }
 
-impl Finding {
+impl AgentPass {
     pub(super) fn new(role: ServerRole) -> Self {
         Self {
             role,
@@ -85,7 +85,7 @@ pub(super) struct Reporter<'a> {
     server: &'a Server,
     marks: &'a Marks,
     /// The last finding, and since when there has been a problem.
-    last: RefCell<Option<(Finding, Instant)>>,
+    last: RefCell<Option<(AgentPass, Instant)>>,
     review: RefCell<Review>,
 }
 
@@ -100,7 +100,7 @@ impl<'a> Reporter<'a> {
 
     /// Records a finding. A problem outlasts an attempt to remove it, so that one whose remedy keeps failing
     /// is reported.
-    pub(super) fn set(&self, mut finding: Finding) {
+    pub(super) fn set(&self, mut finding: AgentPass) {
         let before = self.last.take().filter(|(before, _)| before.problem.is_some());
         let known = before.as_ref().and_then(|(before, _)| before.problem.clone());
         if matches!(finding.role, ServerRole::Cloning | ServerRole::Rewinding) {
@@ -133,7 +133,7 @@ impl<'a> Reporter<'a> {
     }
 
     /// The problem to show, and whether the site is not ready. A full disk comes first, because it causes most other problems.
-    fn assess(&self, finding: &Finding, since: Instant) -> (Option<String>, bool) {
+    fn assess(&self, finding: &AgentPass, since: Instant) -> (Option<String>, bool) {
         let review = self.review.borrow().clone();
         let is_lasting = since.elapsed() > PROBLEM_GRACE || finding.role == ServerRole::Foreign;
         let found = finding.problem.clone().filter(|_| is_lasting);
@@ -161,7 +161,7 @@ impl<'a> Reporter<'a> {
         ))
     }
 
-    async fn publish(&self, finding: &Finding, problem: Option<String>, is_unready: bool) -> Result<()> {
+    async fn publish(&self, finding: &AgentPass, problem: Option<String>, is_unready: bool) -> Result<()> {
         let (view, instance) = (self.marks.view().await?, &self.server.instance);
         let stored = |name| value(&view.ticket, &instance.pair.site, name);
         let mode = match instance.max_lag {

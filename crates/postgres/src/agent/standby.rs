@@ -18,7 +18,7 @@ use super::backoff::Backoff;
 use super::policy::rebuild::Reason;
 use super::policy::standby::{Comparison, Condition, Identity, Local, Observed, Step, Upkeep};
 use super::rebuild::{Rebuild, SHUTDOWN_WITHIN};
-use super::report::{Finding, Reporter};
+use super::report::{AgentPass, Reporter};
 use crate::cluster::Cluster;
 use crate::control::{RECOVERY_TARGETS, raised_limits_sql};
 use crate::error::{Error, Result};
@@ -78,11 +78,11 @@ impl<'a> Standby<'a> {
         Self { server, marks, reporter, session: None, settings, memory, postmaster: None }
     }
 
-    pub(super) async fn pass(&mut self) -> Finding {
-        self.try_pass().await.unwrap_or_else(|error| Finding::new(ServerRole::Stopped).unready(&error))
+    pub(super) async fn pass(&mut self) -> AgentPass {
+        self.try_pass().await.unwrap_or_else(|error| AgentPass::new(ServerRole::Stopped).unready(&error))
     }
 
-    async fn try_pass(&mut self) -> Result<Finding> {
+    async fn try_pass(&mut self) -> Result<AgentPass> {
         self.end_wrong_servers().await?;
         if self.server.state.has(Flag::Maintenance) {
             return self.look_on().await;
@@ -155,7 +155,7 @@ impl<'a> Standby<'a> {
     }
 
     /// The pass during maintenance, which only observes.
-    async fn look_on(&mut self) -> Result<Finding> {
+    async fn look_on(&mut self) -> Result<AgentPass> {
         if !self.server.is_standby() && !processes::of(self.server.data_dir())?.is_empty() {
             self.server.state.note_stray()?;
         }
@@ -167,10 +167,10 @@ impl<'a> Standby<'a> {
             None if self.server.is_standby() => self.server.connect().await.ok(),
             None => None,
         };
-        let Some(session) = session else { return Ok(Finding::new(ServerRole::Stopped)) };
+        let Some(session) = session else { return Ok(AgentPass::new(ServerRole::Stopped)) };
         let is_readable = Receiving::of(&session).await.map_err(|_| Error::NotRunning)?.is_streaming;
         self.session = Some(session);
-        Ok(Finding { is_readable, ..Finding::new(ServerRole::Standby) })
+        Ok(AgentPass { is_readable, ..AgentPass::new(ServerRole::Standby) })
     }
 
     async fn ask(&mut self) -> Result<Receiving> {
@@ -272,11 +272,11 @@ impl<'a> Standby<'a> {
     }
 
     /// The finding for `condition`. `error` is why the server gave no answer.
-    fn finding(&self, condition: Condition, error: Option<Error>) -> Finding {
-        let (standby, stopped) = (Finding::new(ServerRole::Standby), Finding::new(ServerRole::Stopped));
+    fn finding(&self, condition: Condition, error: Option<Error>) -> AgentPass {
+        let (standby, stopped) = (AgentPass::new(ServerRole::Standby), AgentPass::new(ServerRole::Stopped));
         let finding = match condition {
-            Condition::Empty => Finding::new(ServerRole::Empty),
-            Condition::Foreign => Finding::new(ServerRole::Foreign).unready(&cluster::foreign(self.server)),
+            Condition::Empty => AgentPass::new(ServerRole::Empty),
+            Condition::Foreign => AgentPass::new(ServerRole::Foreign).unready(&cluster::foreign(self.server)),
             Condition::Resting => stopped,
             Condition::Starting => standby.busy(),
             Condition::DoesNotStart => {
@@ -287,7 +287,7 @@ impl<'a> Standby<'a> {
             Condition::Failing => stopped.failing(&error.unwrap_or(Error::NotRunning)),
             Condition::ShortOfTarget => standby.unready(&Error::ShortOfTarget),
             Condition::Waiting => standby,
-            Condition::Streaming => Finding {
+            Condition::Streaming => AgentPass {
                 pending_restart: self.settings.pending_restart.clone(),
                 is_readable: true,
                 ..standby
@@ -295,7 +295,7 @@ impl<'a> Standby<'a> {
         };
         let problem =
             finding.problem.or_else(|| self.settings.problem()).or_else(|| self.memory.trouble.clone());
-        Finding { problem, ..finding }
+        AgentPass { problem, ..finding }
     }
 
     async fn keep_up(&mut self, upkeep: Upkeep) -> Result<()> {

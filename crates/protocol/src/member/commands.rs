@@ -27,7 +27,7 @@ use crate::key::Key;
 use crate::membership::Membership;
 use crate::message::{Body, RequestId};
 use crate::ownership::Ownership;
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 use crate::revision::{Draft, Revision};
 use crate::timer::Timer;
 use crate::value::{Intent, Standby, StandbyMode, Value, Wanted};
@@ -360,7 +360,7 @@ impl Commands {
         from: MemberId,
         ticket: &TicketName,
         request: RequestId,
-        refusal: Option<Refusal>,
+        refusal: Option<TicketRefusal>,
     ) -> Option<CommandId> {
         let asked = |pending: &Pending| match (&pending.command, &pending.stage) {
             (Command::Move(t, site), Stage::Asking { id, .. }) => {
@@ -564,7 +564,7 @@ impl Commands {
         if let Some(Pending { readmission: Some(readmission), .. }) = self.pending.get(&id)
             && !identity::is_readmitted(cx, readmission)
         {
-            return self.soon(cx, now); // somebody else's readmission had to be finished first
+            return self.soon(cx, now); // another member's readmission had to finish first
         }
         let Some(pending) = self.pending.get_mut(&id) else { return };
         if let Some(reply) = pending.outcome.take() {
@@ -677,7 +677,7 @@ impl Commands {
         };
         let Stage::Settling(open) = &mut pending.stage else { return };
         if !holds {
-            return; // asked again after a while
+            return; // the request is retried later
         }
         open.remove(ticket);
         if open.is_empty() {

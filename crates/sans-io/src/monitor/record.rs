@@ -17,7 +17,7 @@ pub struct Terms {
 
 /// A result that is certain enough to report.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Liveness {
     /// The service runs.
     Up,
     /// The service is down.
@@ -53,9 +53,9 @@ impl Record {
         result: Result<Health, String>,
         timed_out: bool,
         terms: Terms,
-    ) -> Option<Verdict> {
+    ) -> Option<Liveness> {
         let had_ended = core::mem::replace(&mut self.has_ended, matches!(result, Ok(Health::Ended(_))));
-        let down = |why, failover_after: Option<Span>, lasted| Verdict::Down {
+        let down = |why, failover_after: Option<Span>, lasted| Liveness::Down {
             why,
             failover_after,
             is_due: failover_after.is_some_and(|after| lasted >= after),
@@ -63,7 +63,7 @@ impl Record {
         let (verdict, is_first_down) = match result {
             Ok(Health::Up) => {
                 *self = Self::default();
-                return Some(Verdict::Up);
+                return Some(Liveness::Up);
             }
             Ok(Health::Changing(_))
                 if now.since(*self.changing_since.get_or_insert(now)) < terms.start_within =>
@@ -79,7 +79,7 @@ impl Record {
             }
             Err(why) => {
                 self.down_since = None;
-                (Verdict::Unknown(why), false)
+                (Liveness::Unknown(why), false)
             }
         };
         self.failures = self.failures.saturating_add(1);
@@ -121,11 +121,11 @@ mod tests {
             };
             match record.add(Boot(1).plus(Span::from_secs(second)), result, check == 't', terms) {
                 None => '-',
-                Some(Verdict::Up) => 'u',
-                Some(Verdict::Down { failover_after: Some(Span::ZERO), is_due: true, .. }) => 'x',
-                Some(Verdict::Down { is_due: true, .. }) => 'F',
-                Some(Verdict::Down { .. }) => 'd',
-                Some(Verdict::Unknown(_)) => '?',
+                Some(Liveness::Up) => 'u',
+                Some(Liveness::Down { failover_after: Some(Span::ZERO), is_due: true, .. }) => 'x',
+                Some(Liveness::Down { is_due: true, .. }) => 'F',
+                Some(Liveness::Down { .. }) => 'd',
+                Some(Liveness::Unknown(_)) => '?',
             }
         };
         (0..).zip(checks.chars()).map(verdict).collect()

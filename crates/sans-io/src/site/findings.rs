@@ -4,7 +4,7 @@ use sitegate_protocol::{NoReceipt, Reviews, Table, TicketName, Token};
 
 /// A finding that the site acts on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Finding {
+pub enum SiteFault {
     /// The fence daemon could not arm any ticket.
     CannotArm,
     /// A stop has failed, and the host is about to be reset.
@@ -22,22 +22,22 @@ pub enum Finding {
 }
 
 /// Sorts `findings` into the protocol's part, and the failovers that are due.
-pub(super) fn sort(findings: impl IntoIterator<Item = Finding>) -> (Reviews, Table<TicketName, Token>) {
+pub(super) fn sort(findings: impl IntoIterator<Item = SiteFault>) -> (Reviews, Table<TicketName, Token>) {
     let (mut reviews, mut failovers) = (Reviews::default(), Table::default());
     for finding in findings {
         match finding {
-            Finding::CannotArm => reviews.cannot_arm = true,
-            Finding::ResetDue => reviews.is_reset_due = true,
-            Finding::NotReady(ticket) => reviews.tickets.or_default(ticket).is_unready = true,
-            Finding::ResetHost(ticket) => reviews.tickets.or_default(ticket).has_reset_host = true,
-            Finding::NoReceipt(ticket, why) => {
+            SiteFault::CannotArm => reviews.cannot_arm = true,
+            SiteFault::ResetDue => reviews.is_reset_due = true,
+            SiteFault::NotReady(ticket) => reviews.tickets.or_default(ticket).is_unready = true,
+            SiteFault::ResetHost(ticket) => reviews.tickets.or_default(ticket).has_reset_host = true,
+            SiteFault::NoReceipt(ticket, why) => {
                 let known = &mut reviews.tickets.or_default(ticket).no_receipt;
                 *known = Some(known.map_or(why, |known| known.min(why)));
             }
-            Finding::AwaitsNodes(ticket, token) => {
+            SiteFault::AwaitsNodes(ticket, token) => {
                 reviews.tickets.or_default(ticket).awaits_silent_nodes = Some(token);
             }
-            Finding::FailoverDue(ticket, token) => drop(failovers.insert(ticket, token)),
+            SiteFault::FailoverDue(ticket, token) => drop(failovers.insert(ticket, token)),
         }
     }
     (reviews, failovers)

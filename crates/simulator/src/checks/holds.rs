@@ -161,7 +161,7 @@ impl World {
     pub(super) fn check_held(&mut self, i: usize, t: usize, token: Token, deadline: Deadline, end: Time) {
         let known = &mut self.checks.seen[i].holds[t];
         if known.is_some_and(|known| known.token == token && known.receipted) {
-            return; // fenced, and this daemon has not heard of it yet
+            return; // already fenced, but this daemon has not learned that yet
         }
         let hold = *known.insert(Hold { token, deadline, end, receipted: false });
         if end > self.time {

@@ -141,7 +141,7 @@ impl<'a> Rules<'a> {
                 }
             }
             if !reaction.did.kills {
-                break; // quick or not makes no difference
+                break; // the speed makes no difference
             }
         }
     }

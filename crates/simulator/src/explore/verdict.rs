@@ -13,7 +13,7 @@ use super::site::{Hold, Site};
 use super::world::{ACQUIRE_AFTER, World, id};
 use crate::checks::ballots::follows;
 
-type Verdict = Result<(), Broken>;
+type CheckOutcome = Result<(), Broken>;
 
 impl Judge {
     /// The newest token under which a resource was started.
@@ -45,7 +45,7 @@ impl Judge {
         scene.broken = verdict.err();
     }
 
-    fn consider(&mut self, world: &World, scene: &Scene, i: usize, reaction: &Reaction) -> Verdict {
+    fn consider(&mut self, world: &World, scene: &Scene, i: usize, reaction: &Reaction) -> CheckOutcome {
         for (key, ballot, value) in &reaction.did.votes {
             self.voted(voters(world, scene, i), i, key, *ballot, value)?;
         }
@@ -78,7 +78,7 @@ impl Judge {
     }
 
     /// I4: the chosen values form one chain.
-    fn voted(&mut self, voters: u16, i: usize, key: &Key, ballot: Ballot, value: &Value) -> Verdict {
+    fn voted(&mut self, voters: u16, i: usize, key: &Key, ballot: Ballot, value: &Value) -> CheckOutcome {
         let tally = self.spoken_of(voters, key, ballot, value)?;
         let before = tally.is_chosen();
         tally.votes |= 1 << i;
@@ -96,7 +96,7 @@ impl Judge {
         Ok(())
     }
 
-    fn said(&mut self, world: &World, scene: &Scene, i: usize, body: &Body) -> Verdict {
+    fn said(&mut self, world: &World, scene: &Scene, i: usize, body: &Body) -> CheckOutcome {
         match body {
             Body::Accept { key, ballot, value, .. } => {
                 // Any member may commit an earlier release again.
@@ -116,7 +116,7 @@ impl Judge {
     }
 
     /// I8 and I10: whether member `i` may propose `value`.
-    fn may_propose(&self, world: &World, scene: &Scene, i: usize, value: &Value) -> Verdict {
+    fn may_propose(&self, world: &World, scene: &Scene, i: usize, value: &Value) -> CheckOutcome {
         let Some(ownership) = value.ownership() else { return Ok(()) };
         let (token, proof) = match ownership {
             Ownership::Held(_) if !world.is_site(i) => {
@@ -133,7 +133,7 @@ impl Judge {
             }
             FreeReason::Waited => world.takeover == Takeover::Confirmed || holder == i,
             FreeReason::Never => token != Token(0) && self.newest.is_some_and(|(newest, _)| newest == token),
-            FreeReason::Attested => true, // nobody attests anything
+            FreeReason::Attested => true, // the explorer makes no attestations
         };
         if wrong {
             return Err(("I8", format!("{:?} frees the ticket of {token} with {proof:?}", id(i))));
@@ -142,7 +142,7 @@ impl Judge {
     }
 
     /// I2, I3, I9: checks the start of a resource at `i`.
-    fn started(&mut self, world: &World, scene: &Scene, i: usize, token: Token) -> Verdict {
+    fn started(&mut self, world: &World, scene: &Scene, i: usize, token: Token) -> CheckOutcome {
         if let Some((last, site)) = self.newest
             && (token < last || (token == last && site != i))
         {
@@ -185,7 +185,7 @@ fn may_start_after(world: &World, site: MemberId, hold: Hold, tick: u16) -> bool
 }
 
 /// I1: at most one site is before its deadline, and the resource never actually runs at two sites.
-fn alone(world: &World, scene: &Scene, i: usize) -> Verdict {
+fn alone(world: &World, scene: &Scene, i: usize) -> CheckOutcome {
     let before = |(i, site): &(usize, &Site)| {
         let hold = site.hold.filter(|hold| !hold.over);
         hold.is_some_and(|hold| !world.is_over(*i, hold.deadline, 0, scene.tick))

@@ -48,7 +48,7 @@ impl World {
                 (disk.durable, disk.lsn) = *image;
                 if disk.durable.own.formation.is_some() { "PutBack" } else { "BeforeBirth" }
             }
-            None if !wiped => "Unproven", // nothing is missing, and nobody can know
+            None if !wiped => "Unproven", // nothing is missing, but the member cannot prove that
             _ => {
                 *disk = Disk::new(identity);
                 "Wiped"

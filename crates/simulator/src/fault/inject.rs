@@ -34,7 +34,7 @@ impl World {
             Fault::Image => self.keep_images(),
             Fault::Disk => self.lose_disk(i),
             Fault::Seat => self.lose_seat(i),
-            _ if asleep => false, // nobody can do anything to its processes
+            _ if asleep => false, // the processes of a suspended machine cannot be touched
             _ => self.strike_processes(i, fault),
         };
         if struck {

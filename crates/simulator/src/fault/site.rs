@@ -65,7 +65,7 @@ impl World {
         let (name, token) = self.rng.pick(&running);
         let message = Message::Ill(name.clone(), *token);
         let generation = self.nodes[i].generation;
-        let at = self.time + self.rng.range(0, 50 * MS); // on its way it may be overtaken
+        let at = self.time + self.rng.range(0, 50 * MS); // a later command may overtake this one
         self.schedule(at, Happening::Line { node: i, generation, line: Line::default(), message });
         true
     }

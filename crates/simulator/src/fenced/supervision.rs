@@ -1,8 +1,8 @@
 //! The fence daemon's monitor and findings. Only services that have died are monitored, so healthy ones cost a run nothing.
 
 use sitegate_deadman::State;
-use sitegate_sans_io::monitor::{Terms, Verdict};
-use sitegate_sans_io::site::Finding;
+use sitegate_sans_io::monitor::{Liveness, Terms};
+use sitegate_sans_io::site::SiteFault;
 use sitegate_types::{Activity, Health, Name, Notice, Span};
 
 use super::{Fencing, Supervision};
@@ -47,8 +47,8 @@ impl World {
             };
             let supervision = &mut self.nodes[i].fence.supervision;
             match supervision.monitor.end(now, &check, (result, false), TERMS) {
-                Some(Verdict::Up) => self.forget_service(i, &check.resource),
-                Some(Verdict::Down { is_due: true, .. })
+                Some(Liveness::Up) => self.forget_service(i, &check.resource),
+                Some(Liveness::Down { is_due: true, .. })
                     if !supervision.failovers.contains_key(&check.resource) =>
                 {
                     supervision.failovers.insert(check.resource, check.token);
@@ -93,10 +93,10 @@ impl World {
     }
 
     /// The fence daemon's current findings.
-    pub(crate) fn findings(&self, i: usize) -> Vec<Finding> {
+    pub(crate) fn findings(&self, i: usize) -> Vec<SiteFault> {
         let Supervision { failovers, resets, .. } = &self.nodes[i].fence.supervision;
-        let failovers = failovers.iter().map(|(name, token)| Finding::FailoverDue(name.clone(), *token));
-        failovers.chain(resets.first().map(|_| Finding::ResetDue)).collect()
+        let failovers = failovers.iter().map(|(name, token)| SiteFault::FailoverDue(name.clone(), *token));
+        failovers.chain(resets.first().map(|_| SiteFault::ResetDue)).collect()
     }
 
     fn report_findings(&mut self, i: usize) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sitegate_api::{Bar, MemberStatus, Standby};
 use sitegate_assess::{
-    OwnServices, Prospects, Readiness, Report, ReportedLink, Seen, Snapshot, Surveyor, example,
+    OwnServices, PeerReport, Prospects, Readiness, ReportedLink, Seen, Snapshot, Surveyor, example,
 };
 use sitegate_protocol::{Date, MemberId, StandbyMode, View};
 
@@ -67,7 +67,7 @@ impl World {
             || (!self.nodes[i].is_site() && self.nodes.iter().any(is_connected))
     }
 
-    fn report(&self, i: usize) -> Option<Report> {
+    fn report(&self, i: usize) -> Option<PeerReport> {
         let (snapshot, prospects) = (self.snapshot(i)?, self.prospects(i, &[])?);
         let checked = prospects.settings.local.iter().filter(|(_, local)| local.check.is_some());
         let fails = self.nodes[i].unready_until > self.time;
@@ -87,7 +87,7 @@ impl World {
             round_trip_us: None,
             presence: None,
         };
-        Some(Report {
+        Some(PeerReport {
             fence_up: view.fence_up,
             bar: view.bar.map(|_| Bar::Unheard),
             departing: view.departing,

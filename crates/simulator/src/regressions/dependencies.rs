@@ -1,7 +1,7 @@
 //! Tickets that are held with another, or start after another.
 
 use sitegate_protocol::{
-    CommandRefusal, Dependencies, Done, Needs, Note, Refusal, Settings, Span, StandbyMode, TicketName,
+    CommandRefusal, Dependencies, Done, Needs, Note, Settings, Span, StandbyMode, TicketName, TicketRefusal,
 };
 
 use super::*;
@@ -177,7 +177,7 @@ fn a_ticket_outlives_what_it_comes_after_but_neither_moves_nor_restarts_without_
     s.finish(TIEBREAK, Command::Revoke(db()));
     s.run(10 * SECOND);
     assert!(runs(&s, LYON, &app()));
-    let refusal = CommandRefusal::Unwilling(id_of(PARIS), Refusal::Dependency);
+    let refusal = CommandRefusal::Unwilling(id_of(PARIS), TicketRefusal::Dependency);
     assert_eq!(s.finish(TIEBREAK, Command::Move(app(), id_of(PARIS))), Reply::Refused(refusal));
     let token = app_token(&s, LYON).expect("it holds app");
     s.world.deliver(LYON, Event::Unhealthy(app(), token));

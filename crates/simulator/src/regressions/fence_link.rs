@@ -1,6 +1,6 @@
 //! The connection between a site's two daemons: merged orders, and replies that are late, lost or errors.
 
-use sitegate_protocol::{Bar, Command, Note, Span, TicketName};
+use sitegate_protocol::{Command, Note, Span, Suspension, TicketName};
 
 use super::*;
 
@@ -20,7 +20,7 @@ fn is_lost(s: &Stage) -> bool {
 }
 
 fn is_barred(s: &Stage) -> bool {
-    s.noted(PARIS, |note| matches!(note, Note::Barred(Bar::Fence)))
+    s.noted(PARIS, |note| matches!(note, Note::Barred(Suspension::Fence)))
 }
 
 /// Five deadlines are ordered meanwhile, and one reply covers them all. The next lease must start with no

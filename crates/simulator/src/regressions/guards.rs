@@ -4,7 +4,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use sitegate_protocol::{
-    Ballot, Bar, Body, Command, Effects, Event, Frame, Key, Member, Note, Span, StandbyMode, Turn, Value,
+    Ballot, Body, Command, Effects, Event, Frame, Key, Member, Note, Span, StandbyMode, Suspension, Turn,
+    Value,
 };
 
 use super::*;
@@ -31,7 +32,7 @@ fn a_site_whose_fence_daemon_does_not_answer_falls_silent() {
     let takes = 60 * SECOND;
     s.world.nodes[PARIS].fence.slow_line = Slow { until: s.world.time + takes, takes };
     s.run(4 * SECOND); // less than E
-    assert!(s.noted(PARIS, |note| *note == Note::Barred(Bar::Fence)));
+    assert!(s.noted(PARIS, |note| *note == Note::Barred(Suspension::Fence)));
     s.wait_for(10 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
 }
 
@@ -61,7 +62,7 @@ fn a_site_that_was_stopped_pings_until_a_commit_has_ended() {
     let said = overhear(&mut s, PARIS, beats, |_| false);
     s.run(1710 * MS);
     assert!(!said.borrow().is_empty() && said.borrow().iter().all(pings), "{said:?}");
-    assert!(s.noted(PARIS, |note| *note == Note::Barred(Bar::Disk)));
+    assert!(s.noted(PARIS, |note| *note == Note::Barred(Suspension::Disk)));
     said.borrow_mut().clear();
     s.run(300 * MS);
     assert!(!said.borrow().is_empty() && !said.borrow().iter().any(pings), "{said:?}");
@@ -92,7 +93,7 @@ fn a_member_that_is_told_the_time_while_its_commit_does_not_end_pings() {
     };
     let (said, notes) = end(&mut member, turn, time);
     assert!(said.is_sorted_by_key(pings) && said.last().is_some_and(pings), "{said:?}");
-    assert_eq!(notes, [Note::Barred(Bar::Disk)]);
+    assert_eq!(notes, [Note::Barred(Suspension::Disk)]);
 
     time += 250 * MS;
     let mut turn = Turn::new();
@@ -145,7 +146,7 @@ fn a_site_that_hears_of_its_standby_with_its_promises_proposes_nothing() {
     s.wait_for(2 * SECOND, "lyon votes for the standby", |s| {
         s.world.nodes[LYON].disk.durable.registers.get(&standby).is_some_and(|r| r.accepted().is_some())
     });
-    s.world.freeze(TIEBREAK, SECOND); // then it finds that vote and what paris asks
+    s.world.freeze(TIEBREAK, SECOND); // it then finds both that vote and the request from paris
     asks.set(true);
     s.wait_for(4 * SECOND, "paris knows", |s| {
         s.noted(PARIS, |note| matches!(note, Note::Standby(site, _) if *site == id_of(PARIS)))

@@ -8,7 +8,7 @@ use super::*;
 fn support_that_a_site_counts_on_no_more_is_forgone() {
     let mut plan = plan(vec![db()], 5 * MS, MS);
     plan.fence.restart = 5200 * MS; // the deadline passes meanwhile
-    plan.fence.levels = vec![60 * SECOND]; // and paris is long about its fence
+    plan.fence.levels = vec![60 * SECOND]; // and the fence at paris takes long
     let mut s = Stage::held_with(plan);
     let heard = s.world.time + 6 * SECOND;
     let forgoes = |body: &Body| matches!(body, Body::Forgo { .. });

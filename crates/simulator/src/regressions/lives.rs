@@ -77,7 +77,7 @@ fn who_hears_of_a_life_from_others_still_compares_what_it_tells() {
     s.ask(LYON, Command::Revoke(db()));
     s.run(SECOND);
     s.world.power_off(TIEBREAK);
-    s.restart_member(PARIS); // it has not been told anything by tiebreak in this life
+    s.restart_member(PARIS); // this process of paris has received nothing from tiebreak
     s.run(SECOND);
     s.world.nodes[TIEBREAK].disk = image;
     s.isolate_from(LYON, TIEBREAK, 2 * SECOND);
@@ -104,7 +104,7 @@ fn a_member_that_recovers_is_not_told_to_start_again() {
     s.world.nodes[TIEBREAK].disk.durable.own.duty = Duty::Recover;
     s.cut(TIEBREAK, LYON, 3 * SECOND);
     s.world.boot(TIEBREAK);
-    s.run(2 * SECOND); // paris has told lyon of the new life
+    s.run(2 * SECOND); // paris has reported the new life to lyon
     let mut first = s.frame_of(TIEBREAK, LYON, Body::RecoverAsk { after: None });
     first.header.lsn = Lsn(1);
     s.world.arrive(LYON, TIEBREAK, first);
@@ -133,8 +133,8 @@ fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
     s.run(3 * SECOND);
     s.ask(PARIS, Command::Readmit(id_of(TIEBREAK)));
     s.wait_for(20 * SECOND, "tiebreak votes", |s| s.votes(TIEBREAK));
-    s.run(SECOND); // that is written down by now
-    s.restart_member(TIEBREAK); // this process has asked no witnesses
+    s.run(SECOND); // long enough for the commit
+    s.restart_member(TIEBREAK); // this process has not asked any peers
     s.wait_for(2 * SECOND, "tiebreak votes again", |s| s.votes(TIEBREAK));
     assert!(s.world.nodes[TIEBREAK].disk.lsn < told);
     s.world.power_off(fourth);

@@ -33,7 +33,7 @@ fn a_witness_that_has_restarted_is_asked_again() {
     s.world.power_off(TIEBREAK);
     s.cut(LYON, TIEBREAK, 5 * SECOND);
     s.world.boot(TIEBREAK);
-    s.run(1500 * MS); // paris has told all that it knows
+    s.run(1500 * MS); // paris has sent all its registers
     assert!(!s.votes(TIEBREAK));
     s.restart_member(PARIS);
     s.run(6 * SECOND);
@@ -82,7 +82,7 @@ fn a_disk_that_is_lost_while_its_member_waits_for_leases_is_no_early_vote() {
         s.run(100 * MS);
         s.world.power_off(TIEBREAK);
         s.world.nodes[TIEBREAK].disk = if is_put_back { image } else { Disk::new(Identity(100)) };
-        s.world.kill_member(TIEBREAK); // nothing ran any more
+        s.world.kill_member(TIEBREAK); // nothing was running any more
         s.run(SECOND);
         assert!(!s.votes(TIEBREAK));
     }
@@ -146,7 +146,7 @@ fn witnesses_that_tell_in_many_pages_are_heard_to_the_end() {
     let mut plan = plan(vec![db()], 100 * MS, MS);
     plan.settings.timing.rtt_max = Span::from_millis(200);
     let mut s = Stage::born_with(plan);
-    s.world.checks.shown = None; // it looks at every ticket after every event
+    s.world.checks.shown = None; // this check would visit every ticket after every event
     let ballot = Ballot::new(1, 1);
     for node in [PARIS, LYON] {
         s.world.kill_member(node);
@@ -160,7 +160,7 @@ fn witnesses_that_tell_in_many_pages_are_heard_to_the_end() {
     }
     s.world.power_off(TIEBREAK);
     s.world.boot(TIEBREAK);
-    s.run(9 * SECOND); // less than it takes to trust the own disk
+    s.run(9 * SECOND); // shorter than the wait before a member trusts its own disk
     assert!(s.votes(TIEBREAK));
     assert!(s.world.nodes[TIEBREAK].disk.durable.registers.len() >= 8000);
 }
@@ -186,7 +186,7 @@ fn somebody_who_once_spoke_in_the_name_of_a_member_does_not_replace_it() {
 fn a_member_that_was_put_back_in_time_before_birth_is_born_all_the_same() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
     s.world.noted = Some(Vec::new());
-    s.isolate(LYON, 10 * SECOND); // nobody is born without it
+    s.isolate(LYON, 10 * SECOND); // the formation cannot bootstrap without lyon
     s.run(2 * MS);
     let image = s.world.nodes[TIEBREAK].disk.clone();
     for _ in 0..5 {

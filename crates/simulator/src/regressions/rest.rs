@@ -1,6 +1,6 @@
 //! A site that has handed a ticket over after a failed health check.
 
-use sitegate_protocol::{CommandRefusal, Done, Note, Refusal, Span};
+use sitegate_protocol::{CommandRefusal, Done, Note, Span, TicketRefusal};
 
 use super::*;
 
@@ -33,7 +33,7 @@ fn a_rest_survives_a_restart() {
     let mut s = handed_over(without_check(usual()));
     s.restart_member(PARIS);
     s.run(60 * SECOND);
-    let refusal = CommandRefusal::Unwilling(id_of(PARIS), Refusal::Resting);
+    let refusal = CommandRefusal::Unwilling(id_of(PARIS), TicketRefusal::Resting);
     assert_eq!(s.finish(TIEBREAK, Command::Move(db(), id_of(PARIS))), Reply::Refused(refusal));
 }
 

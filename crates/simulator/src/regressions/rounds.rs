@@ -53,7 +53,7 @@ fn a_release_that_only_others_accepted_is_finished() {
 #[test]
 fn a_proposal_does_not_leave_before_the_own_promise_is_durable() {
     let mut s = Stage::held();
-    s.cut(PARIS, TIEBREAK, Time::MAX / 2); // so that lyon is the last to let itself through
+    s.cut(PARIS, TIEBREAK, Time::MAX / 2); // so that lyon is the last to accept its own ballot
     s.run(1500 * MS);
     s.isolate(PARIS, Time::MAX / 2);
     s.wait_for(12 * SECOND, "tiebreak has promised", |s| {
@@ -78,7 +78,7 @@ fn a_tenure_that_nobody_else_heard_of_is_released() {
     s.world.kill_member(PARIS);
     assert!(s.ownership(LYON).held().is_none());
     s.world.lost = None;
-    s.cut(LYON, PARIS, 2 * SECOND); // paris cannot try again before it has looked at what it has
+    s.cut(LYON, PARIS, 2 * SECOND); // paris cannot retry before it has evaluated its replies
     s.cut(TIEBREAK, PARIS, 2 * SECOND);
     s.world.start_member(PARIS);
     s.wait_for(6 * SECOND, "somebody holds", |s| s.holder().is_some());
@@ -128,7 +128,7 @@ fn lyon_succeeds_at_once(s: &mut Stage, seed: u64, slow: Time) {
 fn a_candidate_that_was_passed_over_lets_the_better_one_finish() {
     for seed in 0..20 {
         let mut s = bereaved(seed, 70 * MS);
-        s.cut(LYON, TIEBREAK, 8 * SECOND); // it does not know that lyon is parked, too
+        s.cut(LYON, TIEBREAK, 8 * SECOND); // tiebreak does not know that lyon is waiting too
         lyon_succeeds_at_once(&mut s, seed, 60 * MS);
     }
 }

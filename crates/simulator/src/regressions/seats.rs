@@ -103,8 +103,8 @@ fn a_disk_left_behind_does_not_vote_beside_the_one_that_has_recovered() {
         }
         s.isolate_from(PARIS, fifth, 500 * MS);
         s.isolate_from(third, fifth, 3 * SECOND);
-        s.run(100 * MS); // what was on its way to it is gone
-        s.world.checks.haunted = true; // a disk that was left behind has no say
+        s.run(100 * MS); // the frames in flight to it are gone
+        s.world.checks.haunted = true; // a disk that was left behind must not count
         s.world.start_member(third);
         s.run(400 * MS);
         s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));

@@ -21,7 +21,7 @@ fn a_member_that_dies_while_its_fence_runs_releases_when_it_is_back() {
 #[test]
 fn a_fence_that_fails_for_long_keeps_the_ticket_until_it_succeeds() {
     let mut plan = plan(vec![db()], 5 * MS, MS);
-    plan.fence.levels = vec![12 * SECOND]; // more than E + A: it is renewed all the while
+    plan.fence.levels = vec![12 * SECOND]; // longer than E + A, and the lease is renewed throughout
     let mut s = Stage::held_with(plan);
     let moved = s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
     s.run(10 * SECOND);
@@ -45,7 +45,7 @@ fn a_stop_whose_end_was_lost_with_the_line_to_the_fence_daemon_is_ordered_again(
         };
         s.wait_for(3 * SECOND, "nobody else would take it", restarts);
         s.world.kill_fenced(PARIS);
-        s.run(8 * SECOND); // it is healthy again, and may fall ill once more
+        s.run(8 * SECOND); // the service is healthy again, and may fail once more
     }
     assert_eq!(s.token(PARIS), Some(token));
 }
@@ -80,7 +80,7 @@ fn an_arming_that_a_fence_has_overtaken_is_not_waited_for() {
     s.wait_for(SECOND, "it is being armed", |s| {
         s.ticket(PARIS).local.is_some_and(|l| l.state == LocalState::Arming)
     });
-    s.slow_disk(PARIS, 6 * SECOND); // longer than E: what is armed too late is fenced
+    s.slow_disk(PARIS, 6 * SECOND); // longer than E, so a late arming is fenced
     s.wait_for(30 * SECOND, "paris holds", |s| s.holder() == Some(PARIS));
     s.run(3 * SECOND);
     let token = s.token(PARIS);

@@ -4,7 +4,7 @@ use sitegate_protocol::{
     Asked, Change, CommandRefusal, Comparison, Conditions, Date, Dependencies, GiveUp, Needs, NoReceipt,
     Note, OnlyIf, Prerequisite, Span, Takeover, TicketName,
 };
-use sitegate_sans_io::site::Finding;
+use sitegate_sans_io::site::SiteFault;
 
 use super::*;
 use crate::fence_request::Message;
@@ -51,7 +51,7 @@ impl Stage {
         s
     }
 
-    fn find(&mut self, i: usize, findings: &[Finding]) {
+    fn find(&mut self, i: usize, findings: &[SiteFault]) {
         self.world.tell_site_pump(i, Message::Found(findings.to_vec()));
     }
 }
@@ -66,7 +66,7 @@ fn the_last_holder_resumes_at_once_if_the_target_of_a_move_drops_out() {
         if dies {
             s.world.power_off(LYON);
         } else {
-            s.find(LYON, &[Finding::ResetDue]);
+            s.find(LYON, &[SiteFault::ResetDue]);
         }
         s.wait_for(10 * SECOND, "paris releases", |s| s.ownership(PARIS).held().is_none());
         let limit = if dies { 3 * SECOND } else { SECOND };
@@ -108,9 +108,9 @@ fn a_drill_is_cancelled_until_its_deadline_and_taken_back_after_it() {
 #[test]
 fn no_failback_begins_without_a_receipt_or_without_a_site_for_a_follower() {
     let obstacles = [
-        (PARIS, Finding::NoReceipt(db(), NoReceipt::Nodes)),
-        (PARIS, Finding::NoReceipt(app(), NoReceipt::BrokenPlan)),
-        (LYON, Finding::NotReady(app())),
+        (PARIS, SiteFault::NoReceipt(db(), NoReceipt::Nodes)),
+        (PARIS, SiteFault::NoReceipt(app(), NoReceipt::BrokenPlan)),
+        (LYON, SiteFault::NotReady(app())),
     ];
     for (site, finding) in obstacles {
         let mut s = Stage::starting_promptly(edit_db(with_follower(), |db| db.failback = true));
@@ -149,11 +149,11 @@ fn only_a_timed_holder_stops_renewing_for_a_silent_node() {
             "a plan that is still running is waited for"
         );
         s.world.nodes[PARIS].fence.running.clear();
-        let own = Finding::AwaitsNodes(db(), s.ownership(PARIS).token());
-        s.find(PARIS, &[Finding::AwaitsNodes(silent.clone(), token)]);
+        let own = SiteFault::AwaitsNodes(db(), s.ownership(PARIS).token());
+        s.find(PARIS, &[SiteFault::AwaitsNodes(silent.clone(), token)]);
         s.run(SECOND);
         assert_ne!(s.state(PARIS), LocalState::Stopping, "the leader goes on to its own fence");
-        s.find(PARIS, &[Finding::AwaitsNodes(silent.clone(), token), own]);
+        s.find(PARIS, &[SiteFault::AwaitsNodes(silent.clone(), token), own]);
         s.run(12 * SECOND);
         assert_eq!(s.token(LYON).is_some(), takeover == Takeover::Timed, "{silent}");
     }

@@ -1,6 +1,6 @@
 //! A check before acquiring that may take longer than a lease, so that the other site always waits at the acceptors.
 
-use sitegate_protocol::{CommandRefusal, Refusal, Span};
+use sitegate_protocol::{CommandRefusal, Span, TicketRefusal};
 
 use super::*;
 
@@ -29,7 +29,7 @@ fn a_waiting_candidate_takes_a_released_ticket_at_once() {
 fn a_move_asks_the_check_again() {
     let mut s = waiting();
     s.world.nodes[LYON].unready_until = s.world.time + 100 * SECOND;
-    let refusal = CommandRefusal::Unwilling(id_of(LYON), Refusal::CheckFailed);
+    let refusal = CommandRefusal::Unwilling(id_of(LYON), TicketRefusal::CheckFailed);
     assert_eq!(s.finish(TIEBREAK, Command::Move(db(), id_of(LYON))), Reply::Refused(refusal));
     assert!(s.runs_at(PARIS));
 }

@@ -237,7 +237,7 @@ fn a_round_that_began_before_the_wish_does_not_confirm_it() {
         apart || lyon || (from == TIEBREAK && (vote || (to == PARIS && news)))
     }));
     s.wait_for(SECOND, "tiebreak votes for the release", |s| s.ownership(TIEBREAK).held().is_none());
-    let ask = Body::Settle { ticket: db(), id: RequestId(1) }; // somebody else wants to know
+    let ask = Body::Settle { ticket: db(), id: RequestId(1) }; // another member asks for the outcome
     s.world.arrive(PARIS, TIEBREAK, s.frame_of(TIEBREAK, PARIS, ask));
     s.wait_for(20 * SECOND, "tiebreak votes for lyon", |s| {
         s.ownership(TIEBREAK).held().is_some_and(|tenancy| tenancy.site == id_of(LYON))
@@ -246,7 +246,7 @@ fn a_round_that_began_before_the_wish_does_not_confirm_it() {
     alone.set(true);
     let revoke = s.ask(PARIS, Command::Revoke(db()));
     s.wait_for(SECOND, "the wish is known", |s| s.intent(TIEBREAK).wanted == Wanted::Revoked);
-    s.run(50 * MS); // paris asks itself whether db is free
+    s.run(50 * MS); // paris checks whether db is free
     let deliver = |s: &mut Stage, whom: usize| {
         let frame =
             kept.borrow().iter().rev().find(|(_, to, _)| *to == whom).map(|(_, _, frame)| frame.clone());

@@ -81,7 +81,7 @@ impl World {
             | Command::Configure(_) => return,
         };
         let via = self.rng.index(self.nodes.len());
-        self.time += 1; // it is the later command
+        self.time += 1; // so that this command is the later one
         self.command(via, opposite);
     }
 

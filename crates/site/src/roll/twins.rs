@@ -13,7 +13,7 @@ const LATE_BY: Duration = Duration::from_secs(3);
 
 /// The decision on a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ReportDecision {
     Accept,
     /// Another instance has just reported, or may still run a ticket. The host may have rebooted.
     Wait,
@@ -43,7 +43,7 @@ impl Contact {
 pub(super) struct Twins(BTreeMap<Node, Contact>);
 
 impl Twins {
-    pub(super) fn hear(&mut self, now: Instant, node: &Node, instance: u64) -> Verdict {
+    pub(super) fn hear(&mut self, now: Instant, node: &Node, instance: u64) -> ReportDecision {
         let is_live = |contact: &Contact| {
             now - contact.heard < Duration::from_nanos(SILENT_AFTER.as_nanos()) || now < contact.fenced_by
         };
@@ -55,11 +55,11 @@ impl Twins {
             Some(contact) if contact.instance == instance => contact.heard = now,
             Some(contact) if contact.contested.is_some_and(|since| contact.heard > since + LATE_BY) => {
                 contact.contested = None;
-                return Verdict::Twin;
+                return ReportDecision::Twin;
             }
             Some(contact) if is_live(contact) => {
                 contact.contested.get_or_insert(now);
-                return Verdict::Wait;
+                return ReportDecision::Wait;
             }
             Some(contact) => *contact = Contact::new(instance, now),
             None if has_room => {
@@ -68,7 +68,7 @@ impl Twins {
             // The roll refuses such a report.
             None => {}
         }
-        Verdict::Accept
+        ReportDecision::Accept
     }
 
     /// `node` is about to get `answer`. The lease of a manual ticket never ends, and is not waited for.
@@ -88,7 +88,7 @@ mod tests {
     use sitegate_fence_client::roll::Tenure;
     use sitegate_fence_client::wire::{Name, Span, Token};
 
-    use super::Verdict::{Accept, Twin, Wait};
+    use super::ReportDecision::{Accept, Twin, Wait};
     use super::*;
 
     #[test]

@@ -16,7 +16,7 @@ use sitegate_host::clock::{boot_ns, duration_ns};
 use sitegate_host::process;
 use sitegate_host::reload::period;
 use sitegate_host::text::shortened;
-use sitegate_sans_io::monitor::{self, Check, Terms, Verdict};
+use sitegate_sans_io::monitor::{self, Check, Liveness, Terms};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
@@ -259,7 +259,7 @@ fn with_forecast(why: &str, after: Option<Duration>, plan: &Plan) -> String {
 
 /// Updates the findings, and logs only what has changed.
 fn report(
-    verdict: Verdict,
+    verdict: Liveness,
     (check, running_at): (&Check, Option<Boot>),
     plan: &Plan,
     findings: &mut Findings,
@@ -267,12 +267,12 @@ fn report(
     let ticket = &check.resource;
     let (name, token) = (Some(ticket), Some(check.token));
     match verdict {
-        Verdict::Up => {
+        Liveness::Up => {
             if findings.end(&CHECKED, name) {
                 info!(%ticket, "the service is running again");
             }
         }
-        Verdict::Down { why, failover_after, is_due } => {
+        Liveness::Down { why, failover_after, is_due } => {
             let after = failover_after.map(|after| Duration::from_nanos(after.as_nanos()));
             let mut finding = Finding::new(with_forecast(&why, after, plan), token);
             finding.failover_after_ms = failover_after.map(Span::as_millis);
@@ -292,7 +292,7 @@ fn report(
                 }
             }
         }
-        Verdict::Unknown(why) => {
+        Liveness::Unknown(why) => {
             findings.end(&[Kind::ServiceDown, Kind::FailoverDue], name);
             if findings.begin(Kind::StatusFails, name, token, &why) {
                 warn!(%ticket, "cannot tell whether the service runs: the status check failed: {why}");
@@ -315,7 +315,7 @@ mod tests {
             sitegate_backend::config::parse(&Source::new("fenced.toml", text), &crate::backends::registry());
         let ((name, resource), mut findings) =
             (config.unwrap().resources.pop_first().unwrap(), Findings::default());
-        let verdict = Verdict::Down {
+        let verdict = Liveness::Down {
             why: "x".repeat(1000),
             failover_after: resource.failover_after.map(span),
             is_due: false,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use sitegate_api::Progress;
-use sitegate_protocol::{Caller, Command, CommandRefusal, Done, MemberId, Refusal, Reply, TicketName};
+use sitegate_protocol::{Caller, Command, CommandRefusal, Done, MemberId, Reply, TicketName, TicketRefusal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
@@ -254,7 +254,8 @@ impl One {
             if is_recorded && matches!(last, Reply::Refused(_)) {
                 self.recorded.fetch_sub(1, Ordering::Relaxed);
             }
-            let is_early = matches!(last, Reply::Refused(CommandRefusal::Unwilling(_, Refusal::Dependency)));
+            let is_early =
+                matches!(last, Reply::Refused(CommandRefusal::Unwilling(_, TicketRefusal::Dependency)));
             if last != Reply::Refused(CommandRefusal::Busy) && !(is_early && self.awaits_starts) {
                 return Some(last);
             }

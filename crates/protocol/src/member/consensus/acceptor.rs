@@ -108,7 +108,7 @@ impl Acceptor {
             return reply_promise(cx, from, nonce, key, ballot);
         }
         if cx.leaps(&key, ballot) || (ballot == promised && has_voted(cx, &key, ballot)) {
-            return; // the latter was sent before the votes for it were asked for
+            return; // that reply was sent before the votes were requested
         }
         let promised = if planted!(PromiseBelowPromise) { Ballot::ZERO } else { promised };
         if ballot <= promised || self.is_passed_over(&key, from, ballot) {
@@ -152,7 +152,7 @@ impl Acceptor {
             return false;
         }
         if may_come(cx, key, wish) {
-            return false; // asked again, it votes for both
+            return false; // on the retry, the acceptor votes for both
         }
         if is_forbidden(cx, key, ballot, value, wish) {
             let promised = cx.memory.promised(key);
@@ -193,7 +193,7 @@ impl Acceptor {
             assert_no_double_support(&self.support, ticket, &register);
         }
         if register.accepted().is_some_and(|accepted| accepted.ballot == register.promised()) {
-            self.answered.remove(key); // whoever was promised this has got it
+            self.answered.remove(key); // the promise has been delivered
         }
         cx.memory.register_changed(key, cx.out.serial());
         let unwritten = is_unwritten(cx, key, &register);
@@ -394,7 +394,7 @@ fn reply_promise(cx: &mut Context, to: MemberId, nonce: Nonce, key: Key, ballot:
         let accepted = cx.memory.accepted(&key).cloned();
         accepted.map(|accepted| (key, accepted))
     });
-    let mut context = Vec::with_capacity(1); // mostly there is one, and they are large
+    let mut context = Vec::with_capacity(1); // usually there is one entry, and entries are large
     context.extend(known);
     if matches!(key, Key::Ownership(_)) {
         context.extend(configuration_number(cx).map(|accepted| (Revision::CURRENT, accepted)));

@@ -325,7 +325,7 @@ impl Proposer {
         contention.leased_until = Boot(0);
         let round = self.rounds.get(key).filter(|round| round.aim == Aim::Acquire);
         if round.is_some_and(|round| round.wish().is_some() && contention.seen <= round.ballot) {
-            contention.until = now.boot; // its wish was outbid: nobody else is after the ticket by that
+            contention.until = now.boot; // only the intent was outbid, so no other site is competing
         } else if let Some(round) = round {
             let step = cx.settings.step();
             contention.until = contention.until.plus(step.times(u64::from(round.rank.max(1))));

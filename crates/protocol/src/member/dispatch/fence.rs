@@ -12,7 +12,7 @@ use crate::member::leases::tenure::Progress;
 use crate::member::manual::claims;
 use crate::member::standing::Standing;
 use crate::member::{Member, leases};
-use crate::note::{Bar, Note};
+use crate::note::{Note, Suspension};
 use crate::order::{FenceEvent, FenceReason, FenceReport, Order};
 
 impl Member {
@@ -64,7 +64,7 @@ impl Member {
                 }
             }
         }
-        if self.heartbeats.bar() == Some(Bar::Fence) {
+        if self.heartbeats.bar() == Some(Suspension::Fence) {
             self.renewer().beat_again(now);
         }
     }

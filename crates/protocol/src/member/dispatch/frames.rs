@@ -85,7 +85,7 @@ impl Member {
         match body {
             Body::Prepare { key, ballot, rank } => {
                 if let Key::Ownership(ticket) = &key {
-                    self.answer_parked(now, ticket); // its timer may be due: those who have waited come first
+                    self.answer_parked(now, ticket); // its timer may be due, and waiting candidates come first
                 }
                 self.acceptor.on_prepare(&mut self.cx, now, from, nonce, key, ballot, rank);
             }

@@ -61,7 +61,7 @@ impl Member {
         if self.cx.memory.own().duty == Duty::None {
             self.begin_voting(now);
         } else {
-            recovery::begin(&mut self.cx, now); // it was put back in time, maybe to before an earlier bootstrap
+            recovery::begin(&mut self.cx, now); // the disk was rolled back, maybe to before an earlier bootstrap
         }
     }
 

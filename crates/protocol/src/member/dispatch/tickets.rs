@@ -20,7 +20,7 @@ use crate::member::manual::site::ManualSite;
 use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::ownership::Ownership;
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 use crate::review::Reviews;
 use crate::settings::SLICE;
 use crate::timer::Timer;
@@ -183,7 +183,7 @@ impl Member {
             self.heartbeats.hasten(&mut self.cx, ownership.held().map(|tenancy| tenancy.expire));
         }
         if self.tickets.get(ticket).is_some_and(|local| matches!(local.state, State::Arming(_))) {
-            return self.drive(now, ticket); // all else waits for the fence daemon
+            return self.drive(now, ticket); // everything else waits for the fence daemon
         }
         self.announce_tenure(ticket);
         self.renewer().extend_ticket(now, ticket);
@@ -233,7 +233,7 @@ impl Member {
         id: RequestId,
     ) {
         if !self.cx.is_site() || !self.cx.knows_ticket(ticket) {
-            let refusal = Some(Refusal::NotConfigured);
+            let refusal = Some(TicketRefusal::NotConfigured);
             return self.cx.reply(from, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal });
         }
         let askers = &mut self.tickets.or_default(ticket).askers;
@@ -252,7 +252,7 @@ impl Member {
         from: MemberId,
         ticket: &TicketName,
         request: RequestId,
-        refusal: Option<Refusal>,
+        refusal: Option<TicketRefusal>,
     ) {
         let (mut site, tickets) = self.site();
         if let Some(local) = tickets.get_mut(ticket) {

@@ -11,7 +11,7 @@ use super::fence_link::FenceLink;
 use super::tenure::Tenure;
 use super::ticket::Locals;
 use crate::member::context::Context;
-use crate::note::Bar;
+use crate::note::Suspension;
 use crate::quorum::kth_newest;
 use crate::settings::{Settings, WithoutQuorum};
 use crate::timer::Timer;
@@ -27,7 +27,7 @@ pub(crate) struct Heartbeats {
     seq: u64,
     sent: VecDeque<(u64, Now)>,
     last_commit: Now,
-    bar: Option<Bar>,
+    bar: Option<Suspension>,
     /// Whether this process has ever sent a heartbeat.
     has_beaten: bool,
     /// When a majority last answered again after a silence.
@@ -104,13 +104,13 @@ impl Heartbeats {
         self.bar.is_some()
     }
 
-    pub(crate) const fn bar(&self) -> Option<Bar> {
+    pub(crate) const fn bar(&self) -> Option<Suspension> {
         self.bar
     }
 
     /// Whether this process has had a quorum and has lost it.
     pub(crate) fn has_lost_quorum(&self) -> bool {
-        self.has_beaten && self.bar == Some(Bar::Unheard)
+        self.has_beaten && self.bar == Some(Suspension::Unheard)
     }
 
     /// Whether this process has ever sent a heartbeat.
@@ -124,8 +124,8 @@ impl Heartbeats {
     }
 
     /// Records why heartbeats are now suspended, if they are. Returns whether that has changed.
-    pub(crate) fn set_bar(&mut self, now: Now, bar: Option<Bar>) -> bool {
-        if self.has_lost_quorum() && bar != Some(Bar::Unheard) {
+    pub(crate) fn set_bar(&mut self, now: Now, bar: Option<Suspension>) -> bool {
+        if self.has_lost_quorum() && bar != Some(Suspension::Unheard) {
             self.regained = Some(now.boot);
         }
         self.has_beaten |= bar.is_none();
@@ -160,14 +160,14 @@ impl Heartbeats {
         tickets: &Locals,
         fence: &FenceLink,
         now: Now,
-    ) -> Option<Bar> {
+    ) -> Option<Suspension> {
         let Some(smallest) = smallest_expire(cx, tickets) else { return self.find_bar_when_idle(cx, now) };
         // A heartbeat writes a test record if nothing was committed for E/8, and the next heartbeat finds it
         // committed. It takes longer only if the disk or this process has stalled.
         let beats = self.period.times(2);
         let stall = smallest.divided(4).max(smallest.divided(8).plus(beats));
         if now.since_at_most(self.last_commit) > stall && !planted!(DiskNotWatched) {
-            return Some(Bar::Disk);
+            return Some(Suspension::Disk);
         }
         let patience = smallest.divided(4);
         let is_late =
@@ -175,18 +175,18 @@ impl Heartbeats {
         let is_silent =
             fence.is_silent_for(now, patience) || planted!(QueueOwed) && loose(tickets).any(is_late);
         if (!fence.is_up() || is_silent) && !planted!(FenceNotWatched) {
-            return Some(Bar::Fence);
+            return Some(Suspension::Fence);
         }
         let unheard = match majority_answered(cx) {
             Some(at) => now.since_at_most(at) > smallest.divided(2),
             None => loose(tickets).any(|tenure| now.since_at_most(tenure.since) > smallest.divided(2)),
         };
-        unheard.then_some(Bar::Unheard)
+        unheard.then_some(Suspension::Unheard)
     }
 
-    fn find_bar_when_idle(&self, cx: &Context, now: Now) -> Option<Bar> {
+    fn find_bar_when_idle(&self, cx: &Context, now: Now) -> Option<Suspension> {
         let last = majority_answered(cx).unwrap_or(self.started);
-        (now.since_at_most(last) > self.configured?.divided(2)).then_some(Bar::Unheard)
+        (now.since_at_most(last) > self.configured?.divided(2)).then_some(Suspension::Unheard)
     }
 }
 

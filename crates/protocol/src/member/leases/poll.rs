@@ -9,7 +9,7 @@ use sitegate_types::{Boot, Now};
 use crate::ids::{MemberId, TicketName};
 use crate::member::context::Context;
 use crate::message::{Body, RequestId};
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 
 /// How many tickets of one group a site is asked about. The others are judged by the registers alone.
 const ASKED_MAX: usize = 64;
@@ -23,7 +23,7 @@ pub(crate) struct Poll {
     /// How many tickets each site was asked about.
     asked: usize,
     /// The latest answers.
-    answers: Vec<(MemberId, TicketName, Option<Refusal>)>,
+    answers: Vec<(MemberId, TicketName, Option<TicketRefusal>)>,
 }
 
 impl Poll {
@@ -57,18 +57,18 @@ impl Poll {
         &mut self,
         (from, id): (MemberId, RequestId),
         (ticket, leader): (&TicketName, &TicketName),
-        refusal: Option<Refusal>,
+        refusal: Option<TicketRefusal>,
     ) -> bool {
         if id == self.id {
             // No site takes a follower while its leader is held here.
-            let refusal = refusal.filter(|why| *why != Refusal::Dependency || ticket == leader);
+            let refusal = refusal.filter(|why| *why != TicketRefusal::Dependency || ticket == leader);
             self.answers.retain(|(site, about, _)| (*site, about) != (from, ticket));
             self.answers.push((from, ticket.clone(), refusal));
         }
         id == self.id
     }
 
-    pub(super) fn answers_of(&self, site: MemberId) -> impl Iterator<Item = Option<Refusal>> {
+    pub(super) fn answers_of(&self, site: MemberId) -> impl Iterator<Item = Option<TicketRefusal>> {
         self.answers.iter().filter(move |(from, ..)| *from == site).map(|(.., refusal)| *refusal)
     }
 

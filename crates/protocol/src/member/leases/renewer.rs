@@ -28,7 +28,7 @@ use crate::member::membership::recovery;
 use crate::member::peers::Peer;
 use crate::message::{Body, LIST_PAGE};
 use crate::mirror::Listed;
-use crate::note::{Bar, Note};
+use crate::note::{Note, Suspension};
 use crate::order::{Extension, Order, Tickets};
 use crate::support::Page;
 use crate::timer::Timer;
@@ -66,7 +66,7 @@ impl Renewer<'_> {
                 self.cx.drive_all_soon(now);
             }
         }
-        if bar == Some(Bar::Fence) && !planted!(OrderNotRepeated) {
+        if bar == Some(Suspension::Fence) && !planted!(OrderNotRepeated) {
             self.extend_again(now);
         }
         let smallest = smallest_expire(self.cx, self.tickets);
@@ -80,7 +80,7 @@ impl Renewer<'_> {
         self.cx.send_to_all(&if barred { Body::Ping { seq } } else { Body::Heartbeat { seq } });
         self.heartbeats.schedule(self.cx, smallest);
         if self.heartbeats.watches_sites() {
-            alone::watch_sites(self.cx, now, bar != Some(Bar::Unheard));
+            alone::watch_sites(self.cx, now, bar != Some(Suspension::Unheard));
         }
         self.pulse(now);
     }
@@ -93,7 +93,7 @@ impl Renewer<'_> {
         }
     }
 
-    fn find_bar(&self, now: Now) -> Option<Bar> {
+    fn find_bar(&self, now: Now) -> Option<Suspension> {
         self.heartbeats.find_bar(self.cx, self.tickets, self.fence, now)
     }
 
@@ -140,7 +140,9 @@ impl Renewer<'_> {
 
     /// Resumes heartbeats at once if the quorum or the fence daemon is back.
     pub(crate) fn beat_again(&mut self, now: Now) {
-        if matches!(self.heartbeats.bar(), Some(Bar::Unheard | Bar::Fence)) && self.find_bar(now).is_none() {
+        if matches!(self.heartbeats.bar(), Some(Suspension::Unheard | Suspension::Fence))
+            && self.find_bar(now).is_none()
+        {
             self.beat(now);
         }
     }
@@ -352,7 +354,7 @@ impl Renewer<'_> {
     fn extend_loose(&mut self, now: Now, ticket: &TicketName, due: &mut Extensions) {
         let Some(state) = self.tickets.get(ticket).map(|local| &local.state) else { return };
         if matches!(state, State::Leaving(.., Stage::Fencing)) {
-            return self.cx.drive_soon(now, ticket); // no deadman to extend: its lease is looked at instead
+            return self.cx.drive_soon(now, ticket); // there is no deadline to extend, so check the lease instead
         }
         let tenure = state.tenure().filter(|tenure| tenure.countdown.is_armed() && tenure.cohort.is_none());
         let next = |tenure: &Tenure| {
@@ -372,7 +374,7 @@ impl Renewer<'_> {
 
     fn order_all(&mut self, due: Extensions) {
         if due.cohorts.is_empty() && due.loose.is_empty() {
-            return; // as for most answers
+            return; // the common case
         }
         let of = |id: CohortId| self.cx.cohorts.get(id).map(|cohort| cohort.extension(id));
         let cohorts = due.cohorts.into_iter().filter_map(of);

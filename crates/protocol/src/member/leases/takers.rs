@@ -12,7 +12,7 @@ use crate::ids::{MemberId, TicketName};
 use crate::member::conditions::could_take;
 use crate::member::context::Context;
 use crate::message::RequestId;
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 use crate::timer::Soonest;
 
 /// The part of the gate that this site can check alone: it could give a receipt for `ticket` and its
@@ -82,7 +82,7 @@ pub(crate) fn has_target_dropped_out(
     poll.repeat(cx, now, ticket, &[target].into());
     soonest.boot(poll.next);
     // These two refusals end by themselves, or would apply to this site too.
-    let is_final = |why: Refusal| !matches!(why, Refusal::Dependency | Refusal::Resting);
+    let is_final = |why: TicketRefusal| !matches!(why, TicketRefusal::Dependency | TicketRefusal::Resting);
     (cx.is_lately_unheard(now, target) || poll.answers_of(target).flatten().any(is_final))
         && !planted!(DroppedTargetAwaited)
 }

@@ -21,7 +21,7 @@ use crate::message::{Body, RequestId};
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceEvent, FenceReason, FenceReport, Order};
 use crate::ownership::Ownership;
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 use crate::settings::Twice;
 use crate::timer::Soonest;
 use crate::value::Claim;
@@ -124,7 +124,7 @@ impl ManualSite<'_> {
     fn step_idle(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
         local.manual.is_evicted &= self.cx.claimants(ticket).next().is_none();
         if !self.fence_up {
-            return; // it will report
+            return; // the fence daemon will report
         }
         let claim = self.cx.claim(ticket, self.cx.me()).filter(|claim| claim.held).map(|claim| claim.token);
         let (armed, fencing) = local.report.take().map_or((None, None), |report| {
@@ -210,7 +210,7 @@ impl ManualSite<'_> {
                 self.cx.drive_soon(now, ticket);
             }
             (FenceEvent::ArmRefused(_, token), ManualStage::Arming(arming)) if token == arming => {
-                let refusal = CommandRefusal::Unwilling(self.cx.me(), Refusal::NoFence);
+                let refusal = CommandRefusal::Unwilling(self.cx.me(), TicketRefusal::NoFence);
                 self.refuse_callers(local, &refusal);
                 self.fence(ticket, local, *token, FenceReason::Unknown, false);
             }
@@ -401,7 +401,7 @@ impl ManualSite<'_> {
         let me = self.cx.me();
         match self.cx.firm_hindrance(now, ticket, self.fence_up, Occasion::Granted) {
             Some(why) => Some(why.of_manual(me)),
-            None if local.resting.is_some() => Some(CommandRefusal::Unwilling(me, Refusal::Resting)),
+            None if local.resting.is_some() => Some(CommandRefusal::Unwilling(me, TicketRefusal::Resting)),
             // The ticket's earlier lease is still being given up.
             None => (local.state != State::Idle).then_some(CommandRefusal::Busy),
         }
@@ -430,10 +430,12 @@ impl ManualSite<'_> {
                     Some(claim) if self.fence_up && self.is_idle(local) => {
                         Reply::Done(Done::Free(Ownership::released(claim.token)))
                     }
-                    Some(_) => Reply::Refused(CommandRefusal::Unwilling(me, Refusal::NoFence)),
+                    Some(_) => Reply::Refused(CommandRefusal::Unwilling(me, TicketRefusal::NoFence)),
                     // The service may still be running here: under a lease from before the ticket was manual,
                     // or a claim that was lost with the disk.
-                    None if !self.fence_up => Reply::Refused(CommandRefusal::Unwilling(me, Refusal::NoFence)),
+                    None if !self.fence_up => {
+                        Reply::Refused(CommandRefusal::Unwilling(me, TicketRefusal::NoFence))
+                    }
                     None if !self.is_idle(local) => Reply::Refused(CommandRefusal::Busy),
                     None => Reply::Refused(holder.map_or(CommandRefusal::NotHeld, CommandRefusal::ClaimedBy)),
                 };
@@ -513,10 +515,15 @@ impl ManualSite<'_> {
             return soonest.boot(now.boot.plus(self.cx.asks_again()));
         }
         if !self.cx.settings.lets_acquire(me) && !claims::is_claimed_here(self.cx, ticket) {
-            self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, Refusal::Standby));
+            self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, TicketRefusal::Standby));
         } else if !readiness::is_ready(self.cx, now, ticket, local, soonest) {
             if matches!(local.readiness, Readiness::Failed(_)) && !local.manual.callers.is_empty() {
-                self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, Refusal::CheckFailed));
+                self.stop_asking(
+                    now,
+                    ticket,
+                    local,
+                    &CommandRefusal::Unwilling(me, TicketRefusal::CheckFailed),
+                );
             }
         } else if asks && !claims::is_claimed_here(self.cx, ticket) && !planted!(ClaimNotAnnounced) {
             self.announce_claim(now, ticket, local);
@@ -547,7 +554,7 @@ impl ManualSite<'_> {
         }
         let last = self.cx.claim(ticket, me).map_or(Token(0), |claim| claim.token);
         if !self.fence_up && !claims::is_claimed_here(self.cx, ticket) {
-            return; // whether anything of it runs here is not known
+            return; // it is unknown whether the ticket runs here
         }
         let is_free = self.is_idle(local) && !claims::is_claimed_here(self.cx, ticket);
         let ownership = if is_free {

@@ -17,7 +17,7 @@ use crate::member::leases::ticket::Locals;
 use crate::member::lost_hosts;
 use crate::member::peers::Peer;
 use crate::membership::Obstacle;
-use crate::message::{Body, Report};
+use crate::message::{Body, SurveyReply};
 use crate::ownership::Takeover;
 use crate::quorum::majority;
 use crate::value::Value;
@@ -34,12 +34,12 @@ pub(crate) struct Survey {
 struct ReceivedReport {
     nonce: Nonce,
     asked: Boot,
-    report: Box<Report>,
+    report: Box<SurveyReply>,
 }
 
 /// The reports that are recent, and from processes that still run.
 pub(crate) struct Reports<'a> {
-    of: BTreeMap<MemberId, &'a Report>,
+    of: BTreeMap<MemberId, &'a SurveyReply>,
     /// Whether every member has answered, or has had time to.
     pub(crate) is_complete: bool,
 }
@@ -55,7 +55,7 @@ impl Survey {
         }
     }
 
-    pub(crate) fn answered(&mut self, from: MemberId, nonce: Nonce, asked: Boot, report: Box<Report>) {
+    pub(crate) fn answered(&mut self, from: MemberId, nonce: Nonce, asked: Boot, report: Box<SurveyReply>) {
         let is_ours = self.asked.is_some_and(|(first, _)| asked >= first);
         if is_ours && self.received.get(&from).is_none_or(|known| known.asked <= asked) {
             self.received.insert(from, ReceivedReport { nonce, asked, report });
@@ -75,11 +75,11 @@ impl Survey {
 }
 
 impl Reports<'_> {
-    pub(crate) fn get(&self, member: MemberId) -> Option<&Report> {
+    pub(crate) fn get(&self, member: MemberId) -> Option<&SurveyReply> {
         self.of.get(&member).copied()
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Report> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &SurveyReply> {
         self.of.values().copied()
     }
 
@@ -155,13 +155,13 @@ pub(crate) fn report(
     now: Now,
     carried_over: bool,
     purged: &[(Key, Ballot)],
-) -> Report {
+) -> SurveyReply {
     let lately = |at: Option<Now>| at.is_some_and(|at| now.boot.since(at.boot) < cx.support_within());
     let members =
         |is: &dyn Fn(&Peer) -> bool| cx.peers.iter().filter(|(_, peer)| is(peer)).map(|(id, _)| id).collect();
     let has =
         |(key, ballot): &&(Key, Ballot)| cx.memory.accepted(key).is_some_and(|ours| ours.ballot >= *ballot);
-    let mut report = Report {
+    let mut report = SurveyReply {
         finals: digest_of(purged.iter().filter(has)),
         votes: cx.votes(),
         carried_over,

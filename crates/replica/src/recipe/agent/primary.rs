@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::context::Context;
-use super::report::Report;
+use super::report::RecipePass;
 use crate::error::{Error, Result};
 use crate::marks::{Side, View};
 use crate::primary::{Action, Facts, Phase};
@@ -31,7 +31,7 @@ impl Primary {
     }
 
     /// One pass at the primary; `None` while a hook is at work.
-    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<Report> {
+    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<RecipePass> {
         let _lock = context.server.lock(Duration::ZERO).await.ok()?;
         context.server.gate().ok()?.filter(|token| *token == self.token)?;
         Some(match self.replicate(context, view).await {
@@ -39,13 +39,13 @@ impl Primary {
             Err(error @ Error::Refused { code: RefusalCode::StaleToken, .. }) => {
                 error!("another lease has begun, and this site has not fenced; killing the primary");
                 let killed = context.server.recipe.run("kill", &[], QUICK).await;
-                Report::failing(ServerRole::Stopped, &killed.err().unwrap_or(error))
+                RecipePass::failing(ServerRole::Stopped, &killed.err().unwrap_or(error))
             }
-            Err(error) => Report::failing(ServerRole::Primary, &error),
+            Err(error) => RecipePass::failing(ServerRole::Primary, &error),
         })
     }
 
-    async fn replicate(&mut self, context: &Context, view: Option<&View>) -> Result<Report> {
+    async fn replicate(&mut self, context: &Context, view: Option<&View>) -> Result<RecipePass> {
         let (recipe, options, pair) =
             (&context.server.recipe, &context.server.options, &context.instance.pair);
         let began = Instant::now();
@@ -54,8 +54,8 @@ impl Primary {
         // This comes last: a primary that has died or restarted must not disqualify the only site that works.
         match recipe.role(QUICK).await? {
             Role::Primary => {}
-            Role::Stopped => return Ok(Report::new(ServerRole::Stopped, false)),
-            Role::Standby | Role::Detached => return Ok(Report::new(ServerRole::Standby, false)),
+            Role::Stopped => return Ok(RecipePass::new(ServerRole::Stopped, false)),
+            Role::Standby | Role::Detached => return Ok(RecipePass::new(ServerRole::Standby, false)),
         }
         let (position, is_guarded) = (position?, is_guarded?);
         self.lag.observe(began, position, standby.as_ref().ok().copied());
@@ -77,15 +77,15 @@ impl Primary {
                 "this recipe cannot wait for its standby; add `max-lag` to its level".to_owned()
             }
             _ if is_rebuilding || self.mark == Some(InSync::Yes) => {
-                return Ok(Report::new(ServerRole::Primary, action.is_some()));
+                return Ok(RecipePass::new(ServerRole::Primary, action.is_some()));
             }
             Err(error) => format!("{} does not follow: {error}", pair.peer),
             Ok(_) => match self.lag.age(Instant::now()).filter(|_| !self.lag.is_close()) {
                 Some(age) => format!("{} is at least {} behind", pair.peer, length(rounded_ms(age))),
-                None => return Ok(Report::new(ServerRole::Primary, action.is_some())),
+                None => return Ok(RecipePass::new(ServerRole::Primary, action.is_some())),
             },
         };
-        Ok(Report::failing(ServerRole::Primary, &problem))
+        Ok(RecipePass::failing(ServerRole::Primary, &problem))
     }
 
     /// Applies the marks that operators and the standby have set. A primary has every write, so it restores

@@ -22,14 +22,14 @@ const NAME_BYTES_MAX: usize = 40;
 
 /// The result of one pass.
 #[derive(Clone, Debug)]
-pub(super) struct Report {
+pub(super) struct RecipePass {
     role: ServerRole,
     problem: Option<String>,
     /// Whether the next pass should follow at once.
     pub(super) is_busy: bool,
 }
 
-impl Report {
+impl RecipePass {
     pub(super) fn new(role: ServerRole, is_busy: bool) -> Self {
         Self { role, problem: None, is_busy }
     }
@@ -42,7 +42,7 @@ impl Report {
 #[derive(Default)]
 pub(super) struct Reporter {
     /// The last report, and since when there has been a problem.
-    last: RefCell<Option<(Report, Instant)>>,
+    last: RefCell<Option<(RecipePass, Instant)>>,
     /// Why the recipe's `check` fails.
     misconfigured: RefCell<Option<String>>,
     changed: Notify,
@@ -51,7 +51,7 @@ pub(super) struct Reporter {
 impl Reporter {
     /// Records a report. A problem outlasts an attempt to remove it, so that one whose remedy keeps failing
     /// is reported.
-    pub(super) fn set(&self, mut report: Report) {
+    pub(super) fn set(&self, mut report: RecipePass) {
         let before = self.last.take();
         if before.as_ref().is_none_or(|(before, _)| before.role != report.role) {
             self.changed.notify_one();

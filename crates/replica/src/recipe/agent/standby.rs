@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::context::Context;
-use super::report::Report;
+use super::report::RecipePass;
 use crate::error::{Error, Result};
 use crate::marks::{Side, View};
 use crate::recipe::policy::{Observed, Step};
@@ -28,14 +28,14 @@ pub(super) struct Standby {
 
 impl Standby {
     /// One pass at the standby; `None` while a hook is at work.
-    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<Report> {
+    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<RecipePass> {
         let server = &context.server;
         let _lock = server.lock(Duration::ZERO).await.ok()?;
         server.gate().ok()?.is_none().then_some(())?;
         let role = match server.recipe.role(QUICK).await {
             Ok(Role::Standby) if server.has(Flag::Rejoining) => Role::Detached,
             Ok(role) => role,
-            Err(error) => return Some(Report::failing(ServerRole::Stopped, &error)),
+            Err(error) => return Some(RecipePass::failing(ServerRole::Stopped, &error)),
         };
         let report = self.tend(context, role, view).await;
         Some(report.unwrap_or_else(|error| {
@@ -44,11 +44,11 @@ impl Standby {
                 _ if server.has(Flag::Copying) => ServerRole::Empty,
                 _ => ServerRole::Standby,
             };
-            Report::failing(role, &error)
+            RecipePass::failing(role, &error)
         }))
     }
 
-    async fn tend(&mut self, context: &Context, role: Role, view: Option<&View>) -> Result<Report> {
+    async fn tend(&mut self, context: &Context, role: Role, view: Option<&View>) -> Result<RecipePass> {
         let (server, pair) = (&context.server, &context.instance.pair);
         let marked = view.and_then(|view| view.peer_system.or(view.own_system));
         let token = view.map(|view| view.ticket.token);
@@ -70,7 +70,7 @@ impl Standby {
                 Request::Reinit => Err(Error::Blocked(format!("{} does not hold the ticket", pair.peer))),
                 _ => Err(Error::Blocked("its agent does not know this request".to_owned())),
             };
-            return context.reply(request, result).await.map(|()| Report::new(ServerRole::Standby, true));
+            return context.reply(request, result).await.map(|()| RecipePass::new(ServerRole::Standby, true));
         }
         if observed.own == Some(InSync::Yes) {
             self.copied_at = None;
@@ -78,13 +78,13 @@ impl Standby {
         match step {
             Step::Start => {
                 server.recipe.run("up", &[], QUICK).await?;
-                return Ok(Report::failing(ServerRole::Stopped, &"the server does not start"));
+                return Ok(RecipePass::failing(ServerRole::Stopped, &"the server does not start"));
             }
             Step::Kill => {
                 warn!("the server accepts writes without the ticket; killing it");
                 server.recipe.run("kill", &[], QUICK).await?;
                 server.set(Flag::WasPrimary, true)?;
-                return Ok(Report::failing(ServerRole::Stopped, &"the server does not start read-only"));
+                return Ok(RecipePass::failing(ServerRole::Stopped, &"the server does not start read-only"));
             }
             Step::Withdraw => {
                 warn!("the standby may lack writes that it has confirmed, so it is no longer in sync");
@@ -99,7 +99,7 @@ impl Standby {
                 let advice = format!(
                     "to keep it aside and replace it, run `sitegate replica reinit {ticket} --site {site}`"
                 );
-                return Ok(Report::failing(
+                return Ok(RecipePass::failing(
                     ServerRole::Foreign,
                     &format!("{directory} holds other data; {advice}"),
                 ));
@@ -110,19 +110,19 @@ impl Standby {
             Step::Follow if server.recipe.can("follow", SLOW).await? => {
                 // A primary that is stopping waits for this site in asynchronous mode.
                 let is_awaited = server.options.max_lag.is_some() && !observed.is_peer_primary;
-                return Ok(Report::new(ServerRole::Standby, is_awaited));
+                return Ok(RecipePass::new(ServerRole::Standby, is_awaited));
             }
             Step::Follow => {
                 self.rejoined_under = None;
-                return Ok(Report::failing(
+                return Ok(RecipePass::failing(
                     ServerRole::Standby,
                     &format!("it has stopped following {}", pair.peer),
                 ));
             }
-            Step::Wait if observed.has_data => return Ok(Report::new(ServerRole::Standby, false)),
-            Step::Wait => return Ok(Report::new(ServerRole::Empty, false)),
+            Step::Wait if observed.has_data => return Ok(RecipePass::new(ServerRole::Standby, false)),
+            Step::Wait => return Ok(RecipePass::new(ServerRole::Empty, false)),
         }
-        Ok(Report::new(ServerRole::Standby, true))
+        Ok(RecipePass::new(ServerRole::Standby, true))
     }
 
     async fn copy_again(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
@@ -135,7 +135,7 @@ impl Standby {
     /// Keeps the data aside, and replaces it by a copy of the primary's.
     async fn copy(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
         let (server, peer) = (&context.server, &context.instance.pair.peer);
-        context.reporter.set(Report::new(ServerRole::Cloning, false));
+        context.reporter.set(RecipePass::new(ServerRole::Cloning, false));
         withdraw(context).await?;
         // A copy that has never been in sync has nothing of its own.
         let is_worthless =

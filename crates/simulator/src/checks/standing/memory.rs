@@ -42,7 +42,7 @@ impl World {
 
     pub(crate) fn check_recovered(&mut self, i: usize, note: &Note) {
         if self.checks.haunted {
-            return; // whatever an old machine makes up for, another has its name
+            return; // the original of a clone is exempt, since another machine has its name
         }
         let trusts = self.nodes[i].settings.trust_disk;
         let memory = &mut self.checks.standings.memory[i];

@@ -23,7 +23,7 @@ impl World {
         let own = &node.disk.durable.own;
         let retired = node.disk.durable.membership.as_ref().filter(|all| all.status(node.id).is_none());
         if retired.is_some_and(|all| all.epoch() == header.epoch) {
-            return; // it was made just before the member retired, and nobody counts it in this epoch
+            return; // sent just before the member retired, and not counted in this epoch
         }
         let votes = node.process.as_ref().is_some_and(|process| process.member().is_voting());
         let formation = own.formation.as_ref();

@@ -15,10 +15,10 @@ use crate::member::leases::tenure::{Progress, Tenure};
 use crate::member::leases::ticket::{Delay, Local, Readiness, State};
 use crate::member::lost_hosts;
 use crate::message::Body;
-use crate::note::Bar;
+use crate::note::Suspension;
 use crate::order::{FenceReason, Order};
 use crate::ownership::{FreeReason, Ownership, Takeover};
-use crate::refusal::Refusal;
+use crate::refusal::TicketRefusal;
 use crate::timer::Soonest;
 use crate::value::{Intent, StandbyMode};
 
@@ -117,7 +117,7 @@ impl Site<'_> {
 
     /// Whether the ending lease ends only for lack of a quorum.
     pub(super) fn lapses(&self, tenure: &Tenure) -> bool {
-        self.heartbeats.bar() == Some(Bar::Unheard)
+        self.heartbeats.bar() == Some(Suspension::Unheard)
             && tenure.progress == Progress::Running
             && !planted!(LapseOverlooked)
     }
@@ -401,13 +401,15 @@ impl Site<'_> {
         let rests = local.resting.is_some() && !rest::may_end_early(self.cx, now, ticket);
         let after = self.related.consult(soonest);
         let depends = after == Started::No || self.cx.rules(now).check_leader(ticket, self.cx.me()).is_err();
-        let refusal = (!is_listed).then_some(Refusal::NotConfigured).or(hindrance.map(|why| why.refusal()));
         let refusal =
-            refusal.or(rests.then_some(Refusal::Resting)).or(depends.then_some(Refusal::Dependency));
+            (!is_listed).then_some(TicketRefusal::NotConfigured).or(hindrance.map(|why| why.refusal()));
+        let refusal = refusal
+            .or(rests.then_some(TicketRefusal::Resting))
+            .or(depends.then_some(TicketRefusal::Dependency));
         let failed = |at: Now| now.since_at_most(at) < CHECK_AGAIN;
         let answer = match (refusal, local.readiness) {
             (Some(refusal), _) => Some(refusal),
-            (None, Readiness::Failed(at)) if failed(at) => Some(Refusal::CheckFailed),
+            (None, Readiness::Failed(at)) if failed(at) => Some(TicketRefusal::CheckFailed),
             (None, _) => {
                 // A new check would interrupt the acquisition that is under way.
                 if !is_awaited || self.proposer.round_for(ticket).is_none() {

@@ -206,7 +206,7 @@ impl Site<'_> {
         let is_watched =
             tenure.cohort.and_then(|id| self.cx.cohorts.get(id)).is_some_and(|cohort| !cohort.lacks_support);
         if lacks || !is_watched {
-            soonest.boot(now.boot.plus(pause)); // heartbeats watch over a cohort that lacks nobody
+            soonest.boot(now.boot.plus(pause)); // heartbeats cover a cohort that has all its supporters
         }
         tenure.should_widen(now, lacks, pause)
     }

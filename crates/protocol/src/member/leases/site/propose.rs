@@ -120,12 +120,12 @@ impl Site<'_> {
         }
         let me = self.cx.me();
         if found.held().is_some_and(|t| self.waits_for_confirmation(t, intent)) {
-            return Some(found.clone()); // committed again, so that this site knows it too and waits
+            return Some(found.clone()); // commit it again, so that this site learns it and waits
         }
         if matches!(found, Ownership::Free { last_token, .. } if intent.vacate == Some(*last_token))
             && intent.wanted.preferred() != Some(Some(me))
         {
-            local.failback_at = Some(now.boot.plus(FORGIVEN_AFTER)); // whom it was given up for has not taken it
+            local.failback_at = Some(now.boot.plus(FORGIVEN_AFTER)); // the preferred site has not taken the ticket
         }
         let Some(takeovers) = self.takeovers_after(ticket, local, found, intent.version) else {
             local.hearsay = found.held().filter(|t| t.site == me).map(|t| t.token).or(local.hearsay);
@@ -134,7 +134,7 @@ impl Site<'_> {
         let settings = self.cx.settings.tickets.get(ticket)?;
         let is_barred = found.held().map_or_else(|| found != self.cx.ownership(ticket), |t| t.site != me);
         if is_barred && self.cx.settings.takeover_delay(ticket, takeovers).is_some() {
-            return Some(found.clone()); // committed again, so that this site knows it too and waits
+            return Some(found.clone()); // commit it again, so that this site learns it and waits
         }
         if local.receipt >= Some(ballot.token()) && !planted!(ReceiptsIgnored) {
             return None; // the fence daemon would refuse this token
@@ -265,7 +265,7 @@ impl Site<'_> {
         intent: &Intent,
     ) -> Option<Ownership> {
         let Some(tenancy) = found.held().filter(|t| t.site == self.cx.me() && t.token == token) else {
-            return Some(found.clone()); // others have moved on: committed again, so that this site learns of it
+            return Some(found.clone()); // others have moved on: commit it again, so that this site learns it
         };
         let State::Stopped { lost, .. } = local.state else { return None };
         if !self.trusts_receipt(ticket, local) {
