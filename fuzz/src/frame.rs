@@ -41,13 +41,13 @@ pub fn run(input: &[u8]) {
 /// The state of paris when the first frame arrives.
 #[derive(Clone, Copy)]
 enum Standing {
-    Unborn,
+    Bootstrapping,
     Voting,
     Recovering,
 }
 
 impl Standing {
-    const ALL: [Self; 3] = [Self::Unborn, Self::Voting, Self::Recovering];
+    const ALL: [Self; 3] = [Self::Bootstrapping, Self::Voting, Self::Recovering];
 }
 
 /// Paris, with a disk in memory.
@@ -123,7 +123,7 @@ fn its_settings() -> &'static Settings {
 impl Paris {
     fn new(standing: Standing) -> Self {
         let mut durable = Durable::new(identity(1));
-        if !matches!(standing, Standing::Unborn) {
+        if !matches!(standing, Standing::Bootstrapping) {
             let of = (1..=MEMBERS).map(|id| (member(id), identity(id))).collect();
             durable.own.formation = Some(Identities { epoch: Epoch(0), of });
         }
@@ -187,8 +187,8 @@ impl Paris {
             self.ballots.note(frame.bodies.iter().flat_map(claims));
             assert!(to != member(1), "it says nothing to itself over the network");
             let theirs = Settings { me: to, ..its_settings().clone() };
-            let said = ValidFrame::check(frame, member(1), &theirs);
-            assert!(said.is_ok(), "what it says is right: {said:?}");
+            let parsed = ValidFrame::check(frame, member(1), &theirs);
+            assert!(parsed.is_ok(), "what it says is right: {parsed:?}");
         }
         let _ = self.member.view();
     }
@@ -223,7 +223,7 @@ fn identity(id: u8) -> Identity {
 /// The golden messages as lyon would send them, for each state of paris, and some sequences of them.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let packets = fixture::golden().filter(|(name, _)| name.starts_with("packet"));
-    let said: Vec<(String, Vec<u8>)> = packets
+    let parsed: Vec<(String, Vec<u8>)> = packets
         .filter_map(|(name, bytes)| {
             let mut packet: Packet = decode(&bytes).ok()?;
             let life = Life { incarnation: Incarnation(1), nonce: Nonce(2) };
@@ -234,9 +234,9 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         })
         .collect();
     let mut seeds: Vec<(String, Vec<u8>)> =
-        said.iter().map(|(name, step)| (name.clone(), [&[1], &step[..]].concat())).collect();
+        parsed.iter().map(|(name, step)| (name.clone(), [&[1], &step[..]].concat())).collect();
     for (kind, name) in [(0, "unborn"), (1, "voting"), (2, "recovering")] {
-        let all: Vec<u8> = said.iter().flat_map(|(_, step)| step.clone()).take(2048).collect();
+        let all: Vec<u8> = parsed.iter().flat_map(|(_, step)| step.clone()).take(2048).collect();
         seeds.push((name.into(), [&[kind, 3, 0, 2, 50], &all[..]].concat()));
     }
     seeds

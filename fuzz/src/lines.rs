@@ -14,14 +14,14 @@ pub fn run(input: &[u8]) {
         }
         Err((_, error)) => assert!(!error.to_string().is_empty()),
     }
-    if let Ok(said) = parse_from_daemon(input) {
-        let line = match &said {
+    if let Ok(parsed) = parse_from_daemon(input) {
+        let line = match &parsed {
             FromDaemon::Reply(id, reply) => reply_line(*id, reply),
             FromDaemon::Event(Event::Resource(notice)) => event_line(notice),
             FromDaemon::Event(Event::Reloaded(status)) => reloaded_line(status),
         };
         let line = line.expect("what was said can be written");
-        assert_eq!(parse_from_daemon(line.as_bytes()).expect("what was written can be read"), said);
+        assert_eq!(parse_from_daemon(line.as_bytes()).expect("what was written can be read"), parsed);
     }
 }
 

@@ -66,16 +66,16 @@ mod tests {
     use super::*;
 
     fn asked(answers: &str) -> (Result<(), Failure>, String) {
-        let mut said = Vec::new();
-        let result = questions("lyon", Some("db")).ask_on(&mut answers.as_bytes(), &mut said);
-        (result, String::from_utf8(said).unwrap())
+        let mut printed = Vec::new();
+        let result = questions("lyon", Some("db")).ask_on(&mut answers.as_bytes(), &mut printed);
+        (result, String::from_utf8(printed).unwrap())
     }
 
     #[test]
     fn only_both_answers_let_it_through() {
-        let (result, said) = asked("yes\nlyon\n");
+        let (result, printed) = asked("yes\nlyon\n");
         assert_eq!(result, Ok(()));
-        assert!(said.contains("the resources of db have stopped at lyon"), "{said}");
+        assert!(printed.contains("the resources of db have stopped at lyon"), "{printed}");
         for answers in ["", "y\nlyon\n", "yes\n", "yes\nparis\n", "yes\nyes\n"] {
             assert_eq!(asked(answers).0.unwrap_err().exit, Exit::Refused, "{answers:?}");
         }

@@ -112,10 +112,10 @@ pub(crate) fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
 
 /// Lists what each line of booth.conf has become, and marks those that need review.
 fn in_lines(became: &[Became]) -> String {
-    let width = became.iter().map(|line| line.said.chars().count()).max().unwrap_or_default().min(40);
-    let line = |Became { line, said, now, attention }: &Became| {
+    let width = became.iter().map(|line| line.setting_line.chars().count()).max().unwrap_or_default().min(40);
+    let line = |Became { line, setting_line, now, attention }: &Became| {
         let mark = if *attention { "!" } else { " " };
-        format!("{mark} {line:>4}  {said:width$}  {now}\n")
+        format!("{mark} {line:>4}  {setting_line:width$}  {now}\n")
     };
     became.iter().map(line).collect()
 }
@@ -182,9 +182,9 @@ mod tests {
 
     #[test]
     fn what_needs_a_look_is_marked() {
-        let line = |line, said: &str, now: &str, attention| Became {
+        let line = |line, setting_line: &str, now: &str, attention| Became {
             line,
-            said: said.into(),
+            setting_line: setting_line.into(),
             now: now.into(),
             attention,
         };

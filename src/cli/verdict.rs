@@ -155,8 +155,13 @@ fn infer_problems(status: &Status) -> Vec<Problem> {
         let text =
             format!("sitegate-fenced does not answer at {me}, so the site acquires and renews no tickets");
         add(ProblemId::FenceDaemonDown, own, Some(me), text);
-    } else if let Some(bar) = &status.bar {
-        add(ProblemId::RenewalsSuspended, own, Some(me), format!("{me} has suspended renewals ({bar})"));
+    } else if let Some(suspension) = &status.bar {
+        add(
+            ProblemId::RenewalsSuspended,
+            own,
+            Some(me),
+            format!("{me} has suspended renewals ({suspension})"),
+        );
     }
     if !status.config_differs.is_empty()
         && !status.warnings.iter().any(|text| text.contains("formation.toml"))

@@ -99,13 +99,13 @@ fn failures(failures: &[Failed]) -> String {
             harmless.push(name);
             continue;
         }
-        let said: Vec<String> = failed.tickets.iter().map(what_happens).collect();
-        if said.len() > 1 && said.windows(2).all(|pair| pair[0] == pair[1]) {
-            table.row([name, "all".to_owned(), said[0].clone()]);
+        let effects: Vec<String> = failed.tickets.iter().map(what_happens).collect();
+        if effects.len() > 1 && effects.windows(2).all(|pair| pair[0] == pair[1]) {
+            table.row([name, "all".to_owned(), effects[0].clone()]);
             continue;
         }
-        for (cost, said) in failed.tickets.iter().zip(said) {
-            table.row([name.clone(), cost.ticket.clone(), said]);
+        for (cost, effects) in failed.tickets.iter().zip(effects) {
+            table.row([name.clone(), cost.ticket.clone(), effects]);
         }
     }
     let harmless = if harmless.is_empty() { "nothing".to_owned() } else { harmless.join(", ") };

@@ -39,8 +39,8 @@ impl Booth {
 
     fn refused(&self, conf: &str, why: &str) {
         let output = self.run(conf, &["-S"]);
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(1) && said.contains(why), "{said}");
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(1) && printed.contains(why), "{printed}");
     }
 }
 
@@ -76,15 +76,19 @@ fn wrong_configurations_are_refused_as_by_booth() {
     let long = "a".repeat(5000);
     for (option, what) in [("-c", "config name"), ("-l", "lock file")] {
         let output = Command::new(booth.path("boothd")).args(["site", "-S", option, &long]).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(said.contains(&format!("exceeds maximum {what} length")), "{}", &said[said.len() - 200..]);
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            printed.contains(&format!("exceeds maximum {what} length")),
+            "{}",
+            &printed[printed.len() - 200..]
+        );
     }
     let long = "a".repeat(63);
     for (site, ticket, what) in [(&long[..], "db", "site"), ("rome", &long, "ticket")] {
         let mut grant = Command::new(booth.path("boothd"));
         let output = grant.args(["client", "grant", "-s", site, "-t", ticket]).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(said.contains(&format!("'{long}' exceeds maximum {what} name length")), "{said}");
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert!(printed.contains(&format!("'{long}' exceeds maximum {what} name length")), "{printed}");
         assert_eq!(output.status.code(), Some(1));
     }
 }
@@ -97,7 +101,7 @@ fn a_forced_revoke_and_an_unknown_instance_are_refused() {
         let mut revoke = Command::new(booth.path("boothd"));
         revoke.env("SITEGATE_CONFIG", booth.path("main")).env("SITEGATE_SOCKET", booth.path("socket"));
         let output = revoke.args(["revoke", option, "db"]).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(1) && said.contains(why), "{said}");
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(1) && printed.contains(why), "{printed}");
     }
 }

@@ -141,8 +141,11 @@ fn a_certificate_that_the_daemon_would_refuse_is_a_problem() {
     let member = MEMBER.replace("pki/paris/paris", "pki/lyon/lyon");
     let checked =
         checked(&[("formation.toml", FORMATION), ("member.toml", &member), ("fenced.toml", FENCED)]);
-    let said = checked.problems.join("\n");
-    assert!(said.contains("this is the certificate of") && said.contains("but this host is"), "{said}");
+    let printed = checked.problems.join("\n");
+    assert!(
+        printed.contains("this is the certificate of") && printed.contains("but this host is"),
+        "{printed}"
+    );
 }
 
 #[test]

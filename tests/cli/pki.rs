@@ -271,9 +271,12 @@ fn renew_keeps_the_old_ones() {
 #[test]
 fn revoked_certificates_are_refused_and_renewed_ones_are_not() {
     let directory = initialised();
-    let said =
+    let printed =
         pki(directory.path(), "revoke --pki @/pki @/pki/paris @/pki/operator-admin/admin.pem").unwrap();
-    assert!(said.starts_with("@/pki/ca/crl.pem: the certificate of member paris is revoked,"), "{said}");
+    assert!(
+        printed.starts_with("@/pki/ca/crl.pem: the certificate of member paris is revoked,"),
+        "{printed}"
+    );
     let again = pki(directory.path(), "revoke --pki @/pki @/pki/paris").unwrap();
     assert!(again.contains("the certificate of member paris was already revoked"), "{again}");
 

@@ -26,8 +26,8 @@ impl Run {
             run.args(["--ticket", "db"]);
         }
         run.args(options).arg("--").args(command);
-        let said = File::options().create(true).append(true).open(site.path("said")).unwrap();
-        Self(run.stdin(Stdio::null()).stdout(Stdio::null()).stderr(said).spawn().unwrap())
+        let printed = File::options().create(true).append(true).open(site.path("said")).unwrap();
+        Self(run.stdin(Stdio::null()).stdout(Stdio::null()).stderr(printed).spawn().unwrap())
     }
 
     fn signal(&self, signal: Signal) {

@@ -283,9 +283,12 @@ fn each_node_gets_a_ticket_and_only_its_own_plan() {
     let create = |members: &str| format!("create acme {members} --node-tickets pacemaker");
     desk.refuses(&create("--site a=a --site b=b"), 2, "add --arbitrator");
     desk.refuses(&format!("{} --unit nginx", create(MEMBERS)), 2, "no --unit");
-    let (code, said, warnings) = desk.run(create(MEMBERS).split(' '));
+    let (code, printed, warnings) = desk.run(create(MEMBERS).split(' '));
     assert_eq!((code, warnings.as_str()), (Some(0), ""));
-    assert!(said.contains("RESETS ITSELF") && said.contains("grant node/lyon --site lyon"), "{said}");
+    assert!(
+        printed.contains("RESETS ITSELF") && printed.contains("grant node/lyon --site lyon"),
+        "{printed}"
+    );
     assert!(desk.read("formation.toml").contains("only = \"lyon\""));
     add_rome(&desk);
     for site in ["paris", "lyon", "rome"] {
@@ -635,10 +638,10 @@ fn a_new_site_gets_nothing_that_belongs_to_another() {
     let rome =
         "[[member]]\nid = 4\nname = \"rome\"\nrole = \"site\"\naddress = \"127.0.0.1:4\"\n[ticket-defaults]";
     desk.edit("formation.toml", "[ticket-defaults]", rome);
-    let (code, _, said) = desk.run(["bundle", "rome"]);
+    let (code, _, printed) = desk.run(["bundle", "rome"]);
     assert!(
-        code == Some(0) && ["`health-listen`", "`dns`", "has `paris`"].iter().all(|it| said.contains(it)),
-        "{said}"
+        code == Some(0) && ["`health-listen`", "`dns`", "has `paris`"].iter().all(|it| printed.contains(it)),
+        "{printed}"
     );
     assert!(
         !(desk.read("hosts/rome/member.toml") + &desk.read("hosts/rome/fenced.toml")).contains("192.0.2.1")

@@ -28,10 +28,10 @@ fn stdout(output: &Output) -> String {
 /// The error output of a command that must exit with `code` and print nothing on stdout.
 fn failure(arguments: &[&str], code: i32) -> String {
     let output = sitegate(arguments);
-    let said = String::from_utf8(output.stderr.clone()).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{arguments:?}: {said}");
+    let printed = String::from_utf8(output.stderr.clone()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{arguments:?}: {printed}");
     assert_eq!(stdout(&output), "", "talk goes to standard error");
-    said
+    printed
 }
 
 #[test]
@@ -136,31 +136,31 @@ fn attest_dead_needs_somebody_to_ask() {
 #[test]
 fn nobody_there_is_3() {
     for line in [&["status"][..], &["grant", "db", "--site", "paris"], &["explain", "db"], &["reload"]] {
-        let said = failure(&[line, &["--socket", "/nonexistent/sock"]].concat(), 3);
-        assert!(said.starts_with("error: cannot connect to /nonexistent/sock: "), "{said}");
-        assert!(said.contains("\nhint: "), "{said}");
+        let printed = failure(&[line, &["--socket", "/nonexistent/sock"]].concat(), 3);
+        assert!(printed.starts_with("error: cannot connect to /nonexistent/sock: "), "{printed}");
+        assert!(printed.contains("\nhint: "), "{printed}");
     }
-    let said = failure(&["fence", "status", "--fenced-socket", "/nonexistent/sock"], 3);
-    assert!(said.contains("cannot connect to sitegate-fenced at /nonexistent/sock"), "{said}");
-    let said = failure(&["fence", "test", "--fenced-socket", "/nonexistent/sock"], 3);
-    assert!(said.contains("cannot connect to sitegate-fenced at /nonexistent/sock"), "{said}");
+    let printed = failure(&["fence", "status", "--fenced-socket", "/nonexistent/sock"], 3);
+    assert!(printed.contains("cannot connect to sitegate-fenced at /nonexistent/sock"), "{printed}");
+    let printed = failure(&["fence", "test", "--fenced-socket", "/nonexistent/sock"], 3);
+    assert!(printed.contains("cannot connect to sitegate-fenced at /nonexistent/sock"), "{printed}");
 }
 
 #[test]
 fn the_socket_is_the_one_of_the_configuration() {
     let home = tempfile::tempdir().unwrap();
-    let said = String::from_utf8(in_home(home.path(), &["status"]).stderr).unwrap();
-    assert!(said.contains("/run/sitegate/sitegate.sock"), "{said}");
+    let printed = String::from_utf8(in_home(home.path(), &["status"]).stderr).unwrap();
+    assert!(printed.contains("/run/sitegate/sitegate.sock"), "{printed}");
     let member = "name = \"paris\"\nsocket = \"here.sock\"\n[tls]\nca = \"a\"\ncert = \"b\"\nkey = \"c\"\n";
     std::fs::write(home.path().join("member.toml"), member).unwrap();
-    let said = String::from_utf8(in_home(home.path(), &["status"]).stderr).unwrap();
-    assert!(said.contains(&format!("{}/here.sock", home.path().display())), "{said}");
+    let printed = String::from_utf8(in_home(home.path(), &["status"]).stderr).unwrap();
+    assert!(printed.contains(&format!("{}/here.sock", home.path().display())), "{printed}");
 }
 
 #[test]
 fn a_member_from_afar_needs_a_certificate() {
-    let said = failure(&["status", "--member", "localhost"], 5);
-    assert!(said.contains("sitegate pki issue --operator NAME"), "{said}");
+    let printed = failure(&["status", "--member", "localhost"], 5);
+    assert!(printed.contains("sitegate pki issue --operator NAME"), "{printed}");
 }
 
 #[test]
@@ -168,10 +168,10 @@ fn an_invalid_configuration_is_5() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("formation.toml"), "formation = \"acme\"\nheartbeet = \"1s\"\n")
         .unwrap();
-    let said = failure(&["check", &directory.path().to_string_lossy()], 5);
-    assert!(said.contains("formation.toml:2:1") && said.contains("hint: "), "{said}");
-    let said = failure(&["init", "--config", &directory.path().to_string_lossy()], 5);
-    assert!(said.contains("member.toml"), "{said}");
+    let printed = failure(&["check", &directory.path().to_string_lossy()], 5);
+    assert!(printed.contains("formation.toml:2:1") && printed.contains("hint: "), "{printed}");
+    let printed = failure(&["init", "--config", &directory.path().to_string_lossy()], 5);
+    assert!(printed.contains("member.toml"), "{printed}");
 }
 
 #[test]
@@ -203,8 +203,8 @@ fn the_configuration_of_the_install_guide_is_good() {
     }
     assert_eq!(blocks.len(), 3);
     let output = sitegate(&["check", &directory.path().to_string_lossy(), "--json"]);
-    let said = String::from_utf8(output.stderr.clone()).unwrap();
-    assert_eq!(output.status.code(), Some(0), "{said}");
+    let printed = String::from_utf8(output.stderr.clone()).unwrap();
+    assert_eq!(output.status.code(), Some(0), "{printed}");
     let checked: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
     assert_eq!((&checked["me"], &checked["tickets"][0]["name"]), (&"paris".into(), &"db".into()));
 }
@@ -240,8 +240,8 @@ fn input_without_an_end_gets_a_short_refusal() {
         (&["pki", "show", "/dev/zero"], 5, "1 MiB"),
         (&["verify", "/dev/zero"], 9, "32 MiB"),
     ] {
-        let said = failure(arguments, code);
-        assert!(said.contains(limit) && said.len() < 500, "{arguments:?}: {said}");
+        let printed = failure(arguments, code);
+        assert!(printed.contains(limit) && printed.len() < 500, "{arguments:?}: {printed}");
     }
     assert!(failure(&["revoke", &"x".repeat(100_000)], 2).len() < 5000);
 }
@@ -256,8 +256,8 @@ fn a_flood_of_errors_gets_a_short_refusal() {
         (&["check"], format!("{} = 1\n", "k".repeat(100_000))),
     ] {
         std::fs::write(&file, text).unwrap();
-        let said = failure(&[command, &[file.path().to_str().unwrap()]].concat(), 5);
-        assert!(said.len() < 20_000, "{command:?}: {} bytes", said.len());
+        let printed = failure(&[command, &[file.path().to_str().unwrap()]].concat(), 5);
+        assert!(printed.len() < 20_000, "{command:?}: {} bytes", printed.len());
     }
 }
 

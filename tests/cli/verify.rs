@@ -160,9 +160,9 @@ fn what_is_no_journal_is_said() {
     let file = directory.path().join("notes.txt");
     std::fs::write(&file, "hello\n").unwrap();
     let output = run(std::slice::from_ref(&file), &[]);
-    let said = String::from_utf8(output.stderr).unwrap();
+    let printed = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(9));
-    assert!(said.contains("notes.txt:1: not a journal entry") && said.contains("hint:"), "{said}");
+    assert!(printed.contains("notes.txt:1: not a journal entry") && printed.contains("hint:"), "{printed}");
     assert_eq!(verify(&[directory.path().to_path_buf()]).0, 9);
     assert_eq!(verify(&[directory.path().join("nowhere")]).0, 7);
 }

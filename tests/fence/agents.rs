@@ -108,13 +108,13 @@ async fn what_fails_is_done_again_until_the_status_says_off() {
     let receipt = fenced(&mut site).await;
     assert_eq!(receipt.level, Some(1));
     assert_eq!(calls(&site), ["off", "off", "off", "status", "status", "off", "status"]);
-    for said in [
+    for printed in [
         "off exited with code 1; output: no route; retrying in 100 ms",
         "off was killed by signal 9",
         "status exited with code 1",
         "off succeeded, but status reports that the target is still on",
     ] {
-        site.logged(said).await;
+        site.logged(printed).await;
     }
 }
 
@@ -192,14 +192,20 @@ async fn a_file_that_no_agent_agrees_with_is_not_taken() {
     let (client, _events) = site.up().await;
     client.arm(db(), Token(1), ahead(3_600_000), Incarnation(1)).await.unwrap();
     configure(&site, &agent, "plugs = [\"a\"], options = { ipp = \"x\" }, within = \"60s\"");
-    let said = site.reload().await;
-    assert!(said.contains("not reloaded") && said.contains("does not know the option `ipp`"), "{said}");
-    assert!(said.contains("did you mean `ip`?") && said.contains("fenced.toml:10:"), "{said}");
+    let printed = site.reload().await;
+    assert!(
+        printed.contains("not reloaded") && printed.contains("does not know the option `ipp`"),
+        "{printed}"
+    );
+    assert!(printed.contains("did you mean `ip`?") && printed.contains("fenced.toml:10:"), "{printed}");
     // An agent without metadata causes only a warning.
     let mute = site.script("mute", "exit 1");
     configure(&site, &mute, "options = { ipp = \"x\" }, within = \"10s\"");
-    let said = site.reload().await;
-    assert!(said.contains("its options are not checked") && !said.contains("not reloaded"), "{said}");
+    let printed = site.reload().await;
+    assert!(
+        printed.contains("its options are not checked") && !printed.contains("not reloaded"),
+        "{printed}"
+    );
 }
 
 #[test]
@@ -211,12 +217,18 @@ fn a_check_asks_the_agent_and_warns_of_this_very_host() {
         let output = site.command().arg("--check").stderr(Stdio::piped()).output().unwrap();
         (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
     };
-    let (code, said) = check("options = { ip = \"192.0.2.7\" }, within = \"10s\"");
-    assert!(code == 3 && said.contains("needs the option `plug`") && said.contains("plugs = ["), "{said}");
-    let (code, said) = check("plugs = [\"localhost\"], within = \"10s\"");
-    assert!(code == 0 && said.starts_with("warning: ") && said.contains("targets this host"), "{said}");
-    let (code, said) = check("plugs = [\"1\"], options = { ip = \"localhost\" }, within = \"10s\"");
-    assert_eq!((code, said.as_str()), (0, ""), "what is switched off is the plug");
+    let (code, printed) = check("options = { ip = \"192.0.2.7\" }, within = \"10s\"");
+    assert!(
+        code == 3 && printed.contains("needs the option `plug`") && printed.contains("plugs = ["),
+        "{printed}"
+    );
+    let (code, printed) = check("plugs = [\"localhost\"], within = \"10s\"");
+    assert!(
+        code == 0 && printed.starts_with("warning: ") && printed.contains("targets this host"),
+        "{printed}"
+    );
+    let (code, printed) = check("plugs = [\"1\"], options = { ip = \"localhost\" }, within = \"10s\"");
+    assert_eq!((code, printed.as_str()), (0, ""), "what is switched off is the plug");
 }
 
 /// Tests an agent in this process.

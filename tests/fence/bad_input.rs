@@ -127,8 +127,8 @@ async fn without_room_for_another_thread_it_goes_on() {
     // Storing another name and reading the configuration would each need a new thread.
     let (_lyon, _events, status) = Client::connect(&site.socket(), Some(name("lyon")), false).await.unwrap();
     assert_eq!(status.site, Some(name("lyon")));
-    let said = site.reload().await;
-    assert!(said.contains("cannot start a thread") || geteuid().is_root(), "{said}");
+    let printed = site.reload().await;
+    assert!(printed.contains("cannot start a thread") || geteuid().is_root(), "{printed}");
     extend(&client, Token(3), 100).await;
     while !matches!(next(&mut events).await, Notice::Fencing { .. }) {}
 }

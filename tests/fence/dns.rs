@@ -236,13 +236,16 @@ async fn the_check_names_each_cause_and_a_repaired_key_ends_the_finding() {
         write_key(&site, &key);
         configure(&site, name, "'192.0.2.1'", bind.port, false);
         // The check gives a server only 3 seconds.
-        let mut said = String::new();
+        let mut printed = String::new();
         eventually("the server answers the check", || {
-            said = check(&site);
-            !said.contains("in time")
+            printed = check(&site);
+            !printed.contains("in time")
         })
         .await;
-        assert!(said.contains(cause) && said.contains("would fail") != cause.is_empty(), "{name}: {said}");
+        assert!(
+            printed.contains(cause) && printed.contains("would fail") != cause.is_empty(),
+            "{name}: {printed}"
+        );
     }
     assert_eq!(bind.dig("db", "A"), "192.0.2.99", "the check changes nothing");
     site.running(Token(1)).await;

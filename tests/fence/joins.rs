@@ -266,9 +266,9 @@ async fn nobody_joins_for_another() {
     let why = client.join(db()).await.unwrap_err().to_string();
     assert!(why.contains("descends from it"), "{why}");
 
-    let said = "read -r line; echo \"$line\" > $D/said";
+    let printed = "read -r line; echo \"$line\" > $D/said";
     let script = format!(
-        "D={}; while [ -e /proc/$PARENT ]; do sleep 0.05; done; echo '{{\"op\":\"join\",\"resource\":\"db\"}}' >&0; {said}",
+        "D={}; while [ -e /proc/$PARENT ]; do sleep 0.05; done; echo '{{\"op\":\"join\",\"resource\":\"db\"}}' >&0; {printed}",
         site.dir.path().display()
     );
     let mut command = Command::new(std::env::current_exe().unwrap());

@@ -66,13 +66,13 @@ async fn a_wrong_file_changes_nothing() {
         // Each invalid file also has a change that would be valid alone.
         fs::write(site.path("fenced.toml"), format!("{text}{}", table(&site, "new", "second", "1s")))
             .unwrap();
-        let said = site.reload().await;
+        let printed = site.reload().await;
         assert!(
-            said.contains("not reloaded; the old configuration stays in force") && said.contains(why),
-            "{said}"
+            printed.contains("not reloaded; the old configuration stays in force") && printed.contains(why),
+            "{printed}"
         );
         let status = client.status().await.unwrap();
-        assert_eq!(status.resources.len(), 1, "{said}");
+        assert_eq!(status.resources.len(), 1, "{printed}");
     }
     fs::write(site.path("fenced.toml"), right).unwrap();
     assert!(site.reload().await.contains("nothing has changed"));
@@ -105,8 +105,11 @@ async fn resources_come_and_programs_change() {
     let other = site.script("other-stop", "echo two >> $D/started");
     let text = site.text("fenced.toml").replace(&site.path("stop").display().to_string(), &other);
     fs::write(site.path("fenced.toml"), format!("{text}{}", table(&site, "new", "level-2", "1s"))).unwrap();
-    let said = site.reload().await;
-    assert!(said.contains("changed=\"resource.db.stop: ") && said.contains("resource.new: added"), "{said}");
+    let printed = site.reload().await;
+    assert!(
+        printed.contains("changed=\"resource.db.stop: ") && printed.contains("resource.new: added"),
+        "{printed}"
+    );
     let status = reloaded(&mut events).await;
     assert_eq!(status.resources.iter().map(|r| &r.name).collect::<Vec<_>>(), [&db(), &name("new")]);
     assert!(matches!(status.resources[0].state, ResourceState::Armed { token: Token(1), .. }));
@@ -138,8 +141,8 @@ async fn what_was_started_is_fenced_although_its_step_is_gone_or_edited() {
         drop(site.running(Token(1)).await);
         site.configure(&with_addresses(&site, now, "60s"));
         if !restarts {
-            let said = site.reload().await;
-            assert!(said.contains("waits until what the old steps have started is fenced"), "{said}");
+            let printed = site.reload().await;
+            assert!(printed.contains("waits until what the old steps have started is fenced"), "{printed}");
         }
         // The next daemon must know of the deferred plan, also after a reload.
         eventually("it is on record", || restarts || site.text("run/deferred.json").contains("db")).await;
@@ -182,8 +185,8 @@ async fn a_new_step_is_not_checked_before_it_could_have_started() {
             assert!(site.terminate().success());
             site.up().await
         } else {
-            let said = site.reload().await;
-            assert!(said.contains("revoke it and grant it again"), "{said}");
+            let printed = site.reload().await;
+            assert!(printed.contains("revoke it and grant it again"), "{printed}");
             site.connect().await
         };
         client.stop(db(), Token(1)).await.unwrap().unwrap();
@@ -233,9 +236,9 @@ async fn what_would_make_fencing_all_take_longer_waits_until_nothing_is_armed() 
     assert_eq!(all_ms(&reloaded(&mut events).await), before);
     // The longest plan may not grow, and there may not be more plans than run in one batch.
     configure_two_at_once(&site, &[("db", "60s"), ("web", "61s"), ("more", "1s")]);
-    let said = site.reload().await;
-    assert!(said.contains("not in force yet: resource.more: added"), "{said}");
-    assert!(said.contains("not in force yet: resource.web.fence"), "{said}");
+    let printed = site.reload().await;
+    assert!(printed.contains("not in force yet: resource.more: added"), "{printed}");
+    assert!(printed.contains("not in force yet: resource.web.fence"), "{printed}");
     assert_eq!(all_ms(&client.status().await.unwrap()), before);
     let unknown = client.fence(name("more"), Token(1), revoked()).await.unwrap_err().to_string();
     assert!(unknown.contains(&Refusal::UnknownResource.to_string()), "{unknown}");
@@ -289,10 +292,10 @@ async fn a_plan_that_is_put_back_fences_what_was_left_without_one() {
     site.configure("[resource.other]\nfence = []\nunfenced = true\n");
     let (client, mut events) = site.up().await;
     fs::write(site.path("fenced.toml"), &mine).unwrap();
-    let said = site.reload().await;
+    let printed = site.reload().await;
     let is_changed =
-        said.split_once("changed=").is_some_and(|(_, changed)| changed.contains("resource.db.fence"));
-    assert!(is_changed, "at once, though it is longer than none: {said}");
+        printed.split_once("changed=").is_some_and(|(_, changed)| changed.contains("resource.db.fence"));
+    assert!(is_changed, "at once, though it is longer than none: {printed}");
     extend(&client, Token(10), 50).await;
     assert_eq!(receipt(&mut events).await.token, Token(10));
     assert!(!is_alive(site.pid("pid").unwrap()));
@@ -463,8 +466,8 @@ async fn a_reply_shows_no_arguments() {
     let _connected = site.up().await;
     for (arguments, expected) in [("\"secret2\"", "resource.db.stop"), ("\"secret3\" 1", "Refused")] {
         site.configure(&with(arguments));
-        let said = format!("{:?}", ask(&site.socket(), &Request::Reload {}).await);
-        assert!(said.contains(expected) && !said.contains("secret"), "{said}");
+        let printed = format!("{:?}", ask(&site.socket(), &Request::Reload {}).await);
+        assert!(printed.contains(expected) && !printed.contains("secret"), "{printed}");
     }
 }
 
@@ -481,8 +484,8 @@ async fn a_refused_file_is_not_quoted_in_the_log() {
     ] {
         let level = format!("{{ driver = \"command\", command = {command}, within = \"1s\" }}");
         site.configure(&format!("[resource.db]\nlast-level-may-fail = true\nfence = [{level}]\n"));
-        let said = site.reload().await;
-        assert!(said.contains("not reloaded") && !said.contains("hunter2"), "{said}");
+        let printed = site.reload().await;
+        assert!(printed.contains("not reloaded") && !printed.contains("hunter2"), "{printed}");
     }
 }
 

@@ -183,8 +183,8 @@ async fn files_of_a_later_version_are_kept_and_what_it_left_running_is_fenced() 
     site.crash();
     // After a reboot there is nothing to fence.
     fs::remove_file(site.path("run/leases")).unwrap();
-    let (_, said) = site.fails();
-    assert!(said.contains("a later version of sitegate wrote it in format 3"), "{said}");
+    let (_, printed) = site.fails();
+    assert!(printed.contains("a later version of sitegate wrote it in format 3"), "{printed}");
     assert_eq!(site.text("state/journal"), JOURNAL);
     assert!(!site.path("state/journal.corrupt").exists());
 }
@@ -236,23 +236,23 @@ async fn tells_the_service_manager_how_it_is() {
     site.configure_db("exit 0", "exit 0", "exit 0");
     let manager = UnixDatagram::bind(site.path("notify")).unwrap();
     manager.set_read_timeout(Some(SOON)).unwrap();
-    let said = || {
+    let printed = || {
         let mut buffer = [0; 100];
         let length = manager.recv(&mut buffer).unwrap();
         String::from_utf8_lossy(&buffer[..length]).trim().to_owned()
     };
     let environment = [("NOTIFY_SOCKET", site.path("notify")), ("WATCHDOG_USEC", "300000".into())];
     let (client, _events) = site.up_with(&environment).await;
-    assert_eq!(said(), "READY=1");
+    assert_eq!(printed(), "READY=1");
     for _ in 0..3 {
-        assert_eq!(said(), "WATCHDOG=1");
+        assert_eq!(printed(), "WATCHDOG=1");
     }
     signal(site.daemon_pid(), Signal::HUP);
-    while !said().starts_with("RELOADING=1\nMONOTONIC_USEC=") {}
-    while said() != "READY=1" {}
+    while !printed().starts_with("RELOADING=1\nMONOTONIC_USEC=") {}
+    while printed() != "READY=1" {}
     client.status().await.unwrap();
     assert!(site.terminate().success());
-    while said() != "STOPPING=1" {}
+    while printed() != "STOPPING=1" {}
 }
 
 #[tokio::test]
@@ -273,11 +273,11 @@ async fn a_service_manager_that_does_not_listen_holds_up_nothing() {
     assert_eq!(tokio::time::timeout(SOON, fenced).await.expect("it is fenced").token, Token(1));
     manager.set_read_timeout(Some(SOON)).unwrap();
     let mut buffer = [0; 100];
-    let mut said = || {
+    let mut printed = || {
         let length = manager.recv(&mut buffer).unwrap();
         String::from_utf8_lossy(&buffer[..length]).into_owned()
     };
-    while said() != "READY=1" {}
+    while printed() != "READY=1" {}
 }
 
 #[tokio::test]
@@ -321,9 +321,9 @@ mod slow {
         for wrong in [right.replace("[resource.db]", "[resource.db"), right.replace("within", "withn")] {
             fs::write(site.path("fenced.toml"), wrong).unwrap();
             drop(site.up().await);
-            let said = || site.text("log").matches("THE CONFIGURATION IS INVALID").count();
-            eventually("the log says so", || said() > complaints).await;
-            complaints = said();
+            let printed = || site.text("log").matches("THE CONFIGURATION IS INVALID").count();
+            eventually("the log says so", || printed() > complaints).await;
+            complaints = printed();
             assert!(site.reload().await.contains("not reloaded"));
             assert!(is_alive(site.pid("pid").unwrap()));
             assert!(site.terminate().success());

@@ -187,9 +187,9 @@ impl Site {
     pub(crate) async fn reload(&self) -> String {
         let before = self.text("log").len();
         signal(self.daemon_pid(), Signal::HUP);
-        let said = || self.text("log")[before..].to_owned();
-        eventually("it says how the reload went", || said().contains("reloaded")).await;
-        said()
+        let printed = || self.text("log")[before..].to_owned();
+        eventually("it says how the reload went", || printed().contains("reloaded")).await;
+        printed()
     }
 
     /// Arms `db` far ahead and starts it.

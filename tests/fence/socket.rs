@@ -30,15 +30,15 @@ async fn nothing_but_a_left_over_socket_is_removed() {
     site.configure_db("exit 0", "exit 0", "exit 0");
     site.move_socket("fenced.toml");
     let text = site.text("fenced.toml");
-    let (code, said) = site.fails();
-    assert!(code == 1 && said.contains("is not a socket"), "{said}");
+    let (code, printed) = site.fails();
+    assert!(code == 1 && printed.contains("is not a socket"), "{printed}");
     assert_eq!(site.text("fenced.toml"), text, "a slip in the configuration must not delete it");
 
     let _other = UnixListener::bind(site.path("taken")).unwrap();
     fs::write(site.path("fenced.toml"), text.replace("socket = \"fenced.toml\"", "socket = \"taken\""))
         .unwrap();
-    let (code, said) = site.fails();
-    assert!(code == 1 && said.contains("another program listens there"), "{said}");
+    let (code, printed) = site.fails();
+    assert!(code == 1 && printed.contains("another program listens there"), "{printed}");
     assert!(UnixStream::connect(site.path("taken")).is_ok());
 }
 
@@ -68,10 +68,10 @@ async fn control_groups_that_are_gone_do_not_keep_it_from_fencing() {
     receipt(&mut events).await;
     assert!(!is_alive(site.pid("pid").unwrap()));
     assert!(site.terminate().success());
-    let (code, said) = site.fails();
+    let (code, printed) = site.fails();
     assert!(
-        code == 1 && said.contains("cannot use control groups"),
-        "with nothing armed it says so:\n{said}"
+        code == 1 && printed.contains("cannot use control groups"),
+        "with nothing armed it says so:\n{printed}"
     );
 }
 

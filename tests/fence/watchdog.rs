@@ -86,9 +86,9 @@ async fn it_counts_as_long_as_something_is_armed() {
 async fn nothing_is_armed_without_it() {
     let mut site = Site::new();
     configure(&site, "{ driver = \"watchdog\" }");
-    let (code, said) = site.fails();
+    let (code, printed) = site.fails();
     assert_eq!(code, 1);
-    assert!(said.contains("there is no watchdog at"), "{said}");
+    assert!(printed.contains("there is no watchdog at"), "{printed}");
     let device = Device::at(&site);
     let (client, _events) = site.up().await;
     drop(device); // without a reader, the device seems to be gone

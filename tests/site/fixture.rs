@@ -93,8 +93,8 @@ impl Fixture {
     /// Runs sitegated with these arguments until it exits, and returns its status and messages.
     pub(crate) fn run(&self, site: &str, words: &[&str]) -> (ExitStatus, String) {
         let output = self.formation.daemon(site, "sitegated").args(words).output().unwrap();
-        let said = [output.stdout, output.stderr].concat();
-        (output.status, String::from_utf8_lossy(&said).into_owned())
+        let printed = [output.stdout, output.stderr].concat();
+        (output.status, String::from_utf8_lossy(&printed).into_owned())
     }
 
     /// The output of a `sitegate` command at `site`.

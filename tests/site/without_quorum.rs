@@ -7,20 +7,20 @@ use crate::fixture::Fixture;
 #[test]
 fn too_little_time_to_fence_is_an_error_with_numbers() {
     let fixture = Fixture::new();
-    let (status, said) = fixture.run("paris", &["check"]);
-    assert!(status.success(), "{said}");
+    let (status, printed) = fixture.run("paris", &["check"]);
+    assert!(status.success(), "{printed}");
     fixture.write_fenced("paris", "30s");
-    let (status, said) = fixture.run("paris", &["check"]);
-    assert_eq!(status.code(), Some(2), "{said}");
+    let (status, printed) = fixture.run("paris", &["check"]);
+    assert_eq!(status.code(), Some(2), "{printed}");
     let parts = ["ticket db: fencing may take", "raise acquire-after to"];
-    assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+    assert!(parts.iter().all(|part| printed.contains(part)), "{printed}");
     // The member starts anyway, because the formation needs its vote.
     let _paris = fixture.start("paris");
     fixture.wait_for_log("paris", &parts);
     // An unreadable file cannot be checked, and the log reports that.
     fs::remove_file(fixture.of("paris", "fenced.toml")).unwrap();
-    let (status, said) = fixture.run("paris", &["check"]);
-    assert!(status.success() && said.contains("skipped the check"), "{said}");
+    let (status, printed) = fixture.run("paris", &["check"]);
+    assert!(status.success() && printed.contains("skipped the check"), "{printed}");
 }
 
 /// Such a deputy would keep no deadline, which would go unnoticed until the seat died.
@@ -36,8 +36,8 @@ fn a_deputy_without_a_cluster_says_so() {
 fn files_of_a_later_version_are_refused_with_that_reason() {
     let fixture = Fixture::new();
     let assert_refused = |reason: &str| {
-        let (status, said) = fixture.run("paris", &[]);
-        assert!(!status.success() && said.contains(reason) && !said.contains("corrupt"), "{said}");
+        let (status, printed) = fixture.run("paris", &[]);
+        assert!(!status.success() && printed.contains(reason) && !printed.contains("corrupt"), "{printed}");
     };
     fs::write(fixture.of("paris", "state/members"), "sitegate formation 2\n").unwrap();
     assert_refused("a later version of sitegate wrote it in format 2");
@@ -56,14 +56,14 @@ fn a_node_without_sitegated_reloads_its_deputy_and_fence_daemon() {
     fixture.wait_for_log("paris", &["fenced.toml has no `nodes`"]);
     fixture.write_fenced("paris", "400ms");
     fixture.write_acquire_after("2s");
-    let (code, said) = fixture.reload_host("paris");
-    assert_eq!(code, Some(0), "{said}");
+    let (code, printed) = fixture.reload_host("paris");
+    assert_eq!(code, Some(0), "{printed}");
     for part in [
         "sitegated: not running",
         "-> command 400ms",
         "sitegate-deputy: reloaded\n  recovery-wait: 7s -> 8s\n  ticket.db.acquire-after: 1500ms -> 2s",
     ] {
-        assert!(said.contains(part), "{part:?} is not in\n{said}");
+        assert!(printed.contains(part), "{part:?} is not in\n{printed}");
     }
     fixture.write_acquire_after("3s");
     deputy.hang_up();

@@ -109,7 +109,8 @@ impl Formation<'_> {
     /// Two members that do not reach each other, although both are up.
     fn cut(&self, one: &Seen<'_>, other: &Seen<'_>) -> Option<Symptom> {
         let is_up = |member: &Seen<'_>| {
-            member.is_reachable || self.members.iter().any(|witness| witness.reaches(member.id) == Some(true))
+            member.is_reachable
+                || self.members.iter().any(|observer| observer.reaches(member.id) == Some(true))
         };
         // A member that cannot commit sends no heartbeats, and its links are not at fault.
         let is_mute = |member: &Seen<'_>| member.readiness().is_some_and(|it| it.cannot_commit);

@@ -89,12 +89,12 @@ impl Participant {
         let relays = |absent: &Seen<'_>| {
             let is_reached =
                 |other: &Seen<'_>| other.id == absent.id || other.reaches(absent.id) == Some(true);
-            let witnesses = all.iter().map(|other| Voter {
+            let voters = all.iter().map(|other| Voter {
                 is_reachable: is_reached(other),
                 standing: None,
                 status: other.status,
             });
-            absent.is_absent() && Quorum::count(majority, witnesses).spare().is_some()
+            absent.is_absent() && Quorum::count(majority, voters).spare().is_some()
         };
         let (is_relayed, report) = (relays(member), member.report.as_deref());
         let is_offered = |other: &Seen<'_>| {
@@ -119,7 +119,8 @@ impl Participant {
             name: member.name().to_owned(),
             is_reachable: member.is_reachable,
             is_relayed,
-            is_silent: (member.is_absent() && !is_relayed) || report.is_some_and(|it| it.bar.is_some()),
+            is_silent: (member.is_absent() && !is_relayed)
+                || report.is_some_and(|it| it.suspension.is_some()),
             votes: member.is_voter() && member.voter().lack().is_none(),
             reports: report.is_some(),
             spare_votes: quorum.spare(),

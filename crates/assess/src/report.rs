@@ -24,7 +24,7 @@ pub struct PeerReport {
     /// Whether its fence daemon answers.
     pub fence_up: bool,
     /// Why it has suspended renewals.
-    pub bar: Option<Bar>,
+    pub suspension: Option<Bar>,
     /// Whether it has handed its tickets over.
     pub departing: bool,
     /// For how many tickets its fencing fails.
@@ -145,7 +145,10 @@ impl PeerReport {
     fn words(&self) -> impl Iterator<Item = &str> {
         let problems = self.problems.iter().flat_map(|it| [it.id.as_str(), it.severity.as_str()]);
         let services = self.services.0.iter().filter_map(|(_, state)| Some(state.as_ref()?.as_str()));
-        problems.chain(services).chain([self.standing.as_str()]).chain(self.bar.as_ref().map(Bar::as_str))
+        problems
+            .chain(services)
+            .chain([self.standing.as_str()])
+            .chain(self.suspension.as_ref().map(Bar::as_str))
     }
 
     /// The reporter's link to `member`.

@@ -76,7 +76,7 @@ pub struct Counts {
     /// The tickets that this site holds with its fence daemon armed.
     pub armed: usize,
     /// The tickets that should be held, and are not.
-    pub unserved: usize,
+    pub not_running: usize,
     /// The paused tickets.
     pub paused: usize,
     /// The tickets whose fencing fails here.
@@ -126,12 +126,12 @@ impl Snapshot {
 
     /// How many tickets should be held, and are not. Visits single tickets only while some have a lost holder.
     #[must_use]
-    pub fn unserved(&self) -> usize {
+    pub fn not_running(&self) -> usize {
         let is_lost = |(site, count): (&Option<MemberId>, &usize)| {
             *count > 0 && site.is_some_and(|site| self.is_retired(site))
         };
         if !self.counts.holders.iter().any(is_lost) {
-            return self.counts.unserved;
+            return self.counts.not_running;
         }
         self.tickets
             .into_iter()
@@ -298,7 +298,7 @@ impl Ticket {
 
     /// Whether the ticket should be held, and is not.
     #[must_use]
-    pub fn is_unserved(&self) -> bool {
+    pub fn is_not_running(&self) -> bool {
         self.is_wanted() && self.view.ownership.held().is_none()
     }
 
@@ -334,7 +334,7 @@ impl Ticket {
     #[must_use]
     pub fn needs_attention(&self) -> bool {
         let fencing = self.view.local.as_ref().is_some_and(|local| local.state == LocalState::Fencing);
-        self.is_unserved() || self.is_paused() || self.failing || fencing || self.is_held_twice()
+        self.is_not_running() || self.is_paused() || self.failing || fencing || self.is_held_twice()
     }
 
     /// Whether `view` equals this ticket's view, apart from the deadlines, which move with every heartbeat.
@@ -377,7 +377,7 @@ impl Counts {
         let held = ticket.view.ownership.held();
         step(self.holders.entry(held.map(|tenancy| tenancy.site)).or_default());
         for (stands, count) in [
-            (ticket.is_unserved(), &mut self.unserved),
+            (ticket.is_not_running(), &mut self.not_running),
             (ticket.is_paused(), &mut self.paused),
             (ticket.failing, &mut self.failing),
             (ticket.may_run_here(), &mut self.here),
@@ -405,12 +405,12 @@ mod tests {
         let free = example::ticket_view();
         assert!(snapshot.put(&name, free.clone(), false));
         assert!(!snapshot.put(&name, free.clone(), false), "nothing has changed");
-        assert_eq!((snapshot.counts.holders[&None], snapshot.counts.unserved), (1, 0));
+        assert_eq!((snapshot.counts.holders[&None], snapshot.counts.not_running), (1, 0));
 
         let wanted = Wanted::Managed { preferred: None };
         let wanted = Arc::new(Intent { version: 1, wanted, ..Intent::initial() });
         assert!(snapshot.put(&name, TicketView { intent: Some(wanted.clone()), ..free.clone() }, true));
-        assert_eq!((snapshot.counts.unserved, snapshot.counts.failing), (1, 1));
+        assert_eq!((snapshot.counts.not_running, snapshot.counts.failing), (1, 1));
 
         let tenancy = example::tenancy();
         let site = tenancy.site;
@@ -418,7 +418,7 @@ mod tests {
         assert!(snapshot.put(&name, held.clone(), false));
         let counts = &snapshot.counts;
         assert_eq!((counts.holders[&None], counts.holders[&Some(site)]), (0, 1));
-        assert_eq!((counts.unserved, counts.failing), (0, 0));
+        assert_eq!((counts.not_running, counts.failing), (0, 0));
 
         let local = LocalView {
             renews_itself: false,

@@ -87,7 +87,7 @@ pub enum NotLeased {
     Unreadable(LeaseError),
     /// There is no valid lease under this token.
     #[error("{0}")]
-    Barred(sitegate_deadman::ExecRefusal),
+    Refused(sitegate_deadman::ExecRefusal),
 }
 
 /// Whether a program of (`resource`, `token`) may be executed now.
@@ -98,7 +98,7 @@ pub fn may_exec(path: &Path, resource: &Name, token: Token) -> Result<(), NotLea
     let boot_id = boot_id().map_err(NotLeased::BootId)?;
     let lease = read_one(path, &boot_id, resource).map_err(NotLeased::Unreadable)?;
     let leases = lease.into_iter().collect();
-    sitegate_deadman::may_exec(&leases, resource, token, now()).map_err(NotLeased::Barred)
+    sitegate_deadman::may_exec(&leases, resource, token, now()).map_err(NotLeased::Refused)
 }
 
 fn read_one(path: &Path, boot_id: &str, resource: &Name) -> Result<Option<(Name, Lease)>, LeaseError> {

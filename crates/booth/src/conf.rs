@@ -25,7 +25,7 @@ pub struct Conf {
     /// The tickets, in the order of the file.
     pub tickets: Vec<Ticket>,
     /// Every line with a setting.
-    pub(crate) said: Vec<SettingLine>,
+    pub(crate) setting_line: Vec<SettingLine>,
 }
 
 /// A member.
@@ -80,7 +80,10 @@ impl Conf {
     /// The path of the key that all members share.
     #[must_use]
     pub fn authfile(&self) -> Option<&str> {
-        self.said.iter().find(|said| said.key == "authfile").map(|said| said.value.as_str())
+        self.setting_line
+            .iter()
+            .find(|setting_line| setting_line.key == "authfile")
+            .map(|setting_line| setting_line.value.as_str())
     }
 
     /// Reads a file as booth does, but for names of hosts, which are not looked up.
@@ -119,8 +122,13 @@ impl<'s> Reading<'s> {
     fn new(source: &'s Source) -> Self {
         let name =
             source.file().file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-        let conf =
-            Conf { name, port: PORT_DEFAULT, peers: Vec::new(), tickets: Vec::new(), said: Vec::new() };
+        let conf = Conf {
+            name,
+            port: PORT_DEFAULT,
+            peers: Vec::new(),
+            tickets: Vec::new(),
+            setting_line: Vec::new(),
+        };
         Self {
             source,
             diagnostics: Diagnostics::new(),
@@ -145,7 +153,7 @@ impl<'s> Reading<'s> {
         }
         let ticket = self.ticket.as_ref().and_then(|draft| draft.name.as_ref()).map(|(name, _)| name.clone());
         let (key, value) = (entry.key.to_owned(), entry.value.to_owned());
-        self.conf.said.push(SettingLine { line: entry.line, key, value, ticket });
+        self.conf.setting_line.push(SettingLine { line: entry.line, key, value, ticket });
         Ok(())
     }
 

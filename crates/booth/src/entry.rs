@@ -39,15 +39,15 @@ fn entry<'s>(
 ) -> Result<Option<Entry<'s>>, Diagnostic> {
     let text = line.trim_ascii_end();
     let indent = text.len() - text.trim_ascii_start().len();
-    let said = &text[indent..];
-    if said.is_empty() || said.starts_with('#') {
+    let content = &text[indent..];
+    if content.is_empty() || content.starts_with('#') {
         return Ok(None);
     }
     let wrong = |at: Range<usize>, cause: &str, hint: &str| {
         Err(Diagnostic::at(source, begin + at.start..begin + at.end, cause).hint(hint))
     };
-    let key =
-        &said[..said.find(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)).unwrap_or(said.len())];
+    let key = &content
+        [..content.find(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)).unwrap_or(content.len())];
     if key.is_empty() {
         return wrong(indent..text.len(), "no key", "write `key = value`, or `#` before a comment");
     }
@@ -94,14 +94,14 @@ mod tests {
 
     fn read(text: &str) -> Vec<Result<(String, String), String>> {
         let source = Source::new("booth.conf", text);
-        let said = |entry: Result<Entry<'_>, Diagnostic>| match entry {
+        let content = |entry: Result<Entry<'_>, Diagnostic>| match entry {
             Ok(Entry { key, key_at, value, value_at, .. }) => {
                 assert_eq!((&text[key_at], &text[value_at]), (key, value));
                 Ok((key.to_owned(), value.to_owned()))
             }
             Err(diagnostic) => Err(diagnostic.cause().to_owned()),
         };
-        entries(&source).map(said).collect()
+        entries(&source).map(content).collect()
     }
 
     fn good(key: &str, value: &str) -> Result<(String, String), String> {

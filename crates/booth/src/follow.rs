@@ -88,18 +88,18 @@ fn terms(have: &mut Table, wanted: &Table) -> Vec<String> {
             changes.push(format!("ticket {name} added"));
             continue;
         };
-        let said = |key: &str| wanted.get(key).filter(|value| !value.is_none());
+        let lookup = |key: &str| wanted.get(key).filter(|value| !value.is_none());
         for key in ["manual", "expire", "acquire-after", "prerequisites"] {
             let is_kept =
-                key == "acquire-after" && said(key).is_some_and(|wanted| !is_longer(wanted, own.get(key)));
-            if is_kept || text(said(key)) == text(own.get(key)) {
+                key == "acquire-after" && lookup(key).is_some_and(|wanted| !is_longer(wanted, own.get(key)));
+            if is_kept || text(lookup(key)) == text(own.get(key)) {
                 continue;
             }
-            changes.push(match said(key) {
+            changes.push(match lookup(key) {
                 Some(value) => format!("ticket {name}: {key} = {}", text(Some(value))),
                 None => format!("ticket {name}: {key} removed"),
             });
-            set(own, key, said(key));
+            set(own, key, lookup(key));
         }
     }
     changes

@@ -52,7 +52,7 @@ pub struct Became {
     /// The line's number, from 1.
     pub line: usize,
     /// The line as written, without quotes.
-    pub said: String,
+    pub setting_line: String,
     /// Its equivalent in sitegate, or why it is not kept.
     pub now: String,
     /// Whether an operator should look at it.
@@ -103,9 +103,13 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
         least.get(ticket.name.as_str()).copied().unwrap_or(ticket.acquire_after).max(ticket.acquire_after)
     };
     let by_name: BTreeMap<_, _> = conf.tickets.iter().map(|ticket| (&ticket.name, ticket)).collect();
-    let ticket_of = |said: &SettingLine| said.ticket.as_ref().and_then(|name| by_name.get(name).copied());
-    let became =
-        conf.said.iter().map(|said| became(said, ticket_of(said), conf, &named, &acquire_after)).collect();
+    let ticket_of =
+        |setting_line: &SettingLine| setting_line.ticket.as_ref().and_then(|name| by_name.get(name).copied());
+    let became = conf
+        .setting_line
+        .iter()
+        .map(|setting_line| became(setting_line, ticket_of(setting_line), conf, &named, &acquire_after))
+        .collect();
     let members = named.iter().map(|member| MemberFiles {
         name: member.name.clone(),
         member: files::member(member, &handlers(conf, member)).expect(WRITES),
@@ -228,13 +232,13 @@ fn is_service_runnable(handler: &[String]) -> bool {
 pub(crate) const RUNNABLE: &str = "/usr/sbin/sitegate-runnable";
 
 fn became(
-    said: &SettingLine,
+    setting_line: &SettingLine,
     ticket: Option<&Ticket>,
     conf: &Conf,
     named: &[Named<'_>],
     acquire_after: &impl Fn(&Ticket) -> Period,
 ) -> Became {
-    let SettingLine { line, key, value, .. } = said;
+    let SettingLine { line, key, value, .. } = setting_line;
     let (now, attention) = match (key.as_str(), ticket) {
         ("transport", _) => ("not needed: members use TLS over TCP".into(), false),
         ("port", _) => (format!("the members' addresses: TCP {}", conf.port), false),
@@ -286,7 +290,7 @@ fn became(
         ("mode", Some(_)) => ("automatic, the default".into(), false),
         (_, Some(_)) => ("ignored, as in booth".into(), false),
     };
-    Became { line: *line, said: format!("{key} = {value}"), now, attention }
+    Became { line: *line, setting_line: format!("{key} = {value}"), now, attention }
 }
 
 fn host_is(host: &Host, written: &str) -> bool {

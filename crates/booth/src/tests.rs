@@ -90,16 +90,16 @@ fn site_of(conf: &Conf) -> usize {
 
 #[test]
 fn what_is_wrong_is_said_with_its_line_and_what_to_do() {
-    let mut said = String::new();
+    let mut rendered = String::new();
     for (name, text) in files(BROKEN) {
         let error = imported(name, text).expect_err(name);
         for diagnostic in error.diagnostics() {
             let line = diagnostic.line_column().map_or_else(|| "-".to_owned(), |(line, _)| line.to_string());
             let hint = diagnostic.advice().unwrap_or_else(|| panic!("{name}: no hint"));
-            writeln!(said, "{name} {line}: {} -> {hint}", diagnostic.cause()).unwrap();
+            writeln!(rendered, "{name} {line}: {} -> {hint}", diagnostic.cause()).unwrap();
         }
     }
-    assert_eq!(said, include_str!("tests/broken.said.txt"), "\n{said}");
+    assert_eq!(rendered, include_str!("tests/broken.said.txt"), "\n{rendered}");
 }
 
 #[test]
@@ -114,8 +114,8 @@ fn members_can_be_named_and_every_line_is_accounted_for() {
     assert_eq!(names, ["paris", "site2", "arbitrator1"]);
     let lines = text.lines().filter(|line| line.contains('=') && !line.trim_start().starts_with('#'));
     assert_eq!(imported.became.len(), lines.count());
-    let stranger = Host::Name("elsewhere".into());
-    let names = BTreeMap::from([(stranger, MemberName::from_str("rome").unwrap())]);
+    let unknown = Host::Name("elsewhere".into());
+    let names = BTreeMap::from([(unknown, MemberName::from_str("rome").unwrap())]);
     let error = import(&source, &conf, &Choices { names, ..choices() }).unwrap_err();
     assert!(error.to_string().contains("there is no member elsewhere"), "{error}");
 }

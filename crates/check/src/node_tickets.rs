@@ -41,12 +41,12 @@ pub(crate) fn check(formation: &Formation, fence: Option<&FenceConfig>, checked:
                 "if the fence daemon hangs, nothing resets this node; add [watchdog]",
             ),
         ];
-        let said = |(holds, text): (bool, &str)| holds.then(|| format!("ticket {name}: {text}"));
-        checked.problems.extend(problems.into_iter().filter_map(said));
+        let warn_if = |(holds, text): (bool, &str)| holds.then(|| format!("ticket {name}: {text}"));
+        checked.problems.extend(problems.into_iter().filter_map(warn_if));
         for (_, cause) in resource.into_iter().flat_map(of_plan).filter(|(holds, _)| *holds) {
             checked.void(name, cause);
         }
-        checked.warnings.extend(warnings.into_iter().filter_map(said));
+        checked.warnings.extend(warnings.into_iter().filter_map(warn_if));
     }
     if nodes > 0 && formation.members.len() != nodes + usize::from(nodes.is_multiple_of(2)) {
         checked.warnings.push(format!(

@@ -44,8 +44,8 @@ impl ServiceManager {
 
     /// Reports that the start or a reload is over.
     pub fn ready(&self) {
-        let said = self.tell("READY=1");
-        self.ready_is_owed.store(!said, Ordering::Relaxed);
+        let sent = self.tell("READY=1");
+        self.ready_is_owed.store(!sent, Ordering::Relaxed);
     }
 
     /// Reports that this process is alive. A lost message does no harm if the next comes within
@@ -124,8 +124,8 @@ mod tests {
     fn heard(listener: &UnixDatagram) -> Vec<String> {
         listener.set_nonblocking(true).unwrap();
         let mut buffer = [0; 100];
-        let said = std::iter::from_fn(|| listener.recv(&mut buffer).ok().map(|n| buffer[..n].to_vec()));
-        said.map(|bytes| String::from_utf8(bytes).unwrap()).collect()
+        let sent = std::iter::from_fn(|| listener.recv(&mut buffer).ok().map(|n| buffer[..n].to_vec()));
+        sent.map(|bytes| String::from_utf8(bytes).unwrap()).collect()
     }
 
     #[test]

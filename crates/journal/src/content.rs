@@ -14,7 +14,7 @@ mod vote;
 pub use detail::{
     Acquiring, Armed, Ballot, Changes, Command, Count, Drilled, EpochDetail, Failed, Fence, FenceLevel, Gap,
     GivingUp, Holders, Intent, Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process,
-    Receipt, Silence, TokenDetail, Until, Wanted, Witnesses,
+    Receipt, RecoveryPeers, Silence, TokenDetail, Until, Wanted,
 };
 pub use formation::{Configured, ListedMember, MemberList, MemberState};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
@@ -166,13 +166,13 @@ contents! {
 
     // Entries about members.
     /// All members have connected, and the formation is bootstrapped.
-    "born" Born(Nothing),
+    "born" Bootstrapped(Nothing),
     /// This member recovers its state from peers before it votes.
     "recovering" Recovering(Nothing),
     /// This member has recovered its state from enough peers.
     "recovered" Recovered(Nothing),
     /// Too few peers answered in time, so this member trusts its disk.
-    "trusts-disk" TrustsDisk(Witnesses),
+    "trusts-disk" TrustsDisk(RecoveryPeers),
     /// This member votes.
     "voting" Voting(Nothing),
     /// The others know another identity for this member.
@@ -182,7 +182,7 @@ contents! {
     /// The peers know of later actions of this member than its store does.
     "rolled-back" RolledBack(Nothing),
     /// A member has an unknown identity.
-    "stranger" Stranger(Nothing),
+    "stranger" UnknownIdentity(Nothing),
     /// A member has started.
     "peer-started" PeerStarted(Life),
     /// A member's state is older than its earlier messages.
@@ -192,7 +192,7 @@ contents! {
     /// A site goes on standby, or comes back.
     "standby" Standby(Mode),
     /// This site suspends its renewals.
-    "barred" Barred(Silence),
+    "barred" RenewalsSuspended(Silence),
     /// This site resumes its renewals.
     "unbarred" Unbarred(Nothing),
     /// A quorum answers again, after more than one unanswered heartbeat.

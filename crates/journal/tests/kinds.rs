@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use sitegate_journal::content::{
     Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, Drilled, EpochDetail, Failed,
     Fence, FenceLevel, Gap, GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState,
-    Mode, Nothing, Offset, Parked, Problem, Process, Proposal, Receipt, Register, Renewal, Silence,
-    TokenDetail, Until, Vote, Wanted, Witnesses,
+    Mode, Nothing, Offset, Parked, Problem, Process, Proposal, Receipt, RecoveryPeers, Register, Renewal,
+    Silence, TokenDetail, Until, Vote, Wanted,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
 use sitegate_protocol::{Boot, FreeReason, GiveUp, Incarnation, Now, Raw, StandbyMode, Suspension, Token};
@@ -110,7 +110,7 @@ fn all() -> Vec<Content> {
         Content::FenceLevelFailed(FenceLevel { token: TOKEN, level: 2 }),
         Content::Receipt(Receipt { token: TOKEN, level: None, began: reading(1), ended: reading(5) }),
         Content::Receipt(Receipt { token: TOKEN, level: Some(2), began: reading(1), ended: reading(5) }),
-        Content::TrustsDisk(Witnesses { answered: 1, needed: 2 }),
+        Content::TrustsDisk(RecoveryPeers { answered: 1, needed: 2 }),
         Content::Epoch(EpochDetail { epoch: 4 }),
         Content::PeerStarted(Life { incarnation: Incarnation(6) }),
         Content::ClockOff(Offset { ppm: -1200 }),
@@ -139,13 +139,13 @@ fn all() -> Vec<Content> {
             Content::FenceUp,
             Content::FenceReloaded,
             Content::FenceDown,
-            Content::Born,
+            Content::Bootstrapped,
             Content::Recovering,
             Content::Recovered,
             Content::Voting,
             Content::Quarantined,
             Content::RolledBack,
-            Content::Stranger,
+            Content::UnknownIdentity,
             Content::PeerRolledBack,
             Content::Unbarred,
         ]
@@ -155,7 +155,7 @@ fn all() -> Vec<Content> {
     all.extend(modes.map(|standby| Content::Standby(Mode { standby })));
     all.extend(
         [Suspension::Disk, Suspension::Fence, Suspension::Unheard]
-            .map(|bar| Content::Barred(Silence { bar })),
+            .map(|suspension| Content::RenewalsSuspended(Silence { bar: suspension })),
     );
     all.extend(votes());
     all.extend(intents());

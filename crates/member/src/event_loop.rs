@@ -367,9 +367,13 @@ impl EventLoop {
     /// Publishes the last frozen state, which is durable now.
     fn publish(&mut self) {
         self.publisher.publish(now());
-        let said = self.publisher.take_said();
+        let changed_attributes = self.publisher.take_attributes();
         if let Some(site) = &self.site {
-            site.give(said.into_iter().map(|(ticket, said)| SiteTask::Attributes(ticket, said)));
+            site.give(
+                changed_attributes
+                    .into_iter()
+                    .map(|(ticket, changed_attributes)| SiteTask::Attributes(ticket, changed_attributes)),
+            );
         }
     }
 

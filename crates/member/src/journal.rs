@@ -7,8 +7,8 @@ mod votes;
 pub(crate) mod writes;
 
 pub use commands::describe_command;
-pub(crate) use notes::barred;
 pub use notes::describe;
+pub(crate) use notes::suspension_reason;
 pub use sitegate_journal::{
     Broken, Chain, ChainHash, Content, Draft, Entry, FILE_BYTES_MAX, FILES_MAX, Journal, Moment, content,
     read_all, read_newest, read_since, redacted, verify,

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
     use crate::cib::parse_tickets;
 
-    fn said<const N: usize>(attributes: [(&str, &str); N]) -> Attributes {
+    fn attributes_of<const N: usize>(attributes: [(&str, &str); N]) -> Attributes {
         attributes.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
     }
 
@@ -137,36 +137,45 @@ mod tests {
 
     #[test]
     fn what_is_written_is_what_is_read() {
-        let strange = said([("a", "a \"b\" <c> & 'd' &amp;"), ("b", "\u{1}\u{ffff}"), ("c", " ")]);
-        let written = merged(&strange, &said([])).unwrap();
-        assert_eq!(written, said([("a", "a \"b\" <c> & 'd' &amp;"), ("b", "\u{fffd}\u{fffd}"), ("c", " ")]));
+        let strange = attributes_of([("a", "a \"b\" <c> & 'd' &amp;"), ("b", "\u{1}\u{ffff}"), ("c", " ")]);
+        let written = merged(&strange, &attributes_of([])).unwrap();
+        assert_eq!(
+            written,
+            attributes_of([("a", "a \"b\" <c> & 'd' &amp;"), ("b", "\u{fffd}\u{fffd}"), ("c", " ")])
+        );
         assert_eq!(merged(&strange, &written), None, "nothing is left to write");
     }
 
     #[test]
     fn what_is_not_said_any_more_is_left_empty() {
-        let there = said([("lag", "3"), ("replica", "ok")]);
-        assert_eq!(merged(&said([("lag", "4")]), &there), Some(said([("lag", "4"), ("replica", "")])));
-        assert_eq!(merged(&said([]), &said([("lag", "")])), None);
+        let there = attributes_of([("lag", "3"), ("replica", "ok")]);
+        assert_eq!(
+            merged(&attributes_of([("lag", "4")]), &there),
+            Some(attributes_of([("lag", "4"), ("replica", "")]))
+        );
+        assert_eq!(merged(&attributes_of([]), &attributes_of([("lag", "")])), None);
     }
 
     #[test]
     fn what_pacemaker_would_evaluate_is_not_written() {
-        let wanted = said([("build", "build++"), ("lag", "lag+=5"), ("xmlns", "urn:x")]);
-        assert_eq!(merged(&wanted, &said([("lag", "3")])), Some(said([("lag", "")])));
+        let wanted = attributes_of([("build", "build++"), ("lag", "lag+=5"), ("xmlns", "urn:x")]);
+        assert_eq!(merged(&wanted, &attributes_of([("lag", "3")])), Some(attributes_of([("lag", "")])));
     }
 
     #[test]
     fn no_name_grants_anything() {
-        let bad = said([("granted", "true"), ("x granted", "true"), ("x=\"\" granted", "true")]);
-        assert_eq!(merged(&bad, &said([])), None);
-        assert_eq!(merged(&said([("a", "1"), ("granted", "true")]), &bad), Some(said([("a", "1")])));
+        let bad = attributes_of([("granted", "true"), ("x granted", "true"), ("x=\"\" granted", "true")]);
+        assert_eq!(merged(&bad, &attributes_of([])), None);
+        assert_eq!(
+            merged(&attributes_of([("a", "1"), ("granted", "true")]), &bad),
+            Some(attributes_of([("a", "1")]))
+        );
     }
 
     #[test]
     fn names_are_bounded() {
         let many = |from: usize| (from..from + 50).map(|i| (format!("job-{i}"), "1".to_owned())).collect();
-        let first: Attributes = merged(&many(0), &said([])).unwrap();
+        let first: Attributes = merged(&many(0), &attributes_of([])).unwrap();
         let second = merged(&many(50), &first).unwrap();
         assert_eq!((second.len(), second["job-0"].as_str()), (NAMES_MAX, ""));
     }

@@ -293,7 +293,7 @@ impl PacemakerCluster {
         loop {
             match self.writer.write(change.clone(), armed).await {
                 Ok(_) => return Ok(()),
-                Err(Unwritten::Barred(what)) => return Err(PacemakerError::Overtaken(what)),
+                Err(Unwritten::Overtaken(what)) => return Err(PacemakerError::Overtaken(what)),
                 Err(Unwritten::Failed(what)) => *why = what.into(),
             }
             sleep(POLL).await;

@@ -202,7 +202,7 @@ impl Count {
 
 /// Whether Pacemaker is certainly not running on this node. A Pacemaker that hangs counts as running.
 async fn is_stopped(tools: &Tools) -> bool {
-    tools.run("cibadmin", &["-Q", "-n"], "").await.is_ok_and(|said| said.code == Some(NOT_CONNECTED))
+    tools.run("cibadmin", &["-Q", "-n"], "").await.is_ok_and(|printed| printed.code == Some(NOT_CONNECTED))
 }
 
 /// Whether [`PROOF`] is true now.

@@ -193,7 +193,7 @@ impl Watcher {
                     warn!(%ticket, "PACEMAKER HAD LOST THE TICKET; granted it again. Did someone run crm_ticket --cleanup, or did all nodes restart?");
                 }
                 Err(Unwritten::Failed(why)) => return Err(why),
-                Err(Unwritten::Barred(_)) => {}
+                Err(Unwritten::Overtaken(_)) => {}
             }
         }
         Ok(())

@@ -52,7 +52,7 @@ pub(crate) enum Written {
 #[derive(Clone, Debug)]
 pub(crate) enum Unwritten {
     /// The change must no longer be written, because a later one has overtaken it.
-    Barred(String),
+    Overtaken(String),
     /// The write has failed, and may be retried.
     Failed(WriteError),
 }
@@ -190,12 +190,12 @@ impl BatchWriter {
                 let _ = one.answer.send(Ok(Written::Before));
                 continue;
             }
-            let barred = one.armed.as_ref().and_then(|resource| {
-                let barred = may_exec(&leases, resource, one.change.token, leases::now()).err();
-                barred.map(|barred| barred.to_string())
+            let overtaken = one.armed.as_ref().and_then(|resource| {
+                let overtaken = may_exec(&leases, resource, one.change.token, leases::now()).err();
+                overtaken.map(|overtaken| overtaken.to_string())
             });
-            if let Some(why) = one.change.overtaken(state).or(barred) {
-                refuse([one], &Unwritten::Barred(why));
+            if let Some(why) = one.change.overtaken(state).or(overtaken) {
+                refuse([one], &Unwritten::Overtaken(why));
                 continue;
             }
             if let What::Grant { .. } = one.change.what

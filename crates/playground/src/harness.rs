@@ -316,9 +316,9 @@ impl Harness {
         if output.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        let said = said.trim().replace('\n', "; ");
-        Err(ScenarioError(format!("`{line}` ended with {}: {said}", output.status)))
+        let printed = String::from_utf8_lossy(&output.stderr);
+        let printed = printed.trim().replace('\n', "; ");
+        Err(ScenarioError(format!("`{line}` ended with {}: {printed}", output.status)))
     }
 
     /// Runs a command through a member.

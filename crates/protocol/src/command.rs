@@ -145,7 +145,7 @@ pub enum Done {
     /// The ticket is free, and no lease can begin without a later command.
     Free(Ownership),
     /// The desired state is recorded, and there is nothing else to wait for.
-    Wish,
+    DesiredState,
     /// The member is readmitted, in this epoch.
     Readmitted(Epoch),
     /// A ticket's registers, as read from a quorum.

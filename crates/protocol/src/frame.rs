@@ -142,9 +142,9 @@ fn check_body(body: &Body, from: MemberId, settings: Fixed<'_>) -> Result<(), Mi
             check_key(key, settings)?;
             check_own(*ballot, from)
         }
-        Body::Accept { key, ballot, value, wish, .. } => {
+        Body::Accept { key, ballot, value, desired, .. } => {
             check_own(*ballot, from)?;
-            wish.map_or(Ok(()), |wish| check_own(wish, from))?;
+            desired.map_or(Ok(()), |desired| check_own(desired, from))?;
             check_value(key, *ballot, value, settings)
         }
         Body::Chosen { key, ballot, value } => check_value(key, *ballot, value, settings),
@@ -174,7 +174,7 @@ fn check_body(body: &Body, from: MemberId, settings: Fixed<'_>) -> Result<(), Mi
         Body::Surveyed { report, .. } if report.highest >= Ballot::ROUND_MAX / 4 => {
             Err(Misbehaved::OutOfRange)
         }
-        Body::Met { born: Some(identities), .. } => check_identities(identities, settings),
+        Body::Met { bootstrapped: Some(identities), .. } => check_identities(identities, settings),
         _ => Ok(()),
     }
 }

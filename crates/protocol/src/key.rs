@@ -54,7 +54,7 @@ impl Key {
     }
 
     /// Whether the register holds desired state, which administrators write.
-    pub(crate) const fn is_wish(&self) -> bool {
+    pub(crate) const fn is_desired_state(&self) -> bool {
         matches!(self, Self::Intent(_) | Self::Standby(_) | Self::Attributes(..))
     }
 

@@ -82,7 +82,7 @@ pub use message::{Body, RequestId, Sureness, SurveyReply};
 pub use note::{GiveUp, Note, Suspension};
 pub use order::{Extension, FenceEvent, FenceReason, FenceReport, Order, Tickets};
 pub use ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
-pub use quorum::{majority, readmitters, witnesses};
+pub use quorum::{majority, readmitters, recovery_peers};
 pub use refusal::TicketRefusal;
 pub use register::{Accepted, Outbid, Register, Vote};
 pub use review::{NoReceipt, Review, Reviews};

@@ -77,7 +77,7 @@ pub enum Body {
         attempt: u32,
         /// The ballot of the intent that this lease depends on, if that intent is still being written. Only
         /// acceptors that voted for the intent vote for the lease.
-        wish: Option<Ballot>,
+        desired: Option<Ballot>,
     },
     /// Reply to `Accept`: the value is accepted.
     Accepted {
@@ -221,7 +221,7 @@ pub enum Body {
         /// All identities that the sender has recorded, including its own.
         identities: BTreeMap<MemberId, Identity>,
         /// The sender's formation, if it has bootstrapped.
-        born: Option<Identities>,
+        bootstrapped: Option<Identities>,
     },
     /// A recovering member asks for a page of the receiver's registers.
     RecoverAsk {
@@ -354,7 +354,7 @@ pub enum Sureness {
     Unsure,
     /// The peer's disk is stale or foreign, or it has not asked all members yet. Any amount of its state may
     /// be missing.
-    Amnesic,
+    Stale,
 }
 
 /// The most registers in one `RecoverPage`.

@@ -15,7 +15,7 @@ use sitegate_types::{Deadline, Span};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Note {
     /// The formation is bootstrapped.
-    Born,
+    Bootstrapped,
     /// This member is recovering its state from peers before it votes.
     Recovering,
     /// This member has recovered its state from enough peers.
@@ -34,7 +34,7 @@ pub enum Note {
     /// The formation's identities have changed.
     EpochChanged(Epoch),
     /// A peer has connected with an unknown identity.
-    Stranger(MemberId),
+    UnknownIdentity(MemberId),
     /// A peer has restarted.
     PeerRestarted(MemberId, Incarnation),
     /// A peer has lost state that it had reported earlier.
@@ -79,7 +79,7 @@ pub enum Note {
     /// No other site would take the ticket, so this site restarts its resources.
     RestartsHere(TicketName, Token),
     /// This site has suspended its renewals.
-    Barred(Suspension),
+    RenewalsSuspended(Suspension),
     /// This site has resumed its renewals.
     Unbarred,
     /// This member has parked a candidate until another site's lease expires.

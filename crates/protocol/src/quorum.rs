@@ -11,7 +11,7 @@ pub const fn majority(n: usize) -> usize {
 /// How many *peers* a recovering member must ask, so that every majority that it was part of contains one of
 /// them: `n − majority + 1`.
 #[must_use]
-pub const fn witnesses(n: usize) -> usize {
+pub const fn recovery_peers(n: usize) -> usize {
     n - majority(n) + 1
 }
 
@@ -39,11 +39,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn majorities_meet_each_other_and_the_witnesses() {
+    fn majorities_meet_each_other_and_the_recovery_peers() {
         for n in 2..=15 {
             assert!(2 * majority(n) > n);
             // A majority that includes the recovering member has `majority − 1` of the `n − 1` others.
-            assert!(majority(n) - 1 + witnesses(n) > n - 1);
+            assert!(majority(n) - 1 + recovery_peers(n) > n - 1);
             assert!(readmitters(n) + majority(n) > n);
         }
     }

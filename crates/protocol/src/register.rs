@@ -115,11 +115,14 @@ impl Register {
     ///
     /// # Panics
     /// As [`Register::accept`].
-    pub fn recover(&mut self, witness: &Self) {
-        let promised =
-            if planted!(RecoveredPromiseAnswered) { witness.promised } else { witness.promised.closed() };
+    pub fn recover(&mut self, recovery_peer: &Self) {
+        let promised = if planted!(RecoveredPromiseAnswered) {
+            recovery_peer.promised
+        } else {
+            recovery_peer.promised.closed()
+        };
         self.promised = self.promised.max(promised);
-        let Some(theirs) = &witness.accepted else { return };
+        let Some(theirs) = &recovery_peer.accepted else { return };
         self.assert_one_value(theirs.ballot, &theirs.value);
         if self.accepted.as_ref().is_none_or(|ours| ours.ballot < theirs.ballot) {
             self.accepted = Some(Accepted { adopted: true, ..theirs.clone() });
@@ -204,10 +207,10 @@ mod tests {
 
     #[test]
     fn recovery_refuses_the_very_ballot_that_it_may_have_answered() {
-        let (mut lost, mut witness) = (Register::default(), Register::default());
-        witness.accept(B1, &value()).unwrap();
-        witness.promise(B2).unwrap();
-        lost.recover(&witness);
+        let (mut lost, mut recovery_peer) = (Register::default(), Register::default());
+        recovery_peer.accept(B1, &value()).unwrap();
+        recovery_peer.promise(B2).unwrap();
+        lost.recover(&recovery_peer);
         assert!(lost.promise(B2).is_err() && lost.accept(B2, &value()).is_err());
         assert!(lost.accepted().unwrap().adopted);
         lost.promise(B2.next(crate::ids::MemberId::new(1).unwrap())).unwrap();

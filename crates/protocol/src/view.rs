@@ -31,7 +31,7 @@ pub struct View {
     /// Whether the member votes.
     pub standing: StandingView,
     /// Why the member has suspended its renewals, if it has.
-    pub bar: Option<Suspension>,
+    pub suspension: Option<Suspension>,
     /// Whether the member's fence daemon answers.
     pub fence_up: bool,
     /// The results of this site's self-tests.
@@ -78,7 +78,7 @@ impl View {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StandingView {
     /// The member is bootstrapping.
-    Unborn {
+    Bootstrapping {
         /// The peers whose identities it has recorded so far.
         met: Vec<MemberId>,
         /// Tickets of an earlier formation that may still run at this site. Bootstrapping waits until they are fenced.
@@ -102,7 +102,7 @@ pub struct PeerView {
     /// When the peer's last frame arrived.
     pub heard: Option<Boot>,
     /// Whether the peer presents an unknown identity.
-    pub stranger: bool,
+    pub unknown_identity: bool,
     /// Whether the peer's current identity was readmitted.
     pub readmitted: bool,
     /// Whether the peer's clock rate is off by too much.
@@ -234,7 +234,7 @@ pub enum RoundAim {
     /// To complete whatever an earlier round has left undecided.
     Settle,
     /// To write a desired state.
-    Wish,
+    DesiredState,
 }
 
 /// A running round.

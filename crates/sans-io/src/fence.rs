@@ -139,8 +139,8 @@ impl<A: Asker> FencePump<A> {
     /// Whether a client still has unanswered requests.
     #[must_use]
     pub fn owes(&self, client: ClientId) -> bool {
-        let said = |action: &FenceAction<A>| matches!(action, FenceAction::Reply(asker, _) if asker.client() == client);
-        self.waiting.owes(client) || self.actions.iter().any(said)
+        let is_reply = |action: &FenceAction<A>| matches!(action, FenceAction::Reply(asker, _) if asker.client() == client);
+        self.waiting.owes(client) || self.actions.iter().any(is_reply)
     }
 
     /// When [`tick`](Self::tick) is due: the earliest timeout on each clock.

@@ -109,7 +109,7 @@ impl Roll {
     ///
     /// `is_inherited` means that the lease began before this process started. A roll that has not seen such a
     /// lease is an older copy. Waiting cannot repair that, because the ticket may be manual.
-    pub fn witness(&mut self, ticket: &Name, token: Token, is_inherited: bool) -> bool {
+    pub fn note_lease(&mut self, ticket: &Name, token: Token, is_inherited: bool) -> bool {
         if self.stored.newest.as_ref().and_then(|all| all.get(ticket)).copied().unwrap_or_default() >= token {
             return false;
         }

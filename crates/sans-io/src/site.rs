@@ -174,7 +174,7 @@ impl SitePump {
     }
 
     /// Restarts the running health checks after their configuration has changed.
-    pub fn watch_anew(&mut self) {
+    pub fn watch_again(&mut self) {
         let watched = self.watched.iter().map(|(ticket, token)| SiteAction::Watch(ticket.clone(), *token));
         self.actions.extend(watched);
     }

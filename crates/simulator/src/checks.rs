@@ -2,7 +2,7 @@
 //! process, every commit and every frame. It reads disks and registers itself, and takes from a member only
 //! the state that the member is about to act on.
 //!
-//! Its records are kept here and in `ballots`, `renewals`, `standing` and `wishes`, none of which knows the
+//! Its records are kept here and in `ballots`, `renewals`, `standing` and `desired_states`, none of which knows the
 //! world. The invariants are methods of the world, in the other files of this module.
 
 pub(crate) mod backing;
@@ -10,6 +10,7 @@ pub(crate) mod ballots;
 mod changes;
 mod claims;
 mod dependencies;
+mod desired_states;
 mod events;
 mod holds;
 mod looks;
@@ -21,7 +22,6 @@ mod shown;
 mod standing;
 mod starts;
 mod voters;
-mod wishes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,12 +32,12 @@ use crate::clock::{Clocks, Time};
 use crate::plan::Plan;
 
 use ballots::{Choices, Proposals};
+use desired_states::DesiredStates;
 use places::Places;
 use renewals::Renewals;
 use standing::Standings;
 use starts::Starts;
 use voters::Memberships;
-use wishes::Wishes;
 
 /// The observer's records.
 pub(crate) struct Checks {
@@ -52,7 +52,7 @@ pub(crate) struct Checks {
     renewals: Renewals,
     standings: Standings,
     starts: Starts,
-    pub(crate) wishes: Wishes,
+    pub(crate) desired_states: DesiredStates,
     pub(crate) members: Memberships,
     /// Manual tickets that were granted without asking the other sites, and so may run at two.
     pub(crate) unasked: BTreeSet<TicketName>,
@@ -137,7 +137,7 @@ impl Checks {
             renewals: Renewals::new(n, plan.tickets.len()),
             standings: Standings::new(n),
             starts: Starts::default(),
-            wishes: Wishes::default(),
+            desired_states: DesiredStates::default(),
             members: Memberships::default(),
             unasked: BTreeSet::new(),
             attested: BTreeMap::new(),

@@ -13,7 +13,7 @@ pub struct Coverage {
     counts: BTreeMap<&'static str, BTreeMap<String, u64>>,
     /// The messages of the current run, by variant. They are so frequent that formatting each name would be
     /// slow.
-    said: Vec<(Discriminant<Body>, String, u64)>,
+    sent: Vec<(Discriminant<Body>, String, u64)>,
 }
 
 /// The cases that a sweep must cover: every fault, and every branch of the protocol that only a fault leads
@@ -179,19 +179,19 @@ impl Coverage {
     }
 
     /// Counts a message that a member has sent.
-    pub(crate) fn said(&mut self, body: &Body) {
+    pub(crate) fn sent(&mut self, body: &Body) {
         let variant = discriminant(body);
-        match self.said.iter_mut().find(|(known, ..)| *known == variant) {
+        match self.sent.iter_mut().find(|(known, ..)| *known == variant) {
             Some((.., count)) => *count += 1,
-            None => self.said.push((variant, Name::of(body), 1)),
+            None => self.sent.push((variant, Name::of(body), 1)),
         }
     }
 
     /// Ends the run, and counts its messages by name like the rest.
     pub(crate) fn over(mut self) -> Self {
-        let said = self.counts.entry("said").or_default();
-        for (_, name, count) in self.said.drain(..) {
-            *said.entry(name).or_default() += count;
+        let sent = self.counts.entry("said").or_default();
+        for (_, name, count) in self.sent.drain(..) {
+            *sent.entry(name).or_default() += count;
         }
         self
     }

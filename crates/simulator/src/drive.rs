@@ -28,7 +28,7 @@ const HELD_MAX: usize = 64;
 /// A run that handles more events than this counts as endless.
 const EVENTS_MAX: u64 = 200_000;
 /// How long the formation is left alone at first, to bootstrap.
-const BIRTH: Time = 2 * SECOND;
+const BOOTSTRAP: Time = 2 * SECOND;
 /// How long it is left alone in the end: longer than a lease.
 const REST: Time = 3 * SECOND;
 /// Drift of the formation, and the rate of its fastest clocks.
@@ -83,7 +83,7 @@ pub fn drive(bytes: &[u8], print: bool) -> Driven {
     let mut head_bytes = [0; HEAD];
     head_bytes[..head.len()].copy_from_slice(head);
     let mut driver = Steering::new(head_bytes, print);
-    driver.pass(BIRTH);
+    driver.pass(BOOTSTRAP);
     for step in steps.chunks_exact(2).take(STEPS_MAX) {
         if driver.world.checks.is_violated() {
             break;

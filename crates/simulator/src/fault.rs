@@ -153,8 +153,8 @@ const fn emphasis(theme: Theme, fault: Fault) -> u64 {
         (Theme::Fencing, Fault::Freeze | Fault::Kill | Fault::Ill) => 2,
         (Theme::Leases, Fault::Drift | Fault::Reload | Fault::Replan | Fault::DeafDeputy) => 6,
         (Theme::Leases, Fault::Freeze | Fault::CutOff | Fault::Cuts | Fault::SlowDisk) => 2,
-        (Theme::Wishes, Fault::Abandon) => 8,
-        (Theme::Wishes, Fault::Kill | Fault::CutOff | Fault::Cuts) => 2,
+        (Theme::DesiredStates, Fault::Abandon) => 8,
+        (Theme::DesiredStates, Fault::Kill | Fault::CutOff | Fault::Cuts) => 2,
         _ => 1,
     }
 }

@@ -115,7 +115,7 @@ pub(crate) enum Theme {
     /// Links, clocks and lease terms.
     Leases,
     /// Commands, and the members that carry them out.
-    Wishes,
+    DesiredStates,
 }
 
 const NAMES_MAX: usize = 15;
@@ -125,7 +125,8 @@ impl Plan {
     #[must_use]
     pub fn draw(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
-        let theme = *rng.pick(&[Theme::Mixed, Theme::Memory, Theme::Fencing, Theme::Leases, Theme::Wishes]);
+        let theme =
+            *rng.pick(&[Theme::Mixed, Theme::Memory, Theme::Fencing, Theme::Leases, Theme::DesiredStates]);
         let n =
             options.members.unwrap_or_else(|| *rng.pick(&[2, 3, 3, 3, 3, 4, 4, 5, 5, 7])).clamp(2, NAMES_MAX);
         let sites = if n == 2 { 2 } else { usize::try_from(rng.range(2, n as u64)).unwrap_or(2) };
@@ -150,7 +151,7 @@ impl Plan {
             .for_each(|ticket| ticket.conditions.clone_from(&conditions));
         draw_without_quorum(options.seed, &mut settings);
         let network = draw_network(&mut rng, options.faults);
-        let commands = if theme == Theme::Wishes { 4 } else { 1 };
+        let commands = if theme == Theme::DesiredStates { 4 } else { 1 };
         let faults = FaultPlan {
             every: rng.range(300, 6000) * MS,
             commands_every: rng.range(500, 8000) * MS / commands,

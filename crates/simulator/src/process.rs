@@ -254,7 +254,7 @@ impl World {
         for (to, frame) in frames {
             let Some(to) = self.nodes.iter().position(|node| node.id == to) else { continue };
             self.frames += 1;
-            frame.bodies.iter().for_each(|body| self.coverage.said(body));
+            frame.bodies.iter().for_each(|body| self.coverage.sent(body));
             self.checks_frame(i, to, &frame);
             if self.lost.as_ref().is_some_and(|lost| lost(i, to, &frame)) {
                 continue;

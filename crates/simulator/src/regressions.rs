@@ -8,6 +8,7 @@ mod cohorts;
 mod configuration;
 mod departure;
 mod dependencies;
+mod desired_states;
 mod downtime;
 mod drill;
 mod epochs;
@@ -29,7 +30,6 @@ mod site;
 mod survivors;
 mod voluntary;
 mod waiting;
-mod wishes;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -55,11 +55,11 @@ const EVENTS_MAX: u64 = 100_000;
 
 impl Stage {
     /// Paris, lyon and tiebreak have bootstrapped. E is 5 s, A 2 s, a one-way trip 5 ms, a commit 1 ms.
-    fn born() -> Self {
-        Self::born_with(plan(vec![db()], 5 * MS, MS))
+    fn bootstrapped() -> Self {
+        Self::bootstrapped_with(plan(vec![db()], 5 * MS, MS))
     }
 
-    fn born_with(plan: Plan) -> Self {
+    fn bootstrapped_with(plan: Plan) -> Self {
         let mut stage = Self::of(plan);
         stage.world.events_max = EVENTS_MAX;
         stage.world.noted = Some(Vec::new());
@@ -68,9 +68,9 @@ impl Stage {
         stage
     }
 
-    /// Like `born_with`, and every start hook ends within 50 ms.
+    /// Like `bootstrapped_with`, and every start hook ends within 50 ms.
     fn starting_promptly(plan: Plan) -> Self {
-        let mut stage = Self::born_with(plan);
+        let mut stage = Self::bootstrapped_with(plan);
         stage.world.prompt_starts = true;
         stage
     }
@@ -81,7 +81,7 @@ impl Stage {
     }
 
     fn held_with(plan: Plan) -> Self {
-        let mut stage = Self::born_with(plan);
+        let mut stage = Self::bootstrapped_with(plan);
         stage.grant();
         assert_eq!(stage.holder(), Some(PARIS));
         stage
@@ -237,14 +237,14 @@ fn overhear(
     is: impl Fn(&Body) -> bool + 'static,
     lost: impl Fn(&Body) -> bool + 'static,
 ) -> Rc<RefCell<Vec<Body>>> {
-    let said = Rc::new(RefCell::new(Vec::new()));
-    let into = Rc::clone(&said);
+    let sent = Rc::new(RefCell::new(Vec::new()));
+    let into = Rc::clone(&sent);
     s.world.lost = Some(Box::new(move |sender, _, frame| {
         let bodies = frame.bodies.iter().filter(|body| sender == from && is(body));
         into.borrow_mut().extend(bodies.cloned());
         sender == from && frame.bodies.iter().any(&lost)
     }));
-    said
+    sent
 }
 
 /// The usual plan, with `change` applied to its ticket.

@@ -53,15 +53,15 @@ impl Story {
     /// Records the messages that `me` sends at one moment, with one line for all recipients of the same
     /// message.
     pub(crate) fn tell_frames(&mut self, time: Time, me: MemberId, frames: &[(MemberId, Frame)]) {
-        let mut said: BTreeMap<(usize, String), Vec<&str>> = BTreeMap::new();
+        let mut sent: BTreeMap<(usize, String), Vec<&str>> = BTreeMap::new();
         for (to, frame) in frames {
             for (order, body) in frame.bodies.iter().enumerate() {
                 if self.pulse || !body.is_prompt() {
-                    said.entry((order, body_text(body))).or_default().push(name(*to));
+                    sent.entry((order, body_text(body))).or_default().push(name(*to));
                 }
             }
         }
-        for ((_, text), to) in said {
+        for ((_, text), to) in sent {
             self.say(time, &format!("{} -> {}: {text}", name(me), to.join(", ")));
         }
     }
@@ -149,9 +149,9 @@ pub(crate) fn body_text(body: &Body) -> String {
                 remaining.as_millis()
             )
         }
-        Body::Accept { key, ballot, value, wish, .. } => {
-            let wish = wish.map_or(String::new(), |wish| format!(", by the wish at {wish}"));
-            format!("Accept {ballot} for {}: {}{wish}", key_text(key), value_text(value))
+        Body::Accept { key, ballot, value, desired, .. } => {
+            let desired = desired.map_or(String::new(), |desired| format!(", by the wish at {desired}"));
+            format!("Accept {ballot} for {}: {}{desired}", key_text(key), value_text(value))
         }
         Body::Accepted { key, ballot, .. } => format!("Accepted {ballot} for {}", key_text(key)),
         Body::Chosen { key, ballot, value } => {
@@ -179,13 +179,13 @@ pub(crate) fn body_text(body: &Body) -> String {
                 match sureness {
                     Sureness::Sure => "",
                     Sureness::Unsure => ", unsure",
-                    Sureness::Amnesic => ", amnesic",
+                    Sureness::Stale => ", amnesic",
                 }
             )
         }
         Body::Meet { .. } => "Meet".into(),
-        Body::Met { identities, born, .. } => {
-            format!("Met {}{}", identities.len(), if born.is_some() { ", born" } else { "" })
+        Body::Met { identities, bootstrapped, .. } => {
+            format!("Met {}{}", identities.len(), if bootstrapped.is_some() { ", born" } else { "" })
         }
         Body::Epoch { identities, .. } => format!("Epoch {}", identities.epoch.0),
         Body::ListAsk { .. } => "ListAsk".into(),
@@ -210,15 +210,15 @@ pub(crate) fn note_text(note: &Note) -> Option<String> {
         Note::Relinquishing(ticket, token, why) => format!("gives up {ticket}, token {token}: {why:?}"),
         Note::Fenced(ticket, token) => format!("has the receipt for {ticket}, token {token}"),
         Note::Released(ticket, token) => format!("has released {ticket}, token {token}"),
-        Note::Born => "is born: all have met".into(),
+        Note::Bootstrapped => "is born: all have met".into(),
         Note::Recovering => "may have forgotten: looks for witnesses".into(),
         Note::Recovered => "has found its witnesses".into(),
         Note::Voting => "votes".into(),
         Note::Quarantined => "is in quarantine: the others know another identity".into(),
         Note::EpochChanged(epoch) => format!("lives in epoch {}", epoch.0),
-        Note::Stranger(member) => format!("hears a stranger under the name of {}", name(*member)),
+        Note::UnknownIdentity(member) => format!("hears a stranger under the name of {}", name(*member)),
         Note::RolledBack => "is told that it has forgotten: starts again".into(),
-        Note::Barred(bar) => format!("sends pings: {bar:?}"),
+        Note::RenewalsSuspended(suspension) => format!("sends pings: {suspension:?}"),
         Note::Unbarred => "sends heartbeats again".into(),
         _ => return None,
     };

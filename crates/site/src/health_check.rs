@@ -131,7 +131,7 @@ impl Site {
             |name| own.and_then(|(_, attributes)| attributes.of.get(name)).map(|attribute| &*attribute.value);
         if ticket.ownership.held().is_some_and(|tenancy| tenancy.site == me) || value(READABLE).is_none() {
             Err("no readable standby")
-        } else if snapshot.view.bar == Some(Suspension::Unheard) {
+        } else if snapshot.view.suspension == Some(Suspension::Unheard) {
             Err("no quorum")
         } else if value(IN_SYNC) == Some(InSync::Yes.as_str()) {
             Ok(())

@@ -92,7 +92,7 @@ pub(super) struct SiteLoop {
     examinations: u64,
     examined: Channel<(u64, Errors, oneshot::Sender<()>)>,
     /// The tickets whose stop has reset this host, as of the last status.
-    barred: Vec<TicketName>,
+    blocked: Vec<TicketName>,
     findings: FenceFindings,
     /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for it.
     fencing: BTreeSet<TicketName>,
@@ -156,7 +156,7 @@ impl SiteLoop {
             errors: Errors::default(),
             examinations: 0,
             examined: mpsc::channel(1),
-            barred: Vec::new(),
+            blocked: Vec::new(),
             findings: FenceFindings::new(),
             fencing: BTreeSet::new(),
             predecessors: Predecessors::default(),
@@ -446,8 +446,8 @@ impl SiteLoop {
             .filter(|(_, when)| *when == Some(Resetting::AfterFailure))
             .map(|(name, _)| name.clone())
             .collect();
-        self.barred = self.findings.tickets_with(Kind::ResetHost);
-        runnable.retain(|name, _| self.barred.binary_search(name).is_err());
+        self.blocked = self.findings.tickets_with(Kind::ResetHost);
+        runnable.retain(|name, _| self.blocked.binary_search(name).is_err());
         self.port.shared.set_site(SiteFacts {
             unfenced: unfenced.collect(),
             resetting: resetting(status),
@@ -489,7 +489,7 @@ impl SiteLoop {
         }
         self.review();
         if let Some(link) =
-            self.link.as_ref().filter(|_| self.barred != self.findings.tickets_with(Kind::ResetHost))
+            self.link.as_ref().filter(|_| self.blocked != self.findings.tickets_with(Kind::ResetHost))
         {
             self.compare(link, oneshot::channel().0);
         }
@@ -689,7 +689,7 @@ impl SiteLoop {
     fn reload(&mut self, done: oneshot::Sender<()>) {
         self.health_listeners.follow_configuration();
         self.examine(done);
-        self.pump.watch_anew();
+        self.pump.watch_again();
         info!("reloaded the hooks");
     }
 }

@@ -13,7 +13,7 @@ pub struct Waiting {
     began: Instant,
     text: String,
     /// Whether `text` was already printed, ignoring its numbers. Unused on a terminal.
-    said: bool,
+    is_printed: bool,
     drawn: bool,
 }
 
@@ -33,7 +33,7 @@ impl Waiting {
             terminal: io::stderr().is_terminal(),
             began: Instant::now(),
             text: String::new(),
-            said: false,
+            is_printed: false,
             drawn: false,
         }
     }
@@ -41,7 +41,7 @@ impl Waiting {
     /// Shows the current reason for waiting.
     pub fn waits_for(&mut self, text: &str) {
         let text = one_line(text).into_owned();
-        self.said &= same_but_for_numbers(&self.text, &text);
+        self.is_printed &= same_but_for_numbers(&self.text, &text);
         self.text = text;
         self.tick();
     }
@@ -53,9 +53,9 @@ impl Waiting {
         }
         if self.terminal {
             self.draw();
-        } else if !self.said {
+        } else if !self.is_printed {
             say(&format!("{}\n", self.text));
-            self.said = true;
+            self.is_printed = true;
         }
     }
 

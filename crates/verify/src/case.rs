@@ -52,7 +52,7 @@ pub(crate) struct Case<'a> {
     /// The voters of all epochs. More than one entry only if the members have changed.
     pub(crate) voters: &'a BTreeSet<Voters>,
     pub(crate) drift_ppm: u64,
-    pub(crate) witnesses: Vec<TicketJournal<'a>>,
+    pub(crate) ticket_journals: Vec<TicketJournal<'a>>,
 }
 
 /// The site that a token names.
@@ -63,9 +63,9 @@ pub(crate) const fn site_of(token: Token) -> u8 {
 impl<'a> Case<'a> {
     /// The epochs in which a ballot may have been used; none if no journal shows that.
     fn epochs_of(&self, ownership: bool, ballot: Ballot) -> impl Iterator<Item = &'a Epoch> {
-        self.witnesses.iter().flat_map(move |witness| {
-            let places = witness.index.epochs.get(&(ownership, ballot)).cloned().unwrap_or_default();
-            let epochs = witness.epochs[places].iter().enumerate();
+        self.ticket_journals.iter().flat_map(move |ticket_journal| {
+            let places = ticket_journal.index.epochs.get(&(ownership, ballot)).cloned().unwrap_or_default();
+            let epochs = ticket_journal.epochs[places].iter().enumerate();
             epochs
                 .filter(move |(later, epoch)| *later == 0 || epoch.floor < ballot.round())
                 .map(|(_, epoch)| epoch)
@@ -87,7 +87,7 @@ impl<'a> Case<'a> {
     /// epoch, those before if the change was not settled, and those of the epoch after, which the holder may
     /// have reached first (docs/dev/membership.md).
     pub(crate) fn supporters_before(&self, next: Token) -> BTreeSet<&'a Voters> {
-        let all = || self.witnesses.iter().flat_map(|witness| witness.epochs);
+        let all = || self.ticket_journals.iter().flat_map(|ticket_journal| ticket_journal.epochs);
         let epochs = self.epochs_of(true, Ballot::of(next));
         let near = epochs.flat_map(|epoch| all().filter(|it| it.follows(epoch)).chain([epoch]));
         self.or_any(near.flat_map(|epoch| epoch.before.iter().chain([&epoch.voters])))
@@ -95,23 +95,23 @@ impl<'a> Case<'a> {
 
     /// Whether survivors continued without a majority between the beginnings of two leases.
     pub(crate) fn is_recovered_between(&self, from: Token, to: Token) -> bool {
-        let mut all = self.witnesses.iter().flat_map(|witness| witness.epochs);
+        let mut all = self.ticket_journals.iter().flat_map(|ticket_journal| ticket_journal.epochs);
         let earlier = self.epochs_of(true, Ballot::of(from)).map(Epoch::recoveries).min().unwrap_or(0);
         let rounds = Ballot::of(from).round()..Ballot::of(to).round();
         all.any(|epoch| epoch.recoveries() > earlier && rounds.contains(&epoch.floor))
     }
 
-    pub(crate) fn witness_of(&self, token: Token) -> Option<&TicketJournal<'a>> {
-        self.witnesses.iter().find(|witness| witness.id == Some(site_of(token)))
+    pub(crate) fn ticket_journal_of(&self, token: Token) -> Option<&TicketJournal<'a>> {
+        self.ticket_journals.iter().find(|ticket_journal| ticket_journal.id == Some(site_of(token)))
     }
 
     /// The tokens of all leases that any journal shows to have begun, in order.
     pub(crate) fn tenures(&self) -> Vec<Token> {
         let mut votes: BTreeMap<Token, BTreeMap<Ballot, Vec<Option<u8>>>> = BTreeMap::new();
         let mut tenures: Vec<Token> = Vec::new();
-        for witness in &self.witnesses {
+        for ticket_journal in &self.ticket_journals {
             let mut voted: Vec<Ballot> = Vec::new();
-            for fact in witness.facts {
+            for fact in ticket_journal.facts {
                 match &fact.what {
                     What::Acquired(token) | What::Holds(token) | What::Had(token) => tenures.push(*token),
                     What::Vote(Vote {
@@ -120,7 +120,7 @@ impl<'a> Case<'a> {
                         ..
                     }) if !voted.contains(ballot) => {
                         voted.push(*ballot);
-                        votes.entry(*token).or_default().entry(*ballot).or_default().push(witness.id);
+                        votes.entry(*token).or_default().entry(*ballot).or_default().push(ticket_journal.id);
                     }
                     _ => {}
                 }
@@ -133,9 +133,16 @@ impl<'a> Case<'a> {
         for (token, ballots) in votes {
             // A lease that its own site does not know never took effect, unless a majority voted for it.
             let is_majority = |voters: &Voters, votes: &[Option<u8>]| {
-                let given = self.witnesses.iter().filter(|witness| voters.has(witness.id)).count();
-                let unseen =
-                    if self.witness_of(token).is_some() { 0 } else { voters.len().saturating_sub(given) };
+                let given = self
+                    .ticket_journals
+                    .iter()
+                    .filter(|ticket_journal| voters.has(ticket_journal.id))
+                    .count();
+                let unseen = if self.ticket_journal_of(token).is_some() {
+                    0
+                } else {
+                    voters.len().saturating_sub(given)
+                };
                 votes.iter().filter(|id| voters.has(**id)).count() + unseen >= voters.majority()
             };
             let may_be_chosen = |(ballot, votes): (&Ballot, &Vec<_>)| {
@@ -152,13 +159,16 @@ impl<'a> Case<'a> {
 
     /// The longest `expire` and `acquire-after` that a lease ever had.
     pub(crate) fn terms(&self, token: Token) -> Option<(i128, i128)> {
-        let all = self.witnesses.iter().filter_map(|witness| witness.index.terms.get(&token).copied());
+        let all = self
+            .ticket_journals
+            .iter()
+            .filter_map(|ticket_journal| ticket_journal.index.terms.get(&token).copied());
         all.max_by_key(|(expire, acquire_after)| expire + acquire_after)
     }
 
     /// Whether an operator has attested the end of a lease.
     pub(crate) fn is_attested(&self, token: Token) -> bool {
-        self.witnesses.iter().any(|witness| Some(token) <= witness.index.attested)
+        self.ticket_journals.iter().any(|ticket_journal| Some(token) <= ticket_journal.index.attested)
     }
 
     /// The facts between and around the beginnings of two leases, with the constraints that order them.
@@ -166,17 +176,18 @@ impl<'a> Case<'a> {
         let mut order = Chronology::new(self.drift_ppm);
         let mut facts: Vec<Vec<(Node, &'a Fact)>> = Vec::new();
         let (mut rebooted, mut cut) = (Vec::new(), false);
-        for witness in &self.witnesses {
-            let next = witness.index.first_from(from).unwrap_or(witness.facts.len());
-            let Range { start: first, end: last } = witness.index.span(from..=to).unwrap_or(next..next);
-            let window =
-                &witness.facts[first.saturating_sub(AROUND)..(last + AROUND).min(witness.facts.len())];
+        for ticket_journal in &self.ticket_journals {
+            let next = ticket_journal.index.first_from(from).unwrap_or(ticket_journal.facts.len());
+            let Range { start: first, end: last } =
+                ticket_journal.index.span(from..=to).unwrap_or(next..next);
+            let window = &ticket_journal.facts
+                [first.saturating_sub(AROUND)..(last + AROUND).min(ticket_journal.facts.len())];
             let (head, tail) = window.split_at(window.len().saturating_sub(FACTS_MAX / 2).min(FACTS_MAX / 2));
             cut |= tail.len() > FACTS_MAX / 2;
             let tail = &tail[tail.len().saturating_sub(FACTS_MAX / 2)..];
             let chosen = head.iter().chain(tail).map(|fact| (order.moment(Some(fact.at)), fact));
             facts.push(chosen.collect());
-            rebooted.push(witness.reboots.iter().map(|at| (order.moment(Some(*at)), *at)).collect());
+            rebooted.push(ticket_journal.reboots.iter().map(|at| (order.moment(Some(*at)), *at)).collect());
         }
         let mut scene = Scene { order, facts, rebooted, begin: None };
         // If facts were left out, no member is known to have done nothing.
@@ -188,12 +199,16 @@ impl<'a> Case<'a> {
 
     /// The members whose journals would show any part in the ballot of `token`, as a set of bits.
     fn silent(&self, token: Token) -> u64 {
-        let covering = self.witnesses.iter().enumerate().filter(|(_, witness)| witness.covers(token));
+        let covering = self
+            .ticket_journals
+            .iter()
+            .enumerate()
+            .filter(|(_, ticket_journal)| ticket_journal.covers(token));
         covering.map(|(index, _)| bit(index)).sum()
     }
 
     fn index_of(&self, id: u8) -> Option<usize> {
-        self.witnesses.iter().position(|witness| witness.id == Some(id))
+        self.ticket_journals.iter().position(|ticket_journal| ticket_journal.id == Some(id))
     }
 
     /// Orders the rounds: a vote came after its proposer's promise, and after those of enough others
@@ -282,11 +297,12 @@ impl<'a> Case<'a> {
     ) -> Vec<Enough> {
         let proposer = self.index_of(ballot.member());
         let among = |voters: &Voters| {
-            let others = |index: &usize| Some(*index) != proposer && voters.has(self.witnesses[*index].id);
+            let others =
+                |index: &usize| Some(*index) != proposer && voters.has(self.ticket_journals[*index].id);
             let known: Vec<Node> =
                 did.iter().filter(|(index, _)| others(index)).filter_map(|(_, node)| *node).collect();
             let did_nothing = |index: &usize| silent & bit(*index) != 0 && !did.contains_key(index);
-            let excluded = (0..self.witnesses.len()).filter(others).filter(did_nothing).count();
+            let excluded = (0..self.ticket_journals.len()).filter(others).filter(did_nothing).count();
             let own = usize::from(voters.has(Some(ballot.member())));
             let unknown = voters.len().saturating_sub(own + known.len() + excluded);
             Enough { known, unknown, least: voters.majority() - own }
@@ -320,7 +336,7 @@ impl<'a> Case<'a> {
     }
 }
 
-/// A witness in a set of bits. Those beyond the 64th are in no set, so less is known of them.
+/// A journal's bit in a set. Those beyond the 64th are in no set, so less is known of them.
 const fn bit(index: usize) -> u64 {
     if index < u64::BITS as usize { 1 << index } else { 0 }
 }
@@ -348,9 +364,9 @@ struct Round {
 #[derive(Clone, Debug)]
 pub(crate) struct Scene<'a> {
     pub(crate) order: Chronology,
-    /// The facts of each witness.
+    /// The facts of each journal.
     pub(crate) facts: Vec<Vec<(Node, &'a Fact)>>,
-    /// First readings after reboots, by witness.
+    /// First readings after reboots, by journal.
     pub(crate) rebooted: Vec<Vec<(Node, crate::fact::Stamp)>>,
     /// When the later lease began.
     pub(crate) begin: Option<Node>,

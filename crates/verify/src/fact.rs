@@ -54,7 +54,7 @@ pub(crate) enum What {
     /// The fence daemon's receipt, at the time of its proof.
     Receipt(Token),
     Released(Token),
-    Intent(Wish),
+    Intent(DesiredState),
     /// The member restarted. Events during its absence are not in this journal, and its last entries before
     /// may be lost.
     Began,
@@ -88,16 +88,16 @@ pub(crate) struct Vote {
 pub(crate) enum Chosen {
     Held { token: Token, expire_ns: i128, acquire_after_ns: i128 },
     Free { token: Token, receipt: bool },
-    Intent(Wish),
+    Intent(DesiredState),
     Other,
 }
 
 /// A ticket's desired state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct DesiredState {
     pub(crate) version: u64,
     /// Whether it forbids new leases; none if the entry does not show that.
-    pub(crate) barred: Option<bool>,
+    pub(crate) forbids_leases: Option<bool>,
     pub(crate) attested: Option<Token>,
 }
 
@@ -256,7 +256,7 @@ impl Read {
                 let Some(vote) = self::vote(vote) else { return };
                 (at, What::Vote(vote))
             }
-            Content::Intent(intent) => (at, What::Intent(Wish::of(&intent))),
+            Content::Intent(intent) => (at, What::Intent(DesiredState::of(&intent))),
             Content::Acquired(of) => (at, What::Acquired(of.token)),
             Content::Held(armed) => holds(at, armed.token, armed.until),
             Content::Relinquishing(giving_up) => holds(at, giving_up.token, giving_up.until),
@@ -286,7 +286,7 @@ impl Read {
             | Content::FenceDown(_)
             | Content::Fencing(_)
             | Content::FenceLevelFailed(_)
-            | Content::Born(_)
+            | Content::Bootstrapped(_)
             | Content::Recovering(_)
             | Content::Recovered(_)
             | Content::TrustsDisk(_)
@@ -294,12 +294,12 @@ impl Read {
             | Content::Quarantined(_)
             | Content::Epoch(_)
             | Content::RolledBack(_)
-            | Content::Stranger(_)
+            | Content::UnknownIdentity(_)
             | Content::PeerStarted(_)
             | Content::PeerRolledBack(_)
             | Content::ClockOff(_)
             | Content::Standby(_)
-            | Content::Barred(_)
+            | Content::RenewalsSuspended(_)
             | Content::Retired(_)
             | Content::Configured(_)
             | Content::ProblemBegan(_)
@@ -373,20 +373,24 @@ impl Chosen {
             ChosenValue::Free { token, proof, .. } => {
                 Self::Free { token, receipt: proof == FreeReason::Receipt }
             }
-            ChosenValue::Intent { version, wanted, paused, attested } => {
-                Self::Intent(Wish { version, barred: Some(wanted == Wanted::Revoked || paused), attested })
+            ChosenValue::Intent { version, wanted, paused, attested } => Self::Intent(DesiredState {
+                version,
+                forbids_leases: Some(wanted == Wanted::Revoked || paused),
+                attested,
+            }),
+            ChosenValue::Version { version } => {
+                Self::Intent(DesiredState { version, forbids_leases: None, attested: None })
             }
-            ChosenValue::Version { version } => Self::Intent(Wish { version, barred: None, attested: None }),
             ChosenValue::Identities { .. } => Self::Other,
         }
     }
 }
 
-impl Wish {
+impl DesiredState {
     fn of(intent: &content::Intent) -> Self {
         Self {
             version: intent.version,
-            barred: intent.wanted.map(|wanted| wanted == Wanted::Revoked || intent.paused),
+            forbids_leases: intent.wanted.map(|wanted| wanted == Wanted::Revoked || intent.paused),
             attested: intent.attested,
         }
     }
@@ -397,8 +401,8 @@ impl Wish {
 /// first.
 pub(crate) fn is_lifted(version: u64, facts: &[Fact]) -> bool {
     facts.iter().take_while(|fact| fact.at.boot_ns == facts[0].at.boot_ns).any(|fact| match &fact.what {
-        What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), .. }) => {
-            wish.version > version && wish.barred != Some(true)
+        What::Vote(Vote { accepted: Some((_, Chosen::Intent(desired))), .. }) => {
+            desired.version > version && desired.forbids_leases != Some(true)
         }
         _ => false,
     })

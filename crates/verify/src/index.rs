@@ -73,8 +73,8 @@ impl Index {
                     *longest = (*expire_ns, *acquire_after_ns);
                 }
             }
-            What::Intent(wish) | What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), .. }) => {
-                self.attested = self.attested.max(wish.attested);
+            What::Intent(desired) | What::Vote(Vote { accepted: Some((_, Chosen::Intent(desired))), .. }) => {
+                self.attested = self.attested.max(desired.attested);
             }
             _ => {}
         }

@@ -6,7 +6,7 @@ use serde::Serialize;
 use sitegate_protocol::Token;
 
 use crate::case::{Case, is_vote_for, site_of};
-use crate::fact::{Chosen, Fact, Vote, What, Wish, is_lifted};
+use crate::fact::{Chosen, DesiredState, Fact, Vote, What, is_lifted};
 use crate::quorum::Epoch;
 use crate::succession::{Basis, Relation, relate};
 
@@ -115,7 +115,8 @@ pub enum Kind {
     /// A ticket was released without a receipt.
     Release,
     /// A member voted for a lease against a desired state that it knew.
-    Wish,
+    #[serde(rename = "wish")]
+    DesiredState,
     /// A receipt came after the next lease had begun. That breaks no promise of the protocol, but may still
     /// matter.
     LateReceipt,
@@ -152,10 +153,10 @@ pub(crate) fn judge(
         }
         successions.push(succeeded);
     }
-    for witness in &case.witnesses {
-        findings.extend(tokens(witness.name, witness.id, witness.facts));
-        findings.extend(releases(witness.name, witness.facts, witness.starts));
-        findings.extend(wishes(witness.name, witness.facts, witness.epochs));
+    for ticket_journal in &case.ticket_journals {
+        findings.extend(tokens(ticket_journal.name, ticket_journal.id, ticket_journal.facts));
+        findings.extend(releases(ticket_journal.name, ticket_journal.facts, ticket_journal.starts));
+        findings.extend(desired_states(ticket_journal.name, ticket_journal.facts, ticket_journal.epochs));
     }
     findings.extend(shared_tokens(case));
     let count = |basis: Basis| successions.iter().filter(|s| s.basis == Some(basis.name())).count();
@@ -215,14 +216,14 @@ fn losses(case: &Case<'_>) -> usize {
         What::Lost(token) => Some(token),
         _ => None,
     };
-    case.witnesses.iter().flat_map(|w| w.facts).filter_map(lost).collect::<BTreeSet<Token>>().len()
+    case.ticket_journals.iter().flat_map(|w| w.facts).filter_map(lost).collect::<BTreeSet<Token>>().len()
 }
 
 /// The entries of the site of `token` that `says` selects.
 fn entries_of(case: &Case<'_>, token: Token, says: &dyn Fn(&What) -> bool) -> Vec<(String, u64)> {
-    let Some(witness) = case.witness_of(token) else { return Vec::new() };
-    let said = witness.facts.iter().filter(|fact| says(&fact.what));
-    said.map(|fact| (witness.name.to_owned(), fact.seq)).collect()
+    let Some(ticket_journal) = case.ticket_journal_of(token) else { return Vec::new() };
+    let matching = ticket_journal.facts.iter().filter(|fact| says(&fact.what));
+    matching.map(|fact| (ticket_journal.name.to_owned(), fact.seq)).collect()
 }
 
 fn overlap(case: &Case<'_>, succeeded: &Succeeded, by_ns: i128) -> Anomaly {
@@ -265,10 +266,10 @@ fn tokens(name: &str, id: Option<u8>, facts: &[Fact]) -> Vec<Anomaly> {
 /// Finds tokens under which two members acquired the ticket.
 fn shared_tokens(case: &Case<'_>) -> Vec<Anomaly> {
     let mut by_token: BTreeMap<Token, BTreeMap<&str, u64>> = BTreeMap::new();
-    for witness in &case.witnesses {
-        for fact in witness.facts {
+    for ticket_journal in &case.ticket_journals {
+        for fact in ticket_journal.facts {
             if let What::Acquired(token) = fact.what {
-                by_token.entry(token).or_default().insert(witness.name, fact.seq);
+                by_token.entry(token).or_default().insert(ticket_journal.name, fact.seq);
             }
         }
     }
@@ -295,8 +296,8 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Anomaly> {
             What::Fenced(token) | What::Receipt(token) => receipt = receipt.max(Some(token)),
             What::Released(token) if receipt < Some(token) => {
                 let Some(since) = acquired.get(&token) else { continue };
-                let began_anew = starts.iter().any(|start| *since < start.seq && start.seq < fact.seq);
-                if !began_anew {
+                let began_again = starts.iter().any(|start| *since < start.seq && start.seq < fact.seq);
+                if !began_again {
                     let text = format!("{name} released the ticket (token {token}) without a fence receipt");
                     found.push(Anomaly::new(Kind::Release, text, vec![(name.to_owned(), fact.seq)]));
                 }
@@ -310,9 +311,9 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Anomaly> {
 /// Checks that the member never voted for a new lease against a desired state that it knew
 /// (docs/dev/protocol.md, "Confirming a command"). The votes of one turn are recorded together, so a desired
 /// state that came with the vote was not known before it.
-fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Anomaly> {
+fn desired_states(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Anomaly> {
     let mut epochs = epochs.iter().filter(|epoch| epoch.rank.is_some()).peekable();
-    let mut known: Option<(Wish, i128)> = None;
+    let mut known: Option<(DesiredState, i128)> = None;
     let mut begun: BTreeSet<Token> = BTreeSet::new();
     let mut found = Vec::new();
     for (place, fact) in facts.iter().enumerate() {
@@ -320,10 +321,10 @@ fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Anomaly> {
         while epochs.next_if(|epoch| epoch.seq < fact.seq).is_some() {
             known = None;
         }
-        let wish = match &fact.what {
-            What::Intent(wish) => Some(*wish),
-            What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), ownership: false, .. }) => {
-                Some(*wish)
+        let desired = match &fact.what {
+            What::Intent(desired) => Some(*desired),
+            What::Vote(Vote { accepted: Some((_, Chosen::Intent(desired))), ownership: false, .. }) => {
+                Some(*desired)
             }
             // The entry omits a value that was learned from others, so the desired state is unknown from here
             // on.
@@ -333,9 +334,12 @@ fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Anomaly> {
             }
             _ => None,
         };
-        if let Some(wish) = wish.filter(|wish| known.is_none_or(|(known, _)| known.version <= wish.version)) {
-            let since = known.filter(|(known, _)| *known == wish).map_or(fact.at.boot_ns, |(_, since)| since);
-            known = Some((wish, since));
+        if let Some(desired) =
+            desired.filter(|desired| known.is_none_or(|(known, _)| known.version <= desired.version))
+        {
+            let since =
+                known.filter(|(known, _)| *known == desired).map_or(fact.at.boot_ns, |(_, since)| since);
+            known = Some((desired, since));
         }
         let What::Vote(Vote { accepted: Some((_, Chosen::Held { token, .. })), .. }) = &fact.what else {
             continue;
@@ -343,14 +347,14 @@ fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Anomaly> {
         if !is_vote_for(&fact.what, *token) || !begun.insert(*token) {
             continue;
         }
-        if let Some((Wish { version, barred: Some(true), .. }, since)) = known
+        if let Some((DesiredState { version, forbids_leases: Some(true), .. }, since)) = known
             && since < fact.at.boot_ns
             && !is_lifted(version, &facts[place..])
         {
             let text = format!(
                 "{name} voted for a new lease (token {token}) although it knew that the desired state (version {version}) ruled that out"
             );
-            found.push(Anomaly::new(Kind::Wish, text, vec![(name.to_owned(), fact.seq)]));
+            found.push(Anomaly::new(Kind::DesiredState, text, vec![(name.to_owned(), fact.seq)]));
         }
     }
     found

@@ -90,7 +90,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     let tickets: BTreeSet<&String> = read.iter().flat_map(|read| read.facts.keys()).collect();
     let mut judged: Vec<Judged> = Vec::new();
     for ticket in tickets.into_iter().filter(|ticket| only.is_none_or(|only| only == ticket.as_str())) {
-        let witnesses = journals.iter().zip(&read).map(|(journal, read)| {
+        let ticket_journals = journals.iter().zip(&read).map(|(journal, read)| {
             let facts = read.facts.get(ticket).map(Vec::as_slice).unwrap_or_default();
             TicketJournal {
                 name: &journal.member,
@@ -106,7 +106,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
         let case = Case {
             voters: &voters,
             drift_ppm: drift.unwrap_or(DRIFT_PPM_DEFAULT),
-            witnesses: witnesses.collect(),
+            ticket_journals: ticket_journals.collect(),
         };
         judged.push(judge::judge(ticket, &case, wall_within_ns, &name));
     }
@@ -156,7 +156,7 @@ fn numbers(journals: &[Journal], read: &[fact::Read]) -> BTreeMap<String, u8> {
         read.iter().flat_map(|it| &it.listed).map(|(id, name)| (*id, name)).collect();
     let mut numbers: BTreeMap<String, u8> = BTreeMap::new();
     if names.is_empty() {
-        numbers.extend(read.iter().flat_map(|said| said.members.clone()));
+        numbers.extend(read.iter().flat_map(|printed| printed.members.clone()));
     }
     let all: Vec<&String> = names.values().copied().collect();
     for (journal, id) in journals.iter().zip(read).filter_map(|(journal, read)| Some((journal, read.id?))) {

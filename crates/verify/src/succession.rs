@@ -69,7 +69,7 @@ pub(crate) struct Succession<'c, 'a> {
     scene: Scene<'a>,
     begin: Node,
     wall_within_ns: Option<i128>,
-    /// The index of the witness that held the first lease.
+    /// The index of the journal whose member held the first lease.
     holder: Option<usize>,
 }
 
@@ -86,7 +86,8 @@ pub(crate) fn relate(
         let why = format!("no journal records when the lease with token {to} began");
         return (Relation::Consistent { why }, None);
     };
-    let holder = case.witnesses.iter().position(|witness| witness.id == Some(site_of(from)));
+    let holder =
+        case.ticket_journals.iter().position(|ticket_journal| ticket_journal.id == Some(site_of(from)));
     Succession { case, from, to, scene, begin, wall_within_ns, holder }.relate()
 }
 
@@ -125,7 +126,7 @@ impl Succession<'_, '_> {
     /// How long the first lease certainly still ran after the next had begun.
     fn held_after(&self, after: &Bounds) -> Option<i128> {
         // Without its holder's own entry, the next lease may have begun at any time after its votes.
-        let next = self.case.witness_of(self.to)?;
+        let next = self.case.ticket_journal_of(self.to)?;
         next.index.acquired.get(&self.to)?;
         // Entries are written once their event is durable, which may be late. So only those that show their
         // deadline count.
@@ -202,7 +203,7 @@ impl Succession<'_, '_> {
 
     fn reboot_after(&self, held: &Fact, basis: Basis) -> Option<i128> {
         let index = self.holder?;
-        let starts = self.case.witnesses[index].starts;
+        let starts = self.case.ticket_journals[index].starts;
         let reboots = &self.scene.rebooted[index];
         // A reboot counts only after the lease was held: the start that first read the new clock must come
         // later in the journal.
@@ -224,7 +225,7 @@ impl Succession<'_, '_> {
             return None;
         }
         let mut gaps: Vec<(i128, Option<u8>)> = Vec::new();
-        for (facts, witness) in self.scene.facts.iter().zip(&self.case.witnesses) {
+        for (facts, ticket_journal) in self.scene.facts.iter().zip(&self.case.ticket_journals) {
             let promises = || {
                 facts.iter().filter_map(|(node, fact)| {
                     let What::Vote(vote) = &fact.what else { return None };
@@ -241,7 +242,7 @@ impl Succession<'_, '_> {
             };
             let waited = order.passed_at_least((at.boot_ns - boot_ns).min(at.raw_ns - raw_ns)) - lease_ns;
             if let Some(gap) = self.gap_after(node, basis).filter(|_| waited >= 0) {
-                gaps.push((gap + waited, witness.id));
+                gaps.push((gap + waited, ticket_journal.id));
             }
         }
         gaps.sort_unstable();

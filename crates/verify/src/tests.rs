@@ -424,7 +424,7 @@ fn no_tenure_against_a_wish_that_a_voter_knew() {
     let mut d = moved();
     d.intent(TIEBREAK, 1500, 3, "revoked");
     d.acquire(PARIS, 2000, "3.1", 769, &ALL);
-    assert!(kinds(&d.verify(&ALL, 0)).contains(&Kind::Wish));
+    assert!(kinds(&d.verify(&ALL, 0)).contains(&Kind::DesiredState));
     let mut granted = moved();
     granted.intent(TIEBREAK, 1500, 3, "revoked");
     granted.intent(TIEBREAK, 1600, 4, "managed");
@@ -442,7 +442,7 @@ fn a_grant_counts_for_a_tenure_of_the_same_commit_only() {
         let value = json!({ "version": 4, "wanted": wanted, "paused": false, "attested": null });
         let vote = json!({ "register": "intent/db", "promised": "4.1", "accepted": { "ballot": "4.1", "value": value } });
         d.write(TIEBREAK, ms, "vote", Some("db"), vote);
-        assert_eq!(kinds(&d.verify(&ALL, 0)).contains(&Kind::Wish), violated, "{wanted} at {ms}");
+        assert_eq!(kinds(&d.verify(&ALL, 0)).contains(&Kind::DesiredState), violated, "{wanted} at {ms}");
     }
 }
 

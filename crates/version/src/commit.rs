@@ -21,7 +21,7 @@ pub(crate) fn commit(root: &Path, given: Option<String>) -> Option<String> {
 }
 
 /// The files of which at least one changes or disappears when `HEAD` moves.
-pub(crate) fn witnesses(root: &Path) -> Vec<PathBuf> {
+pub(crate) fn watched_files(root: &Path) -> Vec<PathBuf> {
     let path_of = |name: &str| git(root, &["rev-parse", "--git-path", name]).map(|path| root.join(path));
     let branch = git(root, &["symbolic-ref", "--quiet", "HEAD"]);
     // A branch has no file of its own while it is packed, but the log of HEAD still grows.
@@ -60,7 +60,7 @@ mod tests {
         let root = root.path();
         commit_in(root);
         git(root, &["pack-refs", "--all"]).unwrap();
-        let files = witnesses(root);
+        let files = watched_files(root);
         let contents = || Vec::from_iter(files.iter().map(|file| fs::read(file).unwrap()));
         let before = contents();
         let second = commit_in(root);

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use proc_macro::TokenStream;
 
-use crate::commit::{commit, witnesses};
+use crate::commit::{commit, watched_files};
 
 mod commit;
 
@@ -25,7 +25,7 @@ pub fn version(_: TokenStream) -> TokenStream {
     let text = format!("{} ({})", env!("CARGO_PKG_VERSION"), commit.as_deref().unwrap_or("unknown commit"));
     // Cargo rebuilds the caller when a file that it includes, or a variable that it reads, has changed.
     let mut code = format!("{{ const _: Option<&str> = option_env!({VARIABLE:?});");
-    for file in witnesses(&root).iter().filter_map(|file| file.to_str()) {
+    for file in watched_files(&root).iter().filter_map(|file| file.to_str()) {
         code += &format!("const _: &[u8] = include_bytes!({file:?});");
     }
     format!("{code} {text:?} }}").parse().expect("debug formatting writes valid string literals")

@@ -24,7 +24,7 @@ pub(super) async fn run(own: &Own, mut lock: Taken) -> Result<(), Failure> {
     let (mut end, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let mut hang_up = listen(SignalKind::hangup())?;
     let changed = follow::take_over(own).await;
-    let (mut member, mut said, mut state) = (Member::start(own).await, String::new(), "starting");
+    let (mut member, mut logged, mut state) = (Member::start(own).await, String::new(), "starting");
     // If only the fence daemon has refused its file, the other files have still changed.
     let failed = changed.is_err();
     if (take(changed) || failed) && matches!(member, Member::Unit(_)) {
@@ -33,10 +33,10 @@ pub(super) async fn run(own: &Own, mut lock: Taken) -> Result<(), Failure> {
     }
     loop {
         if let Member::Missing(why) = &member
-            && *why != said
+            && *why != logged
         {
             log::error_text(why);
-            said.clone_from(why);
+            logged.clone_from(why);
         }
         let answers = !matches!(member, Member::Missing(_)) && answers(own).await;
         let now = if answers { "started" } else { "starting" };

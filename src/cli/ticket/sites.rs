@@ -94,9 +94,9 @@ impl<'a> Sites<'a> {
 
     pub(super) async fn edit(&self, edit: &SiteEdit) -> Result<(), Failure> {
         for host in &self.hosts {
-            let said = host.run("ticket edit-site", &json(edit))?;
-            host.tell(&said.messages);
-            host.tell(said.out.lines().last().unwrap_or_default());
+            let printed = host.run("ticket edit-site", &json(edit))?;
+            host.tell(&printed.messages);
+            host.tell(printed.out.lines().last().unwrap_or_default());
         }
         self.edit_locally(edit, false).await?;
         self.setup.iter().for_each(|setup| record(setup, &self.hosts));

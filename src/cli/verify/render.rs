@@ -97,8 +97,8 @@ fn details(text: &mut String, judged: &Judged, style: Style) {
     }
 }
 
-fn show(text: &mut String, Line { member, seq, at, text: said }: &Line) {
-    put_line(text, &format!("  {at}  {member:12} {seq:>7}  {said}"));
+fn show(text: &mut String, Line { member, seq, at, text: quoted }: &Line) {
+    put_line(text, &format!("  {at}  {member:12} {seq:>7}  {quoted}"));
 }
 
 /// Appends a line that quotes a journal, which may contain control characters.

@@ -143,8 +143,8 @@ fn forgetting_a_ticket_frees_its_registers_and_its_tokens_go_on() {
         formation.ok("paris", APPLY);
     };
     let grant = |formation: &Formation| {
-        let said = formation.ok("lyon", "grant web --site lyon");
-        said.split_whitespace().last().unwrap().parse::<u64>().unwrap()
+        let printed = formation.ok("lyon", "grant web --site lyon");
+        printed.split_whitespace().last().unwrap().parse::<u64>().unwrap()
     };
     let with_web = format!("{first}[ticket.web]\n");
     apply(&formation, &with_web);

@@ -46,8 +46,8 @@ fn end(agent: Child) -> (i32, String) {
 
 #[track_caller]
 fn expect(formation: &Formation, options: &str, code: i32, words: &str) {
-    let (ended, said) = end(begin(formation, "paris", options));
-    assert!(ended == code && said.contains(words), "{options}: {ended}: {said}");
+    let (ended, printed) = end(begin(formation, "paris", options));
+    assert!(ended == code && printed.contains(words), "{options}: {ended}: {printed}");
 }
 
 fn ticket(formation: &Formation, node: &str) -> serde_json::Value {

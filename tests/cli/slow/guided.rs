@@ -113,9 +113,9 @@ fn at_desk(formation: &Formation, is_elsewhere: bool, line: &str) -> (Option<i32
     let mut command = formation.command("", line);
     command.env_remove("SITEGATE_CONFIG").env("XDG_CONFIG_HOME", formation.path("home"));
     let output = if is_elsewhere { command.current_dir("/") } else { &mut command }.output().unwrap();
-    let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
-    println!("desk$ sitegate {line}\n{said}");
-    (output.status.code(), said)
+    let printed = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+    println!("desk$ sitegate {line}\n{printed}");
+    (output.status.code(), printed)
 }
 
 #[test]
@@ -141,10 +141,10 @@ fn a_workstation_asks_any_member_and_its_files_follow() {
     formation.write("new.toml", &(file(&formation) + "# from a host\n"));
     formation.ok("lyon", "config apply new.toml");
     formation.kill("paris");
-    let (code, said) = at_desk(&formation, true, "status");
+    let (code, printed) = at_desk(&formation, true, "status");
     assert!(
-        code == Some(0) && said.contains("as seen by ") && file(&formation).ends_with("# from a host\n"),
-        "{said}"
+        code == Some(0) && printed.contains("as seen by ") && file(&formation).ends_with("# from a host\n"),
+        "{printed}"
     );
     formation.write("formation.toml", &(file(&formation) + "# not applied yet\n"));
     assert_eq!(at_desk(&formation, true, "config rollback").0, Some(0));
@@ -153,8 +153,8 @@ fn a_workstation_asks_any_member_and_its_files_follow() {
 
     formation.kill("lyon");
     formation.kill("tiebreak");
-    let (code, said) = at_desk(&formation, true, "status");
-    assert!(code == Some(3) && said.contains("no member answers"), "{said}");
+    let (code, printed) = at_desk(&formation, true, "status");
+    assert!(code == Some(3) && printed.contains("no member answers"), "{printed}");
 }
 
 /// Gives the site a plan for guided/jobs, as `--ssh` does. The plan that `ticket add` writes would reset this machine, so only the lab

@@ -97,8 +97,8 @@ fn what_a_formation_survives_counts_the_voters_that_are_down() {
     formation.wait_until_lost("paris", "tiebreak");
     let add = format!("member add oslo --role arbitrator --address {} --dry-run", free_address());
     for line in [&add, "config apply paris/formation.toml --dry-run"] {
-        let said = formation.ok("paris", line);
-        assert!(said.ends_with("voters, with tiebreak down: survives no loss\n"), "{said}");
+        let printed = formation.ok("paris", line);
+        assert!(printed.ends_with("voters, with tiebreak down: survives no loss\n"), "{printed}");
     }
     let replace = format!("member replace tiebreak --address {} --dry-run", free_address());
     assert!(formation.ok("paris", &replace).ends_with("3 voters: survives the loss of 1\n"));

@@ -101,7 +101,7 @@ fn a_wrong_address_is_refused() {
     ] {
         fixture.write_member("paris", "");
         prepend(&fixture, "paris", &format!("health-listen = {written}"));
-        let (status, said) = fixture.run("paris", &["init"]);
-        assert!(!status.success() && said.contains(cause), "{said}");
+        let (status, printed) = fixture.run("paris", &["init"]);
+        assert!(!status.success() && printed.contains(cause), "{printed}");
     }
 }

@@ -18,8 +18,8 @@ fn start_check_and_reload_refuse_another_member_list() {
     let shorter = format!("{}{}", &original[..third], &original[tickets..]);
     let other_role = original.replace("\"nice\"\nrole = \"site\"", "\"nice\"\nrole = \"arbitrator\"");
     let assert_refused = |words: &[&str]| {
-        let (status, said) = fixture.run("paris", words);
-        assert!(status.code() == Some(2) && said.contains(REFUSAL), "{words:?}: {said}");
+        let (status, printed) = fixture.run("paris", words);
+        assert!(status.code() == Some(2) && printed.contains(REFUSAL), "{words:?}: {printed}");
     };
 
     for edited in [&shorter, &other_role] {

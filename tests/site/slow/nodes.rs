@@ -78,10 +78,10 @@ fn running() -> (Fixture, Vec<Process>, [[Process; 2]; 2]) {
 fn a_reload_with_a_wrong_file_changes_nothing_on_a_node() {
     let (fixture, _daemons, [[_fenced, deputy], _other]) = running();
     let right = fs::read_to_string(fixture.of("one", "deputy.toml")).unwrap();
-    for (text, said) in [("nonsense", "not reloaded"), (&right, "only with a restart")] {
+    for (text, printed) in [("nonsense", "not reloaded"), (&right, "only with a restart")] {
         fs::write(fixture.of("one", "deputy.toml"), text).unwrap();
         deputy.hang_up();
-        wait_for(said, || fixture.log("one").contains(said).then_some(()));
+        wait_for(printed, || fixture.log("one").contains(printed).then_some(()));
     }
     assert!(runs(&fixture, "one"));
 }
@@ -99,8 +99,8 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
     let runs = |node| runs(&fixture, node);
     let certificate = format!("--member {} --cert pki/deputy-paris/paris.pem", seat_address(&fixture));
     for command in ["status", "revoke db"] {
-        let (code, said) = run(&fixture, &format!("{command} {certificate}"));
-        assert!(code != Some(0) && said.contains("deputy"), "{command}: {said}");
+        let (code, printed) = run(&fixture, &format!("{command} {certificate}"));
+        assert!(code != Some(0) && printed.contains("deputy"), "{command}: {printed}");
     }
     assert_eq!(fixture.api("paris").post("/v1/site/roll", &json!({})).status, 403);
 
@@ -110,8 +110,9 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
         let dry_run =
             || run(&fixture, &format!("move db --to lyon --dry-run --socket {member}/run/sitegate.sock")).1;
         wait_for("the refusal", || dry_run().contains("two may still run a ticket").then_some(()));
-        let (code, said) = run(&fixture, &format!("move db --to lyon --socket {member}/run/sitegate.sock"));
-        assert!(code == Some(1) && said.contains("with no start in sight"), "{said}");
+        let (code, printed) =
+            run(&fixture, &format!("move db --to lyon --socket {member}/run/sitegate.sock"));
+        assert!(code == Some(1) && printed.contains("with no start in sight"), "{printed}");
     }
     assert!(runs("one"), "a refused move stops nothing");
     fixture.shown("paris", &["revoke", "db", "--no-wait"]);
@@ -135,8 +136,8 @@ fn a_standby_without_enough_nodes_is_no_target() {
 fn a_node_that_has_left_runs_nothing_and_blocks_no_move() {
     let (fixture, _daemons, [first, _second]) = running();
     for (command, is_running) in [("leave", false), ("return", true), ("leave", false)] {
-        let (code, said) = run(&fixture, &format!("site {command} --config one"));
-        assert_eq!(code, Some(0), "{said}");
+        let (code, printed) = run(&fixture, &format!("site {command} --config one"));
+        assert_eq!(code, Some(0), "{printed}");
         wait_for(command, || (runs(&fixture, "one") == is_running).then_some(()));
     }
     drop(first);
@@ -150,8 +151,8 @@ fn a_seat_of_a_manual_ticket_begins_without_a_roll() {
         fixture.write_tickets(&format!("[ticket.db]\n{terms}\n"));
         fs::write(fixture.of("paris", "fenced.toml"), seat_plan("2s")).unwrap();
         fs::remove_dir_all(fixture.of("paris", "state")).unwrap();
-        let (code, said) = run(&fixture, "init --config paris");
-        assert_eq!((code, said.contains("attest-nodes --all")), (Some(0), !has_roll), "{said}");
+        let (code, printed) = run(&fixture, "init --config paris");
+        assert_eq!((code, printed.contains("attest-nodes --all")), (Some(0), !has_roll), "{printed}");
         assert_eq!(fixture.of("paris", "fstate/roll").exists(), has_roll);
     }
 }
@@ -160,8 +161,8 @@ fn a_seat_of_a_manual_ticket_begins_without_a_roll() {
 fn a_shorter_plan_of_the_seat_waits_for_the_fence() {
     let (fixture, _daemons, _nodes) = running();
     fs::write(fixture.of("paris", "fenced.toml"), seat_plan("1s")).unwrap();
-    let (_, said) = fixture.reload_host("paris");
-    assert!(said.contains("pending: resource.db.fence"), "{said}");
+    let (_, printed) = fixture.reload_host("paris");
+    assert!(printed.contains("pending: resource.db.fence"), "{printed}");
 }
 
 #[test]
@@ -169,6 +170,6 @@ fn a_node_that_runs_nothing_leaves_although_it_cannot_tell_the_seat() {
     let fixture = Fixture::new();
     assert_eq!(run(&fixture, "pki issue --deputy paris").0, Some(0));
     drop(start_node(&fixture, "one"));
-    let (code, said) = run(&fixture, "site leave --before removal --config one");
-    assert!(code == Some(0) && said.contains("may still be on the roll"), "{said}");
+    let (code, printed) = run(&fixture, "site leave --before removal --config one");
+    assert!(code == Some(0) && printed.contains("may still be on the roll"), "{printed}");
 }

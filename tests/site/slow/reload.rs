@@ -20,10 +20,12 @@ fn one_reload_changes_plan_and_acquire_after_in_either_direction() {
     );
 
     fixture.write_fenced("paris", "4s");
-    let (code, said) = fixture.reload_host("paris");
+    let (code, printed) = fixture.reload_host("paris");
     assert!(
-        code == Some(5) && said.contains("sitegate-fenced: refused") && said.contains("raise acquire-after"),
-        "{said}"
+        code == Some(5)
+            && printed.contains("sitegate-fenced: refused")
+            && printed.contains("raise acquire-after"),
+        "{printed}"
     );
     assert_eq!(plan_ms(&fixture), 900);
 
@@ -41,8 +43,8 @@ fn one_reload_changes_plan_and_acquire_after_in_either_direction() {
         (fixture.ticket("paris")["acquire_after_ms"] == 2000).then_some(())
     });
     assert_eq!(fixture.wait_until_held("paris"), token);
-    let (code, said) = fixture.reload_host(SITES[2]);
-    assert!(code == Some(0) && said.contains("sitegate-fenced: not running"), "{said}");
+    let (code, printed) = fixture.reload_host(SITES[2]);
+    assert!(code == Some(0) && printed.contains("sitegate-fenced: not running"), "{printed}");
 }
 
 #[test]
@@ -54,20 +56,23 @@ fn a_reload_does_not_wait_for_leases_when_only_a_fence_can_help() {
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(file, text.replace("start = { command = [", "start = { command = [\"/usr/bin/env\", "))
         .unwrap();
-    let (code, said) = fixture.reload_host("paris");
-    assert!(code == Some(4) && said.contains("revoke it and grant it again"), "{said}");
-    assert!(!said.contains("acquire-after"), "{said}");
+    let (code, printed) = fixture.reload_host("paris");
+    assert!(code == Some(4) && printed.contains("revoke it and grant it again"), "{printed}");
+    assert!(!printed.contains("acquire-after"), "{printed}");
 }
 
 #[test]
 fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
     let (fixture, _fence_daemons, _sites) = started(&["paris"]);
     let refused = |cause: &str| {
-        let (code, said) = fixture.reload_host("paris");
-        assert!(code == Some(5) && said.contains("sitegated: refused") && said.contains(cause), "{said}");
+        let (code, printed) = fixture.reload_host("paris");
+        assert!(
+            code == Some(5) && printed.contains("sitegated: refused") && printed.contains(cause),
+            "{printed}"
+        );
         let (status, checked) = fixture.run("paris", &["check"]);
         assert!(!status.success() && checked.contains(cause), "{checked}");
-        assert!(!(said + &fixture.log("paris")).contains("hunter2"));
+        assert!(!(printed + &fixture.log("paris")).contains("hunter2"));
     };
     fixture.write_tickets("[ticket-defaults]\nacquire-after = \"2s\"\n[ticket.db]\n[ticket.web]\n");
     refused("has no [resource.web]");

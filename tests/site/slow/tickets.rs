@@ -100,7 +100,8 @@ fn before_acquire_decides_and_bad_hooks_are_told() {
         "floods",
         "head -c 3000000 /dev/zero | tr '\\0' x; echo; echo the end; exit 1",
     );
-    let asks_wish = json!({ "command": "grant", "ticket": "db", "site": "paris", "timeout_ms": 500 });
+    let asks_for_desired_state =
+        json!({ "command": "grant", "ticket": "db", "site": "paris", "timeout_ms": 500 });
     for (hook, within, log) in [
         ("/nonexistent/hook", "1s", "/nonexistent/hook does not exist"),
         (not_executable.to_str().unwrap(), "1s", "cannot be executed"),
@@ -112,7 +113,7 @@ fn before_acquire_decides_and_bad_hooks_are_told() {
             &format!("before-acquire = {{ command = [\"{hook}\"], within = \"{within}\" }}"),
         );
         assert_eq!(fixture.reload("paris").json()["changed"], json!(["hooks"]));
-        assert_eq!(fixture.give("paris", &asks_wish)["event"], "timeout");
+        assert_eq!(fixture.give("paris", &asks_for_desired_state)["event"], "timeout");
         fixture.wait_for_log("paris", &["WARN", "the before-acquire check failed", log]);
         assert_eq!(fixture.ticket("paris")["holder"], json!(null), "{hook}");
     }

@@ -391,7 +391,7 @@ impl Core {
         }
         if matches!(notice, Notice::Armed { .. } | Notice::Fencing { .. } | Notice::Receipt(_)) {
             self.watchdog.review_soon();
-            self.roll.witness(notice.resource(), &self.plans.config, &self.pump);
+            self.roll.note_lease(notice.resource(), &self.plans.config, &self.pump);
         }
         if matches!(notice, Notice::Fencing { .. } | Notice::Receipt(_)) {
             self.failed_tests.void(notice.resource());
@@ -579,7 +579,7 @@ impl Core {
         let resource = arming.resource.clone();
         self.status_checks.forget(&resource);
         self.hold_strike(&resource);
-        if self.resets.bars(&resource) {
+        if self.resets.blocks_reset(&resource) {
             let why = format!(
                 "its last stop ended in a reset of this host: repair it, then run `sitegate fence test {resource}`"
             );

@@ -282,7 +282,7 @@ pub struct Receipt {
 
 /// The peers of a member that is recovering its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Witnesses {
+pub struct RecoveryPeers {
     /// How many peers had answered.
     pub answered: u8,
     /// How many peers are needed.

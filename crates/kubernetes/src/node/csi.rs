@@ -137,15 +137,15 @@ fn routes(publisher: &Arc<Publisher>) -> Router {
     let publish = move |request: PublishRequest| {
         let publisher = Arc::clone(&first);
         async move {
-            let said = |key| request.volume_context.get(key).map_or("", String::as_str);
-            let wish = VolumeRequest {
-                ticket: said("ticket"),
-                pod: said("csi.storage.k8s.io/pod.uid"),
-                namespace: said("csi.storage.k8s.io/pod.namespace"),
+            let context_value = |key| request.volume_context.get(key).map_or("", String::as_str);
+            let volume_request = VolumeRequest {
+                ticket: context_value("ticket"),
+                pod: context_value("csi.storage.k8s.io/pod.uid"),
+                namespace: context_value("csi.storage.k8s.io/pod.namespace"),
                 is_read_only: request.readonly,
                 target: request.target_path.as_ref(),
             };
-            publisher.publish(&wish).await
+            publisher.publish(&volume_request).await
         }
     };
     let unpublish =

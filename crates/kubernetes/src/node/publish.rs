@@ -45,16 +45,16 @@ impl Publisher {
     /// Every refusal is `UNAVAILABLE`. After an error that it deems final, kubelet removes the link and its
     /// own record of the volume. The pod could then get a newer token, and a restarted kubelet would never
     /// finish deleting it.
-    pub(super) async fn publish(&self, wish: &VolumeRequest<'_>) -> Result<(), Status> {
-        self.link(wish).await.map_err(|error| Status::unavailable(error.to_string()))
+    pub(super) async fn publish(&self, volume_request: &VolumeRequest<'_>) -> Result<(), Status> {
+        self.link(volume_request).await.map_err(|error| Status::unavailable(error.to_string()))
     }
 
-    async fn link(&self, wish: &VolumeRequest<'_>) -> Result<(), Fatal> {
-        let (ticket, volumes) = (self.admit(wish)?, &self.settings.volumes);
-        let marker = volumes.wanted().join(ticket.as_str()).join(wish.pod);
+    async fn link(&self, volume_request: &VolumeRequest<'_>) -> Result<(), Fatal> {
+        let (ticket, volumes) = (self.admit(volume_request)?, &self.settings.volumes);
+        let marker = volumes.wanted().join(ticket.as_str()).join(volume_request.pod);
         ensure_directory(&volumes.wanted().join(ticket.as_str()), PUBLIC_DIRECTORY)?;
         if !marker.is_symlink() {
-            symlink(wish.target.with_file_name(""), marker)?;
+            symlink(volume_request.target.with_file_name(""), marker)?;
         }
         let until = Instant::now() + OPEN_WITHIN;
         let token = loop {
@@ -68,32 +68,34 @@ impl Publisher {
                 }
             }
         };
-        let volume = volumes.open_path(&ticket, token).join(wish.pod);
-        let linked = fs::read_link(wish.target).ok();
+        let volume = volumes.open_path(&ticket, token).join(volume_request.pod);
+        let linked = fs::read_link(volume_request.target).ok();
         if linked.as_ref().is_some_and(|linked| *linked != volume) {
             return Err(format!("this pod belongs to an earlier token of {ticket}").into());
         }
         fill(&volume, &ticket, token)?;
-        Ok(linked.map_or_else(|| symlink(&volume, wish.target), |_| Ok(()))?)
+        Ok(linked.map_or_else(|| symlink(&volume, volume_request.target), |_| Ok(()))?)
     }
 
-    fn admit(&self, wish: &VolumeRequest<'_>) -> Result<Name, String> {
-        let known =
-            Name::new(wish.ticket).ok().and_then(|name| self.settings.namespaces.get_key_value(&name));
+    fn admit(&self, volume_request: &VolumeRequest<'_>) -> Result<Name, String> {
+        let known = Name::new(volume_request.ticket)
+            .ok()
+            .and_then(|name| self.settings.namespaces.get_key_value(&name));
         let Some((ticket, namespaces)) = known else {
-            return Err(format!("this node's fenced.toml has no ticket {:?}", wish.ticket));
+            return Err(format!("this node's fenced.toml has no ticket {:?}", volume_request.ticket));
         };
-        if !namespaces.is_empty() && !namespaces.iter().any(|namespace| namespace == wish.namespace) {
+        if !namespaces.is_empty() && !namespaces.iter().any(|namespace| namespace == volume_request.namespace)
+        {
             return Err(format!(
                 "the namespace {:?} is not among the `namespaces` of {ticket}",
-                wish.namespace
+                volume_request.namespace
             ));
         }
-        if !wish.is_read_only {
+        if !volume_request.is_read_only {
             return Err("the ticket volume needs `readOnly: true`".to_owned());
         }
         // The pod's control group is found by this UID.
-        if self.pod_at(wish.target) != Some(wish.pod) {
+        if self.pod_at(volume_request.target) != Some(volume_request.pod) {
             return Err("the path is not in the pod's directory; check `node.kubeletDir`".to_owned());
         }
         Ok(ticket.clone())
@@ -178,7 +180,7 @@ mod tests {
             (Publisher { settings, pods_dir: root.join("pods") }, root.join("pods/a-1/ticket/mount"));
         fs::create_dir_all(target.parent().unwrap()).unwrap();
         volumes.open(&shop, Token(7)).unwrap();
-        let wish = || VolumeRequest {
+        let volume_request = || VolumeRequest {
             ticket: "shop",
             pod: "a-1",
             namespace: "web",
@@ -186,21 +188,24 @@ mod tests {
             target: &target,
         };
         for (wrong, cause) in [
-            (VolumeRequest { ticket: "../shop", ..wish() }, "has no ticket"),
-            (VolumeRequest { namespace: "other", ..wish() }, "`namespaces`"),
-            (VolumeRequest { is_read_only: false, ..wish() }, "readOnly"),
-            (VolumeRequest { pod: "b-2", ..wish() }, "pod's directory"),
-            (VolumeRequest { target: &root.join("pods/a-1/../b-2/mount"), ..wish() }, "pod's directory"),
+            (VolumeRequest { ticket: "../shop", ..volume_request() }, "has no ticket"),
+            (VolumeRequest { namespace: "other", ..volume_request() }, "`namespaces`"),
+            (VolumeRequest { is_read_only: false, ..volume_request() }, "readOnly"),
+            (VolumeRequest { pod: "b-2", ..volume_request() }, "pod's directory"),
+            (
+                VolumeRequest { target: &root.join("pods/a-1/../b-2/mount"), ..volume_request() },
+                "pod's directory",
+            ),
         ] {
             assert!(publisher.publish(&wrong).await.unwrap_err().message().contains(cause), "{cause}");
         }
         for _ in 0..2 {
-            publisher.publish(&wish()).await.unwrap();
+            publisher.publish(&volume_request()).await.unwrap();
             assert_eq!(fs::read_to_string(target.join("token")).unwrap(), "7\n");
         }
         volumes.shut(&shop).unwrap();
         volumes.open(&shop, Token(8)).unwrap();
-        let refusal = publisher.publish(&wish()).await.unwrap_err();
+        let refusal = publisher.publish(&volume_request()).await.unwrap_err();
         assert!(refusal.message().contains("earlier token") && refusal.code() == tonic::Code::Unavailable);
         assert!(!target.exists());
 

@@ -67,9 +67,9 @@ pub(super) fn kept_away(ticket: &TicketName, rules: Rules<'_>, names: &Names) ->
 }
 
 /// Describes an attribute's value, and the value that the prerequisite needs.
-pub(super) fn lack(unmet: &Prerequisite, said: Option<&Attribute>) -> String {
+pub(super) fn lack(unmet: &Prerequisite, printed: Option<&Attribute>) -> String {
     let Prerequisite { name, comparison, value, max_age, .. } = unmet;
-    let is = match said {
+    let is = match printed {
         None => "is not set there".to_owned(),
         Some(Attribute { value, at }) if at.0 > unix_ms() + 1000 => {
             format!("is `{value}` there, dated {} in the future", length(at.0.saturating_sub(unix_ms())))

@@ -16,7 +16,7 @@ use super::conditions::kept_away;
 use super::dependencies::{Relations, Wait};
 use super::error::ApiError;
 use super::state::{Api, Observed};
-use crate::journal::barred;
+use crate::journal::suspension_reason;
 
 #[cfg(test)]
 mod tests;
@@ -77,7 +77,7 @@ struct Explainer {
     /// Why this member does not vote, if it does not.
     not_voting: Option<String>,
     /// Why this site has suspended renewals, if it has.
-    bar: Option<&'static str>,
+    suspension: Option<&'static str>,
     fence_up: bool,
     /// The sites that the ticket's conditions exclude, and why.
     kept_away: Vec<(String, String)>,
@@ -114,7 +114,7 @@ impl Explainer {
             quorum: settings.majority(),
             takeover_limit: settings.tickets.get(ticket).map(|ticket| ticket.takeover_limit),
             not_voting: (!votes).then(|| api.standing_detail(observed)),
-            bar: observed.snapshot.view.bar.map(barred),
+            suspension: observed.snapshot.view.suspension.map(suspension_reason),
             fence_up: observed.snapshot.view.fence_up,
             kept_away: kept_away(ticket, facts.rules(), &api.shared.names),
             is_resting: facts.own_refusal(ticket) == Some(TicketRefusal::Resting),
@@ -172,7 +172,7 @@ impl Explainer {
     fn is_healthy(&self) -> bool {
         let status = &self.status;
         let is_settled = status.chosen && status.wanted != Wanted::Revoked && self.ending().is_none();
-        let can_tell = self.not_voting.is_none() && self.bar.is_none() && self.has_quorum();
+        let can_tell = self.not_voting.is_none() && self.suspension.is_none() && self.has_quorum();
         let runs = status.service == Some(ServiceState::Running) && status.holders.len() <= 1;
         let is_reachable = status.holder.as_ref().is_some_and(|holder| self.is_reachable(holder));
         is_settled && can_tell && runs && is_reachable && !status.paused && self.problems.is_empty()
@@ -316,8 +316,9 @@ impl Explainer {
         let me = &self.me;
         let not_voting =
             self.not_voting.as_ref().map(|why| format!("This member ({me}) is not voting: {why}."));
-        let bar = self.bar.map(|why| format!("This site ({me}) has suspended renewals: {why}."));
-        not_voting.into_iter().chain(bar).collect()
+        let suspension =
+            self.suspension.map(|why| format!("This site ({me}) has suspended renewals: {why}."));
+        not_voting.into_iter().chain(suspension).collect()
     }
 
     fn about_members(&self) -> Vec<String> {

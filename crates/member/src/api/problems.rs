@@ -10,7 +10,7 @@ use sitegate_host::clock::unix_ms;
 use tokio::time::sleep;
 
 use super::error::ApiError;
-use super::standing::{bar, standing};
+use super::standing::{standing, suspension};
 use super::state::{Api, Observed};
 use crate::event_loop::now;
 use crate::problems::{ASSESS_EVERY, Host, Inputs, Sighting};
@@ -62,7 +62,7 @@ impl Api {
             settings: self.shared.settings.get(),
             members: ids.into_iter().map(sighting).collect(),
             standing: standing(&view.standing),
-            bar: view.bar.map(bar),
+            suspension: view.suspension.map(suspension),
             change_waits_for: self.change_waits_for(observed),
             site: self.shared.site(),
             failed_checks: self.shared.failed_checks(CHECK_COUNTS_FOR),

@@ -117,8 +117,8 @@ impl RefusedCommand<'_> {
                 format!("{ticket} is held only with {leader}, and {} holds {leader}", name(id))
             }
             CommandRefusal::Excluded(id) => format!("{} never holds {ticket}", name(id)),
-            CommandRefusal::Unmet(id, unmet, said) => {
-                format!("{} may not hold {ticket}: {}", name(id), lack(unmet, said.as_ref()))
+            CommandRefusal::Unmet(id, unmet, attribute) => {
+                format!("{} may not hold {ticket}: {}", name(id), lack(unmet, attribute.as_ref()))
             }
             CommandRefusal::Unanswered(id) => {
                 format!("{} has not confirmed that it does not hold {ticket}", name(id))

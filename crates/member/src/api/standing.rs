@@ -11,11 +11,11 @@ impl Api {
     pub(super) fn standing_detail(&self, observed: &Observed) -> String {
         let names = &self.shared.names;
         match &observed.snapshot.view.standing {
-            StandingView::Unborn { left_over, .. } if !left_over.is_empty() => format!(
+            StandingView::Bootstrapping { left_over, .. } if !left_over.is_empty() => format!(
                 "bootstrapping waits until sitegate-fenced has fenced what an earlier formation left running here: {}; `sitegate fence status` shows the deadlines",
                 few(left_over.iter().map(ToString::to_string))
             ),
-            StandingView::Unborn { met, .. } => {
+            StandingView::Bootstrapping { met, .. } => {
                 let missing: Vec<String> = names
                     .others()
                     .filter(|(id, _)| !met.contains(id))
@@ -82,7 +82,7 @@ impl Api {
 
 pub(super) const fn standing(standing: &StandingView) -> Standing {
     match standing {
-        StandingView::Unborn { .. } => Standing::Unborn,
+        StandingView::Bootstrapping { .. } => Standing::Unborn,
         StandingView::Recovering => Standing::Recovering,
         StandingView::Settling => Standing::Settling,
         StandingView::Voting => Standing::Voting,
@@ -91,8 +91,8 @@ pub(super) const fn standing(standing: &StandingView) -> Standing {
     }
 }
 
-pub(super) const fn bar(bar: Suspension) -> sitegate_api::Bar {
-    match bar {
+pub(super) const fn suspension(suspension: Suspension) -> sitegate_api::Bar {
+    match suspension {
         Suspension::Disk => sitegate_api::Bar::Disk,
         Suspension::Fence => sitegate_api::Bar::Fence,
         Suspension::Unheard => sitegate_api::Bar::Unheard,

@@ -21,7 +21,7 @@ use super::error::ApiError;
 use super::members::obstacles::survives;
 use super::query::ApiQuery;
 use super::selection::Selection;
-use super::standing::{bar, standing};
+use super::standing::{standing, suspension};
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
 use crate::peers::{LinkState, Version};
@@ -84,8 +84,8 @@ pub(super) async fn healthz(State(api): State<Arc<Api>>) -> Result<&'static str,
             "run `sitegate status` for details",
         ));
     }
-    if let Some(bar) = observed.snapshot.view.bar {
-        let why = format!("renewals are suspended: {}", crate::journal::barred(bar));
+    if let Some(suspension) = observed.snapshot.view.suspension {
+        let why = format!("renewals are suspended: {}", crate::journal::suspension_reason(suspension));
         return Err(ApiError::unavailable(why, "run `sitegate status` for details"));
     }
     Ok("ok\n")
@@ -123,7 +123,7 @@ impl Api {
             change_waits_for: self.change_waits_for(observed),
             config_differs: names.list(links.iter().filter(|(_, link)| differs(link)).map(|(id, _)| id)),
             fence: fence_daemon(names.role(names.me()), view.fence_up),
-            bar: view.bar.map(bar),
+            bar: view.suspension.map(suspension),
             warnings: problems.iter().map(|problem| problem.text.clone()).collect(),
             problems: Some(problems.to_vec()),
             members,
@@ -173,7 +173,7 @@ impl Api {
         let mut heard_ago_ms = heard.map(|at| observed.now.boot.since(at).as_millis());
         // The snapshot stands still while a commit runs, but frames keep arriving.
         if observed.now.since_at_most(observed.snapshot.at).as_millis() > SNAPSHOT_AGE_MS_MAX
-            && peer.is_some_and(|peer| !peer.stranger)
+            && peer.is_some_and(|peer| !peer.unknown_identity)
         {
             let arrived = link.and_then(|link| u64::try_from(link.heard?.elapsed().as_millis()).ok());
             heard_ago_ms =
@@ -206,7 +206,7 @@ impl Api {
             quarantined: if own {
                 observed.snapshot.view.standing == StandingView::Quarantined
             } else {
-                peer.is_some_and(|peer| peer.stranger)
+                peer.is_some_and(|peer| peer.unknown_identity)
             },
             clock_off: peer.is_some_and(|peer| peer.clock_off),
             config_digest: theirs.map(|digest| short(&digest)),
@@ -246,7 +246,7 @@ impl Api {
             fence: fence_daemon(names.role(id), report.fence_up),
             links: links.collect(),
             standing: Some(report.standing.clone()),
-            bar: report.bar.clone(),
+            bar: report.suspension.clone(),
             fence_failing: report.fence_failing,
             refusal: self
                 .monitor
@@ -350,7 +350,7 @@ fn summary(snapshot: &Snapshot, names: &Names, running: Option<usize>) -> Summar
         held,
         armed: *armed,
         running,
-        unserved: snapshot.unserved(),
+        unserved: snapshot.not_running(),
         paused: *paused,
         fence_failing: *failing,
     }

@@ -155,6 +155,6 @@ const fn aim(aim: RoundAim) -> sitegate_api::Aim {
         RoundAim::Resume => sitegate_api::Aim::Resume,
         RoundAim::Release => sitegate_api::Aim::Release,
         RoundAim::Settle => sitegate_api::Aim::Settle,
-        RoundAim::Wish => sitegate_api::Aim::Wish,
+        RoundAim::DesiredState => sitegate_api::Aim::Wish,
     }
 }

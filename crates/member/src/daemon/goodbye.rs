@@ -58,7 +58,7 @@ pub(super) async fn status_line(handle: Handle, shared: Arc<Shared>, service: Se
 
 fn describe(snapshot: &Snapshot, shared: &Shared) -> String {
     let standing = match snapshot.view.standing {
-        StandingView::Unborn { .. } => "bootstrapping",
+        StandingView::Bootstrapping { .. } => "bootstrapping",
         StandingView::Recovering => "recovering state from peers",
         StandingView::Settling => "readmitted; waiting for earlier leases to expire",
         StandingView::Voting => "voting",

@@ -50,10 +50,10 @@ impl Service {
 
     /// Sends the status line, if it has changed.
     pub fn status(&self, line: &str) {
-        let mut said = self.status.lock().unwrap_or_else(PoisonError::into_inner);
-        if *said != line {
+        let mut last_status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
+        if *last_status != line {
             self.manager.status(line);
-            line.clone_into(&mut said);
+            line.clone_into(&mut last_status);
         }
     }
 }

@@ -72,11 +72,11 @@ fn say(draft: &Draft, text: &str) {
         | Content::FenceFailing(_) => error!(ticket, kind, "{}", text),
         Content::Lost(_)
         | Content::Retired(_)
-        | Content::Stranger(_)
+        | Content::UnknownIdentity(_)
         | Content::PeerRolledBack(_)
         | Content::ClockOff(_)
         | Content::Flapping(_)
-        | Content::Barred(_)
+        | Content::RenewalsSuspended(_)
         | Content::StartFailed(_)
         | Content::Unhealthy(_)
         | Content::Recovering(_)
@@ -120,11 +120,11 @@ mod tests {
         };
         let granted = ["a", "b", "c", "d"].map(|ticket| command("grant", "ann", ticket));
         let others = [command("revoke", "ann", "e"), command("grant", "bob", "f")];
-        let said: Vec<String> =
+        let phrases: Vec<String> =
             lines(&[&granted[..], &others].concat(), |draft| draft.ticket.as_ref(), is_same_command)
                 .into_iter()
                 .map(|(draft, others)| format!("{}{others}", draft.text))
                 .collect();
-        assert_eq!(said, ["grant a; the same for 3 others: b, c, d", "revoke e", "grant f"]);
+        assert_eq!(phrases, ["grant a; the same for 3 others: b, c, d", "revoke e", "grant f"]);
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct Publisher {
     failing: BTreeSet<TicketName>,
     readers: watch::Sender<Option<Arc<Snapshot>>>,
     /// The changed attributes of tickets at this member's site.
-    said: Vec<(TicketName, Arc<Attributes>)>,
+    changed_attributes: Vec<(TicketName, Arc<Attributes>)>,
     pub(super) burst: Burst,
 }
 
@@ -36,7 +36,7 @@ impl Publisher {
                 changed,
                 failing: BTreeSet::new(),
                 readers,
-                said: Vec::new(),
+                changed_attributes: Vec::new(),
                 burst: Burst::default(),
             },
             reader,
@@ -70,11 +70,15 @@ impl Publisher {
         let mut news = false;
         for (ticket, ()) in std::mem::take(&mut self.changed) {
             let view = member.ticket_view(&ticket);
-            let said = said_at(&view, self.latest.view.me);
-            if said.is_some()
-                && said != self.latest.ticket(&ticket).and_then(|view| said_at(view, self.latest.view.me))
+            let changed_attributes = logged_at(&view, self.latest.view.me);
+            if changed_attributes.is_some()
+                && changed_attributes
+                    != self.latest.ticket(&ticket).and_then(|view| logged_at(view, self.latest.view.me))
             {
-                self.said.extend(said.map(|said| (ticket.clone(), Arc::clone(said))));
+                self.changed_attributes.extend(
+                    changed_attributes
+                        .map(|changed_attributes| (ticket.clone(), Arc::clone(changed_attributes))),
+                );
             }
             news |= self.latest.put(&ticket, view, self.failing.contains(&ticket));
         }
@@ -84,8 +88,8 @@ impl Publisher {
     }
 
     /// The attributes at this site that have changed since the last call.
-    pub(super) fn take_said(&mut self) -> Vec<(TicketName, Arc<Attributes>)> {
-        std::mem::take(&mut self.said)
+    pub(super) fn take_attributes(&mut self) -> Vec<(TicketName, Arc<Attributes>)> {
+        std::mem::take(&mut self.changed_attributes)
     }
 
     /// Publishes the frozen state, once it is durable.
@@ -95,6 +99,6 @@ impl Publisher {
     }
 }
 
-fn said_at(view: &TicketView, site: MemberId) -> Option<&Arc<Attributes>> {
-    view.attributes.iter().find(|(of, _)| *of == site).map(|(_, said)| said)
+fn logged_at(view: &TicketView, site: MemberId) -> Option<&Arc<Attributes>> {
+    view.attributes.iter().find(|(of, _)| *of == site).map(|(_, changed_attributes)| changed_attributes)
 }

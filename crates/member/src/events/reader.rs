@@ -128,8 +128,10 @@ impl Reader {
         match content {
             Content::Started(process) => self.started(entry, &process),
             Content::Stopped(_) => self.stopped(entry),
-            Content::Barred(silence) => self.context.bar = Some((cause_of(silence.bar), entry.boot_ns)),
-            Content::Unbarred(_) => self.context.bar = None,
+            Content::RenewalsSuspended(silence) => {
+                self.context.suspension = Some((cause_of(silence.bar), entry.boot_ns))
+            }
+            Content::Unbarred(_) => self.context.suspension = None,
             Content::FenceDown(_) => self.context.has_lost_fence_daemon = true,
             Content::FenceUp(_) => self.context.has_lost_fence_daemon = false,
             Content::Command(command) => self.command(entry, &command),
@@ -139,7 +141,7 @@ impl Reader {
                 }
             }
             Content::Standby(mode) => self.standby(entry, mode.standby),
-            Content::Born(_) => {
+            Content::Bootstrapped(_) => {
                 let text = "the formation was bootstrapped".to_owned();
                 self.note(shared("bootstrapped".to_owned(), EventKind::MembersChanged, text), false);
             }
@@ -181,7 +183,7 @@ impl Reader {
         // The text begins with the program and its version.
         let program = entry.text.split(' ').take(2).collect::<Vec<_>>().join(" ");
         self.note_own(entry, EventKind::Started, &format!("started{after} ({program})"));
-        (self.context.started_ns, self.context.bar) = (Some(entry.boot_ns), None);
+        (self.context.started_ns, self.context.suspension) = (Some(entry.boot_ns), None);
         self.context.has_lost_fence_daemon = false;
         self.tickets.values_mut().for_each(|ticket| ticket.restarted(is_reboot));
     }
@@ -248,8 +250,8 @@ impl Reader {
     }
 }
 
-const fn cause_of(bar: Suspension) -> Cause {
-    match bar {
+const fn cause_of(suspension: Suspension) -> Cause {
+    match suspension {
         Suspension::Disk => Cause::DiskStalled,
         Suspension::Fence => Cause::FenceDaemonLost,
         Suspension::Unheard => Cause::NoQuorum,

@@ -134,13 +134,13 @@ fn a_takeover_is_no_grant_for_a_site_that_missed_the_first_lease() {
 
 #[test]
 fn a_holder_that_survived_names_the_cause_and_ran_until_its_lease_expired() {
-    for (bar, cause) in [
+    for (suspension, cause) in [
         ("Unheard", "paris lost quorum"),
         ("Fence", "paris lost its fence daemon"),
         ("Disk", "the disk of paris stalled"),
     ] {
         let mut world = World::with(&["db"]);
-        world.all(&[PARIS], 71_000, "", "barred", &json!({ "bar": bar }));
+        world.all(&[PARIS], 71_000, "", "barred", &json!({ "bar": suspension }));
         world.all(&[PARIS], 101_000, "db", "lost", &json!({ "token": 257 }));
         world.take_over("db");
         assert_eq!(

@@ -3,7 +3,7 @@
 use sitegate_host::clock::length;
 use sitegate_journal::content::{
     Acquiring, Armed, Ballot, EpochDetail, GivingUp, Holders, Intent as IntentDetail, Life, Mode, Nothing,
-    Offset, Parked, Silence, TokenDetail, Until, Wanted as WantedDetail, Witnesses,
+    Offset, Parked, RecoveryPeers, Silence, TokenDetail, Until, Wanted as WantedDetail,
 };
 use sitegate_journal::{Content, Draft};
 use sitegate_protocol::{GiveUp, Intent, MemberId, Note, Now, Span, StandbyMode, Suspension, TicketName};
@@ -56,7 +56,7 @@ pub(crate) const fn ticket(note: &Note) -> Option<&TicketName> {
 /// The other member that `note` is about.
 pub(crate) const fn member(note: &Note) -> Option<MemberId> {
     match note {
-        Note::Stranger(member)
+        Note::UnknownIdentity(member)
         | Note::PeerRestarted(member, _)
         | Note::PeerRolledBack(member)
         | Note::ClockOff(member, _)
@@ -70,16 +70,16 @@ pub(crate) const fn member(note: &Note) -> Option<MemberId> {
 fn content(note: &Note, names: &Names, now: Now) -> Content {
     let nothing = Nothing {};
     match note {
-        Note::Born => Content::Born(nothing),
+        Note::Bootstrapped => Content::Bootstrapped(nothing),
         Note::Recovering => Content::Recovering(nothing),
         Note::Recovered => Content::Recovered(nothing),
         Note::TrustsDisk { answered, needed } => {
-            Content::TrustsDisk(Witnesses { answered: *answered, needed: *needed })
+            Content::TrustsDisk(RecoveryPeers { answered: *answered, needed: *needed })
         }
         Note::Voting => Content::Voting(nothing),
         Note::Quarantined => Content::Quarantined(nothing),
         Note::EpochChanged(epoch) => Content::Epoch(EpochDetail { epoch: epoch.0 }),
-        Note::Stranger(_) => Content::Stranger(nothing),
+        Note::UnknownIdentity(_) => Content::UnknownIdentity(nothing),
         Note::PeerRestarted(_, life) => Content::PeerStarted(Life { incarnation: *life }),
         Note::PeerRolledBack(_) => Content::PeerRolledBack(nothing),
         Note::RolledBack => Content::RolledBack(nothing),
@@ -117,7 +117,7 @@ fn content(note: &Note, names: &Names, now: Now) -> Content {
         Note::RestartsHere(_, token) => Content::RestartsHere(TokenDetail { token: *token }),
         Note::DrillBegan(_, token) => Content::DrillBegan(TokenDetail { token: *token }),
         Note::DrillCancelled(_, token) => Content::DrillCancelled(TokenDetail { token: *token }),
-        Note::Barred(bar) => Content::Barred(Silence { bar: *bar }),
+        Note::RenewalsSuspended(suspension) => Content::RenewalsSuspended(Silence { bar: *suspension }),
         Note::Unbarred => Content::Unbarred(nothing),
         Note::Follows(..) => unreachable!("the loop passes it to the site instead"),
         Note::Membership(membership) => Content::Membership(describe_membership(membership).1),
@@ -225,7 +225,7 @@ fn of_tenure(note: &Note) -> Option<String> {
 fn of_member(note: &Note, names: &Names) -> Option<String> {
     let other = |id: &MemberId, what: &str| format!("{} {what}", names.name(*id));
     Some(match note {
-        Note::Born => "all members have connected; the formation is bootstrapped".into(),
+        Note::Bootstrapped => "all members have connected; the formation is bootstrapped".into(),
         Note::Recovering => "stored state may be stale, as after a reboot; recovering state from peers before voting".into(),
         Note::Recovered => "recovered state from peers".into(),
         Note::TrustsDisk { answered, needed } => {
@@ -241,14 +241,14 @@ fn of_member(note: &Note, names: &Names) -> Option<String> {
         Note::RolledBack => {
             "ROLLED BACK: this member's stored state is stale (restored from a backup?); restarting to recover".into()
         }
-        Note::Stranger(id) => other(id, "has an unknown identity (reinstalled?) and is quarantined"),
+        Note::UnknownIdentity(id) => other(id, "has an unknown identity (reinstalled?) and is quarantined"),
         Note::PeerRestarted(id, incarnation) => {
             other(id, &format!("started (incarnation {})", incarnation.0))
         }
         Note::PeerRolledBack(id) => other(id, "has stale state (restored from a backup?)"),
         Note::ClockOff(id, ppm) => other(id, &format!("has a clock that drifts by {ppm} ppm")),
         Note::Standby(id, mode) => other(id, standby(*mode)),
-        Note::Barred(bar) => format!("renewals suspended: {}", barred(*bar)),
+        Note::RenewalsSuspended(suspension) => format!("renewals suspended: {}", suspension_reason(*suspension)),
         Note::Unbarred => "renewals resumed".into(),
         Note::Membership(membership) => describe_membership(membership).0,
         Note::Retired => RETIRED.into(),
@@ -266,8 +266,8 @@ const fn standby(mode: StandbyMode) -> &'static str {
 }
 
 /// Why renewals are suspended.
-pub(crate) const fn barred(bar: Suspension) -> &'static str {
-    match bar {
+pub(crate) const fn suspension_reason(suspension: Suspension) -> &'static str {
+    match suspension {
         Suspension::Disk => "the disk is too slow to finish a commit",
         Suspension::Fence => "the fence daemon is not responding",
         Suspension::Unheard => "quorum is lost",

@@ -71,18 +71,18 @@ impl Complaints {
 
     /// If this subject may be logged again, returns how many lines were suppressed meanwhile.
     fn may_say(&self, about: About, now: Instant) -> Option<u64> {
-        let mut said = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(before) = said.get_mut(&about)
+        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(before) = logged.get_mut(&about)
             && now.saturating_duration_since(before.at) < EVERY
         {
             before.held_back += 1;
             return None;
         }
-        if said.len() >= REMEMBERED_MAX && !said.contains_key(&about) {
-            let oldest = said.iter().min_by_key(|(_, said)| said.at).map(|(about, _)| about.clone());
-            oldest.and_then(|oldest| said.remove(&oldest));
+        if logged.len() >= REMEMBERED_MAX && !logged.contains_key(&about) {
+            let oldest = logged.iter().min_by_key(|(_, logged)| logged.at).map(|(about, _)| about.clone());
+            oldest.and_then(|oldest| logged.remove(&oldest));
         }
-        let before = said.insert(about, LastLogged { at: now, held_back: 0 });
+        let before = logged.insert(about, LastLogged { at: now, held_back: 0 });
         Some(before.map_or(0, |before| before.held_back))
     }
 }

@@ -89,9 +89,9 @@ impl Suspicion {
         self.judge(boot_ns()).map(Duration::from_nanos)
     }
 
-    fn look(&self, witness: OtherClock, run: u128, theirs: u64, ours: u64) {
+    fn look(&self, other_clock: OtherClock, run: u128, theirs: u64, ours: u64) {
         let mut clocks = self.clocks.lock().unwrap_or_else(PoisonError::into_inner);
-        let clock = clocks.entry(witness).or_default();
+        let clock = clocks.entry(other_clock).or_default();
         if clock.run != run {
             *clock = Clock { run, ..Clock::default() };
         }

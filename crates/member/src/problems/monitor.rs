@@ -67,7 +67,7 @@ pub(crate) struct Inputs<'i> {
     /// All members by number, this one included.
     pub(crate) members: Vec<Sighting>,
     pub(crate) standing: Standing,
-    pub(crate) bar: Option<Bar>,
+    pub(crate) suspension: Option<Bar>,
     pub(crate) change_waits_for: Option<String>,
     pub(crate) site: Arc<SiteFacts>,
     pub(crate) failed_checks: BTreeSet<TicketName>,
@@ -311,7 +311,7 @@ impl Memory {
                 .unwrap_or(boot_began_ms),
             standing: inputs.standing.clone(),
             fence_up: view.fence_up,
-            bar: inputs.bar.clone(),
+            suspension: inputs.suspension.clone(),
             departing: view.departing,
             fence_failing: inputs.snapshot.counts.failing,
             links: others.iter().zip(inputs.members.iter().filter(|it| it.id != me.id)).map(link).collect(),

@@ -105,21 +105,24 @@ impl Own<'_> {
         let grace = match self.view.standing {
             StandingView::Voting | StandingView::Quarantined => return None,
             StandingView::Retired => Duration::ZERO,
-            StandingView::Unborn { .. } | StandingView::Recovering | StandingView::Settling => STANDING_GRACE,
+            StandingView::Bootstrapping { .. } | StandingView::Recovering | StandingView::Settling => {
+                STANDING_GRACE
+            }
         };
         let text = format!("{} does not vote: {}", self.me.name(), self.host.standing_detail);
         Some(self.symptom(ProblemId::MemberNotVoting, text).after(grace))
     }
 
     fn fencing(&self) -> Option<Symptom> {
-        let is_down = !self.view.fence_up || self.view.bar == Some(Suspension::Fence);
+        let is_down = !self.view.fence_up || self.view.suspension == Some(Suspension::Fence);
         (is_down && self.me.status.role == Role::Site)
             .then(|| fence_daemon_down(self.me, self.here).after(DAEMON_GRACE))
     }
 
     fn renewals(&self) -> Option<Symptom> {
-        let lost = if self.view.bar == Some(Suspension::Fence) { self.leased } else { self.needs_quorum };
-        let why = match self.view.bar.filter(|_| lost.count > 0)? {
+        let lost =
+            if self.view.suspension == Some(Suspension::Fence) { self.leased } else { self.needs_quorum };
+        let why = match self.view.suspension.filter(|_| lost.count > 0)? {
             Suspension::Disk => "its disk does not commit in time",
             Suspension::Fence => "its fence daemon does not answer",
             Suspension::Unheard => "it has lost quorum",

@@ -218,7 +218,7 @@ impl World {
             } else {
                 Standing::Recovering
             },
-            bar: view.bar.map(|_| sitegate_api::Bar::Disk),
+            suspension: view.suspension.map(|_| sitegate_api::Bar::Disk),
             change_waits_for: view.obstacle.as_ref().map(|_| "rome has not connected yet".into()),
             site: Arc::clone(&node.site),
             failed_checks: BTreeSet::new(),
@@ -254,7 +254,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("fence-daemon-down", |it| it.nodes[PARIS].snapshot.view.fence_up = false),
     ("fence-daemon-down", |it| it.nodes[PARIS].find(ProblemId::FenceDaemonDown, None)),
     ("fence-daemon-down no-failover-target", |it| it.nodes[LYON].snapshot.view.fence_up = false),
-    ("renewals-suspended", |it| it.nodes[PARIS].snapshot.view.bar = Some(Suspension::Disk)),
+    ("renewals-suspended", |it| it.nodes[PARIS].snapshot.view.suspension = Some(Suspension::Disk)),
     ("service-down", |it| it.nodes[PARIS].find(ProblemId::ServiceDown, Some(db()))),
     ("service-unknown", |it| it.nodes[PARIS].find(ProblemId::ServiceUnknown, Some(db()))),
     ("dns-update-fails", |it| it.nodes[PARIS].find(ProblemId::DnsUpdateFails, Some(db()))),
@@ -560,7 +560,7 @@ fn a_ticket_that_starts_after_a_revoked_one_has_no_successor() {
 
 #[test]
 fn a_manual_ticket_needs_no_renewals() {
-    for (bar, manual) in [
+    for (suspension, manual) in [
         (Suspension::Unheard, None),
         (Suspension::Unheard, Some(Twice::Alarm)),
         (Suspension::Fence, Some(Twice::Alarm)),
@@ -568,7 +568,7 @@ fn a_manual_ticket_needs_no_renewals() {
         let mut world = World::new();
         let paris = &mut world.nodes[PARIS];
         Arc::make_mut(Arc::make_mut(&mut paris.settings).tickets.get_mut(&db()).unwrap()).manual = manual;
-        paris.snapshot.view.bar = Some(bar);
-        assert_eq!(world.after(8)[PARIS].contains("renewals-suspended"), manual.is_none(), "{bar:?}");
+        paris.snapshot.view.suspension = Some(suspension);
+        assert_eq!(world.after(8)[PARIS].contains("renewals-suspended"), manual.is_none(), "{suspension:?}");
     }
 }

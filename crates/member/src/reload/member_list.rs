@@ -98,9 +98,9 @@ pub(crate) fn admit(
         check_format(&recorded)?;
         return Ok(OtherMembers::against(&recorded, formation)?);
     }
-    let Some(born) = &durable.own.formation else { return Ok(()) };
+    let Some(bootstrapped) = &durable.own.formation else { return Ok(()) };
     if !durable.has_members(roles(formation).into_keys()) && !ran_with(journal, formation) {
-        let ids: Vec<String> = born.of.keys().map(ToString::to_string).collect();
+        let ids: Vec<String> = bootstrapped.of.keys().map(ToString::to_string).collect();
         return Err(OtherMembers { recorded: format!("ids {}", ids.join(", ")) }.into());
     }
     Ok(record(state_dir, formation)?)
@@ -124,7 +124,7 @@ fn ran_with(journal: &Path, formation: &Formation) -> bool {
 /// Records the list once the formation is bootstrapped. Until then it may be corrected.
 pub(crate) async fn record_once_bootstrapped(mut handle: Handle, shared: Arc<Shared>) {
     let mut snapshot = handle.look().await;
-    while let Ok(StandingView::Unborn { .. } | StandingView::Quarantined) =
+    while let Ok(StandingView::Bootstrapping { .. } | StandingView::Quarantined) =
         snapshot.as_ref().map(|s| &s.view.standing)
     {
         snapshot = handle.next().await;

@@ -134,10 +134,10 @@ impl Shared {
 
     /// Records the result of the `before-acquire` check of `ticket`; `failed` is its error.
     pub fn checked(&self, ticket: &TicketName, failed: Option<String>) {
-        let Ok(mut said) = self.failed_checks.lock() else { return };
+        let Ok(mut printed) = self.failed_checks.lock() else { return };
         match failed {
-            Some(why) => drop(said.insert(ticket.clone(), (why, Instant::now()))),
-            None => drop(said.remove(ticket)),
+            Some(why) => drop(printed.insert(ticket.clone(), (why, Instant::now()))),
+            None => drop(printed.remove(ticket)),
         }
     }
 

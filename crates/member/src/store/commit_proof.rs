@@ -73,8 +73,8 @@ impl CommitProof {
         let Ok(length) = self.file.read_at(&mut text, 0) else { return false };
         let line = text[..length].split(|byte| *byte == b'\n').next();
         let line = line.filter(|line| line.len() < length).and_then(|line| std::str::from_utf8(line).ok());
-        let said = line.and_then(|line| line.strip_prefix(&self.heading())?.parse().ok());
-        said.is_some_and(|said: u64| lsn.0 >= said)
+        let recorded = line.and_then(|line| line.strip_prefix(&self.heading())?.parse().ok());
+        recorded.is_some_and(|recorded: u64| lsn.0 >= recorded)
     }
 
     /// Records that the disk has `lsn` commits. The record survives a crash of this process.

@@ -145,8 +145,8 @@ mod tests {
         }
         assert!(matches!(vouch(&paris), Err(OlderError::Empty)));
         let mut loaded = open(dir.path(), &Owner::of(&paris)).unwrap();
-        let born = Some(Identities { epoch: Epoch(0), of: BTreeMap::new() });
-        let voted = Own { formation: born, ..loaded.durable.own };
+        let bootstrapped = Some(Identities { epoch: Epoch(0), of: BTreeMap::new() });
+        let voted = Own { formation: bootstrapped, ..loaded.durable.own };
         loaded.store.commit([Record::Own(voted)].iter()).unwrap();
         drop(loaded);
         assert!(vouch(&paris).unwrap());

@@ -121,11 +121,11 @@ struct Ready {
     fault: Arc<AtomicU8>,
 }
 
-fn ready(configuration: Configuration, runtime_dir: &Path, born: Option<Identities>) -> Ready {
+fn ready(configuration: Configuration, runtime_dir: &Path, bootstrapped: Option<Identities>) -> Ready {
     let local = &configuration.local;
     let tls = MemberTls::load(&local.tls, &configuration.formation, &local.name).unwrap();
     let (Loaded { store, mut durable, lsn }, fault) = store(&Owner::of(&configuration));
-    durable.own.formation = born;
+    durable.own.formation = bootstrapped;
     let journal = Journal::open(&local.state_dir.join("journal")).unwrap();
     let shared = Arc::new(Shared::new(configuration, tls, 1));
     let (inbox, frames) = Inbox::new();
@@ -182,11 +182,11 @@ mod slow {
         let runtime_dir = tempfile::tempdir().unwrap();
         let (paris, me) = (MemberId::new(1).unwrap(), MemberId::new(3).unwrap());
         let of = [(paris, Identity(1)), (MemberId::new(2).unwrap(), Identity(2)), (me, IDENTITY)].into();
-        let born = Some(Identities { epoch: Epoch(0), of });
+        let bootstrapped = Some(Identities { epoch: Epoch(0), of });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let Ready { parts, shared, inbox, fault } =
-                ready(formation.members[2].configuration(), runtime_dir.path(), born);
+                ready(formation.members[2].configuration(), runtime_dir.path(), bootstrapped);
             let (driver, handle) = EventLoop::start(parts).unwrap();
             let running = tokio::spawn(driver.run());
             let says = |body| {

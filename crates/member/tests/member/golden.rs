@@ -2,7 +2,7 @@
 //! test fails for one, members of two releases could not talk to each other.
 //!
 //! While a version is not released yet, `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test member golden::` writes its file
-//! anew.
+//! again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -122,7 +122,8 @@ fn bodies() -> Vec<(&'static str, Body)> {
     let (db, id) = (ticket("db"), RequestId(0x1122_3344_5566_7788));
     let key = Key::Ownership(db.clone());
     let accept =
-        |wish| Body::Accept { key: key.clone(), ballot: ballot(7, 1), value: held(), attempt: 3, wish };
+        |desired| Body::Accept { key: key.clone(), ballot: ballot(7, 1), value: held(), attempt: 3, desired };
+    let known = BTreeMap::from([(member(1), Identity(5))]);
     let mut bodies = vec![
         ("prepare", Body::Prepare { key: key.clone(), ballot: ballot(7, 1), rank: 1 }),
         (
@@ -197,14 +198,7 @@ fn bodies() -> Vec<(&'static str, Body)> {
         ("heard-ask", Body::HeardAsk { site: member(1), id }),
         ("heard", Body::Heard { id }),
         ("meet", Body::Meet { ask: id }),
-        (
-            "met",
-            Body::Met {
-                ask: id,
-                identities: BTreeMap::from([(member(1), Identity(5))]),
-                born: Some(identities()),
-            },
-        ),
+        ("met", Body::Met { ask: id, identities: known, bootstrapped: Some(identities()) }),
         ("recover-ask", Body::RecoverAsk { after: Some(key.clone()) }),
         (
             "recover-page",
@@ -279,7 +273,7 @@ fn version_1_is_written_as_ever() {
     written
         .extend(bodies().into_iter().map(|(name, body)| (format!("packet/{name}"), encode(&packet(body)))));
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
-        return write_anew("version-1.txt", VERSION_1, &written);
+        return rewrite("version-1.txt", VERSION_1, &written);
     }
     for (name, bytes) in &written {
         assert_eq!(golden.get(name.as_str()).map(|bytes| hex(bytes)), Some(hex(bytes)), "{name}");
@@ -287,7 +281,7 @@ fn version_1_is_written_as_ever() {
     assert_eq!(golden.len(), written.len(), "something is in the file that nobody writes");
 }
 
-fn write_anew(name: &str, before: &str, written: &[(String, Vec<u8>)]) {
+fn rewrite(name: &str, before: &str, written: &[(String, Vec<u8>)]) {
     let comments = before.lines().filter(|line| line.starts_with('#')).map(str::to_owned);
     let messages = written.iter().map(|(name, bytes)| format!("{name}: {}", hex(bytes)));
     let text = comments.chain(messages).collect::<Vec<_>>().join("\n") + "\n";
@@ -403,7 +397,7 @@ fn version_3_is_written_and_read_as_ever() {
     written
         .extend(bodies_of_version_3().map(|(name, body)| (format!("packet/{name}"), encode(&packet(body)))));
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
-        return write_anew("version-3.txt", VERSION_3, &written);
+        return rewrite("version-3.txt", VERSION_3, &written);
     }
     let golden = lines(VERSION_3);
     assert_eq!(golden, written.iter().map(|(name, bytes)| (name.as_str(), bytes.clone())).collect());
@@ -429,7 +423,7 @@ fn report_of_version_4() -> sitegate_assess::PeerReport {
         boot_began_ms: 1_800_000_000_000,
         standing: sitegate_api::Standing::Voting,
         fence_up: true,
-        bar: Some(Bar::Disk),
+        suspension: Some(Bar::Disk),
         departing: false,
         fence_failing: 2,
         links: vec![ReportedLink {
@@ -473,7 +467,7 @@ fn version_6_is_written_and_read_as_ever() {
     let mut report = sitegate_assess::PeerReport { readiness, ..report_of_version_4() };
     report.problems[0].handover_after_ms = Some(30_000);
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
-        return write_anew("version-6.txt", VERSION_6, &[("report".into(), wire::report_message(&report))]);
+        return rewrite("version-6.txt", VERSION_6, &[("report".into(), wire::report_message(&report))]);
     }
     let golden = &lines(VERSION_6)["report"];
     assert_eq!(hex(golden), hex(&wire::report_message(&report)));
@@ -499,7 +493,7 @@ fn bodies_of_version_5() -> Vec<(&'static str, Body)> {
         ("willingness-dependency", Body::Willingness { ticket: ticket("db"), id: RequestId(7), refusal }),
         (
             "accept-conditional",
-            Body::Accept { key: key.clone(), ballot, value: value.clone(), attempt: 1, wish: None },
+            Body::Accept { key: key.clone(), ballot, value: value.clone(), attempt: 1, desired: None },
         ),
         ("chosen-conditional", Body::Chosen { key: key.clone(), ballot, value }),
         ("promise-conditional", promise(key.clone(), Some(Box::new(accepted.clone())), Vec::new())),
@@ -525,7 +519,7 @@ fn version_5_is_written_and_read_as_ever() {
     let written: Vec<_> =
         bodies.map(|(name, body)| (format!("packet/{name}"), encode(&packet(body)))).collect();
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
-        return write_anew("version-5.txt", VERSION_5, &written);
+        return rewrite("version-5.txt", VERSION_5, &written);
     }
     let golden = lines(VERSION_5);
     assert_eq!(golden, written.iter().map(|(name, bytes)| (name.as_str(), bytes.clone())).collect());

@@ -238,7 +238,7 @@ fn a_reload_takes_all_or_nothing() {
 }
 
 #[test]
-fn a_closed_connection_abandons_the_command_and_keeps_the_wish() {
+fn a_closed_connection_abandons_the_command_and_keeps_the_request() {
     use std::io::{Read, Write};
     let (_formation, mut daemons) = Formation::started();
     let lyon = daemons.remove(1);

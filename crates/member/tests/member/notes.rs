@@ -56,14 +56,14 @@ fn intent(wanted: Wanted) -> Intent {
 fn notes() -> Vec<Note> {
     let deadline = Deadline { boot: Boot(5_000_000_000), raw: Raw(5_000_000_007) };
     let mut notes = vec![
-        Note::Born,
+        Note::Bootstrapped,
         Note::Recovering,
         Note::Recovered,
         Note::TrustsDisk { answered: 1, needed: 2 },
         Note::Voting,
         Note::Quarantined,
         Note::EpochChanged(Epoch(4)),
-        Note::Stranger(member(2)),
+        Note::UnknownIdentity(member(2)),
         Note::PeerRestarted(member(2), Incarnation(6)),
         Note::PeerRolledBack(member(3)),
         Note::RolledBack,
@@ -95,7 +95,7 @@ fn notes() -> Vec<Note> {
     notes.extend(why.map(|why| Note::Relinquishing(db(), TOKEN, why)));
     let modes = [StandbyMode::Online, StandbyMode::Keep, StandbyMode::Vacate];
     notes.extend(modes.map(|mode| Note::Standby(member(2), mode)));
-    notes.extend([Suspension::Disk, Suspension::Fence, Suspension::Unheard].map(Note::Barred));
+    notes.extend([Suspension::Disk, Suspension::Fence, Suspension::Unheard].map(Note::RenewalsSuspended));
     notes.extend([Note::Taken(db(), TOKEN), Note::GrantedTwice(db(), member(1), member(2))]);
     notes
 }

@@ -269,7 +269,7 @@ mod slow {
         let port = held.port();
         let mut other_ca = Authority::new(&held.formation.directory.path().join("other-pki"));
         let ours = &mut held.formation.authority;
-        let stranger = TlsFiles {
+        let outsider = TlsFiles {
             ca: ours.issue("sitegate://acme/viewer/x", -1..9).ca,
             ..other_ca.issue("sitegate://acme/operator/eve", -1..9)
         };
@@ -278,7 +278,7 @@ mod slow {
             let show = Credentials::load(&TlsFiles { ca: ca.ca.clone(), ..files.clone() }).unwrap();
             show.client_to_any(service)
         };
-        let foreign_ca = lenient(&stranger, &other_ca.issue("sitegate://acme/viewer/y", -1..9), Service::Api);
+        let foreign_ca = lenient(&outsider, &other_ca.issue("sitegate://acme/viewer/y", -1..9), Service::Api);
         let mut stream = tls(port, foreign_ca);
         assert!(stream.write_all(get("/v1/status").as_bytes()).is_err() || is_closed(&mut stream));
 

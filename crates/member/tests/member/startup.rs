@@ -16,17 +16,17 @@ fn paris() -> (Formation, MemberFiles) {
 }
 
 /// Asserts the exit code, and that the output contains all `parts`.
-fn said((status, said): (ExitStatus, String), code: i32, parts: &[&str]) {
-    assert_eq!(status.code(), Some(code), "{said}");
+fn printed((status, printed): (ExitStatus, String), code: i32, parts: &[&str]) {
+    assert_eq!(status.code(), Some(code), "{printed}");
     for part in parts {
-        assert!(said.contains(part), "{part:?} is not in\n{said}");
+        assert!(printed.contains(part), "{part:?} is not in\n{printed}");
     }
 }
 
 #[test]
 fn without_a_store_nothing_begins() {
     let (_formation, paris) = paris();
-    said(
+    printed(
         paris.run(&[]),
         NO_STORE,
         &["error: there is no store in", "hint: run `sitegate init` on a new site"],
@@ -53,8 +53,8 @@ fn a_store_of_another_member_or_formation_is_refused() {
         "belongs to member lyon of formation acme, but this is member paris of formation acme",
         "hint: check",
     ];
-    said(paris.run(&[]), NO_STORE, &parts);
-    said(paris.run(&["init"]), NO_STORE, &["already has a store"]);
+    printed(paris.run(&[]), NO_STORE, &parts);
+    printed(paris.run(&["init"]), NO_STORE, &["already has a store"]);
 }
 
 #[test]
@@ -62,8 +62,8 @@ fn a_corrupt_store_is_never_a_first_boot() {
     let (_formation, paris) = paris();
     assert!(paris.run(&["init"]).0.success());
     std::fs::write(paris.state_dir().join("store.redb"), "not a store").unwrap();
-    said(paris.run(&[]), NO_STORE, &["is corrupt", "hint: do not restore an old copy"]);
-    said(paris.run(&["init"]), NO_STORE, &["already has a store"]);
+    printed(paris.run(&[]), NO_STORE, &["is corrupt", "hint: do not restore an old copy"]);
+    printed(paris.run(&["init"]), NO_STORE, &["already has a store"]);
 }
 
 #[test]
@@ -71,8 +71,8 @@ fn a_state_directory_that_cannot_be_used_is_told() {
     let (_formation, paris) = paris();
     // A file in its place.
     std::fs::write(paris.state_dir(), "").unwrap();
-    said(paris.run(&["init"]), NO_STORE, &["cannot create the directory", "state", "hint:"]);
-    said(
+    printed(paris.run(&["init"]), NO_STORE, &["cannot create the directory", "state", "hint:"]);
+    printed(
         paris.run(&[]),
         FAILED,
         &["cannot open the store", "Not a directory", "hint: the state directory must exist"],
@@ -88,7 +88,7 @@ fn a_state_directory_that_may_not_be_written_is_told() {
         |mode| std::fs::set_permissions(paris.state_dir(), std::fs::Permissions::from_mode(mode)).unwrap();
     std::fs::remove_file(paris.state_dir().join("lock")).unwrap();
     mode(0o500);
-    said(paris.run(&[]), FAILED, &["cannot open", "lock", "Permission denied", "hint:"]);
+    printed(paris.run(&[]), FAILED, &["cannot open", "lock", "Permission denied", "hint:"]);
     mode(0o700);
 }
 
@@ -99,7 +99,7 @@ fn a_second_daemon_is_told_who_the_first_is() {
     let first = paris.start();
     wait_for("the first to serve", || paris.api().try_get("/v1/status"));
     let holder = format!("is locked by process {}", first.pid());
-    said(paris.run(&[]), FAILED, &[&holder, "hint: only one daemon can use a state directory"]);
+    printed(paris.run(&[]), FAILED, &[&holder, "hint: only one daemon can use a state directory"]);
     // The first one goes on.
     assert_eq!(first.get("/v1/status").json()["standing"], "unborn");
     assert_eq!(first.get("/healthz").status, 503);
@@ -110,7 +110,7 @@ fn a_port_that_is_taken_is_told() {
     let (_formation, paris) = paris();
     assert!(paris.run(&["init"]).0.success());
     let _taken = std::net::TcpListener::bind(("127.0.0.1", paris.port)).unwrap();
-    said(paris.run(&[]), FAILED, &["cannot listen on 127.0.0.1", "Address already in use", "hint:"]);
+    printed(paris.run(&[]), FAILED, &["cannot listen on 127.0.0.1", "Address already in use", "hint:"]);
 }
 
 #[test]
@@ -121,14 +121,14 @@ fn the_wrong_program_for_a_role_says_which_is_right() {
         "paris is a site in formation.toml, but test-daemon is for arbitrators",
         "hint: run sitegated on sites",
     ];
-    said(arbitrator.run(&["check"]), WRONG_CONFIGURATION, &parts);
+    printed(arbitrator.run(&["check"]), WRONG_CONFIGURATION, &parts);
     assert!(formation.members[2].run(&["check"]).0.success());
 }
 
 #[test]
 fn wrong_words_and_files_are_told_with_the_way_out() {
     let (formation, paris) = paris();
-    said(paris.run(&["start"]), WRONG_CONFIGURATION, &["error: invalid value 'start'", "try '--help'"]);
+    printed(paris.run(&["start"]), WRONG_CONFIGURATION, &["error: invalid value 'start'", "try '--help'"]);
     let formation_file = paris.directory.join("formation.toml");
     let sound = std::fs::read_to_string(&formation_file).unwrap();
     for (what, with, cause) in [
@@ -138,13 +138,13 @@ fn wrong_words_and_files_are_told_with_the_way_out() {
         ("expire = \"2s\"", "expire = \"200ms\"", "expire is too short"),
     ] {
         std::fs::write(&formation_file, sound.replace(what, with)).unwrap();
-        said(paris.run(&[]), WRONG_CONFIGURATION, &["formation.toml:", cause, "hint:"]);
+        printed(paris.run(&[]), WRONG_CONFIGURATION, &["formation.toml:", cause, "hint:"]);
     }
     std::fs::remove_file(&formation_file).unwrap();
-    said(paris.run(&[]), WRONG_CONFIGURATION, &["formation.toml"]);
+    printed(paris.run(&[]), WRONG_CONFIGURATION, &["formation.toml"]);
     drop(formation);
     let nowhere = command("site", &["--config", "/nonexistent"]).output().unwrap();
-    said(
+    printed(
         (nowhere.status, String::from_utf8_lossy(&nowhere.stderr).into_owned()),
         WRONG_CONFIGURATION,
         &["/nonexistent"],

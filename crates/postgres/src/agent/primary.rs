@@ -27,7 +27,7 @@ use crate::{bypass, cluster};
 
 /// How often the marks are compared with the local member's copy, to notice what an operator has set.
 const VIEW_EVERY: Duration = Duration::from_secs(1);
-/// How long the other site may fail to confirm that it is the one that streams, before the switch begins anew.
+/// How long the other site may fail to confirm that it is the one that streams, before the switch starts again.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
 
 pub(super) struct Primary<'a> {

@@ -608,7 +608,7 @@ impl Commands {
                 Some(Done::Inspected { ownership: pending.seen.clone(), intent })
             }
             Command::Grant(..) | Command::Move(..) => None,
-            _ => tickets.is_empty().then_some(Done::Wish),
+            _ => tickets.is_empty().then_some(Done::DesiredState),
         };
         if let Some(done) = done {
             return self.answer(cx, id, Reply::Done(done));
@@ -683,7 +683,7 @@ impl Commands {
         if open.is_empty() {
             let done = match pending.command {
                 Command::Revoke(_) | Command::Forget(_) => Done::Free(ownership),
-                _ => Done::Wish,
+                _ => Done::DesiredState,
             };
             self.answer(cx, id, Reply::Done(done));
         }

@@ -32,7 +32,7 @@ impl Member {
             lsn: self.cx.memory.lsn(),
             epoch: self.cx.epoch(),
             standing: status::standing(&self.cx, &self.tickets),
-            bar: self.heartbeats.bar(),
+            suspension: self.heartbeats.suspension(),
             fence_up: self.fence.is_up(),
             reviews: Arc::clone(&self.cx.reviews),
             peers: status::peers(&self.cx),

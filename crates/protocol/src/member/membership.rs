@@ -6,7 +6,7 @@ pub(super) mod changes;
 pub(super) mod identity;
 pub(super) mod purge;
 pub(super) mod recovery;
+pub(super) mod recovery_peers;
 pub(super) mod sender;
 pub(super) mod survey;
 pub(super) mod unfinished;
-pub(super) mod witnesses;

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 
 use sitegate_types::Now;
 
-use super::membership::witnesses::Recovery;
+use super::membership::recovery_peers::Recovery;
 use crate::ids::MemberId;
 use crate::message::RequestId;
 

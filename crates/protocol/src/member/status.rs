@@ -26,7 +26,7 @@ use crate::view::{
 
 pub(super) fn standing(cx: &Context, tickets: &Locals) -> StandingView {
     match &cx.standing {
-        Standing::Bootstrapping(_) => StandingView::Unborn {
+        Standing::Bootstrapping(_) => StandingView::Bootstrapping {
             met: cx.memory.durable().met.keys().copied().collect(),
             left_over: bootstrap::left_over(cx, tickets).cloned().collect(),
         },
@@ -42,7 +42,7 @@ pub(super) fn peers(cx: &Context) -> LiteMap<MemberId, PeerView> {
     let others = cx.peers.iter().filter(|(id, _)| *id != cx.me());
     let view = |peer: &Peer| PeerView {
         heard: peer.heard.map(|at| at.boot),
-        stranger: peer.unknown.is_some(),
+        unknown_identity: peer.unknown.is_some(),
         // A readmitted member's incarnations begin at 2³² times the epoch that readmitted it.
         readmitted: peer.life.is_some_and(|life| life.incarnation.0 >> 32 > 0),
         clock_off: peer.clock_off,
@@ -146,7 +146,7 @@ pub(super) fn round(proposer: &Proposer, ticket: &TicketName) -> Option<RoundVie
             | Aim::Complete
             | Aim::Failback(..)
             | Aim::Members
-            | Aim::PauseAfterRecovery => RoundAim::Wish,
+            | Aim::PauseAfterRecovery => RoundAim::DesiredState,
         },
         agreed,
         accepting,
@@ -159,6 +159,6 @@ pub(super) fn all_attributes(cx: &Context, ticket: &TicketName) -> Vec<(MemberId
     if !cx.memory.has_attributes() {
         return Vec::new();
     }
-    let said = |&site| Some((site, Arc::clone(cx.attributes(ticket, site)?)));
-    cx.settings.members.keys().filter_map(said).collect()
+    let printed = |&site| Some((site, Arc::clone(cx.attributes(ticket, site)?)));
+    cx.settings.members.keys().filter_map(printed).collect()
 }

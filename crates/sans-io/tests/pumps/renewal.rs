@@ -105,7 +105,7 @@ struct Node {
     settings: Settings,
     pump: MemberPump,
     heard: VecDeque<Event>,
-    said: Vec<(MemberId, Frame)>,
+    sent: Vec<(MemberId, Frame)>,
     disk: Disk,
     /// At single tickets.
     looks: usize,
@@ -167,7 +167,7 @@ impl Formation {
         while self.nodes.iter_mut().any(|node| node.work(self.now)) {
             for from in 0..self.nodes.len() {
                 let id = self.nodes[from].id;
-                for (to, frame) in std::mem::take(&mut self.nodes[from].said) {
+                for (to, frame) in std::mem::take(&mut self.nodes[from].sent) {
                     let Some(to) = self.nodes.iter_mut().find(|node| node.id == to) else { continue };
                     let frame = ValidFrame::check(frame, id, &to.settings).expect("a valid frame");
                     to.heard.push_back(Event::Frame(frame));
@@ -193,7 +193,7 @@ impl Node {
             settings,
             pump,
             heard,
-            said: Vec::new(),
+            sent: Vec::new(),
             disk: Disk { durable, commits: Vec::new() },
             looks: 0,
         }
@@ -235,7 +235,7 @@ impl Node {
                     self.pump.add(handled, now);
                 }
                 Next::Do(MemberAction::Commit(turn, proposals)) => {
-                    self.said.extend(proposals);
+                    self.sent.extend(proposals);
                     let Ok(committed) = turn.commit(&mut self.disk);
                     self.pump.committed(committed, now);
                 }
@@ -249,7 +249,7 @@ impl Node {
     fn carry_out(&mut self, effects: Effects) {
         let Effects { frames, orders, checks, fatal, .. } = effects;
         assert_eq!(fatal, None);
-        self.said.extend(frames);
+        self.sent.extend(frames);
         self.heard.extend(orders.into_iter().filter_map(obeyed).map(Event::Fence));
         let passed = |(ticket, id)| Event::Checked(ticket, id, CheckResult::Passed);
         self.heard.extend(checks.into_iter().map(passed));

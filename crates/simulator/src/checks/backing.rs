@@ -51,7 +51,7 @@ pub(crate) fn is_backed(disk: &Durable, me: MemberId, header: &Header, body: &Bo
 }
 
 impl World {
-    /// Whether a witness has recorded the incarnation of the member that it answers, so that nobody counts
+    /// Whether a recovery peer has recorded the incarnation of the member that it answers, so that nobody counts
     /// that member's older incarnations any more. That is unnecessary if it knows an even later one.
     fn has_written_down(&self, i: usize, to: usize, header: &Header) -> bool {
         let asker = self.nodes[to].id;
@@ -75,23 +75,24 @@ fn on_disk<'a>(disk: &'a Durable, key: &Key) -> Option<&'a Accepted> {
 }
 
 /// Whether the disk has the reported vote or a later one, which the same turn may have added.
-fn has_accepted(disk: &Durable, key: &Key, said: &Accepted) -> bool {
+fn has_accepted(disk: &Durable, key: &Key, reported: &Accepted) -> bool {
     let is_number = |a: &Accepted| {
         let number = a.value.revision().map(|revision| revision.number_only());
-        number.is_some_and(|number| said.value.revision().is_some_and(|said| **said == number))
+        number.is_some_and(|number| reported.value.revision().is_some_and(|reported| **reported == number))
     };
     on_disk(disk, key).is_some_and(|a| {
-        a.ballot > said.ballot
-            || (a.ballot == said.ballot
-                && (a.value == said.value || is_number(a))
-                && (said.adopted || !a.adopted))
+        a.ballot > reported.ballot
+            || (a.ballot == reported.ballot
+                && (a.value == reported.value || is_number(a))
+                && (reported.adopted || !a.adopted))
     })
 }
 
-/// Whether the disk has the reported register. The receiver only adopts the value, and the witness itself may
+/// Whether the disk has the reported register. The receiver only adopts the value, and the sender itself may
 /// have begun to doubt its vote in this very turn.
-fn has_register(disk: &Durable, key: &Key, said: &Register) -> bool {
-    let told = said.accepted().map(|accepted| Accepted { adopted: true, ..accepted.clone() });
+fn has_register(disk: &Durable, key: &Key, reported: &Register) -> bool {
+    let told = reported.accepted().map(|accepted| Accepted { adopted: true, ..accepted.clone() });
     is_purged(disk, key)
-        || (promised(disk, key) >= said.promised() && told.is_none_or(|told| has_accepted(disk, key, &told)))
+        || (promised(disk, key) >= reported.promised()
+            && told.is_none_or(|told| has_accepted(disk, key, &told)))
 }

@@ -53,7 +53,7 @@ pub(super) struct Choices {
     purged: Table<Key, Ballot>,
     votes: Table<Key, BTreeMap<Ballot, Votes>>,
     /// The leases that were proposed along with the desired state that they rest on, with its ballot.
-    wishes: Table<(TicketName, Ballot), Ballot>,
+    desired_states: Table<(TicketName, Ballot), Ballot>,
     /// When each round about who holds a ticket was begun.
     begun: Table<(TicketName, Ballot), Time>,
     /// The version of the configuration that was chosen when each such round began, if there was one.

@@ -77,8 +77,8 @@ impl World {
         for body in &frame.bodies {
             match body {
                 Body::Prepare { key, ballot, .. } => self.record_begin(key, *ballot),
-                Body::Accept { key, ballot, value, wish, .. } => {
-                    self.record_wish(key, *ballot, *wish);
+                Body::Accept { key, ballot, value, desired, .. } => {
+                    self.record_desired_state(key, *ballot, *desired);
                     self.check_proposed(i, key, *ballot, value);
                     self.check_asked(i, &frame.header, key, *ballot);
                 }

@@ -31,9 +31,9 @@ impl World {
             );
         }
         match (command, done) {
-            (_, Done::Held(_, token)) => drop(self.checks.wishes.held.insert(ticket.clone(), *token)),
+            (_, Done::Held(_, token)) => drop(self.checks.desired_states.held.insert(ticket.clone(), *token)),
             (Command::RevokeAt(_, site), _) => {
-                self.checks.wishes.given_up.insert(ticket.clone(), *site);
+                self.checks.desired_states.given_up.insert(ticket.clone(), *site);
             }
             _ => {}
         }
@@ -59,13 +59,13 @@ impl World {
     /// Checks that `ticket` may start at `i`.
     pub(super) fn check_start_allowed(&mut self, i: usize, ticket: &TicketName, token: Token) {
         if let Some(since) =
-            self.checks.wishes.revoked_since(ticket).filter(|_| !self.may_be_forced_unseen(ticket))
+            self.checks.desired_states.revoked_since(ticket).filter(|_| !self.may_be_forced_unseen(ticket))
         {
             let what = format!("{ticket} starts under {token}; its revoke was confirmed at {since}");
             self.checks.violate("I9", self.time, what);
         }
         let site = self.nodes[i].id;
-        if self.checks.wishes.given_up.get(ticket) == Some(&site) && !self.may_be_leased(ticket) {
+        if self.checks.desired_states.given_up.get(ticket) == Some(&site) && !self.may_be_leased(ticket) {
             self.checks.violate(
                 "I13",
                 self.time,
@@ -78,7 +78,10 @@ impl World {
     /// held.
     pub(super) fn check_kept(&mut self, ticket: &TicketName, token: Token, why: GiveUp) {
         let commanded = why == GiveUp::Revoked || (why == GiveUp::Vacate && !self.fails_back(ticket));
-        if commanded && self.checks.wishes.held.get(ticket) == Some(&token) && !self.may_be_leased(ticket) {
+        if commanded
+            && self.checks.desired_states.held.get(ticket) == Some(&token)
+            && !self.may_be_leased(ticket)
+        {
             let what = format!(
                 "{ticket} was reported as held under {token}, and an earlier command ends that: {why:?}"
             );

@@ -22,10 +22,10 @@ pub fn planted() -> Vec<(World, &'static str)> {
     let early =
         plant("planted-early-effects", "effects before their commit", Some(Planted::EffectsFirst), &crash);
     // No bug is planted here: a fence that starts over simply takes longer than A allows.
-    let anew = World {
+    let again = World {
         name: "planted-fence-anew",
         about: "a fence daemon dies in the middle of a plan that takes all of A",
         ..of(TWO_AND_ONE, Held, 12, &[Cut, KillFenced])
     };
-    vec![(lazy, "I2"), (hasty, "I2"), (late, "I2"), (anew, "I2"), (old, "I4"), (early, "I4")]
+    vec![(lazy, "I2"), (hasty, "I2"), (late, "I2"), (again, "I2"), (old, "I4"), (early, "I4")]
 }

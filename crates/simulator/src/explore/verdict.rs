@@ -51,7 +51,7 @@ impl Judge {
         }
         let bodies = reaction.did.frames.iter().flat_map(|(_, frame)| &frame.bodies);
         for body in bodies {
-            self.said(world, scene, i, body)?;
+            self.sent(world, scene, i, body)?;
         }
         for token in &reaction.did.started {
             self.started(world, scene, i, *token)?;
@@ -96,7 +96,7 @@ impl Judge {
         Ok(())
     }
 
-    fn said(&mut self, world: &World, scene: &Scene, i: usize, body: &Body) -> CheckOutcome {
+    fn sent(&mut self, world: &World, scene: &Scene, i: usize, body: &Body) -> CheckOutcome {
         match body {
             Body::Accept { key, ballot, value, .. } => {
                 // Any member may commit an earlier release again.

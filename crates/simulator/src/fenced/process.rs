@@ -154,7 +154,7 @@ impl World {
                 pump.ended(now, &name, run, End::Level(result));
             }
             Fencing::Stop(run, name) => {
-                if well && !has_started_anew(pump.deadman(), &name) {
+                if well && !has_started_again(pump.deadman(), &name) {
                     fence.running.remove(&name);
                 }
                 let result = if well { Ok(()) } else { Err("failed".into()) };
@@ -173,7 +173,7 @@ impl World {
 }
 
 /// Whether the resource has started again, so that the end of a killed stop hook must not affect it.
-fn has_started_anew(deadman: &Deadman, name: &Name) -> bool {
+fn has_started_again(deadman: &Deadman, name: &Name) -> bool {
     let state = deadman.view(name).map(|view| view.state);
     matches!(state, Some(State::Armed { activity: Activity::Started, .. }))
 }

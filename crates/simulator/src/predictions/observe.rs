@@ -89,7 +89,7 @@ impl World {
         };
         Some(PeerReport {
             fence_up: view.fence_up,
-            bar: view.bar.map(|_| Bar::Unheard),
+            suspension: view.suspension.map(|_| Bar::Unheard),
             departing: view.departing,
             links: view.peers.keys().map(link).collect(),
             refusals: survey.refusals,

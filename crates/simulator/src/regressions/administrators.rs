@@ -26,7 +26,7 @@ fn terms(s: &Stage) -> (Span, Span) {
 fn held_with_long_plan() -> Stage {
     let mut plan = with_ticket(|ticket| ticket.acquire_after = Span::from_secs(12));
     (plan.fence.stretch, plan.fence.restart) = (8 * SECOND, 100 * MS);
-    let mut s = Stage::born_with(plan);
+    let mut s = Stage::bootstrapped_with(plan);
     assert!(s.world.replan(PARIS));
     s.grant();
     s
@@ -195,7 +195,7 @@ fn a_revoke_names_a_site_that_has_not_confirmed_it() {
 
 #[test]
 fn the_ballots_of_claims_grow_with_every_start_on_an_older_disk() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     let mut tokens = Vec::new();
     for _ in 0..4 {
         s.world.kill_member(PARIS);
@@ -257,7 +257,7 @@ fn a_forgotten_ticket_has_no_pause_and_no_attributes() {
 
 #[test]
 fn a_command_beyond_the_limit_of_registers_is_refused() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     s.world.kill_member(TIEBREAK);
     let registers = &mut s.world.nodes[TIEBREAK].disk.durable.registers;
     for n in 0..ATTRIBUTE_REGISTERS_MAX {
@@ -273,7 +273,7 @@ fn a_command_beyond_the_limit_of_registers_is_refused() {
 
 impl Stage {
     fn held_manually() -> Self {
-        let mut s = Self::born_with(manual());
+        let mut s = Self::bootstrapped_with(manual());
         s.grant();
         assert!(s.runs_at(PARIS));
         s

@@ -131,7 +131,7 @@ fn the_register_refuses_a_stale_token_that_the_quorum_takes_for_the_newest() {
     assert!(matches!(s.finish(LYON, Command::Move(db(), id_of(LYON))), Reply::Done(Done::Held(..))));
     let new = s.token(LYON);
     assert_eq!(s.finish(LYON, mark("yes", new, None)), written(1));
-    assert_eq!(s.finish(LYON, lag()), Reply::Done(Done::Wish));
+    assert_eq!(s.finish(LYON, lag()), Reply::Done(Done::DesiredState));
     assert_eq!(s.ownership(TIEBREAK).token(), old.unwrap());
     s.lose(move |from, to, body| {
         (to == TIEBREAK && is_news(body)) || ((from == LYON || to == LYON) && is_about_attributes(body))
@@ -141,7 +141,7 @@ fn the_register_refuses_a_stale_token_that_the_quorum_takes_for_the_newest() {
 
 #[test]
 fn only_the_newest_token_writes_and_it_stays_valid_until_the_next_lease() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     let unknown = Reply::Refused(CommandRefusal::UnknownToken);
     assert_eq!(s.finish(PARIS, mark("no", Some(Token(0)), None)), unknown);
     s.grant();
@@ -158,7 +158,7 @@ fn only_the_newest_token_writes_and_it_stays_valid_until_the_next_lease() {
 
 #[test]
 fn tokens_of_a_manual_ticket_are_ordered_by_the_register() {
-    let mut s = Stage::born_with(crate::script::manual());
+    let mut s = Stage::bootstrapped_with(crate::script::manual());
     let mut tokens = Vec::new();
     for (command, version) in [(Command::Grant(db(), id_of(PARIS)), 1), (Command::Move(db(), id_of(LYON)), 2)]
     {
@@ -215,7 +215,7 @@ fn a_write_that_was_overtaken_is_never_reported_as_refused() {
 /// Two writes of one version have a vote each. The one that is refused must not come back when a later quorum finds its vote.
 #[test]
 fn a_refused_write_never_takes_effect() {
-    let mut s = Stage::born_with(five());
+    let mut s = Stage::bootstrapped_with(five());
     let first = s.strand(PARIS, mark("yes", None, Some(0)));
     s.isolate(PARIS, 3 * SECOND);
     s.strand(LYON, mark("no", None, Some(0)));

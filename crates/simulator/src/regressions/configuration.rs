@@ -62,7 +62,7 @@ fn a_member_that_was_down_gets_the_configuration_and_its_history() {
 
 #[test]
 fn a_text_whose_proposer_has_died_is_completed() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     s.lose(|_, _, body| matches!(body, Body::Accepted { key: Key::Configuration(_), .. }));
     let command = s.world.configure(TIEBREAK);
     s.ask(TIEBREAK, command);
@@ -75,7 +75,7 @@ fn a_text_whose_proposer_has_died_is_completed() {
 
 #[test]
 fn a_member_that_retires_with_an_unfinished_text_comes_to_rest() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     s.lose(|_, _, body| matches!(body, Body::Accepted { key: Key::Configuration(_), .. }));
     let command = s.world.configure(TIEBREAK);
     s.ask(TIEBREAK, command);

@@ -19,8 +19,8 @@ fn is_lost(s: &Stage) -> bool {
     s.noted(PARIS, |note| matches!(note, Note::Lost(..)))
 }
 
-fn is_barred(s: &Stage) -> bool {
-    s.noted(PARIS, |note| matches!(note, Note::Barred(Suspension::Fence)))
+fn is_suspended(s: &Stage) -> bool {
+    s.noted(PARIS, |note| matches!(note, Note::RenewalsSuspended(Suspension::Fence)))
 }
 
 /// Five deadlines are ordered meanwhile, and one reply covers them all. The next lease must start with no
@@ -39,7 +39,7 @@ fn a_fence_daemon_that_stood_still_owes_nothing_once_it_goes_on() {
     let token = s.token(PARIS);
     s.run(30 * SECOND);
     assert_eq!(s.token(PARIS), token);
-    assert!(!is_lost(&s) && !is_barred(&s));
+    assert!(!is_lost(&s) && !is_suspended(&s));
 }
 
 /// The freeze lasts until heartbeats stop. Only the replies to the pending orders can restart them.
@@ -51,7 +51,7 @@ fn a_fence_daemon_that_stood_still_for_long_costs_no_ticket() {
         let token = s.token(PARIS);
         freeze_fenced(&mut s, stood * MS);
         s.run(30 * SECOND);
-        assert!(is_barred(&s), "it stood still for longer than E/4");
+        assert!(is_suspended(&s), "it stood still for longer than E/4");
         assert_eq!((s.token(PARIS), is_lost(&s)), (token, false), "{stood} ms");
     }
 }
@@ -61,14 +61,14 @@ fn a_fence_daemon_that_stood_still_for_long_costs_no_ticket() {
 #[test]
 fn a_fence_daemon_that_has_much_to_do_is_not_taken_for_one_that_does_not_answer() {
     let names: Vec<_> = (0..20).map(|i| TicketName::new(&format!("t{i}")).expect("a name")).collect();
-    let mut s = Stage::born_with(frequent(names.clone()));
+    let mut s = Stage::bootstrapped_with(frequent(names.clone()));
     s.world.nodes[PARIS].fence.slow_runtime = Slow { until: s.world.time + 20 * SECOND, takes: 750 * MS };
     for name in &names {
         s.ask(LYON, Command::Grant(name.clone(), id_of(PARIS)));
         s.run(200 * MS);
     }
     s.run(20 * SECOND);
-    assert!(!is_barred(&s) && !is_lost(&s));
+    assert!(!is_suspended(&s) && !is_lost(&s));
     assert!(names.iter().all(|name| s.process(PARIS).member().holds(name).is_some()));
 }
 
@@ -118,14 +118,14 @@ fn a_long_fence_of_one_ticket_does_not_cost_another() {
     let still = s.process(PARIS).member().holds(&db()).map(|(_, deadline)| deadline);
     assert!(still.is_none() || still == until, "what is refused is not in force");
     s.run(7 * SECOND);
-    assert!(!is_barred(&s));
+    assert!(!is_suspended(&s));
     assert_eq!(held(&s), token);
 }
 
 /// The refused lease need not expire first.
 #[test]
 fn a_site_whose_fence_daemon_does_not_arm_tries_again_at_once() {
-    let mut s = Stage::born_with(frequent(vec![db()]));
+    let mut s = Stage::bootstrapped_with(frequent(vec![db()]));
     s.world.nodes[PARIS].fence.unpublished_until = s.world.time + 500 * MS;
     s.ask(LYON, Command::Grant(db(), id_of(PARIS)));
     s.wait_for(4 * SECOND, "it holds, in less than E", |s| s.holder() == Some(PARIS));
@@ -133,7 +133,7 @@ fn a_site_whose_fence_daemon_does_not_arm_tries_again_at_once() {
 
 #[test]
 fn a_site_whose_fence_daemon_keeps_refusing_leaves_the_ticket_to_another() {
-    let mut s = Stage::born_with(frequent(vec![db()]));
+    let mut s = Stage::bootstrapped_with(frequent(vec![db()]));
     s.world.nodes[PARIS].fence.unpublished_until = s.world.time + 60 * SECOND;
     s.ask(LYON, Command::Grant(db(), id_of(PARIS)));
     s.wait_for(10 * SECOND, "lyon holds", |s| s.holder() == Some(LYON));
@@ -144,7 +144,7 @@ fn a_site_whose_fence_daemon_keeps_refusing_leaves_the_ticket_to_another() {
 fn a_site_whose_fence_daemon_is_gone_acquires_nothing() {
     let mut plan = frequent(vec![db()]);
     plan.fence.restart = 60 * SECOND;
-    let mut s = Stage::born_with(plan);
+    let mut s = Stage::bootstrapped_with(plan);
     s.world.kill_fenced(PARIS);
     s.run(SECOND);
     s.ask(LYON, Command::Grant(db(), id_of(PARIS)));
@@ -154,14 +154,14 @@ fn a_site_whose_fence_daemon_is_gone_acquires_nothing() {
 
 /// Otherwise a new member would wait for that support forever.
 #[test]
-fn a_holder_that_was_barred_still_wins_a_member_that_does_not_support_it() {
-    let mut s = Stage::born_with(frequent(vec![db()]));
+fn a_holder_that_was_suspended_still_wins_a_member_that_does_not_support_it() {
+    let mut s = Stage::bootstrapped_with(frequent(vec![db()]));
     s.lose(|_, to, body| to == TIEBREAK && matches!(body, Body::Accept { .. } | Body::Chosen { .. }));
     s.finish(PARIS, Command::Grant(db(), id_of(PARIS)));
     s.run(2 * SECOND);
     freeze_fenced(&mut s, 3 * SECOND);
     s.run(3 * SECOND);
-    assert!(is_barred(&s) && s.ownership(TIEBREAK).held().is_none());
+    assert!(is_suspended(&s) && s.ownership(TIEBREAK).held().is_none());
     s.lose(|_, to, body| to == TIEBREAK && matches!(body, Body::Chosen { .. }));
     s.wait_for(8 * SECOND, "tiebreak accepts the lease", |s| s.ownership(TIEBREAK).held().is_some());
     assert!(!is_lost(&s));

@@ -32,7 +32,7 @@ fn a_site_whose_fence_daemon_does_not_answer_falls_silent() {
     let takes = 60 * SECOND;
     s.world.nodes[PARIS].fence.slow_line = Slow { until: s.world.time + takes, takes };
     s.run(4 * SECOND); // less than E
-    assert!(s.noted(PARIS, |note| *note == Note::Barred(Suspension::Fence)));
+    assert!(s.noted(PARIS, |note| *note == Note::RenewalsSuspended(Suspension::Fence)));
     s.wait_for(10 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
 }
 
@@ -59,13 +59,13 @@ fn a_site_that_was_stopped_pings_until_a_commit_has_ended() {
     let mut s = Stage::held_with(quick());
     let token = s.token(PARIS);
     s.world.freeze(PARIS, 1700 * MS);
-    let said = overhear(&mut s, PARIS, beats, |_| false);
+    let sent = overhear(&mut s, PARIS, beats, |_| false);
     s.run(1710 * MS);
-    assert!(!said.borrow().is_empty() && said.borrow().iter().all(pings), "{said:?}");
-    assert!(s.noted(PARIS, |note| *note == Note::Barred(Suspension::Disk)));
-    said.borrow_mut().clear();
+    assert!(!sent.borrow().is_empty() && sent.borrow().iter().all(pings), "{sent:?}");
+    assert!(s.noted(PARIS, |note| *note == Note::RenewalsSuspended(Suspension::Disk)));
+    sent.borrow_mut().clear();
     s.run(300 * MS);
-    assert!(!said.borrow().is_empty() && !said.borrow().iter().any(pings), "{said:?}");
+    assert!(!sent.borrow().is_empty() && !sent.borrow().iter().any(pings), "{sent:?}");
     assert_eq!(s.token(PARIS), token);
 }
 
@@ -88,25 +88,25 @@ fn a_member_that_is_told_the_time_while_its_commit_does_not_end_pings() {
         let committed = turn.commit(&mut disk).expect("it takes nothing back");
         let Effects { frames, notes, .. } = committed.effects(member, clocks.now(time));
         let to_lyon = frames.into_iter().filter(|(to, _)| *to == id_of(LYON));
-        let said: Vec<Body> = to_lyon.flat_map(|(_, frame)| frame.bodies).filter(beats).collect();
-        (said, notes)
+        let sent: Vec<Body> = to_lyon.flat_map(|(_, frame)| frame.bodies).filter(beats).collect();
+        (sent, notes)
     };
-    let (said, notes) = end(&mut member, turn, time);
-    assert!(said.is_sorted_by_key(pings) && said.last().is_some_and(pings), "{said:?}");
-    assert_eq!(notes, [Note::Barred(Suspension::Disk)]);
+    let (sent, notes) = end(&mut member, turn, time);
+    assert!(sent.is_sorted_by_key(pings) && sent.last().is_some_and(pings), "{sent:?}");
+    assert_eq!(notes, [Note::RenewalsSuspended(Suspension::Disk)]);
 
     time += 250 * MS;
     let mut turn = Turn::new();
     turn.add(member.handle(clocks.now(time), Event::Tick));
-    let (said, notes) = end(&mut member, turn, time);
-    assert!(matches!(said[..], [Body::Heartbeat { .. }]), "{said:?}");
+    let (sent, notes) = end(&mut member, turn, time);
+    assert!(matches!(sent[..], [Body::Heartbeat { .. }]), "{sent:?}");
     assert_eq!(notes, [Note::Unbarred]);
 }
 
 /// The lease expired while its start was being written, so another site may already have taken over.
 #[test]
 fn nothing_is_armed_by_a_commit_that_took_longer_than_the_lease() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     s.world.nodes[PARIS].slow_disk = Slow { until: s.world.time + 5 * SECOND, takes: 50 * MS };
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
     let votes = |s: &Stage| s.round(PARIS).is_some_and(|round| round.accepting);
@@ -124,7 +124,7 @@ fn nothing_is_armed_by_a_commit_that_took_longer_than_the_lease() {
 /// The standby that forbids a lease may arrive in the same frame as the last promise for it.
 #[test]
 fn a_site_that_hears_of_its_standby_with_its_promises_proposes_nothing() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     s.ask(LYON, Command::Standby(id_of(LYON), StandbyMode::Keep));
     s.run(SECOND);
     let (asks, hears, tenures) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(true)), Rc::new(Cell::new(0)));
@@ -173,7 +173,7 @@ fn a_round_far_above_all_others_is_not_promised() {
 
 /// The member may have broken the promise in the incarnation whose state it lost.
 #[test]
-fn a_promise_that_is_known_from_witnesses_only_is_not_given_again() {
+fn a_promise_that_is_known_from_recovery_peers_only_is_not_given_again() {
     let mut s = Stage::held_with(wary(plan(vec![db()], 5 * MS, MS)));
     s.world.power_off(TIEBREAK);
     s.world.boot(TIEBREAK);
@@ -211,7 +211,7 @@ fn those_that_may_all_have_forgotten_do_not_vouch_for_each_other() {
 /// The member may have promised a higher ballot since, and lost that promise.
 #[test]
 fn a_vote_from_before_a_recovery_counts_no_more() {
-    let mut s = Stage::born_with(wary(plan(vec![db()], 5 * MS, MS)));
+    let mut s = Stage::bootstrapped_with(wary(plan(vec![db()], 5 * MS, MS)));
     s.isolate_from(PARIS, TIEBREAK, 60 * SECOND);
     s.isolate_from(LYON, TIEBREAK, SECOND);
     s.grant();

@@ -25,7 +25,7 @@ fn a_question_for_a_listing_renews_the_guards_of_what_is_listed() {
 
 /// The site's disk is stalled. An ack with an unknown digest would normally make it request a listing.
 #[test]
-fn a_barred_site_renews_nothing_by_asking_for_a_listing() {
+fn a_suspended_site_renews_nothing_by_asking_for_a_listing() {
     let mut s = Stage::held();
     s.slow_disk(PARIS, 20 * SECOND);
     s.run(3500 * MS);

@@ -8,7 +8,7 @@ use crate::node::Disk;
 #[test]
 fn a_promise_of_an_earlier_life_is_asked_for_again() {
     let (third, fourth, fifth) = (TIEBREAK, 3, 4);
-    let mut s = Stage::born_with(five());
+    let mut s = Stage::bootstrapped_with(five());
     s.ask(third, Command::Grant(db(), id_of(LYON)));
     s.run(SECOND);
     s.ask(third, Command::Revoke(db()));
@@ -71,7 +71,7 @@ fn a_late_word_of_an_earlier_life_does_not_make_a_member_recover_again() {
 /// is left to recover from.
 #[test]
 fn who_hears_of_a_life_from_others_still_compares_what_it_tells() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     let image = s.world.nodes[TIEBREAK].disk.clone();
     s.grant();
     s.ask(LYON, Command::Revoke(db()));
@@ -116,7 +116,7 @@ fn a_member_that_recovers_is_not_told_to_start_again() {
 #[test]
 fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
     let (fourth, fifth) = (3, 4);
-    let mut s = Stage::born_with(five());
+    let mut s = Stage::bootstrapped_with(five());
     for _ in 0..5 {
         s.ask(PARIS, Command::Pause(db()));
         s.run(200 * MS);
@@ -148,7 +148,7 @@ fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
 
 /// The commits of an earlier member with the same name do not count against the new one.
 #[test]
-fn whoever_is_made_anew_before_birth_has_forgotten_nothing() {
+fn whoever_is_made_again_before_bootstrap_has_forgotten_nothing() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
     s.world.noted = Some(Vec::new());
     s.world.lost = Some(Box::new(|from, to, _| (from, to) == (LYON, TIEBREAK)));

@@ -30,7 +30,7 @@ fn is_done(s: &Stage, id: CommandId) -> bool {
 
 #[test]
 fn a_site_does_not_take_what_another_holds() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     let granted = s.ask(TIEBREAK, takes(PARIS));
     s.run(SECOND);
     assert!(is_done(&s, granted) && s.runs_at(PARIS));
@@ -48,12 +48,12 @@ fn a_site_does_not_take_what_another_holds() {
 /// Lyon's reply to an earlier request was true when it was sent.
 #[test]
 fn a_late_answer_lets_nobody_take_a_manual_ticket() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     let answers = |body: &Body| matches!(body, Body::Settled { .. });
-    let said = overhear(&mut s, LYON, answers, answers);
+    let sent = overhear(&mut s, LYON, answers, answers);
     s.ask(PARIS, takes(PARIS));
-    s.wait_for(10 * SECOND, "lyon has answered", |_| !said.borrow().is_empty());
-    let late = said.borrow()[0].clone();
+    s.wait_for(10 * SECOND, "lyon has answered", |_| !sent.borrow().is_empty());
+    let late = sent.borrow()[0].clone();
     s.run(10 * SECOND);
     overhear(&mut s, LYON, |_| false, |body| matches!(body, Body::Chosen { .. }));
     s.ask(LYON, Command::GrantUnasked(db(), id_of(LYON)));
@@ -78,12 +78,12 @@ fn a_late_answer_lets_nobody_take_a_manual_ticket() {
 /// A grant that timed out in flight arrives after the ticket was revoked.
 #[test]
 fn a_late_grant_does_not_undo_a_revoke() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     let errands = |body: &Body| matches!(body, Body::Entrust { .. });
-    let said = overhear(&mut s, TIEBREAK, errands, errands);
+    let sent = overhear(&mut s, TIEBREAK, errands, errands);
     s.ask(TIEBREAK, takes(PARIS));
     s.run(20 * MS);
-    let late = said.borrow()[0].clone();
+    let late = sent.borrow()[0].clone();
     s.run(10 * SECOND);
     s.world.lost = None;
     s.ask(LYON, takes(PARIS));
@@ -100,7 +100,7 @@ fn a_late_grant_does_not_undo_a_revoke() {
 
 #[test]
 fn a_manual_ticket_is_moved_by_whoever_is_asked() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.ask(PARIS, takes(PARIS));
     s.run(SECOND);
     let moved = s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
@@ -112,7 +112,7 @@ fn a_manual_ticket_is_moved_by_whoever_is_asked() {
 #[test]
 fn a_machine_that_restarts_takes_a_manual_ticket_again_if_nobody_else_has_it() {
     for moved in [false, true] {
-        let mut s = Stage::born_with(manual());
+        let mut s = Stage::bootstrapped_with(manual());
         s.ask(PARIS, takes(PARIS));
         s.run(SECOND);
         s.world.power_off(PARIS);
@@ -132,7 +132,7 @@ fn a_machine_that_restarts_takes_a_manual_ticket_again_if_nobody_else_has_it() {
 
 #[test]
 fn a_daemon_that_restarts_goes_on_with_a_manual_ticket() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.ask(PARIS, takes(PARIS));
     s.run(SECOND);
     let token = s.ticket(PARIS).ownership.token();
@@ -147,7 +147,7 @@ fn a_daemon_that_restarts_goes_on_with_a_manual_ticket() {
 /// The new identity's incarnations start far above the old one's, and so do the ballots of its claims.
 #[test]
 fn a_readmitted_site_is_believed_that_it_holds_a_manual_ticket() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.world.power_off(PARIS);
     s.world.nodes[PARIS].disk = Disk::new(Identity(99));
     s.run(8 * SECOND);
@@ -166,7 +166,7 @@ fn a_readmitted_site_is_believed_that_it_holds_a_manual_ticket() {
 
 #[test]
 fn a_readmitted_site_does_not_take_a_manual_ticket_whose_release_was_lost() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.finish(PARIS, takes(PARIS));
     s.run(2 * SECOND);
     s.isolate(PARIS, 6 * SECOND);
@@ -189,7 +189,7 @@ fn a_readmitted_site_does_not_take_a_manual_ticket_whose_release_was_lost() {
 /// Checks I24. The member that receives the readmission has missed the claim.
 #[test]
 fn a_reinstalled_site_does_not_release_the_manual_ticket_of_its_old_host() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.lose(|_, to, body| to == TIEBREAK && matches!(body, Body::Chosen { key: Key::Claim(..), .. }));
     s.finish(PARIS, takes(PARIS));
     s.reinstall(PARIS);
@@ -206,7 +206,7 @@ fn a_reinstalled_site_does_not_release_the_manual_ticket_of_its_old_host() {
 
 #[test]
 fn a_manual_holder_that_returns_keeps_running_and_needs_a_new_attestation() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.finish(PARIS, takes(PARIS));
     s.run(SECOND);
     let token = s.ticket(LYON).ownership.token();
@@ -236,7 +236,7 @@ fn a_manual_holder_that_returns_keeps_running_and_needs_a_new_attestation() {
 /// `manual` was removed from lyon's file, but not yet from that of paris.
 #[test]
 fn a_revoke_by_majority_does_not_call_free_what_a_site_claims() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.ask(PARIS, takes(PARIS));
     s.run(SECOND);
     set_manual(&mut s, LYON, None);
@@ -252,7 +252,7 @@ fn is_claim(body: &Body) -> bool {
 
 #[test]
 fn a_site_does_not_start_a_manual_ticket_before_the_others_know_its_claim() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     overhear(&mut s, PARIS, |_| false, is_claim);
     let granted = s.ask(PARIS, takes(PARIS));
     s.run(5 * SECOND);
@@ -262,7 +262,7 @@ fn a_site_does_not_start_a_manual_ticket_before_the_others_know_its_claim() {
 
 #[test]
 fn a_revoke_by_majority_learns_of_a_claim_from_the_site_that_confirms_it() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.isolate(TIEBREAK, 2 * SECOND);
     s.ask(PARIS, takes(PARIS));
     s.run(SECOND);
@@ -278,12 +278,12 @@ fn a_revoke_by_majority_learns_of_a_claim_from_the_site_that_confirms_it() {
 
 #[test]
 fn a_manual_grant_that_has_timed_out_does_not_undo_a_revoke_by_majority() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     set_manual(&mut s, LYON, None);
     let asks = |body: &Body| matches!(body, Body::Settle { .. });
-    let said = overhear(&mut s, PARIS, asks, asks);
+    let sent = overhear(&mut s, PARIS, asks, asks);
     let granted = s.ask(TIEBREAK, takes(PARIS));
-    s.wait_for(SECOND, "paris asks", |_| !said.borrow().is_empty());
+    s.wait_for(SECOND, "paris asks", |_| !sent.borrow().is_empty());
     s.run(20 * MS);
     s.world.time_out(granted);
     s.world.lost = None;
@@ -295,12 +295,12 @@ fn a_manual_grant_that_has_timed_out_does_not_undo_a_revoke_by_majority() {
 
 #[test]
 fn a_round_for_a_lease_ends_when_the_ticket_becomes_manual() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     [PARIS, LYON, TIEBREAK].into_iter().for_each(|i| set_manual(&mut s, i, None));
     let is_tenure = |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), .. });
-    let said = overhear(&mut s, LYON, is_tenure, is_tenure);
+    let sent = overhear(&mut s, LYON, is_tenure, is_tenure);
     s.ask(TIEBREAK, takes(LYON));
-    s.wait_for(SECOND, "lyon proposes its lease", |_| !said.borrow().is_empty());
+    s.wait_for(SECOND, "lyon proposes its lease", |_| !sent.borrow().is_empty());
     [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, Some(Twice::Fence)));
     s.run(20 * MS);
     s.world.lost = None;
@@ -312,7 +312,7 @@ fn a_round_for_a_lease_ends_when_the_ticket_becomes_manual() {
 /// The ticket was granted as a leased one, and the member that relays the revoke has missed that grant.
 #[test]
 fn a_manual_revoke_leaves_an_unknown_grant_by_majority_standing() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, None));
     s.lose(|_, to, body| to == TIEBREAK && !matches!(body, Body::Turn { .. } | Body::Entrusted { .. }));
     assert!(matches!(s.finish(PARIS, takes(PARIS)), Reply::Done(Done::Held(..))));
@@ -333,7 +333,7 @@ fn the_later_of_two_holders_waits_after_a_reboot_where_both_may_hold() {
     for tickets in plan.editions.iter_mut().chain([&mut plan.settings.tickets]) {
         tickets.values_mut().map(Arc::make_mut).for_each(|ticket| ticket.manual = Some(Twice::Alarm));
     }
-    let mut s = Stage::born_with(plan);
+    let mut s = Stage::bootstrapped_with(plan);
     s.finish(PARIS, takes(PARIS));
     s.finish(LYON, Command::GrantUnasked(db(), id_of(LYON)));
     s.run(2 * SECOND);
@@ -350,7 +350,7 @@ fn the_later_of_two_holders_waits_after_a_reboot_where_both_may_hold() {
 /// The stop hook takes so long that a fence kills it. Its exit is reported during the next lease.
 #[test]
 fn a_stop_that_was_killed_does_not_stop_the_next_tenure() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.finish(PARIS, takes(PARIS));
     s.run(SECOND);
     s.world.plan.faults.stop_max = 3600 * SECOND;

@@ -91,7 +91,7 @@ fn a_new_member_counts_only_once_it_supports_the_leases() {
 
 #[test]
 fn a_new_member_that_cannot_catch_up_stays_a_learner_and_can_be_taken_back() {
-    let mut s = Stage::born_with(with_arbitrators(1));
+    let mut s = Stage::bootstrapped_with(with_arbitrators(1));
     s.remove(PARIS, FOURTH);
     s.lose(|_, to, body| to == FOURTH && matches!(body, Body::RecoverPage { .. }));
     let added = s.begin_adding(PARIS, FOURTH);
@@ -115,7 +115,7 @@ fn a_removal_that_would_cost_the_quorum_or_a_ticket_is_refused() {
 
 #[test]
 fn a_leaving_site_neither_counts_nor_acquires() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     s.stall_settling();
     s.ask(PARIS, s.removal(LYON));
     s.run(2 * SECOND);
@@ -129,7 +129,7 @@ fn a_leaving_site_neither_counts_nor_acquires() {
 
 /// Lyon and tiebreak have missed a whole lease, and are about to become a majority.
 fn five_of_which_two_lag(more: impl Fn(usize, &Body) -> bool + 'static) -> Stage {
-    let mut s = Stage::born_with(five());
+    let mut s = Stage::bootstrapped_with(five());
     s.lose(move |from, to, body| {
         let is_news =
             matches!(body, Body::Accept { key, .. } | Body::Chosen { key, .. } if key.ticket().is_some());
@@ -177,7 +177,7 @@ fn a_lease_that_is_carried_over_is_guarded_in_full() {
 /// The observer fails if a member announces the standby without a new round.
 #[test]
 fn the_votes_of_a_former_minority_choose_nothing() {
-    let mut s = Stage::born_with(five());
+    let mut s = Stage::bootstrapped_with(five());
     let is_proposal = |body: &Body| matches!(body, Body::Accept { key: Key::Standby(_), .. });
     s.lose(move |_, to, body| to != PARIS && is_proposal(body));
     s.ask(TIEBREAK, Command::Standby(id_of(PARIS), StandbyMode::Online));
@@ -194,7 +194,7 @@ fn the_votes_of_a_former_minority_choose_nothing() {
 
 #[test]
 fn while_a_change_is_unsettled_a_member_also_recovers_from_the_earlier_voters() {
-    let mut s = Stage::born_with(with_arbitrators(1));
+    let mut s = Stage::bootstrapped_with(with_arbitrators(1));
     s.remove(PARIS, FOURTH);
     s.stall_settling();
     s.begin_adding(PARIS, FOURTH);
@@ -209,7 +209,7 @@ fn while_a_change_is_unsettled_a_member_also_recovers_from_the_earlier_voters() 
 
 #[test]
 fn a_member_also_recovers_from_the_voters_of_an_epoch_that_it_may_have_entered() {
-    let mut s = Stage::born_with(five());
+    let mut s = Stage::bootstrapped_with(five());
     s.remove(PARIS, FIFTH);
     s.begin_adding(PARIS, FIFTH);
     s.wait_for(10 * SECOND, "it has an identity", |s| s.members().identities.of.len() == 5);
@@ -236,7 +236,7 @@ fn a_removed_member_that_returns_learns_it_and_stays_out() {
 
 #[test]
 fn a_rebooted_holder_of_a_manual_ticket_does_not_wait_for_a_removed_site() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.finish(PARIS, Command::Grant(db(), id_of(PARIS)));
     s.world.power_off(PARIS);
     s.world.power_off(LYON);
@@ -250,7 +250,7 @@ fn a_rebooted_holder_of_a_manual_ticket_does_not_wait_for_a_removed_site() {
 
 #[test]
 fn a_retired_site_fences_a_manual_ticket_that_was_forced_away() {
-    let mut s = Stage::born_with(manual());
+    let mut s = Stage::bootstrapped_with(manual());
     s.grant();
     s.isolate(PARIS, 10 * SECOND);
     assert_eq!(s.finish(LYON, s.removal(PARIS)), refused(Obstacle::Holds(id_of(PARIS), db())));
@@ -276,14 +276,15 @@ fn a_member_list_in_an_outdated_file_changes_nothing() {
 /// that the lease depends on.
 #[test]
 fn a_tenure_that_was_carried_over_gets_no_vote_without_its_intent() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     let ownership = Key::Ownership(db());
-    let is_tenure = |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), wish: Some(_), .. });
-    let said = overhear(&mut s, PARIS, is_tenure, |body| matches!(body, Body::Accept { .. }));
+    let is_tenure =
+        |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), desired: Some(_), .. });
+    let sent = overhear(&mut s, PARIS, is_tenure, |body| matches!(body, Body::Accept { .. }));
     s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));
-    s.wait_for(SECOND, "paris proposes its tenure", |_| !said.borrow().is_empty());
-    let accept = said.borrow()[0].clone();
-    let Body::Accept { ballot, value, wish: Some(wish), .. } = &accept else { panic!("{accept:?}") };
+    s.wait_for(SECOND, "paris proposes its tenure", |_| !sent.borrow().is_empty());
+    let accept = sent.borrow()[0].clone();
+    let Body::Accept { ballot, value, desired: Some(desired), .. } = &accept else { panic!("{accept:?}") };
 
     s.world.kill_member(TIEBREAK);
     let registers = &mut s.world.nodes[TIEBREAK].disk.durable.registers;
@@ -291,7 +292,7 @@ fn a_tenure_that_was_carried_over_gets_no_vote_without_its_intent() {
     assert!(copy.accept(*ballot, value).is_ok());
     copy.doubt();
     let intent = registers.get_mut(&Key::Intent(db())).expect("it has promised");
-    intent.promise(wish.next(id_of(LYON))).expect("it is higher");
+    intent.promise(desired.next(id_of(LYON))).expect("it is higher");
     s.isolate_from(PARIS, LYON, SECOND);
     s.cut(PARIS, TIEBREAK, SECOND);
     s.world.start_member(TIEBREAK);

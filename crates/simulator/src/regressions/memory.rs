@@ -28,7 +28,7 @@ fn a_process_that_died_while_it_recovered_is_followed_by_one_that_recovers() {
 }
 
 #[test]
-fn a_witness_that_has_restarted_is_asked_again() {
+fn a_recovery_peer_that_has_restarted_is_asked_again() {
     let mut s = Stage::held();
     s.world.power_off(TIEBREAK);
     s.cut(LYON, TIEBREAK, 5 * SECOND);
@@ -91,7 +91,7 @@ fn a_disk_that_is_lost_while_its_member_waits_for_leases_is_no_early_vote() {
 /// Paris confirmed the member list before tiebreak had bootstrapped, and lyon, which tiebreak waits for, is
 /// gone.
 #[test]
-fn an_unborn_member_hears_of_the_birth_of_those_who_have_confirmed_its_list() {
+fn a_bootstrapping_member_hears_of_the_bootstrap_of_those_who_have_confirmed_its_list() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
     s.world.noted = Some(Vec::new());
     s.world.lost = Some(Box::new(|from, to, frame| {
@@ -116,7 +116,7 @@ fn a_cloned_arbitrator_costs_nothing() {
 
 /// According to the disk no member votes yet, and a restarted peer knows no better.
 #[test]
-fn a_disk_from_before_birth_does_not_vote() {
+fn a_disk_from_before_bootstrap_does_not_vote() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
     s.world.noted = Some(Vec::new());
     s.run(2 * MS);
@@ -142,10 +142,10 @@ fn a_disk_from_before_birth_does_not_vote() {
 }
 
 #[test]
-fn witnesses_that_tell_in_many_pages_are_heard_to_the_end() {
+fn recovery_peers_that_tell_in_many_pages_are_heard_to_the_end() {
     let mut plan = plan(vec![db()], 100 * MS, MS);
     plan.settings.timing.rtt_max = Span::from_millis(200);
-    let mut s = Stage::born_with(plan);
+    let mut s = Stage::bootstrapped_with(plan);
     s.world.checks.shown = None; // this check would visit every ticket after every event
     let ballot = Ballot::new(1, 1);
     for node in [PARIS, LYON] {
@@ -183,7 +183,7 @@ fn somebody_who_once_spoke_in_the_name_of_a_member_does_not_replace_it() {
 
 /// Otherwise the others would ignore it until it had restarted as often as they remember.
 #[test]
-fn a_member_that_was_put_back_in_time_before_birth_is_born_all_the_same() {
+fn a_member_that_was_put_back_in_time_before_bootstrap_is_bootstrapped_all_the_same() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
     s.world.noted = Some(Vec::new());
     s.isolate(LYON, 10 * SECOND); // the formation cannot bootstrap without lyon

@@ -45,15 +45,15 @@ fn time_does_not_make_up_for_a_tenure_that_the_roll_has_missed() {
     let (opened, day) = (Now::default(), Span::from_secs(86_400));
     let later = Now { boot: opened.boot.plus(day), raw: opened.raw.plus(day) };
     let mut roll = Roll::open(opened, Some(StoredRoll::default()), None);
-    roll.witness(&db(), Token(1), false);
+    roll.note_lease(&db(), Token(1), false);
     let backup = roll.stored().clone();
-    roll.witness(&db(), Token(2), false);
+    roll.note_lease(&db(), Token(2), false);
     let of_last_release = StoredRoll { newest: None, ..backup.clone() };
     for (stored, unproven) in
         [(backup, Some(Unproven::Lost)), (roll.stored().clone(), None), (of_last_release, None)]
     {
         let mut rebooted = Roll::open(opened, Some(stored), None);
-        rebooted.witness(&db(), Token(2), true);
+        rebooted.note_lease(&db(), Token(2), true);
         assert_eq!(rebooted.unproven(later, &db()), unproven);
     }
 }

@@ -19,7 +19,7 @@ fn die_while_proposing(s: &mut Stage) {
 
 #[test]
 fn a_proposal_that_only_others_accepted_is_fenced() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
     die_while_proposing(&mut s);
     let lost = s.ownership(LYON).held().map(|tenancy| tenancy.token);
@@ -70,7 +70,7 @@ fn a_proposal_does_not_leave_before_the_own_promise_is_durable() {
 
 #[test]
 fn a_tenure_that_nobody_else_heard_of_is_released() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     let proposal = |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), .. });
     s.world.lost = Some(Box::new(move |from, _, frame| from == PARIS && frame.bodies.iter().any(proposal)));
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
@@ -88,7 +88,7 @@ fn a_tenure_that_nobody_else_heard_of_is_released() {
 
 #[test]
 fn nobody_waits_for_a_command_and_it_comes_true() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     let grant = s.ask(TIEBREAK, Command::Grant(db(), id_of(LYON)));
     s.wait_for(SECOND, "the wish is chosen", |s| {
         s.world.answers.iter().any(|(id, reply)| *id == grant && *reply == Reply::Recorded)
@@ -145,7 +145,7 @@ fn a_candidate_does_not_begin_behind_a_better_one() {
 #[test]
 fn a_confirmed_tenure_that_only_others_accepted_is_fenced_and_freed_once_it_is_revoked() {
     let plan = with_ticket(|ticket| ticket.takeover = Takeover::Confirmed);
-    let mut s = Stage::born_with(plan);
+    let mut s = Stage::bootstrapped_with(plan);
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
     die_while_proposing(&mut s);
     assert!(s.ownership(LYON).held().is_some() && s.written(PARIS).is_none());

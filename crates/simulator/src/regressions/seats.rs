@@ -33,7 +33,7 @@ fn a_tenure_goes_on_when_the_seat_moves() {
 /// Only paris and lyon know of the lease, and both their disks are gone.
 #[test]
 fn two_seats_that_move_in_one_night_do_not_forget_a_tenure() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     s.isolate(TIEBREAK, 3 * SECOND);
     s.grant();
     assert_eq!(s.holder(), Some(PARIS));
@@ -56,8 +56,8 @@ fn two_seats_that_move_in_one_night_do_not_forget_a_tenure() {
 
 /// The other site is cut off, so no other member knows of the lease.
 #[test]
-fn a_seat_that_takes_its_store_along_needs_no_witnesses() {
-    let mut s = Stage::born();
+fn a_seat_that_takes_its_store_along_needs_no_recovery_peers() {
+    let mut s = Stage::bootstrapped();
     s.isolate(TIEBREAK, 3 * SECOND);
     s.grant();
     let token = s.token(PARIS);
@@ -82,7 +82,7 @@ fn a_seat_that_takes_its_store_along_needs_no_witnesses() {
 fn a_disk_left_behind_does_not_vote_beside_the_one_that_has_recovered() {
     let (third, fourth, fifth) = (TIEBREAK, 3, 4);
     for starts in 0..6 {
-        let mut s = Stage::born_with(five());
+        let mut s = Stage::bootstrapped_with(five());
         (0..starts).for_each(|_| s.restart_member(fourth)); // so that the lives to come have other nonces
         s.run(SECOND);
         s.isolate(PARIS, 10 * SECOND);

@@ -73,7 +73,7 @@ fn a_failback_that_comes_to_nothing_is_not_tried_again_at_once() {
 /// lease.
 #[test]
 fn an_arming_that_a_fence_has_overtaken_is_not_waited_for() {
-    let mut s = Stage::born();
+    let mut s = Stage::bootstrapped();
     let slow_line = Slow { until: s.world.time + 2 * SECOND, takes: 50 * MS };
     s.world.nodes[PARIS].fence.slow_line = slow_line;
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
@@ -92,8 +92,9 @@ fn an_arming_that_a_fence_has_overtaken_is_not_waited_for() {
 
 #[test]
 fn a_site_on_standby_releases_a_confirmed_lease_that_it_only_proposed() {
-    let mut s =
-        Stage::born_with(with_ticket(|ticket| ticket.takeover = sitegate_protocol::Takeover::Confirmed));
+    let mut s = Stage::bootstrapped_with(with_ticket(|ticket| {
+        ticket.takeover = sitegate_protocol::Takeover::Confirmed
+    }));
     s.lose(|_, to, body| to == PARIS && matches!(body, Body::Accepted { key: Key::Ownership(_), .. }));
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
     s.wait_for(SECOND, "the others have voted", |s| s.written(LYON).is_some());

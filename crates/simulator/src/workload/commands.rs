@@ -49,7 +49,7 @@ impl World {
         self.trace(via, || format!("nobody waits for {id:?} any more"));
         self.deliver(via, Event::Abandon(id));
         if at_once && let Some((command, ..)) = self.workload.open.remove(&id) {
-            self.checks.wishes.ended(&command, self.time);
+            self.checks.desired_states.ended(&command, self.time);
         }
     }
 
@@ -145,7 +145,7 @@ impl World {
             0..40 => Command::Grant(ticket, site),
             40..49 => Command::Revoke(ticket),
             49..52 => {
-                let token = self.checks.wishes.held.get(&ticket).copied();
+                let token = self.checks.desired_states.held.get(&ticket).copied();
                 Command::RevokeWith(ticket, Revocation { token, skips_stop: true })
             }
             52..55 => Command::Forget(ticket),
@@ -171,18 +171,18 @@ impl World {
         self.workload.next += 1;
         let id = CommandId(self.workload.next);
         // Moving a manual ticket is a revoke followed by a grant, regardless of requests in between.
-        let wish = match &command {
+        let desired = match &command {
             Command::Move(ticket, site) if self.plan.settings.is_manual(ticket) => {
                 Command::Grant(ticket.clone(), *site)
             }
             Command::RevokeWith(ticket, _) => Command::Revoke(ticket.clone()),
             _ => command.clone(),
         };
-        self.checks.wishes.given(&wish, self.time);
+        self.checks.desired_states.given(&desired, self.time);
         if let Command::GrantUnasked(ticket, _) = &command {
             self.checks.unasked.insert(ticket.clone());
         }
-        self.workload.open.insert(id, (wish, via, self.time));
+        self.workload.open.insert(id, (desired, via, self.time));
         self.trace(via, || format!("command {id:?} {command:?}"));
         let request = self.rng.next();
         self.record_access(id, &command, request);
@@ -222,7 +222,7 @@ impl World {
         }
         self.check_access(id, reply);
         let Some((command, _, given)) = self.workload.open.remove(&id) else { return };
-        let before = self.checks.wishes.ended(&command, self.time);
+        let before = self.checks.desired_states.ended(&command, self.time);
         match reply {
             Reply::Done(done) => {
                 self.workload.done += 1;
@@ -241,7 +241,7 @@ impl World {
                 };
                 if holds {
                     let open = self.workload.open.values().map(|(command, ..)| command);
-                    self.checks.wishes.confirmed(&command, given, self.time, open);
+                    self.checks.desired_states.confirmed(&command, given, self.time, open);
                 }
             }
             Reply::Refused(CommandRefusal::Members(obstacle)) => self.coverage.met("obstacle", obstacle),
@@ -254,15 +254,17 @@ impl World {
     /// ticket. A revoke at one site leaves such a grant in place.
     fn outlives_manual_revoke(&self, ticket: &TicketName) -> bool {
         let key = Key::Intent(ticket.clone());
-        let wishes = self.nodes.iter().filter_map(|node| node.disk.durable.registers.get(&key)?.accepted());
-        let last = wishes.max_by_key(|wish| wish.ballot).and_then(|wish| wish.value.intent());
+        let desired_states =
+            self.nodes.iter().filter_map(|node| node.disk.durable.registers.get(&key)?.accepted());
+        let last =
+            desired_states.max_by_key(|desired| desired.ballot).and_then(|desired| desired.value.intent());
         self.plan.settings.is_manual(ticket) && last.is_some_and(|intent| intent.wanted != Wanted::Revoked)
     }
 
     /// Drops the pending commands at `via`. They may still have taken effect.
     pub(crate) fn forget_commands(&mut self, via: usize) {
         for (_, (command, ..)) in self.workload.open.extract_if(.., |_, (_, at, _)| *at == via) {
-            self.checks.wishes.ended(&command, self.time);
+            self.checks.desired_states.ended(&command, self.time);
         }
     }
 }

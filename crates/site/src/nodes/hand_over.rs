@@ -173,8 +173,8 @@ mod tests {
         init(&one).unwrap();
         let mut loaded = opened(&one);
         loaded.store.adopt_file().unwrap();
-        let born = Some(Identities { epoch: Epoch(0), of: BTreeMap::new() });
-        let own = Own { formation: born, incarnation: Incarnation(4), ..loaded.durable.own.clone() };
+        let bootstrapped = Some(Identities { epoch: Epoch(0), of: BTreeMap::new() });
+        let own = Own { formation: bootstrapped, incarnation: Incarnation(4), ..loaded.durable.own.clone() };
         let lsn = loaded.store.commit([Record::Own(own.clone())].iter()).unwrap();
         drop(loaded);
         assert!(

@@ -69,8 +69,8 @@ fn mistakes_are_named_with_their_fix() {
         (dns("address", "adress"), "unknown key", "`address`"),
     ] {
         let error = load(&format!("[resource.db]\n{resource}")).unwrap_err();
-        let said = error.to_string();
-        assert!(said.contains(cause) && said.contains(hint), "{resource}\n\n{error}");
+        let printed = error.to_string();
+        assert!(printed.contains(cause) && printed.contains(hint), "{resource}\n\n{error}");
     }
 }
 

@@ -53,9 +53,10 @@ impl Metadata {
     /// # Errors
     /// Why there is no metadata, as a clause that follows the agent's name.
     pub(super) fn ask(program: &Path, within: Duration) -> Result<Self, String> {
-        let said = output(program, within)?;
-        let said = String::from_utf8(said).map_err(|_| "returned metadata that is not UTF-8".to_owned())?;
-        Self::parse(&said).map_err(|why| format!("returned invalid metadata: {why}"))
+        let printed = output(program, within)?;
+        let printed =
+            String::from_utf8(printed).map_err(|_| "returned metadata that is not UTF-8".to_owned())?;
+        Self::parse(&printed).map_err(|why| format!("returned invalid metadata: {why}"))
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -107,10 +108,14 @@ fn output(program: &Path, within: Duration) -> Result<Vec<u8>, String> {
     let mut child = command.spawn().map_err(|error| with_causes(&why_not_started(program, error)))?;
     // The command holds the pipes' write ends, which would keep reads from ever ending.
     drop(command);
-    let said = listen(&child, &mut stdout, &mut stderr, until);
+    let printed = listen(&child, &mut stdout, &mut stderr, until);
     let status = end(&mut child).map_err(machine)?;
-    let (said, wrong) = said?;
-    if status.success() { Ok(said) } else { Err(format!("returned no metadata: it {}", how(status, &wrong))) }
+    let (printed, wrong) = printed?;
+    if status.success() {
+        Ok(printed)
+    } else {
+        Err(format!("returned no metadata: it {}", how(status, &wrong)))
+    }
 }
 
 fn how(status: ExitStatus, wrong: &[u8]) -> String {
@@ -134,17 +139,17 @@ fn listen(
     for pipe in [stdout.as_fd(), stderr.as_fd()] {
         fcntl_setfl(pipe, OFlags::NONBLOCK).map_err(|error| machine(error.into()))?;
     }
-    let (mut said, mut wrong) = (Vec::new(), Vec::new());
+    let (mut printed, mut wrong) = (Vec::new(), Vec::new());
     let (mut is_over, mut open) = (false, [true; 2]);
     loop {
-        open[0] = open[0] && take(stdout, &mut said).map_err(machine)?;
+        open[0] = open[0] && take(stdout, &mut printed).map_err(machine)?;
         open[1] = open[1] && take(stderr, &mut wrong).map_err(machine)?;
         wrong.drain(..wrong.len().saturating_sub(STDERR_BYTES_MAX));
-        if said.len() > BYTES_MAX {
+        if printed.len() > BYTES_MAX {
             return Err(format!("returned more than {BYTES_MAX} bytes of metadata"));
         }
         if is_over {
-            return Ok((said, wrong));
+            return Ok((printed, wrong));
         }
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {

@@ -114,13 +114,13 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
     }
     errors.extend(unproven(&snapshot, &mut ledger, true));
     errors.extend(snapshot.table.values().find_map(|unit| runs(unit).err()).map(|error| error.to_string()));
-    let strangers = call
+    let outsiders = call
         .kill_is_enough
         .iter()
         .filter(|unit| !snapshot.found.all.iter().any(|name| name == unit.as_str()))
         .filter(|unit| !defects::own_mounts(&snapshot).any(|mount| mount.id == unit.as_str()));
     warnings.extend(
-        strangers
+        outsiders
             .map(|unit| format!("`kill-is-enough` lists {unit}, which does not belong to {}", call.unit)),
     );
     Ok(Forecast { snapshot, errors, warnings, fragile })
@@ -152,14 +152,14 @@ pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<
     if !errors.is_empty() {
         return Err(SystemdError::Units(errors));
     }
-    let mut said = vec![format!("would stop and kill {}", found.all.join(", "))];
+    let mut phrases = vec![format!("would stop and kill {}", found.all.join(", "))];
     let awaited: Vec<&str> =
         found.all.iter().filter(|name| table[*name].teardown.is_needed()).map(String::as_str).collect();
     if !awaited.is_empty() {
-        said.push(format!("the stop commands of {} must succeed within the limit", awaited.join(", ")));
+        phrases.push(format!("the stop commands of {} must succeed within the limit", awaited.join(", ")));
     }
-    said.extend(warnings.iter().map(|warning| format!("WARNING: {warning}")));
-    Ok(said.join("; "))
+    phrases.extend(warnings.iter().map(|warning| format!("WARNING: {warning}")));
+    Ok(phrases.join("; "))
 }
 
 async fn snapshot(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, SystemdError> {

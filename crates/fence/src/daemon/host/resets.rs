@@ -29,7 +29,9 @@ struct Reset {
     boot_id: String,
     token: Token,
     why: String,
-    bars: bool,
+    /// Whether this reset still keeps its ticket from resetting another host.
+    #[serde(rename = "bars")]
+    blocks_reset: bool,
 }
 
 #[derive(Debug)]
@@ -64,7 +66,7 @@ impl Resets {
             unwritten: Arc::default(),
         };
         for (name, reset) in loaded.resets.keys().filter_map(|name| Some((name, loaded.past(name)?))) {
-            for kind in [Kind::WasReset].into_iter().chain(reset.bars.then_some(Kind::ResetHost)) {
+            for kind in [Kind::WasReset].into_iter().chain(reset.blocks_reset.then_some(Kind::ResetHost)) {
                 findings.begin(kind, Some(name), Some(reset.token), &reset.why);
             }
         }
@@ -76,8 +78,8 @@ impl Resets {
         self.resets.get(resource).filter(|reset| reset.boot_id != self.boot_id)
     }
 
-    pub(crate) fn bars(&self, resource: &Name) -> bool {
-        self.past(resource).is_some_and(|reset| reset.bars)
+    pub(crate) fn blocks_reset(&self, resource: &Name) -> bool {
+        self.past(resource).is_some_and(|reset| reset.blocks_reset)
     }
 
     /// The remark on a reset that a receipt for `token` carries beside its proof.
@@ -98,7 +100,7 @@ impl Resets {
         reason: &Reason,
         failed: usize,
     ) -> impl Future<Output = ()> + use<> {
-        let bars = failed > 0 && reason.is_voluntary();
+        let blocks_reset = failed > 0 && reason.is_voluntary();
         let why = match (failed, self.failures.get(resource)) {
             (0, _) => "that is the first level of the fence plan".to_owned(),
             (_, how) => format!(
@@ -106,14 +108,15 @@ impl Resets {
                 how.map_or("it timed out", String::as_str)
             ),
         };
-        self.resets.insert(resource.clone(), Reset { boot_id: self.boot_id.clone(), token, why, bars });
+        self.resets
+            .insert(resource.clone(), Reset { boot_id: self.boot_id.clone(), token, why, blocks_reset });
         self.write()
     }
 
     /// The fence of `resource` is over.
     pub(crate) fn receipted(&mut self, resource: &Name) {
         self.failures.remove(resource);
-        if !self.bars(resource) && self.resets.remove(resource).is_some() {
+        if !self.blocks_reset(resource) && self.resets.remove(resource).is_some() {
             drop(self.write());
         }
     }
@@ -136,7 +139,8 @@ impl Resets {
 
     /// Unblocks the resource that was tested, unless its plan `has_failed`.
     pub(crate) fn test_ends(&mut self, has_failed: impl Fn(&Name) -> bool, findings: &mut Findings) {
-        if let Some(resource) = self.tested.take().filter(|name| self.bars(name) && !has_failed(name)) {
+        if let Some(resource) = self.tested.take().filter(|name| self.blocks_reset(name) && !has_failed(name))
+        {
             self.resets.remove(&resource);
             findings.end(&[Kind::ResetHost], Some(&resource));
             drop(self.write());
@@ -175,7 +179,7 @@ mod tests {
         let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/stored/b4542231/reset/fence-state");
         let resets = Resets::load(Path::new(stored), "a later boot", &mut Findings::default());
         let web = Name::new("web").unwrap();
-        assert!(resets.bars(&web));
+        assert!(resets.blocks_reset(&web));
         assert!(resets.remark(&web, Token(257)).unwrap().contains("level 1 of the fence plan failed"));
     }
 
@@ -192,30 +196,36 @@ mod tests {
         let source = sitegate_host::diagnostic::Source::new("fenced.toml", text);
         let config = sitegate_backend::config::parse(&source, &crate::backends::registry()).unwrap();
         after.reconcile(&config, &mut findings);
-        assert_eq!(names.each_ref().map(|name| after.bars(name)), [false, true]);
+        assert_eq!(names.each_ref().map(|name| after.blocks_reset(name)), [false, true]);
         assert_eq!(findings.all().len(), 2);
     }
 
     #[tokio::test]
     async fn only_a_reset_after_a_failed_voluntary_stop_bars_the_ticket() {
         let db = Name::new("db").unwrap();
-        for (reason, has_failed, bars) in
+        for (reason, has_failed, blocks_reset) in
             [("release", true, true), ("lost", true, false), ("release", false, false)]
         {
             let (dir, mut findings) = (tempfile::tempdir().unwrap(), Findings::default());
             let mut before = Resets::load(dir.path(), "first", &mut findings);
             before.begin(&db, Token(7), &Reason::new(reason).unwrap(), usize::from(has_failed)).await;
-            assert!(!Resets::load(dir.path(), "first", &mut findings).bars(&db), "nothing was reset yet");
+            assert!(
+                !Resets::load(dir.path(), "first", &mut findings).blocks_reset(&db),
+                "nothing was reset yet"
+            );
             let mut after = Resets::load(dir.path(), "second", &mut findings);
             assert!(after.remark(&db, Token(7)).is_some() && after.remark(&db, Token(8)).is_none());
             after.receipted(&db);
-            assert_eq!((after.bars(&db), findings.all().len()), (bars, 1 + usize::from(bars)));
+            assert_eq!(
+                (after.blocks_reset(&db), findings.all().len()),
+                (blocks_reset, 1 + usize::from(blocks_reset))
+            );
             for (tested, fails) in [(None, false), (Some(&db), true), (Some(&db), false)] {
-                assert_eq!(after.bars(&db), bars);
+                assert_eq!(after.blocks_reset(&db), blocks_reset);
                 after.test_begins(tested);
                 after.test_ends(|_| fails, &mut findings);
             }
-            assert!(!after.bars(&db) && findings.all().iter().map(|it| it.kind).eq([Kind::WasReset]));
+            assert!(!after.blocks_reset(&db) && findings.all().iter().map(|it| it.kind).eq([Kind::WasReset]));
         }
     }
 }

@@ -75,7 +75,7 @@ impl SeatRoll {
     }
 
     /// Records the lease of `name` on the roll, if the resource runs on nodes and is armed or being fenced.
-    pub(crate) fn witness(&self, name: &Name, config: &Config, pump: &Pump) {
+    pub(crate) fn note_lease(&self, name: &Name, config: &Config, pump: &Pump) {
         if !config.resources.get(name).is_some_and(|it| it.plan.waits_for_nodes()) {
             return;
         }
@@ -86,7 +86,7 @@ impl SeatRoll {
             }
             _ => return,
         };
-        self.roll.send_if_modified(|roll| roll.witness(name, token, is_inherited));
+        self.roll.send_if_modified(|roll| roll.note_lease(name, token, is_inherited));
     }
 
     pub(crate) fn attest(&self, names: Option<&[String]>) -> BoxFuture<Reply> {

@@ -170,7 +170,7 @@ fn resume(core: &mut Core, leases: &Leases) {
     core.clusters.set_tickets(&core.plans.config);
     for (name, view) in core.pump.deadman().views() {
         core.clusters.set_token(name, token_of(&view.state));
-        core.roll.witness(name, &core.plans.config, &core.pump);
+        core.roll.note_lease(name, &core.plans.config, &core.pump);
     }
 }
 

@@ -210,7 +210,7 @@ pub(super) fn done(
             };
             (text, None, Some(ownership.token().0))
         }
-        Done::Wish | Done::Members(_) | Done::Configured(_) | Done::Attributes(..) => {
+        Done::DesiredState | Done::Members(_) | Done::Configured(_) | Done::Attributes(..) => {
             (desired_state(command, request, tickets, names), None, None)
         }
         Done::Written(version) => {
@@ -344,7 +344,7 @@ mod tests {
         snapshot.tickets
     }
 
-    fn said(command: &Command, result: &Done, tickets: &Tickets) -> String {
+    fn described(command: &Command, result: &Done, tickets: &Tickets) -> String {
         let names = Names::of(&example::configuration("tiebreak", ""));
         match done(command, REQUEST, result, Some(tickets), &names) {
             Progress::Done { text, .. } => text,
@@ -370,10 +370,13 @@ mod tests {
             (standby(StandbyMode::Online), &held, "lyon is online"),
             (Command::AttestDead(id(1), None, None), &held, "paris is attested dead for db (token 257)"),
         ] {
-            assert_eq!(said(&command, &Done::Wish, tickets), expected);
+            assert_eq!(described(&command, &Done::DesiredState, tickets), expected);
         }
         let grant = Command::Grant(db(), id(1));
-        assert_eq!(said(&grant, &Done::Held(id(1), Token(257)), &held), "paris holds db, with token 257");
+        assert_eq!(
+            described(&grant, &Done::Held(id(1), Token(257)), &held),
+            "paris holds db, with token 257"
+        );
     }
 
     #[test]

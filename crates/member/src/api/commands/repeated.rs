@@ -67,7 +67,9 @@ async fn is_readmitted(api: &Api, member: MemberId) -> bool {
             break;
         }
         let answers = api.outlook(&observed).is_ok_and(|it| it.prospects.is_reachable(member));
-        if !peer.stranger && ((is_waiting && answers) || peer.heard.is_some_and(|heard| heard > asked)) {
+        if !peer.unknown_identity
+            && ((is_waiting && answers) || peer.heard.is_some_and(|heard| heard > asked))
+        {
             return true;
         }
         if Instant::now() >= until {

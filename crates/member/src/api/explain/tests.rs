@@ -22,7 +22,7 @@ fn explainer() -> Explainer {
         quorum: 2,
         takeover_limit: Some(3),
         not_voting: None,
-        bar: None,
+        suspension: None,
         fence_up: true,
         kept_away: Vec::new(),
         is_resting: false,
@@ -181,7 +181,7 @@ fn a_free_ticket_says_why_nobody_has_it() {
 fn failing_fencing_and_silence_are_loud() {
     let (_, reasons, _) = explained(|explainer| {
         explainer.not_voting = Some("its state may be stale".into());
-        explainer.bar = Some("it has lost quorum");
+        explainer.suspension = Some("it has lost quorum");
         let local = explainer.status.local.as_mut().unwrap();
         local.state = LocalState::Fencing;
         local.token = Some(257);

@@ -27,7 +27,7 @@ pub(super) struct Context {
     /// When the current process started.
     pub(super) started_ns: Option<u64>,
     /// Why renewals are suspended, and since when.
-    pub(super) bar: Option<(Cause, u64)>,
+    pub(super) suspension: Option<(Cause, u64)>,
     pub(super) has_lost_fence_daemon: bool,
     pub(super) is_vacating: bool,
     pub(super) is_leaving: bool,
@@ -288,7 +288,7 @@ impl Ticket {
         if self.held != Some(token) && self.lease(token).end.cause.is_some() {
             return;
         }
-        match cx.bar.filter(|(_, since_ns)| since_ns + SAME_MOMENT_NS < cx.boot_ns) {
+        match cx.suspension.filter(|(_, since_ns)| since_ns + SAME_MOMENT_NS < cx.boot_ns) {
             Some((cause, _)) => self.stop(token, cause, cx),
             None if self.drilled == Some(token) => self.stop(token, Cause::Drill, cx),
             None if cx.has_lost_fence_daemon => self.stop(token, Cause::FenceDaemonLost, cx),

@@ -79,8 +79,8 @@ impl Writer {
     }
 
     fn read(&mut self) -> Option<u64> {
-        let said = |line: String| line.strip_prefix("acknowledged ")?.parse().ok();
-        self.lines.by_ref().map_while(Result::ok).find_map(said)
+        let printed = |line: String| line.strip_prefix("acknowledged ")?.parse().ok();
+        self.lines.by_ref().map_while(Result::ok).find_map(printed)
     }
 
     /// Kills the child, and returns the last commit that it acknowledged, if there were more.

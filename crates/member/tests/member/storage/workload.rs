@@ -31,7 +31,7 @@ pub(super) fn records(lsn: u64) -> Vec<Record> {
     for i in 0..lsn * lsn % AT_ONCE_MAX {
         let ticket = TicketName::new(&format!("ticket-{:02}", (lsn * 7 + i) % TICKETS)).unwrap();
         let (mut register, ballot) = (Register::default(), Ballot::new(lsn, 1));
-        register.accept(ballot, &wish(lsn)).unwrap();
+        register.accept(ballot, &desired(lsn)).unwrap();
         records.push(Record::Register(Key::Intent(ticket), register));
     }
     if lsn == FIRST_OF_FORMAT_4 {
@@ -43,7 +43,7 @@ pub(super) fn records(lsn: u64) -> Vec<Record> {
 }
 
 /// A desired state that is long enough for a few to fill a page.
-fn wish(lsn: u64) -> Value {
+fn desired(lsn: u64) -> Value {
     let author = Author { who: "operator alice".into(), via: MemberId::new(3) };
     Value::Intent(Arc::new(Intent {
         version: lsn,

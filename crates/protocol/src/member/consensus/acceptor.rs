@@ -146,15 +146,15 @@ impl Acceptor {
         ballot: Ballot,
         value: &Value,
         attempt: u32,
-        wish: Option<Ballot>,
+        desired: Option<Ballot>,
     ) -> bool {
         if !cx.may_open(key) || cx.leaps(key, ballot) {
             return false;
         }
-        if may_come(cx, key, wish) {
+        if may_come(cx, key, desired) {
             return false; // on the retry, the acceptor votes for both
         }
-        if is_forbidden(cx, key, ballot, value, wish) {
+        if is_forbidden(cx, key, ballot, value, desired) {
             let promised = cx.memory.promised(key);
             cx.reply(from, nonce, Body::Nack { key: key.clone(), ballot, promised });
             return false;
@@ -414,7 +414,7 @@ fn configuration_number(cx: &Context) -> Option<Accepted> {
 ///
 /// The candidate may have got some of its promises before an intent was chosen, and the others after the
 /// round that confirmed it (docs/dev/protocol.md, "Confirming a command").
-fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, wish: Option<Ballot>) -> bool {
+fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, desired: Option<Ballot>) -> bool {
     let (Key::Ownership(ticket), Some(tenancy)) = (key, value.ownership().and_then(Ownership::held)) else {
         return false;
     };
@@ -426,19 +426,19 @@ fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, wish: Op
         && !voted
         && (cx.intent(ticket).is_some_and(unwanted)
             || cx.standby_mode(tenancy.site) != StandbyMode::Online
-            || wish.is_some_and(|wish| !has_voted(cx, &Key::Intent(ticket.clone()), wish)))
+            || desired.is_some_and(|desired| !has_voted(cx, &Key::Intent(ticket.clone()), desired)))
 }
 
 /// Whether the lease depends on an intent that this member has not seen yet, but could still vote for.
-fn may_come(cx: &Context, key: &Key, wish: Option<Ballot>) -> bool {
-    let (Key::Ownership(ticket), Some(wish)) = (key, wish) else { return false };
+fn may_come(cx: &Context, key: &Key, desired: Option<Ballot>) -> bool {
+    let (Key::Ownership(ticket), Some(desired)) = (key, desired) else { return false };
     let key = Key::Intent(ticket.clone());
-    cx.memory.promised(&key) <= wish && !has_voted(cx, &key, wish)
+    cx.memory.promised(&key) <= desired && !has_voted(cx, &key, desired)
 }
 
 fn has_voted(cx: &Context, key: &Key, ballot: Ballot) -> bool {
     let voted = |accepted: &Accepted| accepted.ballot == ballot && !accepted.adopted;
-    cx.memory.accepted(key).is_some_and(voted) || planted!(TenureWithoutItsWish)
+    cx.memory.accepted(key).is_some_and(voted) || planted!(TenureWithoutItsDesiredState)
 }
 
 /// Whether a planted bug skips the write of this register.

@@ -75,7 +75,7 @@ pub(crate) fn on_page(
         .collect();
     let older = |(key, ballot): &&(Key, Ballot)| cx.memory.chosen_at(key).is_none_or(|ours| ours < *ballot);
     let open = |(key, ballot): &(Key, Ballot)| {
-        key.is_wish() && cx.memory.accepted(key).is_some_and(|ours| ours.ballot > *ballot)
+        key.is_desired_state() && cx.memory.accepted(key).is_some_and(|ours| ours.ballot > *ballot)
     };
     let older = entries.iter().filter(older).take(COMPARE_PAGE).cloned();
     let (open, older): (Vec<_>, Vec<_>) = older.partition(open);

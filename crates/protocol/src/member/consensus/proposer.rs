@@ -200,7 +200,7 @@ impl Proposer {
         Some((round, promises))
     }
 
-    /// Sends the Accept. `wish` is the ballot of the intent that the lease depends on, if that is being
+    /// Sends the Accept. `desired` is the ballot of the intent that the lease depends on, if that is being
     /// written at the same time.
     pub(crate) fn propose(
         &mut self,
@@ -209,14 +209,14 @@ impl Proposer {
         key: &Key,
         round: Round,
         value: Value,
-        wish: Option<Ballot>,
+        desired: Option<Ballot>,
     ) {
         let mut votes = Votes::default();
         let attempt = votes.begin_attempt(now);
         let ballot = round.ballot;
-        let phase = Phase::Accepting { value: value.clone(), votes, wish };
+        let phase = Phase::Accepting { value: value.clone(), votes, desired };
         self.rounds.insert(key.clone(), Round { phase, nacks: BTreeSet::new(), repeats: 0, ..round });
-        cx.send_to_all(&Body::Accept { key: key.clone(), ballot, value, attempt, wish });
+        cx.send_to_all(&Body::Accept { key: key.clone(), ballot, value, attempt, desired });
     }
 
     /// Ends a round that has nothing to propose, with a short back-off: an immediate retry would find the
@@ -324,7 +324,7 @@ impl Proposer {
         contention.until = now.boot.plus(Span::from_nanos(cx.rng.below(longest.max(1))));
         contention.leased_until = Boot(0);
         let round = self.rounds.get(key).filter(|round| round.aim == Aim::Acquire);
-        if round.is_some_and(|round| round.wish().is_some() && contention.seen <= round.ballot) {
+        if round.is_some_and(|round| round.desired().is_some() && contention.seen <= round.ballot) {
             contention.until = now.boot; // only the intent was outbid, so no other site is competing
         } else if let Some(round) = round {
             let step = cx.settings.step();
@@ -359,10 +359,10 @@ impl Proposer {
         let newest = intent.accepted.as_ref().map(|accepted| accepted.ballot);
         let grant = self.proposed_grant(ticket).filter(|_| round.aim == Aim::Acquire);
         let grant = grant.filter(|grant| newest <= Some(grant.ballot));
-        let wish = grant.as_ref().map(|grant| grant.ballot);
+        let desired = grant.as_ref().map(|grant| grant.ballot);
         let intent = grant.map_or(intent, |grant| Found { accepted: Some(grant), chosen: false });
         let configuration = promises.found_related(cx, &Revision::CURRENT);
-        Knowledge { ownership, intent, wish, standby, attributes, configuration }
+        Knowledge { ownership, intent, desired, standby, attributes, configuration }
     }
 
     /// How long to wait for a reply before a repeat. It grows with the number of running rounds, because
@@ -373,10 +373,10 @@ impl Proposer {
     }
 
     /// Resends the round's message to the members whose current process has not answered. While renewals are
-    /// suspended (`barred`), sends nothing that would renew a lease. Returns false if the round, or the
+    /// suspended (`suspended`), sends nothing that would renew a lease. Returns false if the round, or the
     /// intent that it depends on, was outbid and should be replaced.
-    pub(crate) fn repeat(&mut self, cx: &mut Context, now: Now, key: &Key, barred: bool) -> bool {
-        if self.has_lost_its_wish(cx, key) {
+    pub(crate) fn repeat(&mut self, cx: &mut Context, now: Now, key: &Key, suspended: bool) -> bool {
+        if self.has_lost_its_intent(cx, key) {
             return false;
         }
         let Some(round) = self.rounds.get_mut(key) else { return true };
@@ -386,7 +386,7 @@ impl Proposer {
             return false;
         }
         let answered = round.agreed(cx);
-        if let Some(body) = repetition(cx, now, key, round, barred) {
+        if let Some(body) = repetition(cx, now, key, round, suspended) {
             for to in Arc::clone(&cx.settings).members.keys().filter(|id| !answered.contains(id)) {
                 cx.send(*to, body.clone());
             }
@@ -401,13 +401,13 @@ impl Proposer {
 
     /// Whether the intent that accompanies the proposed lease was outbid. Acceptors that know this vote for
     /// neither.
-    fn has_lost_its_wish(&self, cx: &Context, key: &Key) -> bool {
+    fn has_lost_its_intent(&self, cx: &Context, key: &Key) -> bool {
         let Key::Ownership(ticket) = key else { return false };
-        let Some(wish) = self.round(key).and_then(Round::wish) else { return false };
+        let Some(desired) = self.round(key).and_then(Round::desired) else { return false };
         let key = Key::Intent(ticket.clone());
-        let is_open = self.round(&key).is_some_and(|round| round.ballot == wish)
-            && cx.memory.accepted(&key).is_some_and(|accepted| accepted.ballot == wish);
-        !is_open && cx.memory.chosen_at(&key) != Some(wish)
+        let is_open = self.round(&key).is_some_and(|round| round.ballot == desired)
+            && cx.memory.accepted(&key).is_some_and(|accepted| accepted.ballot == desired);
+        !is_open && cx.memory.chosen_at(&key) != Some(desired)
     }
 }
 
@@ -427,13 +427,13 @@ fn is_quorum(cx: &Context, key: &Key, members: &[MemberId], outsiders: &[MemberI
 }
 
 /// The message that a round repeats; `None` if it would renew a lease while renewals are suspended.
-fn repetition(cx: &Context, now: Now, key: &Key, round: &mut Round, barred: bool) -> Option<Body> {
+fn repetition(cx: &Context, now: Now, key: &Key, round: &mut Round, suspended: bool) -> Option<Body> {
     let (ballot, rank) = (round.ballot, round.rank);
     match &mut round.phase {
         Phase::Preparing(_) => Some(Body::Prepare { key: key.clone(), ballot, rank }),
-        Phase::Accepting { value, votes, wish } => {
+        Phase::Accepting { value, votes, desired } => {
             let tenure = value.ownership().and_then(Ownership::held).is_some_and(|t| t.site == cx.me());
-            if barred && tenure {
+            if suspended && tenure {
                 return None;
             }
             let attempt = votes.begin_attempt(now);
@@ -443,11 +443,11 @@ fn repetition(cx: &Context, now: Now, key: &Key, round: &mut Round, barred: bool
                 tenancy.takeovers.count += 1;
             }
             // Once the intent is chosen, acceptors that missed its round learn of it by announcement.
-            let is_chosen = |wish: &Ballot| {
-                key.ticket().is_some_and(|t| cx.memory.chosen_at(&Key::Intent(t.clone())) == Some(*wish))
+            let is_chosen = |desired: &Ballot| {
+                key.ticket().is_some_and(|t| cx.memory.chosen_at(&Key::Intent(t.clone())) == Some(*desired))
             };
-            let wish = wish.filter(|wish| !is_chosen(wish));
-            Some(Body::Accept { key: key.clone(), ballot, value: value.clone(), attempt, wish })
+            let desired = desired.filter(|desired| !is_chosen(desired));
+            Some(Body::Accept { key: key.clone(), ballot, value: value.clone(), attempt, desired })
         }
     }
 }

@@ -64,7 +64,7 @@ pub(crate) enum Phase {
         value: Value,
         votes: Votes,
         /// The ballot of the intent that the lease depends on, if that is being written at the same time.
-        wish: Option<Ballot>,
+        desired: Option<Ballot>,
     },
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Knowledge {
     pub(crate) ownership: Found,
     pub(crate) intent: Found,
     /// The ballot of `intent`, if this member is writing it itself, and so need not wait until it is chosen.
-    pub(crate) wish: Option<Ballot>,
+    pub(crate) desired: Option<Ballot>,
     /// The proposing site's standby state.
     pub(crate) standby: Found,
     /// The ticket's attributes at the proposing site.
@@ -104,7 +104,7 @@ pub(crate) struct Knowledge {
 
 impl Knowledge {
     /// The desired state that must be chosen before `site` acts on it, with its registers.
-    pub(crate) fn wishes(&self, ticket: &TicketName, site: MemberId) -> [(&Found, Key); 2] {
+    pub(crate) fn desired_states(&self, ticket: &TicketName, site: MemberId) -> [(&Found, Key); 2] {
         [(&self.intent, Key::Intent(ticket.clone())), (&self.standby, Key::Standby(site))]
     }
 }
@@ -137,10 +137,10 @@ impl Round {
     }
 
     /// The ballot of the intent that the proposed lease depends on, if that was not chosen yet.
-    pub(crate) const fn wish(&self) -> Option<Ballot> {
+    pub(crate) const fn desired(&self) -> Option<Ballot> {
         match self.phase {
             Phase::Preparing(_) => None,
-            Phase::Accepting { wish, .. } => wish,
+            Phase::Accepting { desired, .. } => desired,
         }
     }
 
@@ -202,7 +202,7 @@ impl Promised {
 
 /// Announces the chosen desired state again if some promise lacked it. An acceptor with an older intent might
 /// refuse the lease.
-pub(crate) fn remind_of_wishes(cx: &mut Context, ticket: &TicketName, promises: &Promises) {
+pub(crate) fn remind_of_desired_states(cx: &mut Context, ticket: &TicketName, promises: &Promises) {
     let me = cx.me();
     for key in [Key::Intent(ticket.clone()), Key::Standby(me)] {
         let chosen = cx.memory.chosen_at(&key);

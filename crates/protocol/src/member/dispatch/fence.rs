@@ -64,7 +64,7 @@ impl Member {
                 }
             }
         }
-        if self.heartbeats.bar() == Some(Suspension::Fence) {
+        if self.heartbeats.suspension() == Some(Suspension::Fence) {
             self.renewer().beat_again(now);
         }
     }

@@ -66,7 +66,9 @@ impl Member {
             }
             Body::RolledBack { incarnation, lsn } => recovery::on_rolled_back(&mut self.cx, incarnation, lsn),
             Body::Meet { ask } => self.on_meet(now, from, nonce, ask),
-            Body::Met { ask, identities, born } => self.on_met(now, from, ask, &identities, born),
+            Body::Met { ask, identities, bootstrapped } => {
+                self.on_met(now, from, ask, &identities, bootstrapped)
+            }
             Body::RecoverAsk { after } => recovery::on_ask(&mut self.cx, from, nonce, after),
             Body::RecoverPage { after, registers, last, sureness } => {
                 let end = last.then_some(sureness);
@@ -89,8 +91,8 @@ impl Member {
                 }
                 self.acceptor.on_prepare(&mut self.cx, now, from, nonce, key, ballot, rank);
             }
-            Body::Accept { key, ballot, value, attempt, wish } => {
-                if self.acceptor.on_accept(cx, now, from, nonce, &key, ballot, &value, attempt, wish) {
+            Body::Accept { key, ballot, value, attempt, desired } => {
+                if self.acceptor.on_accept(cx, now, from, nonce, &key, ballot, &value, attempt, desired) {
                     self.look_again(now, &key, Some(from));
                 }
             }

@@ -16,7 +16,7 @@ use crate::member::consensus::round::{Aim, Found};
 use crate::member::leases::ticket::State;
 use crate::member::membership::carry_over::CarryOver;
 use crate::member::membership::identity::{self, changed};
-use crate::member::membership::witnesses::PageOutcome;
+use crate::member::membership::recovery_peers::PageOutcome;
 use crate::member::membership::{bootstrap, purge, recovery, survey, unfinished};
 use crate::member::standing::Standing;
 use crate::membership::{Identities, MemberStatus, Membership};
@@ -30,9 +30,9 @@ use crate::value::Value;
 impl Member {
     pub(super) fn on_meet(&mut self, now: Now, from: MemberId, nonce: Nonce, ask: RequestId) {
         if !bootstrap::is_delayed(&self.cx, &self.tickets, &self.fence, &self.heartbeats, now) {
-            let (identities, born) =
+            let (identities, bootstrapped) =
                 (bootstrap::known_identities(&self.cx), self.cx.memory.own().formation.clone());
-            self.cx.reply(from, nonce, Body::Met { ask, identities, born });
+            self.cx.reply(from, nonce, Body::Met { ask, identities, bootstrapped });
         }
     }
 
@@ -42,9 +42,9 @@ impl Member {
         from: MemberId,
         ask: RequestId,
         identities: &BTreeMap<MemberId, Identity>,
-        born: Option<Identities>,
+        bootstrapped: Option<Identities>,
     ) {
-        if let Some(formation) = born {
+        if let Some(formation) = bootstrapped {
             return self.on_epoch(now, Ballot::ZERO, &Value::Identities(formation));
         }
         if bootstrap::is_delayed(&self.cx, &self.tickets, &self.fence, &self.heartbeats, now) {
@@ -57,7 +57,7 @@ impl Member {
 
     fn finish_bootstrap(&mut self, now: Now, formation: Identities) {
         self.cx.write_own(|own| own.formation = Some(formation));
-        self.cx.note(Note::Born);
+        self.cx.note(Note::Bootstrapped);
         if self.cx.memory.own().duty == Duty::None {
             self.begin_voting(now);
         } else {
@@ -130,9 +130,9 @@ impl Member {
             return self.cx.start_again();
         }
         if first && !was_out {
-            self.cx.note(Note::Born);
+            self.cx.note(Note::Bootstrapped);
         }
-        if first && !was_out && planted!(DiskBeforeBirth) {
+        if first && !was_out && planted!(DiskBeforeBootstrap) {
             return self.begin_voting(now);
         }
         // The formation already exists, so this disk may predate a bootstrap after which the member has

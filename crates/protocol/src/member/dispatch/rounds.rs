@@ -44,11 +44,11 @@ impl Member {
         let outsiders: Vec<MemberId> = readmitted.into_iter().collect();
         let Some((round, promises)) = self.proposer.take_promised(&self.cx, key, &outsiders) else { return };
         match self.decide(now, key, &round, &promises) {
-            Decision::Propose(value, wish) => {
+            Decision::Propose(value, desired) => {
                 if let (Key::Ownership(ticket), Aim::Acquire) = (key, round.aim) {
                     self.tickets.or_default(ticket).never_armed = Some(round.ballot.token());
                 }
-                self.proposer.propose(&mut self.cx, now, key, round, value, wish);
+                self.proposer.propose(&mut self.cx, now, key, round, value, desired);
             }
             Decision::Abandon => {
                 self.proposer.abandon(&mut self.cx, now, key);
@@ -59,13 +59,13 @@ impl Member {
 
     fn decide(&mut self, now: Now, key: &Key, round: &Round, promises: &Promises) -> Decision {
         let found = promises.found(&self.cx, key);
-        let mut wish = None;
+        let mut desired = None;
         let value = match key {
             Key::Ownership(ticket) => {
                 let known = self.proposer.knowledge(&self.cx, ticket, round, promises, found);
                 let value = self.decide_ownership(now, ticket, round, &known).map(Value::Ownership);
-                round::remind_of_wishes(&mut self.cx, ticket, promises);
-                wish = known.wish;
+                round::remind_of_desired_states(&mut self.cx, ticket, promises);
+                desired = known.desired;
                 value
             }
             Key::Intent(ticket) => {
@@ -85,7 +85,7 @@ impl Member {
                 self.commands.revision(&mut self.cx, key, round.aim, &found).map(Value::Configuration)
             }
         };
-        value.map_or(Decision::Abandon, |value| Decision::Propose(value, wish))
+        value.map_or(Decision::Abandon, |value| Decision::Propose(value, desired))
     }
 
     fn decide_ownership(
@@ -95,14 +95,14 @@ impl Member {
         round: &Round,
         known: &Knowledge,
     ) -> Option<Ownership> {
-        if self.site().0.completes_wish(now, ticket, round, known) {
+        if self.site().0.completes_desired(now, ticket, round, known) {
             return None;
         }
         // Learn the chosen desired state that the quorum has and this site lacks.
         let me = self.cx.me();
-        let said = (&known.attributes, Key::Attributes(ticket.clone(), me));
-        for (wish, key) in known.wishes(ticket, me).into_iter().chain([said]) {
-            if let Some(accepted) = wish.accepted.as_ref().filter(|_| wish.chosen) {
+        let printed = (&known.attributes, Key::Attributes(ticket.clone(), me));
+        for (desired, key) in known.desired_states(ticket, me).into_iter().chain([printed]) {
+            if let Some(accepted) = desired.accepted.as_ref().filter(|_| desired.chosen) {
                 self.learn_found(now, &key, accepted.ballot, &accepted.value);
             }
         }
@@ -206,7 +206,7 @@ impl Member {
     }
 
     pub(crate) fn repeat_round(&mut self, now: Now, key: &Key) {
-        if !self.proposer.repeat(&mut self.cx, now, key, self.heartbeats.is_barred()) {
+        if !self.proposer.repeat(&mut self.cx, now, key, self.heartbeats.is_suspended()) {
             self.fail_round(now, key);
         }
     }
@@ -263,9 +263,9 @@ impl Member {
         entries: &[(Key, Ballot)],
         last: bool,
     ) {
-        for wish in compare::on_page(&mut self.cx, from, after, entries, last) {
-            if !planted!(WishForgotten) {
-                self.proposer.begin(&mut self.cx, now, &wish, 0, Aim::Complete);
+        for desired in compare::on_page(&mut self.cx, from, after, entries, last) {
+            if !planted!(DesiredStateForgotten) {
+                self.proposer.begin(&mut self.cx, now, &desired, 0, Aim::Complete);
             }
         }
     }

@@ -27,7 +27,7 @@ pub(crate) struct Heartbeats {
     seq: u64,
     sent: VecDeque<(u64, Now)>,
     last_commit: Now,
-    bar: Option<Suspension>,
+    suspension: Option<Suspension>,
     /// Whether this process has ever sent a heartbeat.
     has_beaten: bool,
     /// When a majority last answered again after a silence.
@@ -48,7 +48,7 @@ impl Heartbeats {
             seq: 0,
             sent: VecDeque::new(),
             last_commit: now,
-            bar: None,
+            suspension: None,
             has_beaten: false,
             regained: None,
             last_beat: now,
@@ -100,17 +100,17 @@ impl Heartbeats {
         self.last_beat
     }
 
-    pub(crate) const fn is_barred(&self) -> bool {
-        self.bar.is_some()
+    pub(crate) const fn is_suspended(&self) -> bool {
+        self.suspension.is_some()
     }
 
-    pub(crate) const fn bar(&self) -> Option<Suspension> {
-        self.bar
+    pub(crate) const fn suspension(&self) -> Option<Suspension> {
+        self.suspension
     }
 
     /// Whether this process has had a quorum and has lost it.
     pub(crate) fn has_lost_quorum(&self) -> bool {
-        self.has_beaten && self.bar == Some(Suspension::Unheard)
+        self.has_beaten && self.suspension == Some(Suspension::Unheard)
     }
 
     /// Whether this process has ever sent a heartbeat.
@@ -124,13 +124,13 @@ impl Heartbeats {
     }
 
     /// Records why heartbeats are now suspended, if they are. Returns whether that has changed.
-    pub(crate) fn set_bar(&mut self, now: Now, bar: Option<Suspension>) -> bool {
-        if self.has_lost_quorum() && bar != Some(Suspension::Unheard) {
+    pub(crate) fn suspend(&mut self, now: Now, suspension: Option<Suspension>) -> bool {
+        if self.has_lost_quorum() && suspension != Some(Suspension::Unheard) {
             self.regained = Some(now.boot);
         }
-        self.has_beaten |= bar.is_none();
+        self.has_beaten |= suspension.is_none();
         self.last_beat = now;
-        core::mem::replace(&mut self.bar, bar) != bar
+        core::mem::replace(&mut self.suspension, suspension) != suspension
     }
 
     /// The number of the last heartbeat or ping.
@@ -154,14 +154,16 @@ impl Heartbeats {
 
     /// Why heartbeats must be suspended now. A site that holds nothing may still be guarded for an earlier
     /// lease, so it also stops when no majority answers.
-    pub(crate) fn find_bar(
+    pub(crate) fn find_suspension(
         &self,
         cx: &Context,
         tickets: &Locals,
         fence: &FenceLink,
         now: Now,
     ) -> Option<Suspension> {
-        let Some(smallest) = smallest_expire(cx, tickets) else { return self.find_bar_when_idle(cx, now) };
+        let Some(smallest) = smallest_expire(cx, tickets) else {
+            return self.find_suspension_when_idle(cx, now);
+        };
         // A heartbeat writes a test record if nothing was committed for E/8, and the next heartbeat finds it
         // committed. It takes longer only if the disk or this process has stalled.
         let beats = self.period.times(2);
@@ -184,7 +186,7 @@ impl Heartbeats {
         unheard.then_some(Suspension::Unheard)
     }
 
-    fn find_bar_when_idle(&self, cx: &Context, now: Now) -> Option<Suspension> {
+    fn find_suspension_when_idle(&self, cx: &Context, now: Now) -> Option<Suspension> {
         let last = majority_answered(cx).unwrap_or(self.started);
         (now.since_at_most(last) > self.configured?.divided(2)).then_some(Suspension::Unheard)
     }

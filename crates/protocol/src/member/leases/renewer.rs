@@ -57,16 +57,16 @@ impl Renewer<'_> {
         if is_arming(self.tickets) {
             self.fence.ordered(now);
         }
-        let bar = self.find_bar(now);
-        let resumes = bar.is_none() && self.heartbeats.has_beaten() && !planted!(WideningForgotten);
-        if self.heartbeats.set_bar(now, bar) {
-            self.cx.note(bar.map_or(Note::Unbarred, Note::Barred));
+        let suspension = self.find_suspension(now);
+        let resumes = suspension.is_none() && self.heartbeats.has_beaten() && !planted!(WideningForgotten);
+        if self.heartbeats.suspend(now, suspension) {
+            self.cx.note(suspension.map_or(Note::Unbarred, Note::RenewalsSuspended));
             // Without a quorum, candidates withdraw. Afterwards, holders make the proposals that had to wait.
             if self.heartbeats.has_lost_quorum() || resumes {
                 self.cx.drive_all_soon(now);
             }
         }
-        if bar == Some(Suspension::Fence) && !planted!(OrderNotRepeated) {
+        if suspension == Some(Suspension::Fence) && !planted!(OrderNotRepeated) {
             self.extend_again(now);
         }
         let smallest = smallest_expire(self.cx, self.tickets);
@@ -76,11 +76,11 @@ impl Renewer<'_> {
         self.settle_loose();
         deadlines::watch_cohorts(self.cx, now);
         let seq = self.heartbeats.next_seq(now);
-        let barred = bar.is_some() && !planted!(HeartbeatWhileBarred);
-        self.cx.send_to_all(&if barred { Body::Ping { seq } } else { Body::Heartbeat { seq } });
+        let suspended = suspension.is_some() && !planted!(HeartbeatWhileSuspended);
+        self.cx.send_to_all(&if suspended { Body::Ping { seq } } else { Body::Heartbeat { seq } });
         self.heartbeats.schedule(self.cx, smallest);
         if self.heartbeats.watches_sites() {
-            alone::watch_sites(self.cx, now, bar != Some(Suspension::Unheard));
+            alone::watch_sites(self.cx, now, suspension != Some(Suspension::Unheard));
         }
         self.pulse(now);
     }
@@ -93,8 +93,8 @@ impl Renewer<'_> {
         }
     }
 
-    fn find_bar(&self, now: Now) -> Option<Suspension> {
-        self.heartbeats.find_bar(self.cx, self.tickets, self.fence, now)
+    fn find_suspension(&self, now: Now) -> Option<Suspension> {
+        self.heartbeats.find_suspension(self.cx, self.tickets, self.fence, now)
     }
 
     pub(crate) fn on_ack(
@@ -140,8 +140,8 @@ impl Renewer<'_> {
 
     /// Resumes heartbeats at once if the quorum or the fence daemon is back.
     pub(crate) fn beat_again(&mut self, now: Now) {
-        if matches!(self.heartbeats.bar(), Some(Suspension::Unheard | Suspension::Fence))
-            && self.find_bar(now).is_none()
+        if matches!(self.heartbeats.suspension(), Some(Suspension::Unheard | Suspension::Fence))
+            && self.find_suspension(now).is_none()
         {
             self.beat(now);
         }
@@ -166,8 +166,8 @@ impl Renewer<'_> {
     /// while renewals are suspended. It carries the previous heartbeat's number: counting from that earlier
     /// send time is safe.
     fn ask_page(&mut self, now: Now, from: MemberId, after: Option<TicketName>) {
-        let barred = self.find_bar(now).is_some() && !planted!(ListAskWhileBarred);
-        let seq = (!barred).then_some(self.heartbeats.seq());
+        let suspended = self.find_suspension(now).is_some() && !planted!(ListAskWhileSuspended);
+        let seq = (!suspended).then_some(self.heartbeats.seq());
         self.cx.send(from, Body::ListAsk { seq, after });
     }
 

@@ -38,7 +38,7 @@ pub(crate) struct Local {
     pub(crate) preceding: Option<Token>,
     /// The token of a lease of this site that its peers know and its own register lacks. An earlier life
     /// proposed it.
-    pub(crate) hearsay: Option<Token>,
+    pub(crate) reported_token: Option<Token>,
     /// Whether the service was running when the site lost the lease for lack of quorum or in a drill, and the
     /// register still names this site.
     pub(crate) lapsed: bool,

@@ -251,7 +251,7 @@ impl ManualSite<'_> {
     }
 
     /// Claims the ticket under a token above all that this site knows.
-    fn claim_anew(&mut self, ticket: &TicketName, local: &Local) -> Token {
+    fn claim_again(&mut self, ticket: &TicketName, local: &Local) -> Token {
         let told = if let ManualStage::Asking { last, .. } = local.manual.stage { last } else { Token(0) };
         let ballot = claims::next_ballot(self.cx, ticket, told.max(local.receipt.unwrap_or_default()));
         claims::publish(self.cx, ticket, ballot, Claim { token: ballot.token(), held: true });
@@ -259,7 +259,7 @@ impl ManualSite<'_> {
     }
 
     fn take(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
-        let token = self.claim_anew(ticket, local);
+        let token = self.claim_again(ticket, local);
         local.manual.is_evicted = false;
         self.cx.note(Note::Taken(ticket.clone(), token));
         self.arm(now, ticket, local, token);
@@ -352,7 +352,11 @@ impl ManualSite<'_> {
         match errand {
             Errand::Offer => {
                 let refusal = self.refusal(now, ticket, local);
-                self.answer_caller(local, caller, refusal.map_or(Reply::Done(Done::Wish), Reply::Refused));
+                self.answer_caller(
+                    local,
+                    caller,
+                    refusal.map_or(Reply::Done(Done::DesiredState), Reply::Refused),
+                );
             }
             Errand::Take => self.grant(now, ticket, local, caller, false),
             Errand::TakeUnasked => self.grant(now, ticket, local, caller, true),
@@ -462,7 +466,7 @@ impl ManualSite<'_> {
 
     /// Claims the ticket and asks again. The claim goes with the question, so no site can later treat the ticket as a free, leased one.
     fn announce_claim(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
-        self.claim_anew(ticket, local);
+        self.claim_again(ticket, local);
         local.manual.stage = self.asking(now, false);
         if let ManualStage::Asking { tentative, .. } = &mut local.manual.stage {
             *tentative = true;

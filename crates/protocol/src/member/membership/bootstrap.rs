@@ -77,14 +77,14 @@ pub(crate) fn confirm_list(
     let (n, majority) = (cx.settings.n(), cx.settings.majority());
     let Standing::Bootstrapping(bootstrap) = &mut cx.standing else { return None };
     let met = all.len();
-    let met = if planted!(BirthByMajority) && met >= majority { n } else { met };
+    let met = if planted!(BootstrapByMajority) && met >= majority { n } else { met };
     if ask != bootstrap.ask || *identities != all || met != n {
         return None;
     }
     bootstrap.confirmed.insert(from);
     let needed = match n - 1 {
-        _ if planted!(BirthByMajority) => majority - 1,
-        _ if planted!(BirthByOne) => 1,
+        _ if planted!(BootstrapByMajority) => majority - 1,
+        _ if planted!(BootstrapByOne) => 1,
         others => others,
     };
     (bootstrap.confirmed.len() == needed).then_some(Identities { epoch: Epoch(0), of: all })
@@ -98,7 +98,7 @@ pub(crate) fn is_delayed(
     heartbeats: &Heartbeats,
     now: Now,
 ) -> bool {
-    if !cx.is_site() || cx.memory.own().formation.is_some() || planted!(BornBesideLease) {
+    if !cx.is_site() || cx.memory.own().formation.is_some() || planted!(BootstrappedBesideLease) {
         return false;
     }
     let may_report = !fence.is_up() && now.since_at_most(heartbeats.started()) < REPORT_WITHIN;

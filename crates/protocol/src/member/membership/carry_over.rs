@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use sitegate_mutant::planted;
 use sitegate_types::Now;
 
-use super::witnesses::Recovery;
+use super::recovery_peers::Recovery;
 use crate::key::Key;
 use crate::member::consensus::acceptor::Acceptor;
 use crate::member::context::Context;

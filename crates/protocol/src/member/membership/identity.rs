@@ -46,7 +46,7 @@ pub(crate) fn on_unknown(cx: &mut Context, now: Now, header: &Header) {
         unknown => {
             *unknown = Some(UnknownIdentity { identity: header.identity, since: now, heard: now });
             if cx.settings.status(header.from) != MemberStatus::Joining {
-                cx.note(Note::Stranger(header.from));
+                cx.note(Note::UnknownIdentity(header.from));
             }
         }
     }

@@ -1,5 +1,5 @@
 //! Recovery: a member whose disk may have lost writes fetches its peers' registers before it votes
-//! (docs/dev/protocol.md, "Recovery"). A peer that supplies them is a *witness*.
+//! (docs/dev/protocol.md, "Recovery"). A peer that supplies them is a *recovery peer*.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 use sitegate_types::{Guard, Now};
 
-use super::witnesses::Recovery;
+use super::recovery_peers::Recovery;
 use crate::durable::{Duty, Record};
 use crate::ids::{Incarnation, Lsn, MemberId, Nonce};
 use crate::key::Key;
@@ -17,7 +17,7 @@ use crate::member::standing::Standing;
 use crate::membership::MembershipPhase;
 use crate::message::{Body, RECOVER_PAGE, Sureness};
 use crate::note::Note;
-use crate::quorum::witnesses;
+use crate::quorum::recovery_peers;
 use crate::register::{Accepted, Register};
 use crate::timer::{Soonest, Timer};
 use crate::value::Value;
@@ -42,7 +42,7 @@ pub(crate) fn ask(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     let questions = recovery.questions(cx.settings.others());
     let waited = now.certainly_past(recovery.since, wait);
     if waited && cx.settings.trust_disk && cx.memory.own().duty == Duty::Look {
-        let needed = witnesses(cx.settings.n());
+        let needed = recovery_peers(cx.settings.n());
         let narrow = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
         cx.note(Note::TrustsDisk { answered: narrow(sure), needed: narrow(needed) });
         return finish(cx, acceptor, now, true);
@@ -62,11 +62,12 @@ pub(crate) fn try_finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) ->
     let Standing::Recovering(recovery) = &cx.standing else { return false };
     let told = recovery.ended(&cx.peers);
     let sets = voter_sets(cx, recovery);
-    if sets.iter().all(|voters| has_witnesses(cx, voters, &told)) {
+    if sets.iter().all(|voters| has_recovery_peers(cx, voters, &told)) {
         let sure = |voters: &BTreeSet<MemberId>| {
             voters.iter().filter(|id| told.get(id) == Some(&Sureness::Sure)).count()
         };
-        if sets.iter().all(|voters| sure(voters) >= witnesses(voters.len())) && !planted!(PurgedValueRevived)
+        if sets.iter().all(|voters| sure(voters) >= recovery_peers(voters.len()))
+            && !planted!(PurgedValueRevived)
         {
             for key in purged_since(cx, recovery) {
                 cx.write(Record::Purge(key.clone()));
@@ -92,8 +93,8 @@ fn finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now, trusts: bool) -> 
     };
     let mut registers = cx.memory.durable().registers.clone();
     registers.values_mut().for_each(Register::doubt);
-    for (key, witness) in recovery.registers() {
-        registers.or_default(key.clone()).recover(witness);
+    for (key, recovery_peer) in recovery.registers() {
+        registers.or_default(key.clone()).recover(recovery_peer);
     }
     for (key, mut register) in registers {
         let own = register.clone();
@@ -163,7 +164,7 @@ fn voter_sets(cx: &Context, recovery: &Recovery) -> Vec<BTreeSet<MemberId>> {
     if let Some(MembershipPhase::CarryingOver { before }) =
         cx.settings.membership.as_ref().map(|all| &all.phase)
     {
-        sets.extend((!planted!(WitnessesOfNewVotersOnly)).then(|| before.clone()));
+        sets.extend((!planted!(RecoveryPeersOfNewVotersOnly)).then(|| before.clone()));
     }
     let registers = recovery.register(&Key::Identities).chain(cx.memory.register(&Key::Identities));
     let proposed = registers.filter_map(Register::accepted).map(|accepted| &accepted.value);
@@ -189,12 +190,15 @@ fn purged_since(cx: &Context, recovery: &Recovery) -> Vec<Key> {
 
 /// Whether every majority of `voters` includes a member that has sent all of its registers and has its newest
 /// disk.
-fn has_witnesses(cx: &Context, voters: &BTreeSet<MemberId>, told: &BTreeMap<MemberId, Sureness>) -> bool {
-    let needed = witnesses(voters.len());
+fn has_recovery_peers(
+    cx: &Context,
+    voters: &BTreeSet<MemberId>,
+    told: &BTreeMap<MemberId, Sureness>,
+) -> bool {
+    let needed = recovery_peers(voters.len());
     let others = || voters.iter().filter(|id| **id != cx.me()).map(|id| told.get(id).copied());
     let sure = others().filter(|end| *end == Some(Sureness::Sure)).count();
-    let newest =
-        others().flatten().filter(|end| *end != Sureness::Amnesic || planted!(AmnesicCounted)).count();
+    let newest = others().flatten().filter(|end| *end != Sureness::Stale || planted!(StaleCounted)).count();
     let own = voters.contains(&cx.me()) && has_newest_disk(cx);
     // All voters have answered, and every possible majority includes one that has its newest disk.
     let all_disks = others().all(|end| end.is_some()) && newest + usize::from(own) >= needed;
@@ -216,10 +220,10 @@ fn restart(cx: &mut Context, incarnation: Incarnation, lsn: Lsn, duty: Duty) {
 
 /// Replies with a page of registers. The asker's life is committed in the same step, before the reply leaves.
 pub(crate) fn on_ask(cx: &mut Context, from: MemberId, nonce: Nonce, after: Option<Key>) {
-    let sureness = match cx.votes() || planted!(UnsureWitness) {
+    let sureness = match cx.votes() || planted!(UnsureRecoveryPeer) {
         true => Sureness::Sure,
         false if has_newest_disk(cx) && has_asked_all(cx) => Sureness::Unsure,
-        false => Sureness::Amnesic,
+        false => Sureness::Stale,
     };
     if cx.memory.own().formation.is_none() || cx.standing == Standing::Quarantined {
         return;

@@ -75,7 +75,7 @@ fn classify_life(cx: &mut Context, acceptor: &mut Acceptor, header: &Header) -> 
     // Peers may report this life before its own first frame arrives. The commit count from its earlier life
     // still applies.
     let forgot = outlived || told.is_some_and(|(of, lsn)| of != life && header.lsn < lsn);
-    let hidden = known == Some(life) && planted!(HearsayHidesRollback);
+    let hidden = known == Some(life) && planted!(ReportedHidesRollback);
     if forgot && !hidden && !planted!(RollbackNotSeen) {
         // Before bootstrap the sender may be another identity, whose lives count from 1.
         let met = cx.memory.durable().met.get(&from) == Some(&header.identity);

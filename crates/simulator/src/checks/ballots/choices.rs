@@ -71,7 +71,7 @@ impl World {
             let (site, token) = (tenancy.site, tenancy.token);
             self.check_allowed(ticket, site, token);
             self.check_conditions(ticket, site, ballot);
-            self.check_wish(ticket, ballot);
+            self.check_desired_state(ticket, ballot);
         }
     }
 
@@ -101,27 +101,28 @@ impl World {
     /// I9: no lease is chosen at a site that may not have it, if that was certain when its round began.
     fn check_conditions(&mut self, ticket: &TicketName, site: MemberId, ballot: Ballot) {
         let begun = self.checks.choices.begun.get(&(ticket.clone(), ballot)).copied().unwrap_or_default();
-        let off = self.checks.wishes.off_since(ticket, site).filter(|since| begun > *since);
+        let off = self.checks.desired_states.off_since(ticket, site).filter(|since| begun > *since);
         if self.plan.settings.excludes(ticket, site) || off.is_some() {
             let what = format!("a tenure of {ticket} at {ballot} begins at {site:?}, which may not have it");
             self.checks.violate("I9", self.time, what);
         }
     }
 
-    /// Records that a lease is proposed along with the desired state at ballot `wish`.
-    pub(crate) fn record_wish(&mut self, key: &Key, ballot: Ballot, wish: Option<Ballot>) {
-        if let (Key::Ownership(ticket), Some(wish)) = (key, wish) {
-            self.checks.choices.wishes.insert((ticket.clone(), ballot), wish);
+    /// Records that a lease is proposed along with the desired state at ballot `desired`.
+    pub(crate) fn record_desired_state(&mut self, key: &Key, ballot: Ballot, desired: Option<Ballot>) {
+        if let (Key::Ownership(ticket), Some(desired)) = (key, desired) {
+            self.checks.choices.desired_states.insert((ticket.clone(), ballot), desired);
         }
     }
 
     /// I9: a lease that was proposed along with its desired state is not chosen without it.
-    fn check_wish(&mut self, ticket: &TicketName, ballot: Ballot) {
+    fn check_desired_state(&mut self, ticket: &TicketName, ballot: Ballot) {
         let choices = &self.checks.choices;
-        let Some(wish) = choices.wishes.get(&(ticket.clone(), ballot)).copied() else { return };
-        let votes = choices.votes.get(&Key::Intent(ticket.clone())).and_then(|of_key| of_key.get(&wish));
+        let Some(desired) = choices.desired_states.get(&(ticket.clone(), ballot)).copied() else { return };
+        let votes = choices.votes.get(&Key::Intent(ticket.clone())).and_then(|of_key| of_key.get(&desired));
         if votes.is_none_or(|votes| votes.chosen_by.is_none()) {
-            let what = format!("a tenure of {ticket} is chosen at {ballot}, and its wish at {wish} is not");
+            let what =
+                format!("a tenure of {ticket} is chosen at {ballot}, and its wish at {desired} is not");
             self.checks.violate("I9", self.time, what);
         }
     }
@@ -129,7 +130,7 @@ impl World {
     /// I9: no lease begins while the desired state forbids that. A lease begins when its proposal is chosen,
     /// which its site may learn much later.
     fn check_allowed(&mut self, ticket: &TicketName, site: MemberId, token: Token) {
-        if let Some(since) = self.checks.wishes.none_allowed_since(ticket, site) {
+        if let Some(since) = self.checks.desired_states.none_allowed_since(ticket, site) {
             let what = format!(
                 "a tenure of {ticket} begins at {site:?} under {token}; none was allowed since {since}"
             );

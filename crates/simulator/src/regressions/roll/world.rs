@@ -51,7 +51,7 @@ pub(super) struct World {
     /// The seat's last deadline of each token, in true time.
     deadlines: BTreeMap<Token, Time>,
     /// The seat has no quorum until this time.
-    barred_until: Time,
+    suspended_until: Time,
     receipt: Option<Token>,
     pub(super) receipts: u64,
     pub(super) armed_again: u64,
@@ -73,7 +73,7 @@ impl World {
             phase: Phase::Free,
             token: Token(0),
             deadlines: BTreeMap::new(),
-            barred_until: 0,
+            suspended_until: 0,
             receipt: None,
             receipts: 0,
             armed_again: 0,
@@ -115,7 +115,7 @@ impl World {
             15..45 => self.machines[place].is_wanted ^= true,
             45..53 if self.phase == Phase::Open => self.phase = Phase::Stopping,
             53..58 if self.phase != Phase::Free => self.phase = Phase::Fencing,
-            58..60 => self.barred_until = until,
+            58..60 => self.suspended_until = until,
             60..63 => self.roll = Roll::open(now, Some(stored), proof),
             63..66 => self.backup = stored,
             66 => self.reboot_seat(Some(stored)),
@@ -154,7 +154,7 @@ impl World {
     /// Ends the faults. Every machine must then run the service, and a release must get its receipt.
     fn calm_down(&mut self) {
         self.cut_until.fill(0);
-        self.barred_until = 0;
+        self.suspended_until = 0;
         self.machines.iter_mut().for_each(|machine| machine.is_wanted = true);
         let all_run = |world: &Self| {
             world.phase == Phase::Open && world.machines.iter().all(|it| it.running == Some(world.token))
@@ -197,7 +197,7 @@ impl World {
         let now = self.now();
         let has_expired = self.deadlines.get(&self.token).is_some_and(|deadline| *deadline <= self.time);
         match self.phase {
-            Phase::Free if self.time >= self.barred_until && self.rng.percent(5) => {
+            Phase::Free if self.time >= self.suspended_until && self.rng.percent(5) => {
                 (self.phase, self.token) = (Phase::Open, Token(self.token.0 + 1));
             }
             Phase::Open | Phase::Stopping if has_expired => self.phase = Phase::Fencing,
@@ -208,7 +208,7 @@ impl World {
             }
             _ => {}
         }
-        if matches!(self.phase, Phase::Open | Phase::Stopping) && self.time >= self.barred_until {
+        if matches!(self.phase, Phase::Open | Phase::Stopping) && self.time >= self.suspended_until {
             self.deadlines.insert(self.token, self.time + EXPIRE);
         }
     }

@@ -103,8 +103,9 @@ fn an_agent_that_says_nothing_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let (errors, warnings) = found(dir.path(), "exit 1", "options = { whatever = 1 }");
     assert_eq!(errors, [""; 0]);
-    let said = "fence_x returned no metadata: it exited with code 1; its options are not checked; try it: ";
-    assert!(warnings.len() == 1 && warnings[0].starts_with(said), "{warnings:?}");
+    let warn_if =
+        "fence_x returned no metadata: it exited with code 1; its options are not checked; try it: ";
+    assert!(warnings.len() == 1 && warnings[0].starts_with(warn_if), "{warnings:?}");
 }
 
 #[test]
@@ -147,10 +148,10 @@ fn an_agent_that_reports_unknown_plugs_as_off_is_a_warning() {
     assert_eq!(warnings("<content type='boolean'/>", plain), "");
     assert!(warnings("<content type='boolean' default='1'/>", plain).contains("this agent always does"));
     for value in ["true", "false"] {
-        let said = warnings("", &plain.replace(" }", &format!(", missing_as_off = {value} }}")));
+        let warn_if = warnings("", &plain.replace(" }", &format!(", missing_as_off = {value} }}")));
         assert!(
-            said.contains("reports an unknown plug as off") && said.contains("remove the option"),
-            "{said}"
+            warn_if.contains("reports an unknown plug as off") && warn_if.contains("remove the option"),
+            "{warn_if}"
         );
     }
     fs::write(dir.path().join("more"), "missing_as_off=1\n").unwrap();

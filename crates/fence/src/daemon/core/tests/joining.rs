@@ -46,10 +46,10 @@ fn connected(core: &mut Core, client: ClientId) -> (Child, impl FnMut() -> Strin
     let child = Command::new("/bin/sleep").arg("600").env_clear().spawn().unwrap();
     let process = process::stat(i32::try_from(child.id()).unwrap()).map(|stat| stat.process);
     let peer = Peer { uid: geteuid().as_raw(), process, rights: Rights::Join };
-    let (outbox, mut said) = Outbox::new(Arc::new(Semaphore::new(OUT_BYTES_MAX)));
+    let (outbox, mut replies) = Outbox::new(Arc::new(Semaphore::new(OUT_BYTES_MAX)));
     let (cut, _) = oneshot::channel();
     core.client(FromClient::Connected { client, peer, outbox, cut });
-    (child, move || said.try_recv().map(|(line, _)| line).unwrap_or_default())
+    (child, move || replies.try_recv().map(|(line, _)| line).unwrap_or_default())
 }
 
 #[tokio::test]
@@ -59,7 +59,7 @@ async fn what_was_on_its_way_in_when_a_fence_began_is_killed_by_it_and_refused()
     let (journal, _disk) = Journal::on_hanging_disk(dir.path());
     let mut writers = fixture::writers(dir.path(), journal);
     let client = ClientId(1);
-    let (mut child, mut said) = connected(&mut core, client);
+    let (mut child, mut replies) = connected(&mut core, client);
     core.join(Requester::new(client, None), db());
     // The move is under way, and its result reaches the loop only after the fence has killed.
     fixture::fence(&mut core, &db(), Token(5));
@@ -77,8 +77,8 @@ async fn what_was_on_its_way_in_when_a_fence_began_is_killed_by_it_and_refused()
     assert!(killed.unwrap().is_ok() && dead, "the fence has missed it");
     let (joining, result) = moved.unwrap();
     core.done(Completion::Joined(joining, result));
-    let said = said();
-    assert!(said.contains("\"code\":\"being-fenced\""), "{said}");
+    let replies = replies();
+    assert!(replies.contains("\"code\":\"being-fenced\""), "{replies}");
 }
 
 #[tokio::test]
@@ -86,7 +86,7 @@ async fn whoever_may_only_join_may_do_no_more_once_it_was_cut_off() {
     let dir = tempfile::tempdir().unwrap();
     let (mut core, _ends) = armed(dir.path());
     let client = ClientId(1);
-    let (mut child, _said) = connected(&mut core, client);
+    let (mut child, _replies) = connected(&mut core, client);
     // The client is disconnected for not reading, while more of its requests are queued.
     core.clients.remove(client);
     let room = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
@@ -102,7 +102,7 @@ async fn what_has_joined_once_is_not_struck_out_by_joining_again() {
     let dir = tempfile::tempdir().unwrap();
     let (mut core, mut ends) = armed(dir.path());
     let client = ClientId(1);
-    let (mut child, mut said) = connected(&mut core, client);
+    let (mut child, mut replies) = connected(&mut core, client);
     let requester = Requester::new(client, None);
     let other = "another-resource";
     for (outcome, answer) in [
@@ -111,10 +111,10 @@ async fn what_has_joined_once_is_not_struck_out_by_joining_again() {
     ] {
         core.join(requester, db());
         core.join(requester, db());
-        assert!(said().contains("it is already joining"));
+        assert!(replies().contains("it is already joining"));
         let Some(Completion::Joined(joining, _)) = ends.recv().await else { panic!("nothing else ends") };
         core.joined(joining, outcome);
-        assert!(said().contains(answer));
+        assert!(replies().contains(answer));
     }
     assert_eq!(core.runs.programs.containment.joined(&db()).len(), 1);
     child.kill().unwrap();

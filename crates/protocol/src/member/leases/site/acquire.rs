@@ -92,7 +92,7 @@ impl Site<'_> {
         };
         let settled =
             |token| local.receipt >= Some(token) || (local.never_armed == Some(token) && !is_awaited());
-        self.own_tenure(ticket).max(local.hearsay).filter(|&token| !settled(token))
+        self.own_tenure(ticket).max(local.reported_token).filter(|&token| !settled(token))
     }
 
     /// The token of a lease that this site has fenced but not yet released. Other sites may be waiting for
@@ -117,7 +117,7 @@ impl Site<'_> {
 
     /// Whether the ending lease ends only for lack of a quorum.
     pub(super) fn lapses(&self, tenure: &Tenure) -> bool {
-        self.heartbeats.bar() == Some(Suspension::Unheard)
+        self.heartbeats.suspension() == Some(Suspension::Unheard)
             && tenure.progress == Progress::Running
             && !planted!(LapseOverlooked)
     }

@@ -53,8 +53,8 @@ impl Site<'_> {
         if let Some(at) = conditions::ages_at(self.cx, now, ticket, self.cx.me(), Occasion::Held) {
             soonest.boot(at);
         }
-        if let Some((why, wish)) = self.reason_to_leave(now, ticket, &tenure)
-            && self.is_wish_certain(now, wish.as_ref(), &mut tenure, soonest)
+        if let Some((why, desired)) = self.reason_to_leave(now, ticket, &tenure)
+            && self.is_desired_certain(now, desired.as_ref(), &mut tenure, soonest)
         {
             return self.leave(ticket, tenure, why);
         }
@@ -117,17 +117,17 @@ impl Site<'_> {
 
     /// Whether the desired state in this register is chosen, and so cannot be lost. If its proposer has died
     /// half way, the holder completes it.
-    fn is_wish_certain(
+    fn is_desired_certain(
         &mut self,
         now: Now,
-        wish: Option<&Key>,
+        desired: Option<&Key>,
         tenure: &mut Tenure,
         soonest: &mut Soonest,
     ) -> bool {
-        if planted!(ActsOnUnchosenWish) {
+        if planted!(ActsOnUnchosenDesiredState) {
             return true;
         }
-        let Some(key) = wish.filter(|key| !self.cx.is_chosen(key)) else { return true };
+        let Some(key) = desired.filter(|key| !self.cx.is_chosen(key)) else { return true };
         let since = *tenure.uncertain.get_or_insert(now.boot);
         let patience = self.cx.settings.timing.retry().times(2);
         let at = since.plus(patience).max(self.proposer.contended_until(self.cx, key));
@@ -150,7 +150,7 @@ impl Site<'_> {
         local: &mut Local,
         soonest: &mut Soonest,
     ) -> Option<Aim> {
-        if self.heartbeats.is_barred() || self.proposer.round_for(ticket).is_some() {
+        if self.heartbeats.is_suspended() || self.proposer.round_for(ticket).is_some() {
             return None;
         }
         let expire = self.cx.settings.tickets.get(ticket)?.expire;

@@ -21,24 +21,24 @@ use crate::value::{Intent, Standby, StandbyMode, Wanted};
 impl Site<'_> {
     /// Completes any desired state that may not be chosen yet, so that this site never acts on a value that
     /// is then lost. Returns whether the round must wait for that. A renewal does not wait.
-    pub(crate) fn completes_wish(
+    pub(crate) fn completes_desired(
         &mut self,
         now: Now,
         ticket: &TicketName,
         round: &Round,
         known: &Knowledge,
     ) -> bool {
-        let goes_on = matches!(round.aim, Aim::Renew | Aim::Resume) && !planted!(WishOverlooked);
+        let goes_on = matches!(round.aim, Aim::Renew | Aim::Resume) && !planted!(DesiredStateOverlooked);
         let waits = matches!(round.aim, Aim::Acquire | Aim::Settle);
-        if !(goes_on || waits) || planted!(ActsOnUnchosenWish) {
+        if !(goes_on || waits) || planted!(ActsOnUnchosenDesiredState) {
             return false;
         }
-        let is_open = |(wish, key): &(&Found, Key)| {
-            !wish.chosen && (known.wish.is_none() || !matches!(key, Key::Intent(_)))
+        let is_open = |(desired, key): &(&Found, Key)| {
+            !desired.chosen && (known.desired.is_none() || !matches!(key, Key::Intent(_)))
         };
-        let open = known.wishes(ticket, self.cx.me()).into_iter().find(is_open);
-        if let Some((wish, key)) = &open {
-            wish.accepted.iter().for_each(|accepted| self.proposer.saw(key, accepted.ballot));
+        let open = known.desired_states(ticket, self.cx.me()).into_iter().find(is_open);
+        if let Some((desired, key)) = &open {
+            desired.accepted.iter().for_each(|accepted| self.proposer.saw(key, accepted.ballot));
             self.begin_round(now, key, 0, Aim::Complete);
         }
         open.is_some() && waits
@@ -55,8 +55,8 @@ impl Site<'_> {
     ) -> Option<Ownership> {
         let found = known.ownership.accepted.as_ref().and_then(|a| a.value.ownership()).cloned();
         let found = found.unwrap_or(Ownership::NEVER);
-        let wish = known.intent.accepted.as_ref().and_then(|a| a.value.intent()).cloned();
-        let wish = wish.unwrap_or_else(Intent::initial);
+        let desired = known.intent.accepted.as_ref().and_then(|a| a.value.intent()).cloned();
+        let desired = desired.unwrap_or_else(Intent::initial);
         let mode = known.standby.accepted.as_ref().and_then(|a| a.value.standby()).map(|s: &Standby| s.mode);
         let mode = mode.filter(|_| !planted!(StandbyIgnored));
         match round.aim {
@@ -66,18 +66,18 @@ impl Site<'_> {
             }
             Aim::Acquire if self.catches_up(now, &known.configuration) => None,
             Aim::Acquire if mode.unwrap_or(StandbyMode::Online) == StandbyMode::Online => {
-                let said = known.attributes.accepted.as_ref().and_then(|a| a.value.attributes());
+                let printed = known.attributes.accepted.as_ref().and_then(|a| a.value.attributes());
                 let last = local
                     .last_tenure(found.token())
                     .filter(|_| !planted!(GrantUsedUp))
                     .unwrap_or(found.token());
                 let (occasion, today) =
-                    (self.occasion(ticket, local, Some(&wish), last), self.cx.rules(now).today);
+                    (self.occasion(ticket, local, Some(&desired), last), self.cx.rules(now).today);
                 if self
                     .cx
                     .settings
                     .conditions(ticket)
-                    .unmet(occasion, said.map(|said| &**said), today)
+                    .unmet(occasion, printed.map(|printed| &**printed), today)
                     .is_some()
                 {
                     // This site may not know these attributes yet. It must learn them, or it would keep
@@ -86,11 +86,11 @@ impl Site<'_> {
                     return None;
                 }
                 local.preceding = (!self.cx.settings.prerequisites(ticket).is_empty()).then_some(last);
-                self.acquisition(now, ticket, local, round.ballot, &found, &wish)
+                self.acquisition(now, ticket, local, round.ballot, &found, &desired)
             }
             Aim::Renew | Aim::Resume => self.continuation(ticket, local, &found),
-            Aim::Release(token) => self.release(ticket, local, &found, token, &wish),
-            Aim::Settle => Some(self.settlement(ticket, local, found, &wish)),
+            Aim::Release(token) => self.release(ticket, local, &found, token, &desired),
+            Aim::Settle => Some(self.settlement(ticket, local, found, &desired)),
             _ => None,
         }
     }
@@ -128,12 +128,13 @@ impl Site<'_> {
             local.failback_at = Some(now.boot.plus(FORGIVEN_AFTER)); // the preferred site has not taken the ticket
         }
         let Some(takeovers) = self.takeovers_after(ticket, local, found, intent.version) else {
-            local.hearsay = found.held().filter(|t| t.site == me).map(|t| t.token).or(local.hearsay);
+            local.reported_token =
+                found.held().filter(|t| t.site == me).map(|t| t.token).or(local.reported_token);
             return None;
         };
         let settings = self.cx.settings.tickets.get(ticket)?;
-        let is_barred = found.held().map_or_else(|| found != self.cx.ownership(ticket), |t| t.site != me);
-        if is_barred && self.cx.settings.takeover_delay(ticket, takeovers).is_some() {
+        let is_suspended = found.held().map_or_else(|| found != self.cx.ownership(ticket), |t| t.site != me);
+        if is_suspended && self.cx.settings.takeover_delay(ticket, takeovers).is_some() {
             return Some(found.clone()); // commit it again, so that this site learns it and waits
         }
         if local.receipt >= Some(ballot.token()) && !planted!(ReceiptsIgnored) {

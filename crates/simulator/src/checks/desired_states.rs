@@ -9,7 +9,7 @@ use crate::plan::{OFF, STATE};
 
 /// The desired states that no member may act against, each with the time since when.
 #[derive(Default)]
-pub(crate) struct Wishes {
+pub(crate) struct DesiredStates {
     /// Tickets whose revoke was confirmed, until the next grant is given.
     revoked: BTreeMap<TicketName, Time>,
     /// The tickets that are certainly paused, until a command allows leases again. The next field has the
@@ -32,7 +32,7 @@ pub(crate) struct Wishes {
     pub(super) given_up: BTreeMap<TicketName, MemberId>,
 }
 
-impl Wishes {
+impl DesiredStates {
     /// Records a command, which may allow a lease to begin again.
     pub(crate) fn given(&mut self, command: &Command, time: Time) {
         if let Some(ticket) = command.ticket() {
@@ -168,12 +168,12 @@ mod tests {
     fn a_grant_that_died_unanswered_may_undo_the_revoke_that_was_open_with_it() {
         let (grant, revoke) =
             (Command::Grant(ticket(), MemberId::new(1).unwrap()), Command::Revoke(ticket()));
-        let mut wishes = Wishes::default();
-        wishes.given(&grant, 5);
-        wishes.may_have_come_true(&grant, 20); // its process is killed
-        wishes.confirmed(&revoke, 10, 30, [].iter());
-        assert!(wishes.revoked.is_empty());
-        wishes.confirmed(&revoke, 25, 40, [].iter());
-        assert_eq!(wishes.revoked.get(&ticket()), Some(&40), "a later revoke is above all of it");
+        let mut desired_states = DesiredStates::default();
+        desired_states.given(&grant, 5);
+        desired_states.may_have_come_true(&grant, 20); // its process is killed
+        desired_states.confirmed(&revoke, 10, 30, [].iter());
+        assert!(desired_states.revoked.is_empty());
+        desired_states.confirmed(&revoke, 25, 40, [].iter());
+        assert_eq!(desired_states.revoked.get(&ticket()), Some(&40), "a later revoke is above all of it");
     }
 }

@@ -15,12 +15,12 @@ use crate::register::Register;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Recovery {
     pub(crate) since: Now,
-    witnesses: BTreeMap<MemberId, Witness>,
+    recovery_peers: BTreeMap<MemberId, RecoveryPeer>,
 }
 
 /// The registers received from one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Witness {
+struct RecoveryPeer {
     nonce: Nonce,
     told: BTreeMap<Key, Register>,
     /// The last key of the previous page, after which the next page starts.
@@ -43,17 +43,17 @@ pub(crate) enum PageOutcome {
 
 impl Recovery {
     pub(crate) const fn new(since: Now) -> Self {
-        Self { since, witnesses: BTreeMap::new() }
+        Self { since, recovery_peers: BTreeMap::new() }
     }
 
     /// Discards the pages from processes that have ended.
     pub(crate) fn forget_outlived(&mut self, peers: &Peers) {
-        self.witnesses.retain(|id, witness| peers.nonce_of(*id) == Some(witness.nonce));
+        self.recovery_peers.retain(|id, recovery_peer| peers.nonce_of(*id) == Some(recovery_peer.nonce));
     }
 
     /// How many voting peers have sent all of their registers.
     pub(crate) fn sure(&self) -> usize {
-        self.witnesses.values().filter(|witness| witness.end == Some(Sureness::Sure)).count()
+        self.recovery_peers.values().filter(|recovery_peer| recovery_peer.end == Some(Sureness::Sure)).count()
     }
 
     /// The peers to ask now, each with the key after which its next page starts. A peer that is sending pages
@@ -64,10 +64,10 @@ impl Recovery {
     ) -> Vec<(MemberId, Option<Key>)> {
         let mut questions = Vec::new();
         for id in others {
-            let witness = self.witnesses.get_mut(&id);
-            let after = witness.as_ref().and_then(|witness| witness.after.clone());
-            let is_done = witness.is_some_and(|witness| {
-                core::mem::take(&mut witness.tells) || witness.end == Some(Sureness::Sure)
+            let recovery_peer = self.recovery_peers.get_mut(&id);
+            let after = recovery_peer.as_ref().and_then(|recovery_peer| recovery_peer.after.clone());
+            let is_done = recovery_peer.is_some_and(|recovery_peer| {
+                core::mem::take(&mut recovery_peer.tells) || recovery_peer.end == Some(Sureness::Sure)
             });
             if !is_done {
                 questions.push((id, after));
@@ -86,39 +86,42 @@ impl Recovery {
         registers: Vec<(Key, Register)>,
         end: Option<Sureness>,
     ) -> PageOutcome {
-        let fresh = || Witness { nonce, told: BTreeMap::new(), after: None, tells: false, end: None };
-        let witness = self.witnesses.entry(from).or_insert_with(fresh);
-        if witness.nonce != nonce {
-            *witness = fresh();
+        let fresh = || RecoveryPeer { nonce, told: BTreeMap::new(), after: None, tells: false, end: None };
+        let recovery_peer = self.recovery_peers.entry(from).or_insert_with(fresh);
+        if recovery_peer.nonce != nonce {
+            *recovery_peer = fresh();
         }
-        if witness.after.as_ref() != after || witness.end == Some(Sureness::Sure) {
+        if recovery_peer.after.as_ref() != after || recovery_peer.end == Some(Sureness::Sure) {
             return PageOutcome::Nothing;
         }
-        witness.after = registers.last().map(|(key, _)| key.clone()).or(witness.after.take());
-        witness.tells = true;
-        witness.told.extend(registers);
+        recovery_peer.after = registers.last().map(|(key, _)| key.clone()).or(recovery_peer.after.take());
+        recovery_peer.tells = true;
+        recovery_peer.told.extend(registers);
         if end.is_none() {
-            return PageOutcome::More(witness.after.clone());
+            return PageOutcome::More(recovery_peer.after.clone());
         }
-        witness.after = None;
-        witness.end = end;
+        recovery_peer.after = None;
+        recovery_peer.end = end;
         PageOutcome::All
     }
 
     /// The peers that have sent all registers and have not restarted since, each with how far it can be
     /// trusted.
     pub(crate) fn ended(&self, peers: &Peers) -> BTreeMap<MemberId, Sureness> {
-        let current = self.witnesses.iter().filter(|(id, witness)| peers.is_current(**id, witness.nonce));
-        current.filter_map(|(id, witness)| Some((*id, witness.end?))).collect()
+        let current = self
+            .recovery_peers
+            .iter()
+            .filter(|(id, recovery_peer)| peers.is_current(**id, recovery_peer.nonce));
+        current.filter_map(|(id, recovery_peer)| Some((*id, recovery_peer.end?))).collect()
     }
 
     /// The peers' copies of one register.
     pub(crate) fn register<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Register> {
-        self.witnesses.values().filter_map(|witness| witness.told.get(key))
+        self.recovery_peers.values().filter_map(|recovery_peer| recovery_peer.told.get(key))
     }
 
     /// All registers received.
     pub(crate) fn registers(&self) -> impl Iterator<Item = (&Key, &Register)> {
-        self.witnesses.values().flat_map(|witness| witness.told.iter())
+        self.recovery_peers.values().flat_map(|recovery_peer| recovery_peer.told.iter())
     }
 }

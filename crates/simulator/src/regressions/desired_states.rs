@@ -115,12 +115,12 @@ fn a_grant_is_not_answered_by_a_tenure_that_others_know_to_be_over() {
 /// A Prepare is retried until it is answered. Some of a candidate's promises may therefore predate a request,
 /// and others may follow the round that confirmed it.
 #[test]
-fn promises_from_before_and_after_a_wish_begin_no_tenure() {
+fn promises_from_before_and_after_a_request_begin_no_tenure() {
     let (fourth, fifth) = (3, 4);
     let mut plan = five();
     plan.members[fifth].role = Role::Site;
     plan.settings.members.insert(id_of(fifth), Role::Site);
-    let mut s = Stage::born_with(plan);
+    let mut s = Stage::bootstrapped_with(plan);
     let confirmed = Rc::new(Cell::new(false));
     let reaches_fourth = Rc::clone(&confirmed);
     s.world.lost = Some(Box::new(move |from, to, frame| {
@@ -168,7 +168,7 @@ fn a_grant_outlasts_a_proposal_that_came_to_nothing() {
     let prerequisites =
         vec![Prerequisite { asked, name: "replica".into(), comparison, value: "ok".into(), max_age: None }];
     let conditions = Arc::new(Conditions { prerequisites, ..Conditions::default() });
-    let mut s = Stage::born_with(without_check(with_ticket(|ticket| {
+    let mut s = Stage::bootstrapped_with(without_check(with_ticket(|ticket| {
         ticket.conditions = Some(Arc::clone(&conditions));
     })));
     let is_first = |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), ballot, .. } if ballot.round() == 1);
@@ -184,8 +184,8 @@ fn a_grant_outlasts_a_proposal_that_came_to_nothing() {
 /// Paris proposes its lease together with the grant. By then another member has promises for a different
 /// request.
 #[test]
-fn a_tenure_is_not_chosen_without_the_wish_that_it_was_proposed_with() {
-    let mut s = Stage::born_with(without_check(plan(vec![db()], 5 * MS, MS)));
+fn a_tenure_is_not_chosen_without_the_request_that_it_was_proposed_with() {
+    let mut s = Stage::bootstrapped_with(without_check(plan(vec![db()], 5 * MS, MS)));
     s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));
     outbid_paris(&mut s, &Key::Intent(db()));
     s.run(12 * MS);
@@ -198,8 +198,8 @@ fn a_tenure_is_not_chosen_without_the_wish_that_it_was_proposed_with() {
 
 /// The first Accepts from paris are lost. When they are retried, the lease arrives before its grant.
 #[test]
-fn a_tenure_that_comes_before_its_wish_is_not_refused() {
-    let mut s = Stage::born_with(without_check(plan(vec![db()], 5 * MS, MS)));
+fn a_tenure_that_comes_before_its_request_is_not_refused() {
+    let mut s = Stage::bootstrapped_with(without_check(plan(vec![db()], 5 * MS, MS)));
     let first = |body: &Body| matches!(body, Body::Accept { attempt: 1, .. });
     s.world.lost = Some(Box::new(move |from, _, frame| from == PARIS && frame.bodies.iter().any(first)));
     s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));
@@ -214,7 +214,7 @@ type Kept = Rc<RefCell<Vec<(usize, usize, Frame)>>>;
 /// Paris has released db and lyon has proposed to take it, and the deciding vote for each is in flight. Then
 /// db is revoked at paris, which checks whether the ticket is free.
 #[test]
-fn a_round_that_began_before_the_wish_does_not_confirm_it() {
+fn a_round_that_began_before_the_request_does_not_confirm_it() {
     let mut s = Stage::held();
     let (kept, alone): (Kept, _) = (Rc::default(), Rc::new(Cell::new(false)));
     let (keep, lyon_is_alone) = (Rc::clone(&kept), Rc::clone(&alone));
@@ -319,7 +319,7 @@ fn a_holder_that_resumes_completes_a_revoke_that_it_reads_of() {
 /// Only tiebreak has voted for a lease of paris. The proposer died, and the grant was never chosen.
 #[test]
 fn a_tenure_that_was_never_chosen_keeps_nobody_from_a_grant() {
-    let mut s = Stage::born_with(without_check(plan(vec![db()], 5 * MS, MS)));
+    let mut s = Stage::bootstrapped_with(without_check(plan(vec![db()], 5 * MS, MS)));
     s.isolate_from(PARIS, LYON, SECOND);
     s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));
     s.wait_for(SECOND, "paris asks for votes", |s| s.round(PARIS).is_some_and(|round| round.accepting));
