@@ -65,7 +65,8 @@ impl Release {
 /// Copies a release's files with private modes, which Git does not keep.
 fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        let from = entry.path();
+        let to = to.join(entry.file_name());
         if from.is_dir() {
             fs::create_dir(&to).unwrap();
             copy(&from, &to);

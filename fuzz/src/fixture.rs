@@ -32,7 +32,9 @@ pub(crate) fn formation() -> Formation {
 /// The configuration of `me`, with these files.
 pub(crate) fn configuration(me: &str, tls: &TlsFiles) -> Configuration {
     let formation = formation();
-    let (ca, cert, key) = (tls.ca.display(), tls.cert.display(), tls.key.display());
+    let ca = tls.ca.display();
+    let cert = tls.cert.display();
+    let key = tls.key.display();
     let local = format!("name = \"{me}\"\n[tls]\nca = \"{ca}\"\ncert = \"{cert}\"\nkey = \"{key}\"\n");
     let local = Local::parse(&Source::new("member.toml", local), Some(&formation)).expect("it is good");
     Configuration::new(formation, local)

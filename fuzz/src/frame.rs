@@ -141,7 +141,8 @@ impl Paris {
         let Ok(packet) = decode::<Packet>(message) else { return };
         let again: Packet = decode(&encode(&packet)).expect("what was read can be written and read");
         assert_eq!(again, packet);
-        let (from, me) = (packet.frame.header.from, member(1));
+        let from = packet.frame.header.from;
+        let me = member(1);
         // A connection with oneself is never served.
         let authenticated = if from == me { member(2) } else { from };
         match ValidFrame::check(packet.frame, authenticated, its_settings()) {
@@ -227,7 +228,8 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         .filter_map(|(name, bytes)| {
             let mut packet: Packet = decode(&bytes).ok()?;
             let life = Life { incarnation: Incarnation(1), nonce: Nonce(2) };
-            let (from, identity) = (member(2), identity(2));
+            let from = member(2);
+            let identity = identity(2);
             packet.frame.header =
                 Header { epoch: Epoch(0), from, identity, life, lsn: Lsn(1), to: None, known: Vec::new() };
             Some((name, step(&encode(&packet))))

@@ -194,7 +194,8 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
     seeds.push(("file-none".into(), b"\x01no store".to_vec()));
     seeds.push(("file-header".into(), [&[1], &good().file[..320]].concat()));
     for record in [&records(1)[..], &[Record::Touch, Record::Life(member(2), None)]].concat() {
-        let (key, value) = (encode(&record.slot()), encode(&record));
+        let key = encode(&record.slot());
+        let value = encode(&record);
         let length = |bytes: &[u8]| u8::try_from(bytes.len()).expect("it is short");
         let entry = [&[2, 0, length(&key), length(&value)], &key[..], &value[..]].concat();
         let kind = format!("{:?}", record.slot()).split('(').next().unwrap_or_default().to_lowercase();

@@ -114,7 +114,8 @@ impl Remote {
     async fn open(&self) -> Result<Box<dyn Connection>, Failure> {
         let mut calls = JoinSet::new();
         for (rank, address) in (0..).zip(self.addresses.clone()) {
-            let (resolver, tls) = (self.resolver.clone(), self.credentials.client_to_any(Service::Api));
+            let resolver = self.resolver.clone();
+            let tls = self.credentials.client_to_any(Service::Api);
             calls.spawn(async move {
                 sleep(HEAD_START * rank).await;
                 call(&resolver, &address, tls, CONNECT_MAX)

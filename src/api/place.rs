@@ -139,7 +139,8 @@ impl PlaceArgs {
 
     /// The directory from `create`, if it is that of the formation that this command talks to.
     pub(crate) fn own_setup_directory(&self) -> Option<SetupDirectory> {
-        let (directory, files) = (self.setup_directory()?, self.identity()?);
+        let directory = self.setup_directory()?;
+        let files = self.identity()?;
         trusts(&files.ca, &directory).then_some(directory)
     }
 
@@ -226,7 +227,8 @@ fn trusts(ca: &Path, directory: &SetupDirectory) -> bool {
 /// Loads the credentials, and warns once if they expire soon: members only watch their own certificates.
 fn load(files: &TlsFiles) -> Result<Credentials, Failure> {
     static WARNED: Once = Once::new();
-    let (credentials, now) = (Credentials::load(files)?, SystemTime::now());
+    let credentials = Credentials::load(files)?;
+    let now = SystemTime::now();
     let validity = CertificateDer::from_pem_file(&files.cert).ok().and_then(|cert| validity_of(&cert).ok());
     if let Some(days) = validity.filter(|it| it.is_due(now) && it.not_after > now).map(|it| it.days_left(now))
     {

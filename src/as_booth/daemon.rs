@@ -58,7 +58,9 @@ fn begin(own: &Own, lock: &Lock, arguments: &[OsString]) -> Result<(), Failure> 
     command.args(arguments.get(1..).unwrap_or_default()).arg("-S").process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log());
     let mut daemon = command.spawn().map_err(|error| Failure::machine("start boothd", &error))?;
-    let (began, pid, is_set_up) = (Instant::now(), daemon.id(), member::is_set_up(own));
+    let began = Instant::now();
+    let pid = daemon.id();
+    let is_set_up = member::is_set_up(own);
     let is_ready = |held: Held| held.pid == pid && (held.line.contains(lock::STARTED) || !is_set_up);
     while !lock.held().is_some_and(is_ready) {
         if let Ok(Some(status)) = daemon.try_wait() {

@@ -32,7 +32,8 @@ pub(super) fn of_command(
     request: &CommandRequest,
     ticket: &TicketStatus,
 ) -> Failure {
-    let (conf, name) = (option(instance), &ticket.ticket);
+    let conf = option(instance);
+    let name = &ticket.ticket;
     let site =
         request.site.as_deref().map_or_else(|| "SITE".to_owned(), |site| instance.places().address(site));
     let is_grant = request.command == Command::Grant;

@@ -54,7 +54,8 @@ impl Instance {
     pub(super) fn for_command(conf: Option<&str>, site: Option<&str>) -> Result<Self, Failure> {
         let instance = Layout::of_host().select_by_site(conf, site)?;
         if instance.is_named && !instance.directory.exists() {
-            let (file, directory) = (instance.file.display(), instance.directory.display());
+            let file = instance.file.display();
+            let directory = instance.directory.display();
             return Err(Failure::new(
                 Exit::Configuration,
                 format!("no instance is set up for {file}: {directory} does not exist"),

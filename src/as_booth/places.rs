@@ -95,7 +95,8 @@ fn known(formation: &Formation, confs: &[Conf]) -> Vec<Known> {
         let own = confs.iter().flat_map(|conf| &conf.peers).find(|peer| all.contains(&peer.host));
         let floating = || confs.iter().find_map(|conf| floating(member, formation, conf));
         let shown = own.map(|peer| peer.host.clone()).or_else(floating).unwrap_or_else(|| all[0].clone());
-        let (name, is_site) = (member.name.to_string(), member.role == Role::Site);
+        let name = member.name.to_string();
+        let is_site = member.role == Role::Site;
         Known { name, is_site, shown, all, port: member.addresses[0].port }
     };
     formation.members.iter().map(of).collect()

@@ -122,7 +122,8 @@ pub(super) async fn peers(args: &ShowArgs) -> Result<u8, Failure> {
 pub(super) async fn status(args: &StatusArgs) -> Result<u8, Failure> {
     let conf = args.show.common.conf.as_deref();
     if let Some(held) = daemon::running(conf, args.lock.as_deref()) {
-        let (pid, file) = (held.pid, held.file.display());
+        let pid = held.pid;
+        let file = held.file.display();
         print(&format!("booth_lockpid={pid} booth_lockfile='{file}' {}\n", held.line))?;
         return Ok(code::OK);
     }

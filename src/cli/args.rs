@@ -409,8 +409,8 @@ mod tests {
         let mut program = Cli::command();
         program.build();
         let visible = program.get_subcommands().filter(|command| !command.is_hide_set());
-        let (mut visible, mut listed) =
-            (Vec::from_iter(visible.map(clap::Command::get_name)), crate::cli::groups::listed());
+        let mut visible = Vec::from_iter(visible.map(clap::Command::get_name));
+        let mut listed = crate::cli::groups::listed();
         visible.sort_unstable();
         listed.sort_unstable();
         assert_eq!(visible, listed);

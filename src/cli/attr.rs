@@ -226,11 +226,14 @@ async fn get(args: &GetArgs) -> Result<(), Failure> {
             );
         }
     };
-    let (mut attributes, mut register) = (found.attributes, None);
+    let mut attributes = found.attributes;
+    let mut register = None;
     if args.consistent || args.with_version {
         let read = read(&client, ticket, Some(site)).await?.pop();
         let read = read.ok_or_else(|| Failure::new(Exit::Failed, "the member's reply names no site"))?;
-        (register, site, attributes) = (Some(Register::of(&read)), read.site, read.attributes);
+        register = Some(Register::of(&read));
+        site = read.site;
+        attributes = read.attributes;
     }
     let attribute = attributes.iter().find(|attribute| attribute.site == site && attribute.name == *name);
     let value = attribute.map(|attribute| attribute.value.as_str());

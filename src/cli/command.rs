@@ -78,7 +78,8 @@ impl WaitArgs {
     /// These options with the command's `directory`, avoiding a member that is `leaving`.
     pub(crate) fn around(&self, directory: Option<&Path>, leaving: Option<&MemberName>) -> Self {
         let mut wait = self.clone();
-        (wait.place.setup, wait.place.avoided) = (directory.map(Path::to_owned), leaving.cloned());
+        wait.place.setup = directory.map(Path::to_owned);
+        wait.place.avoided = leaving.cloned();
         wait
     }
 
@@ -492,7 +493,8 @@ impl Running {
 /// The command in a few words, as in `move db to lyon`.
 fn summary(asked: &CommandRequest) -> String {
     let tickets = few(asked.ticket.iter().chain(&asked.tickets));
-    let (command, site) = (&asked.command, asked.site.as_ref().or(asked.member.as_ref()));
+    let command = &asked.command;
+    let site = asked.site.as_ref().or(asked.member.as_ref());
     match site {
         None => format!("{command} {tickets}"),
         Some(site) if tickets.is_empty() => format!("{command} {site}"),

@@ -23,7 +23,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 pub(crate) async fn wait(tickets: &[String], place: &PlaceArgs, patience: Duration) -> Result<(), Failure> {
     let client = client_of(place.resolve()?);
     let query = StatusQuery::matching(tickets);
-    let (until, mut shown, mut first) = (Instant::now() + patience, Waiting::new(), None);
+    let until = Instant::now() + patience;
+    let mut shown = Waiting::new();
+    let mut first = None;
     loop {
         let here = client.status(&query).await?;
         let holders = holders(&here);

@@ -176,7 +176,8 @@ async fn status_of(client: &Client, ticket: &TicketName) -> Result<(Status, Tick
 
 impl<'a> Drill<'a> {
     async fn prepare(args: &'a DrillArgs) -> Result<Self, Failure> {
-        let (name, place) = (&args.ticket, args.place.resolve()?);
+        let name = &args.ticket;
+        let place = args.place.resolve()?;
         let is_remote = matches!(place, Place::Member(..));
         let client = client_of(place);
         let (status, ticket) = status_of(&client, name).await?;
@@ -257,7 +258,9 @@ impl<'a> Drill<'a> {
 
     /// Starts the drill, and follows it to its end. Returns its failure, if any.
     async fn watch(&self, times: &mut Times) -> Result<Option<String>, Failure> {
-        let (name, holder, began) = (&self.args.ticket, &self.holder, Instant::now());
+        let name = &self.args.ticket;
+        let holder = &self.holder;
+        let began = Instant::now();
         let mark = |what: String| {
             let elapsed = began.elapsed();
             print(&format!("{:5.1}s  {what}\n", elapsed.as_secs_f64()))
@@ -325,8 +328,9 @@ impl<'a> Drill<'a> {
     }
 
     fn move_request(&self, site: &str) -> (CommandRequest, WaitArgs) {
-        let (ticket, site, reason) =
-            (Some(self.args.ticket.to_string()), Some(site.to_owned()), Some("drill".to_owned()));
+        let ticket = Some(self.args.ticket.to_string());
+        let site = Some(site.to_owned());
+        let reason = Some("drill".to_owned());
         let request = CommandRequest { ticket, site, reason, ..CommandRequest::new(Command::Move) };
         (request, WaitArgs::for_long(self.args.place.clone(), self.args.timeout))
     }

@@ -52,7 +52,8 @@ impl GiveArgs {
 /// The command is refused or times out, or a start that it waits for fails.
 pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArgs) -> Result<(), Failure> {
     let tickets: Vec<String> = request.ticket.iter().chain(&request.tickets).cloned().collect();
-    let (is_one, named) = (request.tickets.is_empty(), request.ticket.clone());
+    let is_one = request.tickets.is_empty();
+    let named = request.ticket.clone();
     let is_move = request.command == Command::Move;
     let request = CommandRequest { dry_run: args.dry_run, ..request };
     let holder = give_to_site(request, wait).await?;
@@ -126,7 +127,8 @@ impl Start {
     /// The state of the starts, if one fails within `patience`.
     async fn watch(&self, patience: Duration) -> Option<Starts> {
         let until = Instant::now() + patience;
-        let (mut shown, mut pause) = (Waiting::new(), POLL_EVERY.0);
+        let mut shown = Waiting::new();
+        let mut pause = POLL_EVERY.0;
         loop {
             let starts = timeout_at(until + WATCH_FOR, self.poll()).await.ok()?.ok()?;
             if starts.failed + starts.given_up > 0 {
@@ -149,7 +151,8 @@ impl Start {
 
     /// Waits until all services have started. Unless `is_strict`, the site may retry a failed start.
     async fn wait(&self, is_strict: bool, patience: Duration) -> Result<(), Failure> {
-        let (mut shown, mut pause) = (Waiting::new(), POLL_EVERY.0);
+        let mut shown = Waiting::new();
+        let mut pause = POLL_EVERY.0;
         let mut last = format!("{} has not reported the start", self.query.site);
         let waiting = async {
             loop {
@@ -183,7 +186,8 @@ impl Start {
     }
 
     fn hint(&self, starts: &Starts) -> String {
-        let (ticket, site) = (starts.ticket.as_deref().unwrap_or("TICKET"), &self.query.site);
+        let ticket = starts.ticket.as_deref().unwrap_or("TICKET");
+        let site = &self.query.site;
         format!(
             "`sitegate explain {ticket}` shows where it runs; the log of sitegate-fenced at {site} has the start's output"
         )

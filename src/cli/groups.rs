@@ -43,7 +43,8 @@ const HELP: &str = "help";
 /// `program`, with its commands listed in groups, or with only the everyday ones.
 pub(super) fn grouped(program: Command, is_brief: bool) -> Command {
     let groups = if is_brief { &EVERYDAY[..] } else { &GROUPS };
-    let (header, literal) = (*program.get_styles().get_header(), *program.get_styles().get_literal());
+    let header = *program.get_styles().get_header();
+    let literal = *program.get_styles().get_literal();
     let width = groups.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
     let mut listing = String::new();
     for (heading, names) in groups {

@@ -109,7 +109,8 @@ impl Health {
                 format!("{worst}{}{next}; {}", more.unwrap_or_default(), counts(status))
             }
         };
-        let (tickets, members) = (status.summary.tickets, status.members.len());
+        let tickets = status.summary.tickets;
+        let members = status.members.len();
         // label=value;warn;crit;min;max. A threshold of 0 alerts above 0.
         let performance = format!(
             "critical={};;0;0 warnings={};0;;0 tickets_held={};;;0;{tickets} tickets_not_running={};;;0;{tickets} \
@@ -163,7 +164,8 @@ fn databases(all: &[Database]) -> (String, String) {
     let is_in_sync = |database: &&Database| {
         database.servers.iter().filter(|server| server.in_sync == Some(InSync::Yes)).count() > 1
     };
-    let (count, in_sync) = (all.len(), all.iter().filter(is_in_sync).count());
+    let count = all.len();
+    let in_sync = all.iter().filter(is_in_sync).count();
     let text = match all {
         [] => return Default::default(),
         [only] => format!("; {}: {}", only.ticket, only.text),
@@ -184,7 +186,8 @@ mod tests {
     fn the_line_has_the_worst_problem_and_performance_data() {
         let mut status: Status = serde_json::from_str(include_str!("status/answer.json")).unwrap();
         let mut worse = status.problems.clone().unwrap().remove(0);
-        (worse.severity, worse.text) = ("critical".into(), "db is down: a|b\nc".into());
+        worse.severity = "critical".into();
+        worse.text = "db is down: a|b\nc".into();
         status.problems.as_mut().unwrap().push(worse);
         assert_eq!(
             Health::of(&status).line(),

@@ -111,7 +111,8 @@ impl HistoryArgs {
         since: Option<Timestamp>,
         limit: usize,
     ) -> Result<(Vec<Line>, Vec<String>), Failure> {
-        let (ticket, limit) = (self.ticket.as_ref().map(ToString::to_string), Some(limit));
+        let ticket = self.ticket.as_ref().map(ToString::to_string);
+        let limit = Some(limit);
         let line =
             |id: &str, at: &str, text| Line { key: id.to_owned(), at: at.parse().unwrap_or_default(), text };
         if self.json {
@@ -122,7 +123,8 @@ impl HistoryArgs {
         let since = since.map(|since| since.to_string());
         let query =
             StoryQuery { ticket, since, limit, all: self.all.then_some(true), ..StoryQuery::default() };
-        let (Story { events, missing }, zone) = (story(client, &query).await?, TimeZone::system());
+        let Story { events, missing } = story(client, &query).await?;
+        let zone = TimeZone::system();
         let events = if self.events || self.follow || self.all { events } else { with_ends_folded(events) };
         let mut lines: Vec<Line> = Vec::new();
         for event in &events {
@@ -143,7 +145,8 @@ impl HistoryArgs {
         // Lines of the same millisecond may have been cut off by the limit.
         let mut cut_at = first.first().map(|line| line.at);
         let mut printed: BTreeSet<String> = first.into_iter().map(|line| line.key).collect();
-        let (mut pause, mut is_connected) = (FOLLOW_EVERY, true);
+        let mut pause = FOLLOW_EVERY;
+        let mut is_connected = true;
         loop {
             tokio::time::sleep(pause).await;
             let began = Instant::now();
@@ -192,8 +195,8 @@ pub(crate) async fn story(client: &Client, query: &StoryQuery) -> Result<Story, 
         .await?
         .entries;
     let id = status.members.iter().find(|member| member.name == status.member).map_or(0, |own| own.id);
-    let (mut reader, mut merger) =
-        (Reader::new(status.member.clone(), id, selection.clone()), Merger::default());
+    let mut reader = Reader::new(status.member.clone(), id, selection.clone());
+    let mut merger = Merger::default();
     entries.iter().for_each(|entry| reader.take(entry));
     merger.add(id, reader.finish());
     if query.all == Some(true) {

@@ -155,7 +155,8 @@ async fn beside_member(member: &Client, is_here: bool, args: &ReloadArgs, summar
 
 /// Reloads a host without a member, as is normal on a deputy's node.
 async fn without_member(failure: Failure, args: &ReloadArgs, summary: &mut Summary) -> Result<(), Failure> {
-    let (fence_socket, deputy_socket) = (fence_socket(), deputy_socket());
+    let fence_socket = fence_socket();
+    let deputy_socket = deputy_socket();
     let status = fence_status(&fence_socket).await;
     let deputy = ask(&deputy_socket, &Request::Reload {}).await;
     let mut fence = match sitegate_check::check(&directory()) {
@@ -209,7 +210,8 @@ async fn allow(fence: &mut Outcome, args: &ReloadArgs, offer: impl AsyncFn() -> 
                     .extend(taken.map(|change| sitegate_host::reload::Change { note: None, ..change }));
                 report.changes.extend(changes);
             }
-            (report.pending, report.waits_for_leases) = (pending, waits_for_leases);
+            report.pending = pending;
+            report.waits_for_leases = waits_for_leases;
         }
         if !report.waits_for_leases || Instant::now() >= until {
             return;

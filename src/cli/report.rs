@@ -77,7 +77,8 @@ struct BugReport {
 /// # Errors
 /// The archive cannot be written. Whatever cannot be collected is only noted.
 pub(crate) async fn run(args: &ReportArgs) -> Result<(), Failure> {
-    let (place, now) = (args.place.resolve()?, Timestamp::now());
+    let place = args.place.resolve()?;
+    let now = Timestamp::now();
     let top = format!("sitegate-report-{}", now.strftime("%Y%m%dT%H%M%SZ"));
     let path = args.output.clone().unwrap_or_else(|| format!("{top}.tar.gz").into());
     let mut report =
@@ -214,7 +215,8 @@ impl BugReport {
         if let (Ok(configuration), Some(selection)) =
             (Configuration::load(directory), Selection::of(&story_query()))
         {
-            let (me, mut merger) = (configuration.me(), Merger::default());
+            let me = configuration.me();
+            let mut merger = Merger::default();
             let mut reader = Reader::new(me.name.to_string(), me.id.get(), selection.clone());
             text.lines().for_each(|line| reader.take_line(line));
             merger.add(me.id.get(), reader.finish());
@@ -278,7 +280,8 @@ async fn journal(client: &Client, member: &str, is_asked: bool) -> Result<String
 
 /// The [`PLACE_OPTIONS`] of this command line, with their values.
 fn place_options() -> Vec<OsString> {
-    let (mut words, mut found) = (std::env::args_os(), Vec::new());
+    let mut words = std::env::args_os();
+    let mut found = Vec::new();
     while let Some(word) = words.next() {
         let text = word.to_string_lossy().into_owned();
         let (option, value) =

@@ -80,7 +80,8 @@ struct InForce {
 }
 
 pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
-    let (change, name) = (&args.change, &args.change.ticket);
+    let change = &args.change;
+    let name = &args.change.ticket;
     let mut workloads = args.workloads.0.clone();
     args.options.assign(&mut workloads)?;
     let [workload] = &workloads[..] else {
@@ -122,7 +123,8 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let new = Formation::parse_candidate(&Source::new(FORMATION_FILE, &*draft.formation))?;
     let mut lacking = sites.plans(&wait.place, name.as_str()).await;
     lacking.retain(|(site, has)| *has != Some(true) && !new.tickets[name].never.contains(&site.name));
-    let (names, again) = (names(&lacking), "repeat this command there as root, or here with --ssh");
+    let names = names(&lacking);
+    let again = "repeat this command there as root, or here with --ssh";
     if is_new && lacking.iter().any(|(_, has)| has.is_some()) {
         return finish(
             &wait,
@@ -148,7 +150,8 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn remove(args: &ChangeArgs) -> Result<(), Failure> {
-    let (name, (wait, old)) = (&args.ticket, args.begin().await?);
+    let name = &args.ticket;
+    let (wait, old) = args.begin().await?;
     let is_listed = old.formation.tickets.contains_key(name);
     let text = without(&old.file, "ticket", name.as_str())?;
     Formation::parse_candidate(&Source::new(FORMATION_FILE, &*text))?;
@@ -159,10 +162,8 @@ pub(super) async fn remove(args: &ChangeArgs) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Refused, format!("{name} is granted; nothing was changed"))
             .hint(format!("stop it first, with `sitegate revoke {name}`")));
     }
-    let (mut sites, edit) = (
-        Sites::find(&old.formation, &wait.place, args.dry_run)?,
-        SiteEdit { ticket: name.to_string(), tables: None },
-    );
+    let mut sites = Sites::find(&old.formation, &wait.place, args.dry_run)?;
+    let edit = SiteEdit { ticket: name.to_string(), tables: None };
     let is_changed = sites.check(&edit).await? || is_listed;
     if args.dry_run {
         let result = if is_changed { "would be removed" } else { "is removed already" };

@@ -69,7 +69,8 @@ struct Lease {
 /// # Errors
 /// No site holds the ticket under a lease, or its journal cannot be read.
 pub(super) async fn run(args: &TuneArgs) -> Result<(), Failure> {
-    let (client, name) = (client_of(args.place.resolve()?), args.ticket.as_str());
+    let client = client_of(args.place.resolve()?);
+    let name = args.ticket.as_str();
     let ticket = client.status(&StatusQuery::matching(&[name.to_owned()])).await?.tickets.pop();
     let Some(TicketStatus {
         holder: Some(site),
@@ -82,7 +83,8 @@ pub(super) async fn run(args: &TuneArgs) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Refused, format!("no site holds {name} under a lease"))
             .hint("this command reads the holder's journal"));
     };
-    let (mut record, mut entries) = (Record::default(), client.journal_of(&site).await?);
+    let mut record = Record::default();
+    let mut entries = client.journal_of(&site).await?;
     while let Some(entry) = entries.next().await? {
         record.add(name, &entry);
     }
@@ -115,7 +117,8 @@ impl Record {
         if self.since.is_none() {
             self.since = entry["at"].as_str().map(str::to_owned);
         }
-        let (detail, token) = (&entry["detail"], entry["detail"]["token"].as_u64());
+        let token = entry["detail"]["token"].as_u64();
+        let detail = &entry["detail"];
         match entry["kind"].as_str() {
             Some("renewal-gap") => self.gaps_ms.extend(detail["gap_ns"].as_u64().map(|ns| ns / 1_000_000)),
             _ if entry["ticket"] != ticket => {}
@@ -176,8 +179,8 @@ impl Record {
     }
 
     fn fences(&self, acquire_after_ms: u64) -> String {
-        let (count, longest) =
-            (self.fences_ms.len(), self.fences_ms.iter().copied().max().unwrap_or_default());
+        let count = self.fences_ms.len();
+        let longest = self.fences_ms.iter().copied().max().unwrap_or_default();
         if count < FENCES_MIN {
             return format!("Fences after a lost lease: {count}. Advice on the plan needs {FENCES_MIN}.");
         }

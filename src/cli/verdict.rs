@@ -63,8 +63,8 @@ impl FormationHealth {
 pub(super) fn counts(status: &Status) -> String {
     let (count, state) =
         status.summary.running.map_or_else(|| (held(status), "held"), |running| (running, "running"));
-    let (tickets, members) =
-        (counted(status.summary.tickets, "ticket"), counted(status.members.len(), "member"));
+    let tickets = counted(status.summary.tickets, "ticket");
+    let members = counted(status.members.len(), "member");
     format!("{count} of {tickets} {state}, {} of {members} reachable", reachable(status))
 }
 
@@ -73,7 +73,8 @@ pub(super) fn next_act(status: &Status, now: Timestamp) -> Option<String> {
     let takeovers = status.tickets.iter().filter_map(|ticket| {
         let forecast =
             ticket.forecast.as_ref().filter(|forecast| forecast.holder_unreachable_ms.is_some())?;
-        let (successor, ms) = (forecast.successor.as_ref()?, forecast.within_ms?);
+        let successor = forecast.successor.as_ref()?;
+        let ms = forecast.within_ms?;
         Some((ms, format!("{successor} takes {} over within {}", ticket.ticket, length(ms))))
     });
     let handovers = status.problems.iter().flatten().filter_map(|problem| {
@@ -191,8 +192,9 @@ mod tests {
     fn an_older_member_gets_a_verdict_from_its_other_fields() {
         let verdict = |change: fn(&mut Status)| {
             let mut status: Status = serde_json::from_str(include_str!("status/answer.json")).unwrap();
-            (status.problems, status.members[1].reachable, status.members[1].quarantined) =
-                (None, true, false);
+            status.problems = None;
+            status.members[1].reachable = true;
+            status.members[1].quarantined = false;
             change(&mut status);
             let verdict = FormationHealth::of(&status);
             (

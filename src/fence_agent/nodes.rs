@@ -70,7 +70,8 @@ impl Nodes {
 
     /// This node's own ticket, unless the node is fenced, or about to be.
     pub(super) async fn own_lease(&self) -> Result<TicketStatus, Failure> {
-        let (me, name) = (&self.me, node_ticket(&self.me));
+        let me = &self.me;
+        let name = node_ticket(&self.me);
         if self.all.iter().any(|node| node.name == *me) {
             let own = self.read(&name).await?;
             if own.wanted == Wanted::Managed && own.holder.as_ref() == Some(me) {

@@ -48,7 +48,8 @@ pub(super) async fn is_off(nodes: &Nodes, node: &Node) -> Result<bool, Failure> 
 /// Ends the current lease of `node`, and describes how it ended.
 pub(super) async fn off(nodes: &Nodes, node: &Node, args: &Args) -> Result<String, Failure> {
     let limit = args.timeout.map_or(2 * node.lease + MARGIN, Period::get) + args.delay;
-    let (mut token, mut obstacle) = (None, "the fence is under way".to_owned());
+    let mut token = None;
+    let mut obstacle = "the fence is under way".to_owned();
     let attempts = async {
         loop {
             match attempt(nodes, node, args.delay, &mut token).await {

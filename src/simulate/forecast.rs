@@ -181,7 +181,10 @@ fn failures(formation: &Formation) -> Vec<Failure> {
 
 impl Group<'_> {
     fn ticket(&self, formation: &Formation, came: &[(Came, Ran)]) -> Ticket {
-        let (mut took, mut never, mut lost, mut watched) = (Vec::new(), 0, 0, 0);
+        let mut took = Vec::new();
+        let mut never = 0;
+        let mut lost = 0;
+        let mut watched = 0;
         for (came, _) in came {
             match came {
                 Came::Failover(failovers) => {
@@ -310,7 +313,8 @@ mod tests {
 
     #[test]
     fn threads_change_nothing() {
-        let (one, two) = (forecast(2000, 50_000, 1), forecast(2000, 50_000, 2));
+        let one = forecast(2000, 50_000, 1);
+        let two = forecast(2000, 50_000, 2);
         assert_eq!(serde_json::to_string(&one).unwrap(), serde_json::to_string(&two).unwrap());
     }
 

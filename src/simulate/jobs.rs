@@ -56,7 +56,8 @@ pub(super) fn run_all(jobs: &[Job], threads: usize) -> Vec<(Came, Ran)> {
     let mut came: Vec<Option<(Came, Ran)>> = jobs.iter().map(|_| None).collect();
     std::thread::scope(|scope| {
         for _ in 0..threads.min(jobs.len()) {
-            let (done, next) = (done.clone(), &next);
+            let done = done.clone();
+            let next = &next;
             scope.spawn(move || {
                 while let Some((index, job)) = take(jobs, next) {
                     // The receiver outlives all threads.

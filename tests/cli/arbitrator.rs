@@ -19,8 +19,8 @@ fn a_missing_configuration_is_named() {
 
 #[test]
 fn help_and_version_go_to_standard_output() {
-    let (usage, version) =
-        ("Usage: sitegate-arbitrator ", concat!("sitegate-arbitrator ", env!("CARGO_PKG_VERSION"), " ("));
+    let usage = "Usage: sitegate-arbitrator ";
+    let version = concat!("sitegate-arbitrator ", env!("CARGO_PKG_VERSION"), " (");
     for (word, expected) in
         [("-h", usage), ("--help", usage), ("help", usage), ("-V", version), ("--version", version)]
     {

@@ -235,7 +235,8 @@ fn the_defaults_of_booth_are_pointed_out() {
 
 #[test]
 fn a_file_is_checked_together_with_those_beside_it() {
-    let (short, slow) = (FORMATION.replace("45s", "10s"), FENCED.replace("8s", "80s"));
+    let short = FORMATION.replace("45s", "10s");
+    let slow = FENCED.replace("8s", "80s");
     let files = [("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", FENCED)];
     let host = host(&[&files[..], &[("short.toml", &short), ("slow.new", &slow)]].concat());
     for (name, _) in files {

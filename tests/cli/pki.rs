@@ -27,7 +27,8 @@ fn pki(directory: &Path, line: &str) -> Result<String, String> {
     let words = line.replace('@', &name);
     let cli = Cli::try_parse_from(std::iter::once("pki").chain(words.split(' ')))
         .map_err(|error| error.to_string())?;
-    let (mut out, mut talk) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut talk = Vec::new();
     let shown = |text: String| text.replace(&name, "@");
     match run(&cli.command, &mut out, &mut talk) {
         Ok(()) => Ok(shown(String::from_utf8([out, talk].concat()).unwrap())),
@@ -118,7 +119,8 @@ fn repeating_a_command_succeeds_and_changes_nothing() {
         ["ca/ca.key", "operator-admin/admin.key"]
             .map(|key| fs::read(directory.path().join("pki").join(key)).unwrap())
     };
-    let (before, issue) = (keys(), "issue --pki @/pki --operator admin");
+    let before = keys();
+    let issue = "issue --pki @/pki --operator admin";
     for line in ["init --formation @ --out @/pki", issue] {
         assert!(pki(directory.path(), line).unwrap().contains("nothing was changed"), "{line}");
     }
@@ -255,7 +257,8 @@ fn renew_keeps_the_old_ones() {
     let directory = initialised();
     let at = directory.path().join("pki/paris");
     let read = |file: &str| fs::read(at.join(file)).unwrap();
-    let (certificate, key) = (read("paris.pem"), read("paris.key"));
+    let certificate = read("paris.pem");
+    let key = read("paris.key");
     pki(directory.path(), "renew --pki @/pki @/pki/paris").unwrap();
     assert_eq!((read("paris.pem.old"), read("paris.key.old")), (certificate, key.clone()));
     assert_ne!(read("paris.key"), key);
@@ -377,7 +380,8 @@ fn what_does_not_fit_is_named() {
 
 #[test]
 fn certificates_of_another_formation_are_not_renewed_or_revoked() {
-    let (ours, theirs) = (initialised(), tempfile::tempdir().unwrap());
+    let ours = initialised();
+    let theirs = tempfile::tempdir().unwrap();
     let other = FormationCertificates::new("other".parse().unwrap(), vec!["rome".parse().unwrap()], vec![]);
     let (authority, packs) = other.make(&theirs.path().join("pki")).unwrap();
     assert_eq!(authority.formation().as_str(), "other");

@@ -145,7 +145,8 @@ async fn a_kill_of_the_runner_leaves_nothing_alive_past_the_deadline() {
     client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     let run = Run::start(&site, &[], STUBBORN);
     eventually("both run", || site.pid("pid").is_some() && site.pid("child").is_some()).await;
-    let (pid, child) = (site.pid("pid").unwrap(), site.pid("child").unwrap());
+    let pid = site.pid("pid").unwrap();
+    let child = site.pid("child").unwrap();
     run.signal(Signal::KILL);
     assert_eq!(run.code().await, None);
     eventually("the command dies with it", || !is_alive(pid)).await;

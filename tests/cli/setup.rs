@@ -188,7 +188,8 @@ fn a_formation_that_observes_has_the_same_timers_and_no_hooks() {
         (&ticket["name"], &ticket["expire_ms"], &ticket["acquire_after_ms"]),
         (&json!("db.shadow"), &json!(19_000), &json!(9000))
     );
-    let (formation, fenced) = (desk.read("formation.toml"), desk.read("hosts/paris/fenced.toml"));
+    let formation = desk.read("formation.toml");
+    let fenced = desk.read("hosts/paris/fenced.toml");
     for words in ["\"192.0.2.1:9930\"", "\"192.0.2.2\"", "\"[2001:db8::1]:9930\"", "failback = true"] {
         assert!(formation.contains(words) && !formation.contains("in-sync"), "{words}: {formation}");
     }
@@ -199,7 +200,8 @@ fn a_formation_that_observes_has_the_same_timers_and_no_hooks() {
 
 #[test]
 fn postgres_gets_its_prerequisite_and_needs_two_sites_and_a_quorum() {
-    let (desk, database) = (Desk::new(), "--ticket db --postgres /srv//pg/");
+    let desk = Desk::new();
+    let database = "--ticket db --postgres /srv//pg/";
     desk.refuses(&format!("create acme {MEMBERS} --ticket db --postgres main"), 2, "absolute path");
     desk.refuses(
         &format!("create acme {MEMBERS} --site rome=127.0.0.1:4 {database}"),
@@ -581,7 +583,8 @@ fn the_options_of_a_ticket_belong_to_the_one_before_them() {
         "{created}"
     );
     let parsed = |name: &str| json!(desk.read(name).parse::<toml::Table>().unwrap());
-    let (formation, member) = (parsed("formation.toml"), parsed("hosts/lyon/member.toml"));
+    let formation = parsed("formation.toml");
+    let member = parsed("hosts/lyon/member.toml");
     assert_eq!(
         (&formation["ticket"]["app"], &formation["ticket"]["web"]["after"]),
         (&json!({ "with": "db" }), &json!(["app"]))

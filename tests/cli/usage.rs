@@ -217,7 +217,8 @@ fn the_exit_code_does_not_depend_on_a_reader() {
     let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
     write("formation.toml", &format!("{MEMBERS}[ticket.db]\nacquire-after = \"1s\"\n"));
     write("fenced.toml", "[resource.db]\nfence = [{ driver = \"reboot\", within = \"5s\" }]\n");
-    let (path, pki) = (directory.path().to_str().unwrap(), directory.path().join("pki"));
+    let path = directory.path().to_str().unwrap();
+    let pki = directory.path().join("pki");
     for (arguments, code) in [
         (&["check", path][..], 5),
         (&["status", "--socket", "/nonexistent/sock"], 3),
@@ -264,7 +265,8 @@ fn a_flood_of_errors_gets_a_short_refusal() {
 #[test]
 fn an_import_can_be_repeated_but_overwrites_nothing() {
     let directory = tempfile::tempdir().unwrap();
-    let (conf, out) = (directory.path().join("booth.conf"), directory.path().join("out"));
+    let conf = directory.path().join("booth.conf");
+    let out = directory.path().join("out");
     std::fs::write(&conf, "site = 192.0.2.1\nsite = 192.0.2.2\narbitrator = 192.0.2.3\nticket = db\n")
         .unwrap();
     let import = ["import", "booth", conf.to_str().unwrap(), "--out", out.to_str().unwrap()];

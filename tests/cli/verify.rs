@@ -47,7 +47,8 @@ impl Journals {
 
     /// All three members vote for a new lease of `site`.
     fn acquire(&self, site: usize, ms: u64, round: u64) {
-        let (ballot, token) = (format!("{round}.{}", site + 1), round * 256 + site as u64 + 1);
+        let ballot = format!("{round}.{}", site + 1);
+        let token = round * 256 + site as u64 + 1;
         let value =
             json!({ "holder": NAMES[site], "token": token, "expire_ms": 3000, "acquire_after_ms": 2000 });
         for member in 0..3 {

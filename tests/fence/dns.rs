@@ -78,7 +78,8 @@ struct Bind {
 
 impl Bind {
     async fn start() -> Self {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+        let dir = tempfile::tempdir().unwrap();
+        let port = free_port();
         let grant = |name, types| format!("grant db name {name}.example.com. {types};");
         let grants = ["db", "alias"]
             .map(|name| grant(name.to_owned(), "A AAAA") + &grant(format!("_sitegate.{name}"), "TXT"));
@@ -100,7 +101,8 @@ impl Bind {
     }
 
     fn dig(&self, name: &str, rtype: &str) -> String {
-        let (port, name) = (self.port.to_string(), format!("{name}.example.com"));
+        let port = self.port.to_string();
+        let name = format!("{name}.example.com");
         let dig =
             Command::new("dig").args(["@127.0.0.1", "-p", &port, "+short", "+tcp", &name, rtype]).output();
         String::from_utf8(dig.unwrap().stdout).unwrap().trim().to_owned()
@@ -222,7 +224,8 @@ async fn an_update_that_was_overtaken_by_an_earlier_holder_is_sent_again() {
 #[tokio::test]
 #[ignore = "needs BIND"]
 async fn the_check_names_each_cause_and_a_repaired_key_ends_the_finding() {
-    let (bind, mut site) = (Bind::start().await, Site::new());
+    let bind = Bind::start().await;
+    let mut site = Site::new();
     let check =
         |site: &Site| String::from_utf8(site.command().arg("--check").output().unwrap().stderr).unwrap();
     for (name, key, cause) in [

@@ -214,7 +214,9 @@ async fn a_keeper_starts_nothing_without_a_lease() {
     assert_eq!(keeper(Token(5)), "refused the ticket is no longer armed\n");
     let lease = |ns: u64| {
         let deadline = Deadline { boot: Boot(ns), raw: Raw(ns) };
-        let (token, incarnation, activity) = (Token(5), Incarnation(1), Activity::Idle);
+        let token = Token(5);
+        let incarnation = Incarnation(1);
+        let activity = Activity::Idle;
         let lease = Lease { token, incarnation, deadline, cohort: None, activity };
         let mut published = Published::new(site.path("leases"), boot_id().unwrap());
         published.publish_all(&Leases::from([(db(), lease)])).unwrap();

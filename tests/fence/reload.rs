@@ -121,7 +121,8 @@ async fn resources_come_and_programs_change() {
 
 /// `db` with a step for each address, and a level that takes them down.
 fn with_addresses(site: &Site, addresses: &[&str], within: &str) -> String {
-    let (up, down) = (site.script("up", "touch $D/$1"), site.script("down", "for a; do rm -f $D/$a; done"));
+    let up = site.script("up", "touch $D/$1");
+    let down = site.script("down", "for a; do rm -f $D/$a; done");
     let step = |address| {
         format!("[[resource.db.then]]\nstart = {{ command = [\"{up}\", \"{address}\"], within = \"60s\" }}\n")
     };
@@ -251,7 +252,8 @@ async fn what_would_make_fencing_all_take_longer_waits_until_nothing_is_armed() 
 async fn a_resource_that_is_taken_out_keeps_its_plan_until_it_is_fenced_and_its_token_for_ever() {
     let mut site = Site::new();
     let both = || {
-        let (mine, others) = (table(&site, "db", "first", "60s"), table(&site, "other", "second", "60s"));
+        let mine = table(&site, "db", "first", "60s");
+        let others = table(&site, "other", "second", "60s");
         (format!("{mine}{others}"), others)
     };
     let (both, without) = both();
@@ -418,7 +420,8 @@ async fn restarts_put_nothing_in_force_that_slows_down_fencing_of_an_armed_lease
     site.configure(&table(&site, "db", "longer", "70s"));
     let longer = site.text("fenced.toml");
     let slower_kills = longer.replace("\"20s\"", "\"30s\"");
-    let (removed, wrong) = (first.replace("resource.db", "resource.other"), format!("{longer}nonsense"));
+    let removed = first.replace("resource.db", "resource.other");
+    let wrong = format!("{longer}nonsense");
     for text in [&longer, &longer, &wrong, &slower_kills, &slower_kills, &removed, &longer] {
         assert!(site.terminate().success());
         fs::write(site.path("fenced.toml"), text).unwrap();

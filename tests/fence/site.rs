@@ -86,7 +86,8 @@ impl Site {
 
     /// Resource `db`: `start`, `stop`, and the one level `level` are scripts with these bodies.
     pub(crate) fn configure_db(&self, start: &str, stop: &str, level: &str) {
-        let (start, stop) = (self.script("start", start), self.script("stop", stop));
+        let start = self.script("start", start);
+        let stop = self.script("stop", stop);
         let level = self.script("level", level);
         self.configure(&format!(
             "[resource.db]\nlast-level-may-fail = true\n\

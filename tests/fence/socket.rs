@@ -123,7 +123,8 @@ mod slow {
         // Long lines that are slow to parse or invalid. The replies are read, so that the client is not
         // disconnected.
         let flood = {
-            let (mut stream, sent) = (stream.try_clone().unwrap(), Arc::clone(&sent));
+            let mut stream = stream.try_clone().unwrap();
+            let sent = Arc::clone(&sent);
             let line = format!("{{\"op\":\"none\",\"of\":[{}[]]}}\n", "[],".repeat(LINE_BYTES_MAX / 4));
             std::thread::spawn(move || {
                 while stream.write_all(line.as_bytes()).is_ok() {

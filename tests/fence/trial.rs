@@ -141,7 +141,8 @@ async fn an_agent_that_exits_with_2_is_never_ready_and_fails_while_its_ticket_is
 #[tokio::test]
 async fn a_level_whose_program_is_an_empty_file_fails_its_test_and_its_fence() {
     let mut site = Site::new();
-    let (emptied, next) = (level(&site, "emptied", None), level(&site, "next", None));
+    let emptied = level(&site, "emptied", None);
+    let next = level(&site, "next", None);
     site.configure(&format!("[resource.db]\nlast-level-may-fail = true\nfence = [{emptied}, {next}]\n"));
     let (client, _events) = site.up().await;
     std::fs::write(site.path("emptied"), "").unwrap();

@@ -30,7 +30,8 @@ contained! {
             return assert_eq!(site.pid("pid"), None, "it must not run as the daemon's user instead");
         }
         started.unwrap();
-        let (user, pid) = (User::find("daemon").unwrap(), site.pid("pid").unwrap());
+        let user = User::find("daemon").unwrap();
+        let pid = site.pid("pid").unwrap();
         assert_eq!(process::user(pid), Some(user.uid));
         site.logged("as daemon").await;
         client.fence(db(), Token(1), revoked()).await.unwrap();

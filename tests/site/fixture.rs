@@ -136,7 +136,8 @@ impl Fixture {
 
     /// Starts a program of `site` under `umask`.
     pub(crate) fn start_under(&self, umask: &str, site: &str, name: &str, words: &[&str]) -> Process {
-        let (daemon, mut shell) = (self.formation.daemon(site, name), Command::new("/bin/sh"));
+        let daemon = self.formation.daemon(site, name);
+        let mut shell = Command::new("/bin/sh");
         shell.arg("-c").arg(format!("umask {umask}; exec \"$0\" \"$@\""));
         Process::logging(
             shell.arg(daemon.get_program()).args(daemon.get_args()).args(words),

@@ -52,7 +52,8 @@ fn files_of_a_later_version_are_refused_with_that_reason() {
 fn a_node_without_sitegated_reloads_its_deputy_and_fence_daemon() {
     let fixture = Fixture::new();
     assert_eq!(fixture.reload_host("paris").0, Some(3));
-    let (_fenced, deputy) = (fixture.start_fenced("paris"), fixture.start_deputy("paris"));
+    let _fenced = fixture.start_fenced("paris");
+    let deputy = fixture.start_deputy("paris");
     fixture.wait_for_log("paris", &["fenced.toml has no `nodes`"]);
     fixture.write_fenced("paris", "400ms");
     fixture.write_acquire_after("2s");

@@ -213,7 +213,8 @@ impl Run {
 
 fn run_all(runs: &[Run], jobs: usize, seconds: u64) -> Result<(), Error> {
     println!("{} targets, {jobs} at a time, {seconds} s each", runs.len());
-    let (mut running, mut found) = (VecDeque::new(), Vec::new());
+    let mut running = VecDeque::new();
+    let mut found = Vec::new();
     let mut waiting = runs.iter();
     loop {
         let next = if running.len() < jobs { waiting.next() } else { None };

@@ -91,7 +91,8 @@ impl<'f> Facts<'f> {
     /// last report.
     #[must_use]
     pub fn own_refusal(&self, ticket: &TicketName) -> Option<TicketRefusal> {
-        let (view, local) = (&self.snapshot.view, self.ticket(ticket)?.view.local.as_ref()?);
+        let view = &self.snapshot.view;
+        let local = self.ticket(ticket)?.view.local.as_ref()?;
         let state = SiteState {
             lacks_vote: view.standing != StandingView::Voting,
             has_departed: view.departing,

@@ -40,8 +40,10 @@ impl Facts<'_> {
     /// The forecast for people and programs.
     #[must_use]
     pub fn forecast(&self, name: &TicketName, now: Now) -> Option<Forecast> {
-        let ((holder, outcome), ticket) = (self.failover(name)?, self.ticket(name)?);
-        let (view, tenancy) = (&self.snapshot.view, ticket.view.ownership.held()?);
+        let (holder, outcome) = self.failover(name)?;
+        let ticket = self.ticket(name)?;
+        let view = &self.snapshot.view;
+        let tenancy = ticket.view.ownership.held()?;
         let holder = self.prospects.member(holder)?;
         let holder_unreachable_ms = (!holder.is_reachable).then(|| {
             // A member that has started since the holder was lost counts the lease from its own start.
@@ -56,7 +58,8 @@ impl Facts<'_> {
         };
         match outcome {
             Outcome::Starts(start) => {
-                let (timing, tickets) = (self.settings.timing, self.settings.tickets.len());
+                let timing = self.settings.timing;
+                let tickets = self.settings.tickets.len();
                 let longest =
                     |expire, after| timing.failover_max(expire, after, false, start.rank.into(), tickets);
                 let within = if holder.is_reachable && !holder.is_silent {

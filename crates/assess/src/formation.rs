@@ -70,7 +70,8 @@ impl Formation<'_> {
     /// that.
     fn absence(&self, member: &Seen<'_>) -> Option<Symptom> {
         let since_ms = member.absent_since_ms.filter(|_| member.status.membership != Vote::Joining)?;
-        let (name, since) = (member.name(), time_of_day(since_ms));
+        let name = member.name();
+        let since = time_of_day(since_ms);
         let symptom = match self.survey.held.get(&member.id) {
             Some(held) => Symptom::new(
                 ProblemId::HolderUnreachable,
@@ -205,8 +206,8 @@ impl Formation<'_> {
     fn versions(&self) -> Option<Symptom> {
         let version = |member: &Seen<'_>| {
             let status = member.status;
-            let (release, wire) =
-                (status.version.as_deref().unwrap_or("an older release"), status.protocol_version?);
+            let release = status.version.as_deref().unwrap_or("an older release");
+            let wire = status.protocol_version?;
             Some(if wire < self.wire_newest {
                 format!("{release} (protocol {wire})")
             } else {

@@ -96,7 +96,8 @@ impl Participant {
             });
             absent.is_absent() && Quorum::count(majority, voters).spare().is_some()
         };
-        let (is_relayed, report) = (relays(member), member.report.as_deref());
+        let is_relayed = relays(member);
+        let report = member.report.as_deref();
         let is_offered = |other: &Seen<'_>| {
             let is_stuck = other.readiness().is_some_and(|it| it.cannot_commit);
             let is_refused = member.reaches(other.id) == Some(false)

@@ -81,8 +81,8 @@ mod tests {
 
     #[test]
     fn only_a_voter_that_answers_and_votes_counts() {
-        let (paris, lyon) =
-            (MemberStatus { reachable: false, ..member_status("paris") }, member_status("lyon"));
+        let paris = MemberStatus { reachable: false, ..member_status("paris") };
+        let lyon = member_status("lyon");
         let why = |tiebreak: MemberStatus, standing| {
             let tiebreak = Voter { standing, ..Voter::of(&tiebreak) };
             Quorum::count(2, [Voter::of(&paris), Voter::of(&lyon), tiebreak]).why_lost().unwrap_or_default()

@@ -224,7 +224,8 @@ impl Facts<'_> {
 
     /// The future of the lease `tenancy`, given the outcome of the ticket's `leader`.
     fn fate(&self, ticket: &TicketName, tenancy: &Tenancy, leader: Option<&Outcome>) -> Fate {
-        let (holder, state) = (tenancy.site, self.state(tenancy.site, ticket));
+        let holder = tenancy.site;
+        let state = self.state(tenancy.site, ticket);
         let is_suspended = self.prospects.member(holder).is_some_and(|it| it.is_silent);
         // A member without quorum cannot know whether another member has one.
         let lacks_quorum =

@@ -212,7 +212,8 @@ impl Ticket {
     /// Carries over the history of the ticket from `before`. Returns the transfer that this change completes,
     /// if any.
     fn follow(&mut self, before: &Self) -> Option<Transfer> {
-        let (old, new) = (&before.view.ownership, &self.view.ownership);
+        let old = &before.view.ownership;
+        let new = &self.view.ownership;
         if old.token() == new.token() && old.held().is_some() == new.held().is_some() {
             self.lease_position = before.lease_position;
         }

@@ -102,7 +102,8 @@ struct Found {
 impl Surveyor<'_> {
     /// Visits every ticket once.
     pub fn run(&self) -> Survey {
-        let (mut survey, mut found) = (Survey::default(), Found::default());
+        let mut survey = Survey::default();
+        let mut found = Found::default();
         let terms = &self.prospects.settings.tickets;
         survey.is_manual_only = !terms.is_empty() && terms.values().all(|terms| terms.manual.is_some());
         for (name, ticket) in self.snapshot.tickets.into_iter().filter(|(_, it)| !it.is_forgotten()) {
@@ -328,7 +329,8 @@ impl Surveyor<'_> {
             && let Some(obstacle) = self.facts().failover_fault(name)
         {
             found.no_target.add(|| {
-                let (why, holder) = (self.prospects.describe(&obstacle), self.prospects.name(holder));
+                let why = self.prospects.describe(&obstacle);
+                let holder = self.prospects.name(holder);
                 let text = format!("no site could take {name} over from {holder} now: {why}");
                 let symptom = of_lease(ProblemId::NoFailoverTarget, text, name, ticket).after(TARGET_GRACE);
                 if is_mine { Symptom { scope: Scope::Reported, ..symptom } } else { symptom }

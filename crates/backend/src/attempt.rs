@@ -46,7 +46,8 @@ impl Attempt {
     /// to do what the ticket gates.
     pub fn adopt(&self, pid_file: &Path) -> BoxFuture<Result<usize, AdoptError>> {
         let adopting = self.programs.adopt(self.resource.clone(), self.token, pid_file.to_path_buf());
-        let (within, late) = (self.within, |_| Err(AdoptError::Unfinished(io::ErrorKind::TimedOut.into())));
+        let within = self.within;
+        let late = |_| Err(AdoptError::Unfinished(io::ErrorKind::TimedOut.into()));
         Box::pin(async move { timeout(within, adopting).await.unwrap_or_else(late) })
     }
 

@@ -52,7 +52,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Override this if the resource has several parts: [`status`](Self::status) asks whether any of them
     /// runs.
     fn monitor(&self, hook: &Self::Settings, attempt: Attempt) -> Outcome<Health> {
-        let (status, subject) = (self.status(hook, attempt), hook.subject());
+        let status = self.status(hook, attempt);
+        let subject = hook.subject();
         Box::pin(async move {
             Ok(match status.await? {
                 Presence::Running => Health::Up,

@@ -131,7 +131,8 @@ fn read_index(path: &Path, boot_id: &str) -> Result<Index, LeaseError> {
     };
     let cohort = |line: &str| {
         let mut words = line.split(' ');
-        let (id, deadline) = (CohortId(number(&mut words)?), parse_deadline(&mut words)?);
+        let id = CohortId(number(&mut words)?);
+        let deadline = parse_deadline(&mut words)?;
         words.next().is_none().then_some((id, deadline))
     };
     match parts() {
@@ -188,7 +189,8 @@ mod tests {
     #[test]
     fn format_1_is_read_and_replaced_and_a_later_format_is_named() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, boot) = (dir.path().join(FILE_NAME), boot_id().unwrap());
+        let path = dir.path().join(FILE_NAME);
+        let boot = boot_id().unwrap();
         fs::write(&path, format!("sitegate-leases-1 {boot}\ndb 259 1 {0} {0} started\n", u64::MAX)).unwrap();
         may_exec(&path, &name("db"), Token(259)).unwrap();
         assert!(read(&path, "another").unwrap().is_empty());

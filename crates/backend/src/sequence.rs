@@ -191,7 +191,8 @@ impl Walk {
         operation: Operation<T>,
         decides: impl Fn(&T) -> bool,
     ) -> Result<Vec<T>, BackendError> {
-        let (mut results, mut failure) = (Vec::new(), None);
+        let mut results = Vec::new();
+        let mut failure = None;
         while let Some((_, result)) = self.next(operation).await {
             match result {
                 Ok(result) if decides(&result) => return Ok(vec![result]),

@@ -152,7 +152,8 @@ impl<'s> Reading<'s> {
             }
         }
         let ticket = self.ticket.as_ref().and_then(|draft| draft.name.as_ref()).map(|(name, _)| name.clone());
-        let (key, value) = (entry.key.to_owned(), entry.value.to_owned());
+        let key = entry.key.to_owned();
+        let value = entry.value.to_owned();
         self.conf.setting_line.push(SettingLine { line: entry.line, key, value, ticket });
         Ok(())
     }

@@ -120,7 +120,8 @@ pub(crate) fn fenced(tickets: &[&TicketName], stop_within: Period) -> Result<Str
     }
     text.push_str("\n[log]\nformat = \"journald\"\n");
     for ticket in tickets {
-        let (key, name) = (key(ticket), quoted(ticket.as_str()));
+        let key = key(ticket);
+        let name = quoted(ticket.as_str());
         write!(
             text,
             "\n[resource.{key}]\nstart = {{ pacemaker = {name}, within = \"60s\" }}\nstop = {{ pacemaker = {name}, within = \"5m\" }}\n\

@@ -139,7 +139,9 @@ fn name_all<'c>(conf: &'c Conf, choices: &Choices, wrong: &mut impl FnMut(String
     for host in choices.names.keys().filter(known) {
         wrong(format!("there is no member {host}"), "use an address that booth.conf lists");
     }
-    let (mut sites, mut arbitrators, mut taken) = (0, 0, BTreeSet::new());
+    let mut sites = 0;
+    let mut arbitrators = 0;
+    let mut taken = BTreeSet::new();
     let name = |peer: &'c Peer| {
         let (what, count) =
             if peer.is_site { ("site", &mut sites) } else { ("arbitrator", &mut arbitrators) };

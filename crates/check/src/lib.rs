@@ -208,8 +208,10 @@ impl<'a> Host<'a> {
 
     fn ticket(&self, name: &Name, terms: &Terms) -> CheckedTicket {
         let formation = self.formation;
-        let (expire, acquire_after) = (terms.expire, terms.acquire_after);
-        let (rtt_max, drift) = (formation.rtt_max, formation.max_clock_drift);
+        let expire = terms.expire;
+        let acquire_after = terms.acquire_after;
+        let rtt_max = formation.rtt_max;
+        let drift = formation.max_clock_drift;
         let renewal = RenewalBudget::new(expire, formation.heartbeat, rtt_max, drift);
         let failover = |still_sends, rank| millis(failover_max(formation, terms, still_sends, rank));
         let last = terms.order.len().saturating_sub(1);

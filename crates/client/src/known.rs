@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn only_a_fence_ends_a_tenure() {
-        let (resource, instant) = (Name::new("db").unwrap(), Now { boot: Boot(1), raw: Raw(1) });
+        let resource = Name::new("db").unwrap();
+        let instant = Now { boot: Boot(1), raw: Raw(1) };
         let deadline = Deadline { boot: Boot(100), raw: Raw(100) };
         let mut known = Known::default();
         assert!(known.hear(&Notice::Armed { resource: resource.clone(), token: Token(7), deadline }));

@@ -103,7 +103,8 @@ mod tests {
         assert_eq!(enter(0).unwrap_err(), NotHeld::Elsewhere);
         tell.send_replace(until(Token(7), 100));
         assert_eq!(enter(90).unwrap().token(), Token(7));
-        let (left, needed) = (Duration::from_nanos(9), Duration::from_nanos(10));
+        let left = Duration::from_nanos(9);
+        let needed = Duration::from_nanos(10);
         assert_eq!(enter(91).unwrap_err(), NotHeld::TooShort { left, needed });
         assert_eq!(enter(100).unwrap_err(), NotHeld::Elsewhere);
     }

@@ -122,7 +122,8 @@ impl Local {
     /// Reads and checks a member file, also against `formation` if there is one that could be read.
     pub fn parse(source: &Source, formation: Option<&Formation>) -> Result<Self, ConfigError> {
         let source = &source.with_line_feeds();
-        let (file, mut diagnostics) = (LocalFile::parse(source)?, Diagnostics::new());
+        let file = LocalFile::parse(source)?;
+        let mut diagnostics = Diagnostics::new();
         let me = formation.and_then(|formation| file.find_me(formation, source, &mut diagnostics));
         file.resolve(source, me, formation, diagnostics)
     }
@@ -134,7 +135,8 @@ impl Local {
         formation: Option<&Formation>,
     ) -> Result<Self, ConfigError> {
         let source = &source.with_line_feeds();
-        let (file, mut diagnostics) = (LocalFile::parse(source)?, Diagnostics::new());
+        let file = LocalFile::parse(source)?;
+        let mut diagnostics = Diagnostics::new();
         if *file.name.get_ref() != me.name {
             let cause = format!("the store in state-dir belongs to member `{}`", me.name);
             diagnostics
@@ -427,7 +429,8 @@ fn known_ticket(
     source: &Source,
     diagnostics: &mut Diagnostics,
 ) -> TicketName {
-    let (span, WrittenTicket(name)) = (written.span(), written.into_inner());
+    let span = written.span();
+    let WrittenTicket(name) = written.into_inner();
     // Each suggestion takes a search through all tickets.
     let formation = formation.filter(|_| !diagnostics.is_full());
     if let Some(formation) = formation.filter(|formation| !formation.tickets.contains_key(&name)) {

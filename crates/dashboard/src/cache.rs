@@ -70,7 +70,9 @@ mod tests {
     #[tokio::test]
     async fn many_tabs_share_a_request_and_few_requests_run_at_a_time() {
         let cache = Cache::new(Duration::from_secs(3600));
-        let (sent, running, running_max) = (Cell::new(0), Cell::new(0), Cell::new(0));
+        let sent = Cell::new(0);
+        let running = Cell::new(0);
+        let running_max = Cell::new(0);
         let request = async |key| {
             sent.set(sent.get() + 1);
             running.set(running.get() + 1);

@@ -171,7 +171,9 @@ impl Deadman {
         let Some(resource) = self.touch(&name) else { return };
         match &resource.tenure {
             Tenure::Arming { save, token, incarnation, deadline, started } if *save == seq => {
-                let (token, incarnation, deadline) = (*token, *incarnation, *deadline);
+                let token = *token;
+                let incarnation = *incarnation;
+                let deadline = *deadline;
                 resource.tenure = Tenure::Armed(Armed {
                     token,
                     incarnation,
@@ -528,7 +530,8 @@ impl Deadman {
         // The clock is ahead of any id that an earlier deadman has assigned during this boot.
         let id = CohortId(now.boot.0.max(self.last_cohort.0 + 1));
         self.last_cohort = id;
-        let (mut members, mut refused) = (BTreeSet::new(), Vec::new());
+        let mut members = BTreeSet::new();
+        let mut refused = Vec::new();
         for (name, token) in set {
             match self.extend(now, name, *token, deadline, incarnation) {
                 Ok(()) => drop(members.insert(name.clone())),
@@ -663,7 +666,8 @@ impl Deadman {
     /// processes.
     fn give_up_program(&mut self, name: &Name, armed: Armed) {
         let Armed { token, run, activity, .. } = armed;
-        let (resource, failed) = (name.clone(), Some("cancelled: the resource is being fenced".to_owned()));
+        let failed = Some("cancelled: the resource is being fenced".to_owned());
+        let resource = name.clone();
         match activity {
             Activity::Starting => self.acts.notices.push(Notice::Started { resource, token, failed }),
             Activity::Stopping => self.acts.notices.push(Notice::Stopped { resource, token, failed }),
@@ -795,7 +799,8 @@ impl Deadman {
         let within_ns =
             resource.schedule.level_within_ns[level].saturating_add(resource.schedule.kill_within_ns);
         fence.step = FenceStep::Level { run, level, until: now.after(Span::from_nanos(within_ns)) };
-        let (token, reason) = (fence.token, fence.reason.clone());
+        let token = fence.token;
+        let reason = fence.reason.clone();
         self.acts.orders.push(Directive::Level { run, resource: name.clone(), token, reason, level });
     }
 
@@ -816,7 +821,8 @@ impl Deadman {
         let Some(fence) = self.fence_of(name) else { return };
         fence.rounds = fence.rounds.saturating_add(1);
         fence.step = FenceStep::Paused { until: now.after(Span::from_nanos(RETRY_PAUSE_NS)) };
-        let (token, rounds) = (fence.token, fence.rounds);
+        let token = fence.token;
+        let rounds = fence.rounds;
         self.acts.notices.push(Notice::FenceFailed { resource: name.clone(), token, rounds, why });
         self.leave_plan(now, name);
     }

@@ -95,7 +95,8 @@ impl LastUsed {
 
 /// Notes that the daemon of the file `path` uses the directories of `config`.
 pub(crate) fn note_directories(path: &Path, config: &Config) -> io::Result<()> {
-    let (runtime_dir, state_dir) = (absolute(&config.runtime_dir)?, Some(absolute(&config.state_dir)?));
+    let runtime_dir = absolute(&config.runtime_dir)?;
+    let state_dir = Some(absolute(&config.state_dir)?);
     let now = LastUsed { file: absolute(path)?, runtime_dir, state_dir };
     if LastUsed::read(path).as_ref() == Some(&now) {
         return Ok(());

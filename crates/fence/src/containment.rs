@@ -129,9 +129,11 @@ impl Containment {
         let parents = remember_parent(&runtime_dir.join(PARENTS_FILE), parent.as_ref())?;
         let sweeper = Sweeper::start().map_err(ContainmentError::Thread)?;
         let starter = |name| Starter::start(name).map(Arc::new).map_err(ContainmentError::Thread);
-        let (of_plans, of_others) = (starter("starter-plans")?, starter("starter")?);
+        let of_plans = starter("starter-plans")?;
+        let of_others = starter("starter")?;
         let striker = Arc::new(Striker::start().map_err(ContainmentError::Thread)?);
-        let (joined, adopted) = (Joined::load(runtime_dir), Joined::load_adopted(runtime_dir));
+        let joined = Joined::load(runtime_dir);
+        let adopted = Joined::load_adopted(runtime_dir);
         let keeper = OWN_PROGRAM.into();
         Ok(Self { id, parent, parents, joined, adopted, sweeper, of_plans, of_others, striker, keeper })
     }
@@ -168,7 +170,8 @@ impl Containment {
         let group = self.parent.as_ref().map(|parent| group(parent, &invocation.resource, Some(&name)));
         invocation.cgroup = group.as_ref().map(|group| group.path().to_path_buf());
         env.insert(MARK_VARIABLE.to_owned(), self.mark(&invocation.resource, Some(&name)));
-        let (keeper, arguments) = (self.keeper.clone(), invocation.arguments());
+        let keeper = self.keeper.clone();
+        let arguments = invocation.arguments();
         let starter = if role.of_plan() { &self.of_plans } else { &self.of_others };
         let resource = invocation.resource;
         starter.run(Job { resource, role, within, keeper, arguments, group, env, stdin }, cancel).await
@@ -457,7 +460,8 @@ mod tests {
     fn earlier_places_are_not_forgotten() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join(PARENTS_FILE);
-        let (a, b) = (Cgroup::at("/a"), Cgroup::at("/b"));
+        let a = Cgroup::at("/a");
+        let b = Cgroup::at("/b");
         assert_eq!(remember_parent(&file, None).unwrap(), []);
         assert_eq!(remember_parent(&file, Some(&a)).unwrap(), slice::from_ref(&a));
         assert_eq!(remember_parent(&file, Some(&a)).unwrap(), slice::from_ref(&a));
@@ -495,7 +499,8 @@ mod tests {
                 let mark = hangs.mark(resource, Some("start"));
                 std::process::Command::new("/bin/sleep").arg("600").env(MARK_VARIABLE, mark).spawn().unwrap()
             };
-            let (mut of_db, mut of_web) = (marked(&db), marked(&web));
+            let mut of_db = marked(&db);
+            let mut of_web = marked(&web);
             let error = hangs.kill(&db, None, Duration::from_secs(5)).await.unwrap_err();
             assert_eq!(error.0, STARTING);
             assert!(!of_db.wait().unwrap().success(), "what was there is killed first");

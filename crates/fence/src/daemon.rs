@@ -59,7 +59,8 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
     core.carry_out(&writers);
     let (to_core, mut from_clients) = mpsc::channel(REQUESTS_MAX);
     let access = begin_to_listen(&core, to_core).await?;
-    let (waiting, next) = (Vec::new(), Vec::new());
+    let waiting = Vec::new();
+    let next = Vec::new();
     let mut reloader = Reloader {
         reread: Reread::new(path, core.plans.config.backends.clone()),
         filter,

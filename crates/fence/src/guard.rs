@@ -79,7 +79,8 @@ fn start(program: &Path, config: &Path) -> io::Result<Child> {
 
 /// Waits for the stand-in. Ends it after two checks that find nothing armed, so that its last receipts reach `sitegated`.
 fn supervise(mut stand_in: Child, config: &Path, backends: &Registry) -> io::Result<()> {
-    let (mut read, mut was_idle) = (Instant::now(), false);
+    let mut read = Instant::now();
+    let mut was_idle = false;
     while stand_in.try_wait()?.is_none() {
         sleep(CHECK_EVERY);
         if read.elapsed() >= READ_EVERY {
@@ -87,7 +88,8 @@ fn supervise(mut stand_in: Child, config: &Path, backends: &Registry) -> io::Res
             if is_idle && was_idle {
                 kill_process(Pid::from_child(&stand_in), Signal::TERM)?;
             }
-            (read, was_idle) = (Instant::now(), is_idle);
+            read = Instant::now();
+            was_idle = is_idle;
         }
     }
     Ok(())
@@ -125,7 +127,8 @@ pub fn as_stand_in(config: &Path, backends: &Registry) -> Option<(Config, Option
 
 /// Ends a stand-in, and waits until the lock is free. Gives up if another regular daemon holds it.
 pub(crate) fn relieve_stand_in(runtime_dir: &Path) {
-    let (began, mut patience) = (Instant::now(), CHECK_WITHIN);
+    let began = Instant::now();
+    let mut patience = CHECK_WITHIN;
     while !is_stand_in() && is_locked(runtime_dir) && began.elapsed() < patience {
         if let Err(LockError::Held { holder, .. }) = LockFile::acquire(&stand_in_lock(runtime_dir))
             && let Some(pid) = holder.parse().ok().filter(|pid| *pid > 0).and_then(Pid::from_raw)

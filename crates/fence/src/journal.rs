@@ -111,7 +111,8 @@ impl Journal {
         let records: Table<_, _> =
             loaded.records.iter().map(|(name, record)| (name.clone(), record.clone())).collect();
         let receipts = loaded.receipts.clone();
-        let (boot, mut boots) = (Arc::from(boot), loaded.boots.clone());
+        let boot = Arc::from(boot);
+        let mut boots = loaded.boots.clone();
         for (resource, record) in &records {
             note_boot(&mut boots, resource, record, &boot);
         }

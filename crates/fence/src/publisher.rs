@@ -131,11 +131,13 @@ mod tests {
 
     /// The changes that arm one resource.
     fn armed() -> Changes {
-        let (now, db) = (leases::now(), Name::new("db").unwrap());
+        let now = leases::now();
+        let db = Name::new("db").unwrap();
         let deadline = Deadline { boot: Boot(u64::MAX), raw: Raw(u64::MAX) };
         let lease = lease(Token(5), Activity::Idle, deadline);
         let schedule = Schedule { kill_within_ns: 1, level_within_ns: vec![] };
-        let (schedules, leases) = ([(db.clone(), schedule)].into(), [(db.clone(), lease)].into());
+        let schedules = [(db.clone(), schedule)].into();
+        let leases = [(db.clone(), lease)].into();
         let records = [(db, Record { open: Some(Token(5)), receipt: None })].into();
         Deadman::recover(now, 1, schedules, records, &leases).take().into_parts().0
     }

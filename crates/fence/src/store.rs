@@ -149,7 +149,8 @@ mod tests {
 
     /// The save of an order to fence a token.
     fn save(open: Token) -> Vec<Save> {
-        let (now, db) = (Now { boot: Boot(0), raw: Raw(0) }, Name::new("db").unwrap());
+        let now = Now { boot: Boot(0), raw: Raw(0) };
+        let db = Name::new("db").unwrap();
         let schedules = [(db.clone(), Schedule { kill_within_ns: 1, level_within_ns: vec![] })].into();
         let mut deadman = Deadman::recover(now, 1, schedules, [].into(), &Leases::new());
         deadman.fence(now, &db, open, Reason::deadline()).unwrap();

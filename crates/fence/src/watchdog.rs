@@ -163,7 +163,8 @@ impl WatchdogControl {
         for (name, cutoff) in &mut fences {
             *cutoff = self.fences.get(name).copied().unwrap_or(self.armed.min(*cutoff));
         }
-        (self.armed, self.fences) = (armed, fences);
+        self.armed = armed;
+        self.fences = fences;
         self.former = std::mem::take(&mut self.former).into_iter().filter_map(Held::stop).collect();
         if needs {
             self.guard();
@@ -213,7 +214,8 @@ impl WatchdogControl {
             }
             Some(flaw) => error!("THE WATCHDOG IS UNRELIABLE: {}", with_causes(flaw)),
         }
-        (self.device, self.running) = (Some(held), true);
+        self.device = Some(held);
+        self.running = true;
         self.save();
         Ok(())
     }
@@ -223,7 +225,8 @@ impl WatchdogControl {
         let Some(timeout) = self.config.as_ref().map(|config| config.timeout) else { return };
         // Without the record, each restart of the daemon would give an inherited fence more time.
         let unbounded = !self.save() && self.due.is_none() && !self.fences.is_empty();
-        let (now, cutoff) = (boot_ns(), self.cutoff());
+        let now = boot_ns();
+        let cutoff = self.cutoff();
         let overdue = now >= cutoff || unbounded;
         if !(overdue && self.running)
             && let Err(why) = self.open()

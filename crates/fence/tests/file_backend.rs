@@ -136,7 +136,8 @@ async fn the_daemon_starts_stops_watches_and_fences_with_it() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("fenced.toml");
     let config = load(&file, FENCED).unwrap();
-    let (socket, logging) = (config.socket.clone(), sitegate_host::log::start(&config.log).unwrap());
+    let socket = config.socket.clone();
+    let logging = sitegate_host::log::start(&config.log).unwrap();
     let marker = dir.path().join("db");
     tokio::select! {
         ended = sitegate_fence::daemon::run(config, &file, logging.filter()) => panic!("the daemon has ended: {ended:?}"),

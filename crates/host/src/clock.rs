@@ -209,7 +209,8 @@ mod tests {
     async fn rings_for_either_clock() {
         let alarm = Alarm::new().unwrap();
         for on_raw in [false, true] {
-            let (mut boot, mut raw) = (boot_ns() + 5_000_000, raw_ns() + 5_000_000);
+            let mut boot = boot_ns() + 5_000_000;
+            let mut raw = raw_ns() + 5_000_000;
             if on_raw {
                 boot += 3600 * NS_PER_S;
             } else {

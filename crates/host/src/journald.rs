@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn only_the_named_stream_is_the_journal() {
-        let (journal, other) = (tempfile::tempfile().unwrap(), tempfile::tempfile().unwrap());
+        let journal = tempfile::tempfile().unwrap();
+        let other = tempfile::tempfile().unwrap();
         let metadata = journal.metadata().unwrap();
         let stream = format!("{}:{}", metadata.dev(), metadata.ino());
         assert!(is_stream(&journal, &stream));

@@ -311,7 +311,8 @@ mod tests {
             thread::sleep(Duration::from_millis(5));
         }
         drop(lines);
-        let (mut written, mut lost) = (0, 0);
+        let mut written = 0;
+        let mut lost = 0;
         for text in BufReader::new(read).lines().map(Result::unwrap) {
             // The loss is reported at its place in the log, once for each time that it happened.
             match text.strip_suffix(" log lines were dropped because the log was blocked or too slow") {

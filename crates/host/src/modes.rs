@@ -157,7 +157,8 @@ mod tests {
     #[test]
     fn a_symbolic_link_is_not_followed() {
         let dir = tempfile::tempdir().unwrap();
-        let (secret, link) = (dir.path().join("secret"), dir.path().join("link"));
+        let secret = dir.path().join("secret");
+        let link = dir.path().join("link");
         create_file(&secret, PRIVATE_FILE).unwrap();
         std::os::unix::fs::symlink(&secret, &link).unwrap();
         correct(&link, PUBLIC_FILE);

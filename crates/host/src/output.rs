@@ -40,7 +40,8 @@ impl Collector {
     /// For a run of `program` on behalf of `ticket`; both go into each log line.
     #[must_use]
     pub fn new(ticket: &str, program: &str) -> Self {
-        let (ticket, program) = (ticket.to_owned(), program.to_owned());
+        let ticket = ticket.to_owned();
+        let program = program.to_owned();
         Self {
             ticket,
             program,
@@ -70,12 +71,15 @@ impl Collector {
 
     fn begin_period(&mut self) {
         self.report_dropped();
-        (self.logged, self.dropped, self.period_began) = (0, 0, Some(Instant::now()));
+        self.logged = 0;
+        self.dropped = 0;
+        self.period_began = Some(Instant::now());
     }
 
     fn report_dropped(&self) {
         if self.dropped > 0 {
-            let (ticket, program) = (&self.ticket, &self.program);
+            let ticket = &self.ticket;
+            let program = &self.program;
             warn!(%ticket, %program, dropped_bytes = self.dropped, "the program's output exceeded the log limit; the rest was dropped");
         }
     }
@@ -104,7 +108,9 @@ impl Collector {
         let cost = text.len() as u64 + 1 + LINE_OVERHEAD_BYTES;
         if self.logged + cost > LOGGED_BYTES_MAX {
             if self.dropped == 0 && self.period_began.is_some() {
-                let (ticket, program, limit) = (&self.ticket, &self.program, LOGGED_BYTES_MAX / 1024);
+                let ticket = &self.ticket;
+                let program = &self.program;
+                let limit = LOGGED_BYTES_MAX / 1024;
                 warn!(%ticket, %program, "output exceeds {limit} KiB a minute; dropping it for the rest of this minute");
             }
             self.dropped += line.len() as u64 + 1;

@@ -103,7 +103,8 @@ fn split<'l>(line: &'l str, before: &str) -> Option<(&'l str, ChainHash)> {
 /// # Errors
 /// The first line that does not follow from the one before it.
 pub fn verify<'l>(lines: impl IntoIterator<Item = &'l str>) -> Result<u64, Broken> {
-    let (mut chain, mut count) = (Chain::default(), 0);
+    let mut chain = Chain::default();
+    let mut count = 0;
     for (index, line) in lines.into_iter().enumerate() {
         let entry = chain.take(line).map_err(|why| Broken { line: index + 1, why })?;
         count += u64::from(entry.is_some());
@@ -145,7 +146,8 @@ impl Chain {
         if self.seq.is_some_and(|seq| entry.seq != seq + 1) {
             return Err("entries were left out");
         }
-        (self.before, self.seq) = (Some(hash), Some(entry.seq));
+        self.before = Some(hash);
+        self.seq = Some(entry.seq);
         Ok(Some(entry))
     }
 
@@ -163,7 +165,8 @@ impl Chain {
         if follows.is_some_and(|before| link(before, &entry.line(), &mut Vec::new()) != hash) {
             return Err("the entry or the one before it was changed");
         }
-        (self.before, self.seq) = (Some(hash), Some(entry.seq));
+        self.before = Some(hash);
+        self.seq = Some(entry.seq);
         Ok(follows.is_some())
     }
 }

@@ -91,7 +91,9 @@ impl Files {
                 *self = Self::begin(&self.directory, self.seq, self.last)?;
                 self.forget_oldest()?;
             }
-            let (mut lines, mut seq, mut last) = (Vec::new(), self.seq, self.last);
+            let mut lines = Vec::new();
+            let mut seq = self.seq;
+            let mut last = self.last;
             while self.length + (lines.len() as u64) < FILE_BYTES_MAX
                 && lines.len() < WRITE_BYTES
                 && let Some(draft) = drafts.next()
@@ -101,7 +103,9 @@ impl Files {
                 lines.push(b'\n');
             }
             self.write(&lines).map_err(DurableError::on("write", &self.path))?;
-            (self.length, self.seq, self.last) = (self.length + lines.len() as u64, seq, last);
+            self.length += lines.len() as u64;
+            self.seq = seq;
+            self.last = last;
         }
         Ok(())
     }
@@ -143,7 +147,8 @@ struct End {
 
 /// The end of a file whose first entry is `next`; `None` if it has no journal line.
 fn find_end(file: &mut File, next: u64) -> std::io::Result<Option<End>> {
-    let (mut lines, mut length) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut length = 0;
     let mut reader = BufReader::new(file);
     if read_line(&mut reader)?.is_some_and(|(first, _)| is_later_heading(&first)) {
         return Ok(None);

@@ -12,8 +12,11 @@ pub fn redacted<'l>(
     lines: impl IntoIterator<Item = &'l str>,
     redact: impl Fn(&str) -> String,
 ) -> (String, bool) {
-    let (mut copy, mut original) = (Vec::new(), Chain::default());
-    let (mut last, mut is_changed, mut is_broken) = (ChainHash::FIRST, false, false);
+    let mut copy = Vec::new();
+    let mut original = Chain::default();
+    let mut last = ChainHash::FIRST;
+    let mut is_changed = false;
+    let mut is_broken = false;
     for line in lines {
         let checked = original.take(line);
         is_broken |= checked.is_err();

@@ -140,7 +140,9 @@ fn write_all(mut files: Files, mut queue: Receiver<WriterJob>, refused: &AtomicU
                 while Instant::now() < due && queue.len() < RUSH_MIN {
                     std::thread::sleep(RUSH / 50);
                 }
-                let (before, mut all, mut weights) = (files.seq(), 0, 0);
+                let before = files.seq();
+                let mut all = 0;
+                let mut weights = 0;
                 let mut drafts = drafts.inspect(|draft| (all, weights) = (all + 1, weights + weight(draft)));
                 if let Err(error) = files.append(&mut drafts, moment) {
                     drafts.for_each(drop);

@@ -82,7 +82,8 @@ fn intents() -> [Content; 2] {
 
 /// At least one of every kind.
 fn all() -> Vec<Content> {
-    let (nothing, token) = (Nothing {}, TokenDetail { token: TOKEN });
+    let nothing = Nothing {};
+    let token = TokenDetail { token: TOKEN };
     let reading = |boot_ns| Some(Now { boot: Boot(boot_ns), raw: Raw(boot_ns + 7) });
     let mut all = vec![
         Content::Started(Process {
@@ -182,7 +183,8 @@ fn problem() -> Problem {
 }
 
 fn changes() -> [Content; 4] {
-    let (by, reason) = ("alice".to_owned(), "drill".to_owned());
+    let by = "alice".to_owned();
+    let reason = "drill".to_owned();
     let states = [MemberState::Voter, MemberState::Leaving, MemberState::Retired, MemberState::Joining];
     let member = |(id, state)| ListedMember { id, name: format!("site{id}"), state };
     let list = MemberList {

@@ -85,13 +85,16 @@ pub fn main(version: &'static str) -> ExitCode {
 }
 
 async fn run(site: &Site, fence_socket: Option<&Path>) -> Result<(), Fatal> {
-    let (mut terminated, cluster) = (termination()?, kube::Client::try_default().await?);
+    let mut terminated = termination()?;
+    let cluster = kube::Client::try_default().await?;
     let (tickets, member) = site.open()?;
-    let (tickets, (known, tenures)) = (Arc::new(tickets), watch::channel(None));
+    let tickets = Arc::new(tickets);
+    let (known, tenures) = watch::channel(None);
     let namespaces: BTreeSet<&String> = tickets.values().flatten().collect();
     let (failed, outage) = watch::channel(None);
     for namespace in namespaces {
-        let (cluster, tickets) = (cluster.clone(), Arc::clone(&tickets));
+        let cluster = cluster.clone();
+        let tickets = Arc::clone(&tickets);
         tokio::spawn(pods::tend(cluster, namespace.clone(), tickets, tenures.clone(), outage.clone()));
     }
     tokio::spawn(seat::note_store(cluster.clone()));

@@ -119,7 +119,8 @@ impl EventLoop {
     /// # Errors
     /// If a timer or thread cannot be created.
     pub fn start(parts: Parts) -> std::io::Result<(Self, Handle)> {
-        let (settings, stored) = (parts.shared.settings.get(), parts.durable.membership.clone());
+        let settings = parts.shared.settings.get();
+        let stored = parts.durable.membership.clone();
         let (mut pump, first) = MemberPump::start(Arc::clone(&settings), parts.durable, parts.start, now());
         pump.add(first, now());
         // The store is older than the copy of the membership beside it. The queues are empty, so there is room.
@@ -318,7 +319,8 @@ impl EventLoop {
         let member = self.pump.member();
         let votes =
             turn.records().filter_map(|record| Voted::of(record, |ticket| member.last_renewal(ticket)));
-        let (since, votes) = (Instant::now(), votes.collect());
+        let since = Instant::now();
+        let votes = votes.collect();
         self.disk.commit(turn)?;
         self.send(proposals);
         // Connections are served by this thread. Disk and peers get their work first, readers their snapshot meanwhile.

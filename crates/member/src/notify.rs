@@ -83,12 +83,14 @@ pub async fn run(shared: &Shared) {
 /// Sends a test event to each receiver, once and ahead of its queue. `None` while another test runs.
 pub(crate) async fn test(shared: &Shared, who: &str) -> Option<Vec<Delivery>> {
     let _alone = shared.events.testing.try_lock().ok()?;
-    let (now_ms, me) = (unix_ms(), shared.names.name(shared.names.me()));
+    let now_ms = unix_ms();
+    let me = shared.names.name(shared.names.me());
     let text = format!("test notification from {me}, requested by {who}");
     let event = Event::new(format!("test:{me}:{now_ms}"), time::format(now_ms), EventKind::Test, text);
     let event = Event { member: Some(me), ..event };
     let test = async |slot: Slot| {
-        let (receiver, began) = (slot.receiver(shared)?, Instant::now());
+        let receiver = slot.receiver(shared)?;
+        let began = Instant::now();
         let error = receiver.send(shared, &event).await.err().map(|error| error.to_string());
         if error.is_none() {
             shared.metrics.notifications_sent.add(1);
@@ -131,7 +133,8 @@ impl Slot {
         };
         let saved = Saved::new(&shared.configuration.get().local.state_dir, name);
         let loaded = saved.load().await;
-        let (mut cursor, mut is_saved) = (loaded.unwrap_or(start), loaded.is_some());
+        let mut cursor = loaded.unwrap_or(start);
+        let mut is_saved = loaded.is_some();
         loop {
             // Without a receiver there is no file, so that one that is added later gets no old events.
             let has_receiver = self.receiver(shared).is_some();
@@ -167,7 +170,8 @@ impl Slot {
         // A receiver that refuses the news of its own recovery must not raise the problem again, for ever.
         let is_about_itself =
             event.problem.as_ref().is_some_and(|problem| problem.id == ProblemId::NotificationsFail);
-        let (began, mut pause) = (Instant::now(), PAUSE_FIRST);
+        let began = Instant::now();
+        let mut pause = PAUSE_FIRST;
         let waited_ms = unix_ms().saturating_sub(time::parse(&event.at).unwrap_or_default());
         for attempt in 1.. {
             let retry = shared.events.retry.notified();
@@ -230,8 +234,8 @@ impl Receiver {
 
     async fn send(&self, shared: &Shared, event: &Event) -> Result<(), SendError> {
         let configuration = shared.configuration.get();
-        let (formation, sender) =
-            (configuration.formation.name.to_string(), configuration.local.name.to_string());
+        let formation = configuration.formation.name.to_string();
+        let sender = configuration.local.name.to_string();
         let within = configuration.local.notify.within;
         drop(configuration);
         let body = Body { event, formation: &formation, sender: &sender };

@@ -106,7 +106,8 @@ impl Lookout {
     /// Why a failed stop of `ticket` must not reset this host.
     #[must_use]
     pub fn reason_to_spare_host(&self, ticket: &TicketName) -> Option<String> {
-        let (outlook, snapshot) = (self.shared.outlook.get()?.borrow().clone()?, self.handle.latest()?);
+        let outlook = self.shared.outlook.get()?.borrow().clone()?;
+        let snapshot = self.handle.latest()?;
         outlook.facts(&snapshot).reason_to_spare_host(ticket)
     }
 

@@ -63,7 +63,9 @@ pub fn packets(sent: Boot, frame: Frame) -> Vec<Vec<u8>> {
 /// Bodies in groups that fit into a packet each, in order.
 fn in_parts(header: &Header, bodies: Vec<Body>) -> Vec<Vec<Body>> {
     let fixed = encode(header).len() + HELLO_BYTES_MAX;
-    let (mut parts, mut part, mut length) = (Vec::new(), Vec::new(), fixed);
+    let mut parts = Vec::new();
+    let mut part = Vec::new();
+    let mut length = fixed;
     for body in bodies {
         let more = encode(&body).len();
         if length + more > PACKET_BYTES_MAX && !part.is_empty() {

@@ -48,7 +48,8 @@ impl AttributeWriter {
 }
 
 async fn write(tools: Tools, mut wanted: watch::Receiver<BTreeMap<Name, Attributes>>) {
-    let (mut is_done, mut failing) = (true, false);
+    let mut is_done = true;
+    let mut failing = false;
     loop {
         if is_done && matches!(timeout(LOOK_AGAIN, wanted.changed()).await, Ok(Err(_))) {
             return;

@@ -28,7 +28,8 @@ impl Backend for PacemakerBackend {
     type Settings = Pacemaker;
 
     fn start(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<()> {
-        let (resource, site) = (attempt.resource.clone(), attempt.environment.site.clone());
+        let resource = attempt.resource.clone();
+        let site = attempt.environment.site.clone();
         self.operation(hook, attempt, |cluster, tenure, until| async move {
             cluster.grant(&tenure, &resource, site.as_ref().map_or("", Name::as_str), until).await.map(drop)
         })
@@ -56,7 +57,8 @@ impl Backend for PacemakerBackend {
     }
 
     fn fence(&self, level: &Pacemaker, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
-        let (rules, stray) = (rules(level), attempt.environment.reason == Reason::stray());
+        let rules = rules(level);
+        let stray = attempt.environment.reason == Reason::stray();
         self.operation(level, attempt, move |cluster, tenure, until| async move {
             cluster.level(tenure, rules, stray, until).await
         })
@@ -92,8 +94,8 @@ impl PacemakerBackend {
         F: Future<Output = Result<T, PacemakerError>> + Send,
     {
         let Attempt { token, within, cancel, .. } = attempt;
-        let (cluster, tenure) =
-            (self.cluster.get().cloned(), Tenure { ticket: settings.ticket.clone(), token });
+        let cluster = self.cluster.get().cloned();
+        let tenure = Tenure { ticket: settings.ticket.clone(), token };
         Box::pin(async move {
             let cluster = cluster
                 .ok_or_else(|| BackendError::other("the daemon has not joined the cluster: this is a bug"))?;

@@ -50,7 +50,8 @@ impl Change {
     pub(crate) fn overtaken(&self, state: Option<&TicketState>) -> Option<String> {
         let state = state?;
         let TicketState { granted, token, revoked, .. } = state;
-        let (ticket, mine) = (&self.ticket, self.token.0);
+        let ticket = &self.ticket;
+        let mine = self.token.0;
         if matches!(self.what, What::Grant { again: true, .. }) && !state.is_blank() {
             return Some(format!("ticket {ticket} is back in the CIB"));
         }
@@ -77,7 +78,8 @@ impl Change {
     }
 
     fn state(&self, now: u64, cfg_name: &str) -> String {
-        let (ticket, token) = (&self.ticket, self.token);
+        let ticket = &self.ticket;
+        let token = self.token;
         let attributes = match &self.what {
             What::Grant { owner, node, expires, gates, .. } => format!(
                 "granted=\"true\" standby=\"false\" last-granted=\"{now}\" owner=\"{owner}\" expires=\"{expires}\" term=\"{token}\" \

@@ -160,7 +160,8 @@ pub(crate) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
 /// for it.
 fn too_slow(cib: &Cib, stops: &Stops, ticket: &Name, level: Duration) -> Option<String> {
     let (time, id) = stops.slowest(cib.gated.get(ticket.as_str())?).filter(|(time, _)| *time > level)?;
-    let (stop, level) = (time.as_millis().div_ceil(1000), level.as_secs());
+    let stop = time.as_millis().div_ceil(1000);
+    let level = level.as_secs();
     Some(format!(
         "{id} may take {stop} s to stop, counting its demotion and the resources that must stop first, but the level `pacemaker` allows only {level} s \
          before the next level runs. Raise the level's `within`, or lower the timeouts: `pcs resource update {id} op stop timeout=…` or `crm configure edit {id}`"
@@ -243,7 +244,8 @@ mod tests {
         assert!(with(Duration::from_secs(39)).unwrap().contains("`pacemaker` of U is shorter"));
         assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("this release's agent"));
         let mut ready = cib;
-        (ready.nodes[0].online, ready.nodes[0].ready) = (true, true);
+        ready.nodes[0].online = true;
+        ready.nodes[0].ready = true;
         assert!(unready(&ready, &Name::new("U").unwrap()).unwrap().contains("location r_tag rule"));
         ready.waiting = ready.gated["U"].gates.clone();
         assert_eq!(unready(&ready, &Name::new("U").unwrap()), None);

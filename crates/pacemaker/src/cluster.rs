@@ -85,7 +85,8 @@ impl PacemakerCluster {
         let drained = leases.with_file_name(drain::FILE_NAME);
         let writer = Writer::start(tools.clone(), leases.clone(), roster.clone(), cfg_name.into());
         let watch = Watch::start(tools.clone(), writer.clone(), leases.clone(), *is_seat, Arc::clone(notify));
-        let (viewer, attributes) = (Viewer::start(tools.clone()), AttributeWriter::start(tools.clone()));
+        let viewer = Viewer::start(tools.clone());
+        let attributes = AttributeWriter::start(tools.clone());
         Self {
             viewer,
             monitored: CachedView::default(),
@@ -133,7 +134,8 @@ impl PacemakerCluster {
         owner: &str,
         until: Instant,
     ) -> Result<String, PacemakerError> {
-        let (owner, node) = (owner.to_owned(), String::new());
+        let owner = owner.to_owned();
+        let node = String::new();
         let grant = What::Grant { owner, node, expires: 0, gates: Gates::default(), again: false };
         within(until, async |why| {
             self.write(tenure, grant, Some(resource), why).await?;
@@ -178,7 +180,8 @@ impl PacemakerCluster {
         until: Instant,
     ) -> Result<Proven, PacemakerError> {
         within(until, async |why| {
-            let (mut gates, mut probed) = (Gates::default(), None);
+            let mut gates = Gates::default();
+            let mut probed = None;
             match self.write(tenure, What::Revoke, None, why).await {
                 // The ticket was granted again, which the seat does only after proof for all nodes that this
                 // lease was over.

@@ -79,7 +79,8 @@ fn sets<'a, 'input>(
     element: Node<'a, 'input>,
     found: &mut Constraint,
 ) -> Vec<Node<'a, 'input>> {
-    let (mut sets, mut queue) = (Vec::new(), element.children().filter(Node::is_element).collect::<Vec<_>>());
+    let mut sets = Vec::new();
+    let mut queue = element.children().filter(Node::is_element).collect::<Vec<_>>();
     while let Some(written) = queue.pop() {
         if !written.has_tag_name("resource_set") {
             found.unresolved = Some(unknown(written));

@@ -74,7 +74,8 @@ mod tests {
         assert!(matches!(of(&view), Health::Changing(_)));
         view.resources[0].active = true;
         assert_eq!(of(&view), Health::Up);
-        (view.resources[0].failed, view.resources[0].blocked) = (true, true);
+        view.resources[0].failed = true;
+        view.resources[0].blocked = true;
         assert!(matches!(of(&view), Health::Down(why) if why.contains("blocked")));
     }
 }

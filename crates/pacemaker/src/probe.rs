@@ -48,7 +48,8 @@ pub(crate) async fn probe_all(tools: &Tools, view: &View, gates: &Gates) -> Resu
     for (id, part) in bundle_parts(view, gates)? {
         match part {
             Part::Container { agent, image } => {
-                let (name, image) = (format!("name={id}"), format!("image={image}"));
+                let name = format!("name={id}");
+                let image = format!("image={image}");
                 let arguments = [
                     "--force-check",
                     "--class",

@@ -115,7 +115,8 @@ fn history(state: &NodeState, gates: &Gates, down: bool) -> Result<(), Unproven>
         if gates.of(&history.resource).is_none() {
             continue;
         }
-        let (id, node) = (&history.resource, &state.name);
+        let id = &history.resource;
+        let node = &state.name;
         if let Some(operation) = &history.pending {
             return Err(Unproven::Pending {
                 operation: operation.clone(),
@@ -297,7 +298,9 @@ mod tests {
         let (mut view, _) = stopped();
         let gates = Gates::parse("db:promoted");
         let db = &mut view.resources[0];
-        (db.active, db.role, db.on) = (true, "Unpromoted".to_owned(), vec!["paris1".to_owned()]);
+        db.active = true;
+        db.role = "Unpromoted".to_owned();
+        db.on = vec!["paris1".to_owned()];
         assert_eq!(nothing_runs(&view, &gates, Scope::Cluster), Ok(()));
         view.resources[0].failed = true;
         let why = nothing_runs(&view, &gates, Scope::Cluster).unwrap_err().to_string();
@@ -327,7 +330,8 @@ mod tests {
 
     #[test]
     fn an_empty_set_is_proof_only_if_the_level_allows_it() {
-        let (ticket, empty) = (Name::new("T").unwrap(), Gates::default());
+        let ticket = Name::new("T").unwrap();
+        let empty = Gates::default();
         assert!(gates_something(&ticket, &empty, false).unwrap_err().to_string().contains("gates nothing"));
         assert_eq!(gates_something(&ticket, &empty, true), Ok(()));
         assert_eq!(gates_something(&ticket, &stopped().1, false), Ok(()));
@@ -345,7 +349,8 @@ mod tests {
         assert!(!is_unwatched(&view, &gates));
         view.members[0].maintenance = true;
         assert!(is_unwatched(&view, &gates));
-        (view.members[0].maintenance, view.cib.skips_probes) = (false, true);
+        view.members[0].maintenance = false;
+        view.cib.skips_probes = true;
         assert!(is_unwatched(&view, &gates));
     }
 }

@@ -52,7 +52,8 @@ pub(crate) struct Stray {
 
 /// Returns the grants to revoke, and the grants that are open here, each with its lease's end in the CIB.
 pub(crate) fn judge(known: &Known, states: &Tickets) -> (Vec<Stray>, Vec<(Name, Change, u64)>) {
-    let (mut strays, mut held) = (Vec::new(), Vec::new());
+    let mut strays = Vec::new();
+    let mut held = Vec::new();
     for (resource, ticket) in &known.tickets {
         let Some(state) = states.get(ticket.as_str()).filter(|state| state.granted) else { continue };
         // A grant without a token counts as older than any of ours.

@@ -80,7 +80,8 @@ mod tests {
         assert!(
             matches!(started(&view, &ticket, Token(7)), Started::Coming(why) if why.contains("sitegate-deputy"))
         );
-        (view.cib.nodes[0].online, view.cib.nodes[0].ready) = (true, true);
+        view.cib.nodes[0].online = true;
+        view.cib.nodes[0].ready = true;
         assert!(matches!(started(&view, &ticket, Token(7)), Started::Up(_)));
         view.busy = Some("S_TRANSITION_ENGINE".to_owned());
         assert!(matches!(started(&view, &ticket, Token(7)), Started::Coming(_)));

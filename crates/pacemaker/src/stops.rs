@@ -25,7 +25,8 @@ pub(crate) struct Stops {
 
 impl Stops {
     pub(crate) fn new(index: &Index<'_, '_>) -> Self {
-        let (mut stop, mut demote) = (BTreeMap::new(), BTreeMap::new());
+        let mut stop = BTreeMap::new();
+        let mut demote = BTreeMap::new();
         for (id, primitive) in index.all("primitive") {
             let demotion = if index.is_promotable(primitive) {
                 timeout(index, primitive, "demote")
@@ -91,7 +92,8 @@ fn order<'a>(index: &Index<'a, '_>) -> Vec<(&'a str, &'a str)> {
 
 /// Adds to each time the longest chain that has to stop first. A cycle, which Pacemaker cannot execute either, adds nothing.
 fn chained(own: &BTreeMap<&str, Duration>, order: &[(&str, &str)]) -> BTreeMap<String, Duration> {
-    let (mut waits_for, mut holds_up) = (BTreeMap::<&str, usize>::new(), BTreeMap::<&str, Vec<&str>>::new());
+    let mut waits_for = BTreeMap::<&str, usize>::new();
+    let mut holds_up = BTreeMap::<&str, Vec<&str>>::new();
     for (first, then) in
         order.iter().filter(|(first, then)| own.contains_key(first) && own.contains_key(then))
     {
@@ -144,7 +146,8 @@ fn longest<'a, 'input>(
     action: &str,
     fallback: Duration,
 ) -> Duration {
-    let (mut longest, mut certain) = (Duration::ZERO, false);
+    let mut longest = Duration::ZERO;
+    let mut certain = false;
     for set in index.resolved(parent, "meta_attributes") {
         let applies = index.resolved(set, "rule").next().map_or(Some(true), |rule| applies(rule, action));
         for text in index.values(set, "timeout").filter(|_| applies != Some(false)) {
@@ -220,7 +223,8 @@ mod tests {
                 "<op_defaults><meta_attributes>{rule}<nvpair id='n' name='timeout' value='600'/></meta_attributes></op_defaults>"
             )
         };
-        let (bare, all) = ("<primitive id='x'/>", defaults(""));
+        let bare = "<primitive id='x'/>";
+        let all = defaults("");
         assert_eq!(seconds(bare, "", ""), 20);
         assert_eq!(seconds(bare, "", &all), 600);
         assert_eq!(seconds(bare, "", &defaults("<rule><op_expression name='monitor'/></rule>")), 20);

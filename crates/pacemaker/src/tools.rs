@@ -87,7 +87,8 @@ impl Tools {
         xml: &str,
         armed: Option<&Armed>,
     ) -> Result<bool, ToolError> {
-        let (tool, arguments) = ("cibadmin", ["-M", "-A", xpath, "-p"]);
+        let tool = "cibadmin";
+        let arguments = ["-M", "-A", xpath, "-p"];
         let output = match armed {
             None => self.run(tool, &arguments, xml).await?,
             Some(armed) => {
@@ -127,7 +128,8 @@ impl Tools {
         argv: Vec<OsString>,
         stdin: &str,
     ) -> Result<Output, ToolError> {
-        let (stdin, runtime) = (stdin.to_owned(), Handle::current());
+        let stdin = stdin.to_owned();
+        let runtime = Handle::current();
         // On a thread, because exec may wait for the disk, and deadlines must not.
         let begun = on_thread("pacemaker", move || {
             let _runtime = runtime.enter();
@@ -168,8 +170,10 @@ struct ToolRun {
 fn begin(program: &Path, argv: &[OsString], stdin: &str) -> Result<ToolRun, ToolError> {
     let machine = |error: io::Error| ToolError::host(format!("{} cannot be run", program.display()), error);
     let memory = || Ok(File::from(memfd_create("output", MemfdFlags::CLOEXEC)?));
-    let (out, errors) = (memory().map_err(machine)?, memory().map_err(machine)?);
-    let (for_out, for_errors) = (out.try_clone().map_err(machine)?, errors.try_clone().map_err(machine)?);
+    let out = memory().map_err(machine)?;
+    let errors = memory().map_err(machine)?;
+    let for_out = out.try_clone().map_err(machine)?;
+    let for_errors = errors.try_clone().map_err(machine)?;
     let mut environment = base_environment();
     environment.insert("LC_ALL".to_owned(), "C".to_owned());
     // crm_simulate copies the CIB there, and a unit with ProtectSystem=strict can write to nothing else.

@@ -13,7 +13,8 @@ const PACEMAKER: RangeInclusive<(u32, u32)> = (2, 1)..=(3, 0);
 pub(crate) fn warning_of(output: &str) -> Option<String> {
     let line = output.lines().next().unwrap_or_default().escape_debug().to_string();
     let mut numbers = numbers(&line);
-    let (oldest, newest) = (PACEMAKER.start(), PACEMAKER.end());
+    let oldest = PACEMAKER.start();
+    let newest = PACEMAKER.end();
     let supported =
         format!("sitegate supports Pacemaker {}.{} to {}.{}", oldest.0, oldest.1, newest.0, newest.1);
     match numbers.next().zip(numbers.next()) {

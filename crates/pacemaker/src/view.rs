@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn an_unresolved_constraint_is_not_understood() {
-        let ((mut view, _), ticket) = (crate::fixture::stopped(), Name::new("U").unwrap());
+        let (mut view, _) = crate::fixture::stopped();
+        let ticket = Name::new("U").unwrap();
         view.cib = Cib::parse(crate::fixture::CIB).unwrap();
         assert_eq!(view.understands(&ticket), Ok(()));
         view.cib = Cib::parse(&crate::fixture::CIB.replace("rsc=\"mytag\"", "rsc=\"gone\"")).unwrap();

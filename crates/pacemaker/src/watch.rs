@@ -103,7 +103,8 @@ impl Watcher {
     }
 
     async fn look_if_changed(&mut self, watched: &Receiver<Known>) -> Result<(), WriteError> {
-        let (version, changes) = (self.tools.version().await?, watched.borrow().changes);
+        let version = self.tools.version().await?;
+        let changes = watched.borrow().changes;
         let soon = unix_ms() / 1000 + RENEW_AT.as_secs();
         if self
             .seen
@@ -127,7 +128,8 @@ impl Watcher {
         strays.iter().for_each(|stray| (self.notify)(ClusterEvent::Granted(stray.resource.clone())));
         if !self.is_seat && !strays.is_empty() {
             // While the seat is alive, it deals with stray grants itself.
-            let (cib, now) = (self.tools.cib().await?, unix_ms() / 1000);
+            let cib = self.tools.cib().await?;
+            let now = unix_ms() / 1000;
             let state = |stray: &Stray| &states[stray.change.ticket.as_str()];
             over = strays.iter().map(|stray| state(stray).expires).min().unwrap_or(over);
             strays.retain(|stray| stray.by_hand || cib.is_over(state(stray), now));
@@ -181,9 +183,12 @@ impl Watcher {
         let mut writes = JoinSet::new();
         for (resource, ticket, token) in forgotten {
             if is_started(&resource, token) {
-                let (owner, node, gates) = (owner.to_owned(), String::new(), Gates::default());
+                let owner = owner.to_owned();
+                let node = String::new();
+                let gates = Gates::default();
                 let what = What::Grant { owner, node, expires: 0, gates, again: true };
-                let (writer, change) = (self.writer.clone(), Change { ticket: ticket.clone(), token, what });
+                let writer = self.writer.clone();
+                let change = Change { ticket: ticket.clone(), token, what };
                 writes.spawn(async move { (writer.write(change, Some(&resource)).await, ticket) });
             }
         }
@@ -209,7 +214,8 @@ impl Watcher {
             if confirmed != Some(&token.0) {
                 let change =
                     Change { ticket: ticket.clone(), token: *token, what: What::Armed { node: me.clone() } };
-                let (writer, resource) = (self.writer.clone(), resource.clone());
+                let writer = self.writer.clone();
+                let resource = resource.clone();
                 writes.spawn(async move { writer.write(change, Some(&resource)).await });
             }
         }
@@ -227,11 +233,13 @@ impl Watcher {
         if !is_due || self.renewed.is_some_and(|at| at.elapsed() < RENEW_AT) {
             return Ok(());
         }
-        let (leases, node) = (read_leases(&self.leases).await?, self.tools.node().await?);
+        let leases = read_leases(&self.leases).await?;
+        let node = self.tools.node().await?;
         let mut writes = JoinSet::new();
         for (resource, change, _) in held {
             let Some(lease) = leases.get(resource) else { continue };
-            let (writer, mut change) = (self.writer.clone(), change.clone());
+            let writer = self.writer.clone();
+            let mut change = change.clone();
             change.what =
                 What::Renew { node: node.clone(), expires: expires_at(lease), gates: Gates::default() };
             writes.spawn(async move { writer.write(change, None).await });

@@ -80,7 +80,8 @@ impl Writer {
             let turns = Turns::new(WRITES_AT_ONCE);
             while let Some(first) = waiting.recv().await {
                 gather(&waiting).await;
-                let (mut bytes, mut batch) = (first.change.bytes(), vec![first]);
+                let mut bytes = first.change.bytes();
+                let mut batch = vec![first];
                 while bytes < BYTES_MAX
                     && let Ok(next) = waiting.try_recv()
                 {
@@ -156,7 +157,8 @@ impl BatchWriter {
         if changes.is_empty() {
             return batch;
         }
-        let (now, writes) = (unix_ms(), self.writes.fetch_add(1, Ordering::Relaxed));
+        let now = unix_ms();
+        let writes = self.writes.fetch_add(1, Ordering::Relaxed);
         let mark = format!("{now}-{}-{writes}", std::process::id());
         let (xpath, xml) =
             write(&changes, cib.mark.as_deref(), cib.epoch.1, &mark, now / 1000, &self.cfg_name);

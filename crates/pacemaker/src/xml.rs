@@ -31,7 +31,8 @@ pub fn escaped(text: &str) -> String {
 
 /// Refuses deeply nested XML, because the parser is recursive and could exhaust the stack.
 fn shallow(text: &str) -> Result<(), XmlError> {
-    let (mut depth, mut rest) = (0_usize, text);
+    let mut depth = 0_usize;
+    let mut rest = text;
     while let Some((_, markup)) = rest.split_once('<') {
         let opaque = OPAQUE.iter().find_map(|(open, close)| Some((markup.strip_prefix(open)?, close)));
         if let Some((content, close)) = opaque {

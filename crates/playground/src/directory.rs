@@ -158,7 +158,8 @@ impl RootDirectory {
     /// Adds tickets without resources and with the timers of `db`, before anything runs. All of them can be
     /// fenced at once.
     pub(crate) fn add_tickets(&self, names: &[String]) -> io::Result<()> {
-        let (expire, acquire_after) = (EXPIRE.as_secs(), ACQUIRE_AFTER.as_secs());
+        let expire = EXPIRE.as_secs();
+        let acquire_after = ACQUIRE_AFTER.as_secs();
         let ticket = |name| {
             format!("\n[ticket.{name}]\nexpire = \"{expire}s\"\nacquire-after = \"{acquire_after}s\"\n")
         };
@@ -218,7 +219,8 @@ impl RootDirectory {
             )
             .expect("writing to a String cannot fail");
         }
-        let (expire, acquire_after) = (EXPIRE.as_secs(), hooks.acquire_after().as_secs());
+        let expire = EXPIRE.as_secs();
+        let acquire_after = hooks.acquire_after().as_secs();
         write!(
             text,
             "\n[ticket.db]\nexpire = \"{expire}s\"\nacquire-after = \"{acquire_after}s\"\norder = [\"paris\", \"lyon\"]\n"

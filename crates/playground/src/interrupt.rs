@@ -23,7 +23,8 @@ pub(crate) async fn unless_interrupted(
 /// Waits for SIGINT, SIGHUP or SIGTERM.
 pub(crate) async fn interrupted() -> Result<(), Failure> {
     let on = |kind| signal(kind).map_err(|error| Failure::machine("listen for signals", &error));
-    let (mut interrupt, mut terminate) = (on(SignalKind::interrupt())?, on(SignalKind::terminate())?);
+    let mut interrupt = on(SignalKind::interrupt())?;
+    let mut terminate = on(SignalKind::terminate())?;
     let mut hang_up = on(SignalKind::hangup())?;
     tokio::select! {
         _ = interrupt.recv() => {}

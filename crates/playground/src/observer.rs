@@ -49,7 +49,9 @@ impl Observer {
         let seen =
             Arc::new(Mutex::new(Seen { writes, beside: Vec::new(), blind: None, tenures: 0, silent: false }));
         let stop = Arc::new(AtomicBool::new(false));
-        let (shared, stopped, root) = (Arc::clone(&seen), Arc::clone(&stop), root.to_owned());
+        let shared = Arc::clone(&seen);
+        let stopped = Arc::clone(&stop);
+        let root = root.to_owned();
         let thread = std::thread::Builder::new().name("observer".to_owned()).spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 lock(&shared).look(&root, &timeline);

@@ -42,12 +42,14 @@ impl Backend for KubernetesBackend {
 
     /// Waits for the controller, which deletes the pods with their grace period.
     fn stop(&self, hook: &Kubernetes, mut attempt: Attempt) -> Outcome<()> {
-        let (hook, until) = (hook.clone(), report_by(attempt.within));
+        let hook = hook.clone();
+        let until = report_by(attempt.within);
         let shut = volumes(&hook).shut(&attempt.resource);
         Box::pin(async move {
             shut.map_err(BackendError::other)?;
             loop {
-                let (hook, ticket) = (hook.clone(), attempt.resource.clone());
+                let hook = hook.clone();
+                let ticket = attempt.resource.clone();
                 let (left, mounted) =
                     aside(move || Ok((populated(&hook, &ticket)?, first_mounted(&hook.unmounted)?))).await?;
                 // Kubelet needs a moment to unmount. A mount that stays is left to the fence.
@@ -70,7 +72,8 @@ impl Backend for KubernetesBackend {
     }
 
     fn fence(&self, level: &Kubernetes, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
-        let (level, until) = (level.clone(), report_by(attempt.within).into_std());
+        let level = level.clone();
+        let until = report_by(attempt.within).into_std();
         let fencing = aside(move || {
             let count =
                 fence(&volumes(&level), || Groups::find(&level.cgroup_dir), &attempt.resource, until)?;

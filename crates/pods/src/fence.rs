@@ -27,7 +27,8 @@ pub fn fence(
     // A failure to void the volumes must not spare a pod either.
     let voided = volumes.void(ticket);
     let mut left: Vec<String> = volumes.of_pods(ticket)?.iter().map(|volume| pod_of(volume)).collect();
-    let (count, groups) = (left.len(), groups()?);
+    let count = left.len();
+    let groups = groups()?;
     while !left.is_empty() {
         // A pod that cannot be killed must not spare the others.
         let failure = Vec::from_iter(left.iter().filter_map(|pod| groups.kill(pod).err())).pop();
@@ -52,7 +53,8 @@ mod tests {
     use crate::groups::group;
 
     fn node(root: &Path, pods: usize) -> (Volumes, Name) {
-        let (volumes, ticket) = (Volumes(root.join("run")), Name::new("shop").unwrap());
+        let volumes = Volumes(root.join("run"));
+        let ticket = Name::new("shop").unwrap();
         group(&root.join("unified/kubepods/podown"), 1);
         volumes.open(&ticket, Token(7)).unwrap();
         (0..pods).for_each(|pod| {
@@ -64,7 +66,8 @@ mod tests {
     #[test]
     fn no_container_can_start_by_the_time_that_the_pod_is_killed() {
         let root = tempfile::tempdir().unwrap();
-        let ((volumes, ticket), pod) = (node(root.path(), 1), root.path().join("unified/kubepods/pod0"));
+        let (volumes, ticket) = node(root.path(), 1);
+        let pod = root.path().join("unified/kubepods/pod0");
         // The fence stands still at each of these files until the test opens it.
         fs::create_dir(&pod).unwrap();
         for name in ["cgroup.kill", "cgroup.events"] {
@@ -97,8 +100,8 @@ mod tests {
     fn only_pods_that_are_empty_or_gone_count_and_they_stay_noted() {
         for pods in [1, 100, 10_000] {
             let root = tempfile::tempdir().unwrap();
-            let ((volumes, ticket), first) =
-                (node(root.path(), pods), root.path().join("unified/kubepods/pod0"));
+            let (volumes, ticket) = node(root.path(), pods);
+            let first = root.path().join("unified/kubepods/pod0");
             let fence = |own| fence(&volumes, || Groups::around(root.path(), own), &ticket, Instant::now());
             assert!(matches!(fence("unknown"), Err(Error::OwnGroupMissing(_))));
             assert_eq!(volumes.token(&ticket).unwrap(), None);

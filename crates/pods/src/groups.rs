@@ -115,7 +115,8 @@ impl Groups {
 
 /// The groups below `root`, but outside `top`, that are named after a slice of kubelet's.
 fn strays(root: &Path, top: &Path) -> Result<Vec<PathBuf>, Error> {
-    let (mut unread, mut found) = (vec![root.to_owned()], Vec::new());
+    let mut unread = vec![root.to_owned()];
+    let mut found = Vec::new();
     while let Some(directory) = unread.pop() {
         for group in directories_in(&directory)?.into_iter().filter(|group| group != top) {
             let name = group.file_name().unwrap_or_default().to_string_lossy();
@@ -167,7 +168,8 @@ mod tests {
             ),
         ] {
             let root = tempfile::tempdir().unwrap();
-            let (root, is_hybrid) = (root.path(), own.starts_with("unified"));
+            let root = root.path();
+            let is_hybrid = own.starts_with("unified");
             fs::write(root.join(if is_hybrid { "other" } else { "cgroup.controllers" }), "").unwrap();
             group(&root.join(other), 1);
             group(&root.join(own), 0);

@@ -43,7 +43,8 @@ impl Volumes {
 
     /// Lets containers start. The pods of the same token, if the node has had it before, get their volumes back.
     pub fn open(&self, ticket: &Name, token: Token) -> Result<(), Error> {
-        let (open, shut) = (self.open_path(ticket, token), self.path("shut", ticket).join(token.to_string()));
+        let open = self.open_path(ticket, token);
+        let shut = self.path("shut", ticket).join(token.to_string());
         create(&self.path("open", ticket))?;
         if_there(fs::rename(&shut, &open)).map_err(Error::file("open", &shut))?;
         create(&open)
@@ -56,7 +57,8 @@ impl Volumes {
 
     /// Keeps any container of the ticket from being created. Those that run keep their mounts.
     pub fn shut(&self, ticket: &Name) -> Result<(), Error> {
-        let (open, shut) = (self.path("open", ticket), self.path("shut", ticket));
+        let open = self.path("open", ticket);
+        let shut = self.path("shut", ticket);
         for token in names_in(&open)? {
             create(&shut)?;
             if_there(fs::rename(open.join(&token), shut.join(&token))).map_err(Error::file("shut", &open))?;
@@ -67,7 +69,8 @@ impl Volumes {
     /// Replaces each shut volume with a copy, and deletes the original. crun opens the mounts of a container with a user namespace
     /// before it joins the pod's control group, and no rename stops it then. But the kernel attaches no directory that is deleted.
     pub(crate) fn void(&self, ticket: &Name) -> Result<(), Error> {
-        let (shut, spare) = (self.path("shut", ticket), self.path("spare", ticket));
+        let shut = self.path("shut", ticket);
+        let spare = self.path("spare", ticket);
         create(&self.0.join("spare"))?;
         let replace = |volume: &Path| {
             if_there(fs::remove_dir_all(&spare))?;

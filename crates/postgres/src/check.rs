@@ -229,10 +229,8 @@ async fn program_output(
 fn competing_unit(data_dir: &Path) -> Option<String> {
     const WHY: &str = "would start the server without its ticket";
     if let Some((version, name)) = debian_cluster(data_dir) {
-        let (unit, start_conf) = (
-            format!("postgresql@{version}-{name}.service"),
-            format!("/etc/postgresql/{version}/{name}/start.conf"),
-        );
+        let unit = format!("postgresql@{version}-{name}.service");
+        let start_conf = format!("/etc/postgresql/{version}/{name}/start.conf");
         let state = systemctl(&["is-enabled", &unit]);
         if state.trim() == "enabled" {
             return Some(format!("{unit} is enabled, and {WHY}: run `systemctl disable --now {unit}`"));

@@ -104,7 +104,9 @@ impl Hook {
         | Self::Monitor(call)
         | Self::Fence(call)
         | Self::Test(call)) = self;
-        let (data_dir, token, within) = (&call.data_dir, call.token, call.within.get());
+        let data_dir = &call.data_dir;
+        let token = call.token;
+        let within = call.within.get();
         let work = async {
             Ok(Answer::Yes(match self {
                 Self::Claim(_) => hooks::claim(data_dir, token).await?,

@@ -115,7 +115,8 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
 pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     let server = Server::published(data_dir)?;
     start::refuse_unusable(&server)?;
-    let (until, marks) = (Instant::now() + READY_WITHIN, server.instance.marks());
+    let until = Instant::now() + READY_WITHIN;
+    let marks = server.instance.marks();
     let view = marks.view().await?;
     // After a revoke, the agent starts it only when the grant is recorded.
     let session = if view.ticket.wanted == Wanted::Revoked && server.is_stopped_primary().await {
@@ -176,7 +177,8 @@ async fn why_keep_primary(server: &Server, session: Option<&Session>, view: &Vie
 
 /// The bytes that a streaming standby has to replay, if that would take too long at its present speed.
 async fn slow_replay(session: &Session) -> Result<Option<u64>> {
-    let (first, began) = (Receiving::of(session).await?, Instant::now());
+    let first = Receiving::of(session).await?;
+    let began = Instant::now();
     let mut last = first;
     while last.is_streaming && last.unreplayed > REPLAYED_AT_ONCE_BYTES {
         if began.elapsed() >= MEASURE_FOR {

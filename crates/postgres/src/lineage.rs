@@ -48,7 +48,8 @@ impl Lineage {
     }
 
     pub(crate) fn relation_to(&self, primary: &Self) -> Relation {
-        let (ours, theirs) = (self.spans(), primary.spans());
+        let ours = self.spans();
+        let theirs = primary.spans();
         let begins_elsewhere = |(timeline, begin, _): &(u32, Lsn, Lsn)| {
             theirs.iter().any(|other| other.0 == *timeline && other.1 != *begin)
         };
@@ -69,7 +70,8 @@ impl Lineage {
 
     /// The names of the WAL files, `from` that position on, that earlier timelines have filled before the next one forked off.
     pub(crate) fn finished_files(&self, from: Lsn, segment_bytes: u64) -> Vec<String> {
-        let (mut next, mut names) = (from.0 / segment_bytes, Vec::new());
+        let mut next = from.0 / segment_bytes;
+        let mut names = Vec::new();
         for (timeline, fork) in &self.forks {
             while next < fork.0 / segment_bytes {
                 names.push(format!("{timeline:08X}{}", Lsn(next * segment_bytes).segment(segment_bytes)));

@@ -25,7 +25,8 @@ impl Owner {
 
     /// Runs `work` on a thread that has only the owner's rights. A Unix socket that it connects passes peer authentication.
     pub(crate) fn act<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-        let (uid, gid) = (Uid::from_raw(self.0.uid), Gid::from_raw(self.0.gid));
+        let uid = Uid::from_raw(self.0.uid);
+        let gid = Gid::from_raw(self.0.gid);
         if geteuid() == uid {
             return work();
         }

@@ -55,7 +55,8 @@ impl DirectoryId {
 
     /// Kills until no process is left, which has no time limit. Returns whether there was one.
     pub(crate) async fn kill_all(self) -> Result<bool> {
-        let (mut was_running, mut empty_scans) = (false, 0);
+        let mut was_running = false;
+        let mut empty_scans = 0;
         // One scan can miss the child of a process that ends during it.
         while empty_scans < 2 {
             let found = self.processes()?;
@@ -63,7 +64,8 @@ impl DirectoryId {
                 empty_scans += 1;
                 continue;
             }
-            (was_running, empty_scans) = (true, 0);
+            was_running = true;
+            empty_scans = 0;
             found.into_iter().try_for_each(|process| signal(process, Signal::KILL))?;
             tokio::time::sleep(KILL_AGAIN_AFTER).await;
         }

@@ -228,7 +228,8 @@ impl Server {
     /// `None` for a standby that works but gives no session. It may have no connection left. Or it stays closed until a transaction with
     /// more than 64 savepoints has ended, which never happens if its primary is gone.
     pub(crate) async fn connect_when_up(&self, absent_for: Duration) -> Result<Option<Session>> {
-        let (began, mut pause) = (Instant::now(), POLL_EVERY);
+        let began = Instant::now();
+        let mut pause = POLL_EVERY;
         loop {
             match self.connect().await {
                 Err(Error::NotReady)
@@ -350,10 +351,11 @@ impl Server {
 
     /// The options without which a standby refuses to start, because its configuration has lower limits than its last primary had.
     pub(crate) async fn inherited_limits(&self) -> Result<Vec<String>> {
-        let (control, mut options) = (self.control().await?, Vec::new());
+        let control = self.control().await?;
+        let mut options = Vec::new();
         for (setting, field) in INHERITED_LIMITS {
-            let (needed, configured) =
-                (control.field::<u32>(field)?, self.instance.layout.setting(&self.owner, setting).await?);
+            let needed = control.field::<u32>(field)?;
+            let configured = self.instance.layout.setting(&self.owner, setting).await?;
             options.extend(
                 configured
                     .parse()
@@ -423,7 +425,8 @@ impl Server {
     pub(crate) async fn shut_down(&self, within: Duration) -> Result<()> {
         if let Some(postmaster) = self.postmaster()? {
             processes::signal(postmaster, Signal::INT)?;
-            let (mut until, mut check_at) = (Instant::now() + within, Instant::now() + SHUTDOWN_CHECK_EVERY);
+            let mut until = Instant::now() + within;
+            let mut check_at = Instant::now() + SHUTDOWN_CHECK_EVERY;
             while processes::is_alive(postmaster) && Instant::now() < until {
                 sleep(POLL_EVERY).await;
                 if Instant::now() >= check_at {

@@ -24,7 +24,8 @@ const FATAL_AT_START: &str = "
 /// Fails if a start would. The server reads its files and loads its libraries in a scratch directory with this `name`, because it
 /// locks the directory for that.
 pub(crate) async fn test(server: &Server, session: Option<&Session>, name: &str) -> Result<()> {
-    let (owner, scratch) = (&server.owner, server.state.runtime_file(name));
+    let owner = &server.owner;
+    let scratch = server.state.runtime_file(name);
     ensure_directory(&scratch, PRIVATE_DIRECTORY)
         .and_then(|_| chown(&scratch, Some(owner.0.uid), None))
         .map_err(Error::file("create", &scratch))?;
@@ -59,7 +60,8 @@ pub(crate) fn failure(server: &Server) -> Option<String> {
 }
 
 fn tail(path: &Path) -> io::Result<String> {
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    let mut file = File::open(path)?;
+    let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
     file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())

@@ -311,7 +311,8 @@ mod tests {
     }
 
     fn needs(comparison: Comparison, value: &str, max_age: Option<Span>) -> Prerequisite {
-        let (asked, name) = (Asked::Takeover, "lag".into());
+        let asked = Asked::Takeover;
+        let name = "lag".into();
         Prerequisite { asked, name, comparison, value: value.into(), max_age }
     }
 
@@ -358,7 +359,8 @@ mod tests {
         assert!((50..60).contains(&all.of.len()));
         assert!(all.clone().changed(&change(99, Some("x")), 1).is_none());
         assert!(all.clone().changed(&change(99, None), 1).is_none(), "there is nothing to delete");
-        let (next, version) = (all.version + 1, all.changed(&change(0, None), 1).unwrap().version);
+        let next = all.version + 1;
+        let version = all.changed(&change(0, None), 1).unwrap().version;
         assert_eq!(version, next);
     }
 }

@@ -90,7 +90,8 @@ impl Dependencies {
             }
             self.of.or_default(ticket).depth = depth.unwrap_or(0);
         }
-        let (mut path, mut places) = (Vec::new(), Table::new());
+        let mut path = Vec::new();
+        let mut places = Table::new();
         let mut next = open.keys().next();
         while let Some(ticket) = next {
             if let Some(place) = places.insert(ticket, path.len()) {
@@ -140,7 +141,8 @@ impl Dependencies {
 
     /// `ticket`, its followers, their followers, and so on: all that stop when it does.
     pub fn with_followers<'d>(&'d self, ticket: &'d TicketName) -> impl Iterator<Item = &'d TicketName> {
-        let (mut first, mut open) = (Some(ticket), Vec::new());
+        let mut first = Some(ticket);
+        let mut open = Vec::new();
         core::iter::from_fn(move || {
             let next = first.take().or_else(|| open.pop())?;
             open.extend(self.followers(next).iter().rev());

@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn digests_are_the_same_in_every_version() {
-        let (db, ballot) = (TicketName::new("db").unwrap(), Ballot::new(258, 3));
+        let db = TicketName::new("db").unwrap();
+        let ballot = Ballot::new(258, 3);
         let keys = [
             Key::Ownership(db.clone()),
             Key::Intent(db.clone()),

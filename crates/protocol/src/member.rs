@@ -269,7 +269,8 @@ impl Member {
     fn settle_down(&mut self, now: Now, timers: bool) {
         /// Work that is still due after this many passes waits for the next event.
         const PASSES_MAX: usize = 16;
-        let (me, mut left) = (self.cx.me(), if timers { SLICE } else { 0 });
+        let me = self.cx.me();
+        let mut left = if timers { SLICE } else { 0 };
         for _ in 0..PASSES_MAX {
             while let Some(body) = self.cx.out.next_to_self() {
                 self.renewer().mirror_accepts(now, me, core::slice::from_ref(&body));

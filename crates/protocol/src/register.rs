@@ -207,7 +207,8 @@ mod tests {
 
     #[test]
     fn recovery_refuses_the_very_ballot_that_it_may_have_answered() {
-        let (mut lost, mut recovery_peer) = (Register::default(), Register::default());
+        let mut lost = Register::default();
+        let mut recovery_peer = Register::default();
         recovery_peer.accept(B1, &value()).unwrap();
         recovery_peer.promise(B2).unwrap();
         lost.recover(&recovery_peer);

@@ -35,7 +35,8 @@ impl Revision {
     /// them.
     #[must_use]
     pub fn number_only(&self) -> Self {
-        let (text, reason) = (String::new(), String::new());
+        let text = String::new();
+        let reason = String::new();
         Self { version: self.version, text, author: Author::none(), reason, at: Date(0) }
     }
 

@@ -236,7 +236,8 @@ impl<'r> Rules<'r> {
         token: Token,
         state: SiteState,
     ) -> Option<GiveUp> {
-        let (settings, intent) = (self.settings(), self.registers.intent(ticket));
+        let settings = self.settings();
+        let intent = self.registers.intent(ticket);
         let is_leased = settings.tickets.get(ticket).is_some_and(|terms| terms.manual.is_none());
         Some(match () {
             () if intent.is_some_and(|intent| intent.wanted == Wanted::Revoked) => GiveUp::Revoked,
@@ -305,7 +306,8 @@ impl<'r> Rules<'r> {
         let (Command::Grant(ticket, site) | Command::Move(ticket, site)) = command else {
             return Ok(current.clone());
         };
-        let (site, is_move) = (*site, matches!(command, Command::Move(..)));
+        let site = *site;
+        let is_move = matches!(command, Command::Move(..));
         let is_revoked = current.wanted == Wanted::Revoked;
         if current.paused {
             return Err(CommandRefusal::Paused);

@@ -355,7 +355,8 @@ impl Settings {
         ticket: &TicketName,
         running: Option<&Tenancy>,
     ) -> Option<(Span, Takeover)> {
-        let (configured, plans) = (self.tickets.get(ticket)?, self.plans(ticket));
+        let configured = self.tickets.get(ticket)?;
+        let plans = self.plans(ticket);
         let kept = running.filter(|_| plans.unconfirmed && !planted!(DeputyPlanIgnored));
         if configured.takeover == Takeover::Confirmed
             || (plans.is_void && !planted!(VoidPlanTimed))

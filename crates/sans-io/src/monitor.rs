@@ -154,7 +154,8 @@ mod tests {
 
     #[test]
     fn a_death_is_checked_at_once_and_needs_no_confirmation() {
-        let (db, at) = (Name::new("db").unwrap(), |seconds| Boot(1).plus(Span::from_secs(seconds)));
+        let db = Name::new("db").unwrap();
+        let at = |seconds| Boot(1).plus(Span::from_secs(seconds));
         let after = Span::from_secs(10);
         let terms = Terms { every: after, start_within: after, failover_after: Some(after) };
         for is_during_check in [false, true] {

@@ -101,7 +101,8 @@ impl Roll {
     /// Marks the roll as lost if version `seen` is newer, because enrolments may then be missing.
     fn compare(&mut self, seen: u64) {
         if seen > self.stored.version && !planted!(OlderRollTrusted) {
-            (self.stored.is_lost, self.stored.version) = (true, seen.saturating_add(1));
+            self.stored.is_lost = true;
+            self.stored.version = seen.saturating_add(1);
         }
     }
 
@@ -344,7 +345,8 @@ mod tests {
     fn silence_counts_only_after_the_lease_and_plan_of_the_last_answer() {
         let at =
             |seconds: u64| Now { boot: Boot(seconds * 1_000_000_000), raw: Raw(seconds * 1_000_000_000) };
-        let (db, web) = (Name::new("db").unwrap(), Name::new("web").unwrap());
+        let db = Name::new("db").unwrap();
+        let web = Name::new("web").unwrap();
         let tenure = Tenure {
             token: Token(7),
             is_open: true,

@@ -288,7 +288,8 @@ pub(crate) const fn is_private(mode: u32) -> bool {
 /// The regular files of a tar archive, and which host files are private. Entry names are only looked up, and
 /// never used as paths.
 fn entries(archive: &[u8]) -> io::Result<(BTreeMap<String, String>, BTreeSet<&'static str>)> {
-    let (mut files, mut private) = (BTreeMap::new(), BTreeSet::new());
+    let mut files = BTreeMap::new();
+    let mut private = BTreeSet::new();
     for entry in tar::Archive::new(archive).entries()? {
         let entry = entry?;
         if entry.header().entry_type().is_file() {

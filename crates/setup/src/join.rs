@@ -129,8 +129,8 @@ impl<'a> Join<'a> {
         // On a cluster's other nodes, the fence daemon and the deputy read the files too.
         let is_deputy = fenced.is_some_and(|fenced| fenced.roster.is_shared() && fenced.socket.exists())
             && Client::unix(&local.fence_socket).is_listening().await;
-        let (written, initialized) =
-            (installation.written(), last_step >= Step::Init && !installation.has_store());
+        let written = installation.written();
+        let initialized = last_step >= Step::Init && !installation.has_store();
         let reloads = !args.no_reload && (is_running || is_deputy);
         let report = Summary {
             formation: bundle.formation.to_string(),
@@ -232,7 +232,8 @@ impl<'a> Join<'a> {
     }
 
     async fn finish(mut self) -> Result<(), Failure> {
-        let (args, report) = (self.args, &mut self.report);
+        let args = self.args;
+        let report = &mut self.report;
         let is_waiting = self.last_step == Step::Wait;
         if is_waiting || self.member.is_listening().await {
             let timeout = if is_waiting { args.timeout.get() } else { Duration::ZERO };

@@ -33,7 +33,8 @@ pub fn formation(directory: Option<&SetupDirectory>) -> Option<Formation> {
 /// Makes `directory` the default for commands that run in other directories.
 pub(crate) fn remember(directory: &SetupDirectory) -> io::Result<()> {
     let own = own_directory().ok_or_else(|| io::Error::other("HOME is not set"))?;
-    let (link, target) = (own.join(FORMATION_FILE), directory.formation_file().canonicalize()?);
+    let link = own.join(FORMATION_FILE);
+    let target = directory.formation_file().canonicalize()?;
     if link.canonicalize().is_ok_and(|present| present == target) {
         return Ok(());
     }

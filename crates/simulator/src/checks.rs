@@ -152,9 +152,13 @@ impl Checks {
     /// The formation is set up again: ballots and commands begin afresh, while tokens and rights to run go on.
     pub(crate) fn begin_formation(&mut self, plan: &Plan) {
         let old = std::mem::replace(self, Self::new(plan));
-        (self.violation, self.seen, self.newest, self.unasked) =
-            (old.violation, old.seen, old.newest, old.unasked);
-        (self.tenures, self.losses, self.shown) = (old.tenures, old.losses, old.shown);
+        self.violation = old.violation;
+        self.seen = old.seen;
+        self.newest = old.newest;
+        self.unasked = old.unasked;
+        self.tenures = old.tenures;
+        self.losses = old.losses;
+        self.shown = old.shown;
         self.seen.iter_mut().for_each(|seen| seen.leases.fill(None));
     }
 

@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn changes_of_rate_lose_nothing() {
-        let (mut changed, plain) = (Clock::new(5, 333), Clock::new(5, 333));
+        let mut changed = Clock::new(5, 333);
+        let plain = Clock::new(5, 333);
         (1..1000).for_each(|time| changed.run_at(time * 7, 333));
         assert_eq!(changed.at(1_000_000), plain.at(1_000_000));
     }

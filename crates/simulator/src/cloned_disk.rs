@@ -18,7 +18,8 @@ impl World {
         }
         let newest = self.newest_generation();
         let node = &mut self.nodes[i];
-        let (disk, generation) = (node.disk.clone(), node.generation);
+        let disk = node.disk.clone();
+        let generation = node.generation;
         let Some(mut process) = node.process.take() else { return false };
         // The old machine's pending commit reaches only its own disk.
         process.frozen_until = self.time + span;
@@ -75,7 +76,9 @@ impl World {
         self.checks.haunted = false;
         let node = &mut self.nodes[i];
         let old = (node.generation, node.process.take(), std::mem::replace(&mut node.disk, new.2));
-        (node.generation, node.process, node.proof) = (new.0, new.1, new.3);
+        node.generation = new.0;
+        node.process = new.1;
+        node.proof = new.3;
         // A process that has ended is not started again: its operator would first read why.
         if let (generation, Some(process), disk) = old {
             self.old_machine = Some(OldMachine { node: i, generation, process, disk });

@@ -79,7 +79,8 @@ pub fn failover() -> Cost {
 pub fn pulse(n: usize) -> Pulse {
     let mut stage = Stage::of(plan(tickets(n), ONE_WAY, COMMIT));
     grant_all(&mut stage, n);
-    let (frames, commits) = (stage.world.frames, stage.world.commits);
+    let frames = stage.world.frames;
+    let commits = stage.world.commits;
     stage.run(10 * SECOND);
     Pulse { frames: (stage.world.frames - frames) / 10, commits: (stage.world.commits - commits) / 10 }
 }

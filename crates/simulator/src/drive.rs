@@ -111,8 +111,10 @@ impl Steering {
     fn new(head: [u8; HEAD], print: bool) -> Self {
         let mut world = World::new(formation(head), print);
         world.events_max = EVENTS_MAX;
-        let (held, holding) = (Rc::new(RefCell::new(Vec::new())), Rc::new(RefCell::new(0)));
-        let (keep, over) = (Rc::clone(&held), Rc::clone(&holding));
+        let held = Rc::new(RefCell::new(Vec::new()));
+        let holding = Rc::new(RefCell::new(0));
+        let keep = Rc::clone(&held);
+        let over = Rc::clone(&holding);
         world.lost = Some(Box::new(move |from, to, frame| {
             let is_held = *over.borrow() >> direction(from, to) & 1 == 1;
             if is_held {
@@ -133,7 +135,8 @@ impl Steering {
     }
 
     fn step(&mut self, what: u8, how: u8) {
-        let (i, rest) = (usize::from(how) % MEMBERS, usize::from(how) / MEMBERS);
+        let i = usize::from(how) % MEMBERS;
+        let rest = usize::from(how) / MEMBERS;
         match what % 16 {
             0 => self.pass(Time::from(how) * MS / 4),
             1 => self.pass(Time::from(how) * 10 * MS),
@@ -157,7 +160,8 @@ impl Steering {
     }
 
     fn ask(&mut self, via: usize, rest: usize) {
-        let (kind, whom) = (rest % 10, member(rest / 10));
+        let kind = rest % 10;
+        let whom = member(rest / 10);
         let command = match kind {
             0 | 1 => Command::Grant(db(), whom),
             2 => Command::Revoke(db()),
@@ -280,7 +284,9 @@ mod tests {
         assert!(driven(PLAIN, &[[7, 0], [1, 200]]).tenures > 0, "a grant");
         assert_eq!(driven(PLAIN, &[[2, 0x3f], [7, 0], [1, 100]]).tenures, 1, "held frames arrive in the end");
         // The steps hit whichever site has the ticket.
-        let (off, on, wait) = (|i| [11, i], |i| [12, i], [1, 255]);
+        let off = |i| [11, i];
+        let on = |i| [12, i];
+        let wait = [1, 255];
         let steps = [[7, 0], wait, off(0), wait, wait, on(0), wait, off(1), wait, wait];
         assert!(driven(PLAIN, &steps).tenures > 1, "a failover");
     }

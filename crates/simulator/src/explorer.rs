@@ -82,13 +82,17 @@ fn known<W>(case: Case<W>, task: fn(W) -> Task) -> Task {
 }
 
 fn of_members(world: World) -> Task {
-    let (name, about, ticks) = (world.name, world.about, world.ticks);
+    let name = world.name;
+    let about = world.about;
+    let ticks = world.ticks;
     let explore = Box::new(move |states_max| world.explore(states_max));
     Task { name, about, ticks, explore, expected: None, size: Size::Small, deadman: false }
 }
 
 fn of_deadman(world: DeadmanWorld) -> Task {
-    let (name, about, ticks) = (world.name, world.about, world.ticks);
+    let name = world.name;
+    let about = world.about;
+    let ticks = world.ticks;
     let explore = Box::new(move |states_max| world.explore(states_max));
     Task { name, about, ticks, explore, expected: None, size: Size::Small, deadman: true }
 }
@@ -101,7 +105,8 @@ fn run(arguments: &Arguments) -> ExitCode {
         let usual = task.expected.is_some() && sought;
         if arguments.names.is_empty() { usual } else { named }
     });
-    let (next, told) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let next = AtomicUsize::new(0);
+    let told = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..arguments.threads.max(1) {
             scope.spawn(|| {
@@ -127,7 +132,8 @@ fn run(arguments: &Arguments) -> ExitCode {
 /// Prints the outcome for one world. Returns whether it is as expected, and its JSON form.
 fn tell(arguments: &Arguments, task: &Task, outcome: &Outcome, wall: f64) -> (bool, Value) {
     let Outcome { states, transitions, widest, tenures, complete, violation } = outcome;
-    let (name, held) = (task.name, tenures.len());
+    let name = task.name;
+    let held = tenures.len();
     if !arguments.json {
         println!(
             "{name}: {states} states, {transitions} transitions, at most {widest} of one tick, {held} tenures, {wall:.1} s"

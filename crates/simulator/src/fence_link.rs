@@ -71,9 +71,11 @@ impl World {
 
     /// Connects the two daemons of `i` after either has started.
     pub(crate) fn connect_fenced(&mut self, i: usize) {
-        let (node, takes) = (&self.nodes[i], self.time);
+        let node = &self.nodes[i];
+        let takes = self.time;
         let Some(process) = &node.process else { return };
-        let (generation, line) = (node.generation, process.site_pump.line());
+        let generation = node.generation;
+        let line = process.site_pump.line();
         self.schedule(takes, Happening::Connect { node: i, generation, line });
     }
 
@@ -133,7 +135,8 @@ impl World {
 
     fn ask(&mut self, i: usize, line: Line, request: Request) {
         let node = &self.nodes[i];
-        let (asker, incarnation) = (node.generation, node.disk.durable.own.incarnation);
+        let asker = node.generation;
+        let incarnation = node.disk.durable.own.incarnation;
         let generation = node.fence.generation;
         let fencing = Fencing::Asked { asker, line, request, incarnation };
         let takes = self.ipc(i);

@@ -104,7 +104,8 @@ pub fn outage(setup: &Setup, failure: Failure) -> (BTreeMap<TicketName, Outcome>
     let before = run.holders();
     let since = run.world.time;
     failure.strike(&mut run);
-    let (mut lost_at, mut held_at) = (BTreeMap::new(), BTreeMap::new());
+    let mut lost_at = BTreeMap::new();
+    let mut held_at = BTreeMap::new();
     run.pass(4 * setup.lease());
     for (at, site, note) in run.notes() {
         match note {
@@ -143,7 +144,8 @@ impl Failure {
                 run.world.power_off(run.index(other));
             }
             Self::Link(one, other) => {
-                let (one, other) = (run.index(one), run.index(other));
+                let one = run.index(one);
+                let other = run.index(other);
                 run.world.network.cut(one, other, Time::MAX);
                 run.world.network.cut(other, one, Time::MAX);
             }
@@ -194,7 +196,9 @@ mod tests {
     fn failures_cost_what_they_must() {
         let setup = setup(3);
         let of = |failure| outage(&setup, failure).0.into_values().next().unwrap();
-        let (paris, lyon, tiebreak) = (member(1), member(2), member(3));
+        let paris = member(1);
+        let lyon = member(2);
+        let tiebreak = member(3);
         assert!(matches!(of(Failure::Member(paris)), Outcome::Moves { to, .. } if to == lyon));
         assert_eq!(of(Failure::Member(tiebreak)), Outcome::Stays(paris));
         assert_eq!(of(Failure::Link(paris, lyon)), Outcome::Stays(paris));

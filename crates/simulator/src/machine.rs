@@ -80,7 +80,8 @@ impl World {
             return false; // the time limits of running programs are already fixed
         }
         let drift = i64::from(self.plan.settings.timing.drift.ppm());
-        let (ppm, boot) = (draw_rate(&mut self.rng, drift), self.rng.percent(50));
+        let ppm = draw_rate(&mut self.rng, drift);
+        let boot = self.rng.percent(50);
         self.trace(i, || format!("a clock runs at {ppm} ppm; the boot clock: {boot}"));
         self.change_clocks(i, |clocks, time| {
             if boot { clocks.boot.run_at(time, ppm) } else { clocks.raw.run_at(time, ppm) }

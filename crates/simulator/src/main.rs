@@ -116,7 +116,8 @@ impl Sum {
 /// Runs the seeds, and stops at the first violation.
 fn simulate(arguments: &Arguments) -> ExitCode {
     let began = Instant::now();
-    let (next, sum) = (AtomicU64::new(0), Mutex::new(Sum::default()));
+    let next = AtomicU64::new(0);
+    let sum = Mutex::new(Sum::default());
     std::thread::scope(|scope| {
         for _ in 0..arguments.threads {
             scope.spawn(|| {

@@ -47,7 +47,8 @@ impl World {
             let settings = &self.plan.settings;
             let able: Vec<MemberId> =
                 settings.sites().filter(|site| !settings.excludes(&ticket, *site)).collect();
-            let (via, site) = (self.rng.index(self.nodes.len()), *self.rng.pick(&able));
+            let via = self.rng.index(self.nodes.len());
+            let site = *self.rng.pick(&able);
             self.grant(via, &ticket, site);
         }
         self.expect_all_held(within);

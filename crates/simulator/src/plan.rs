@@ -307,7 +307,8 @@ fn draw_conditions(seed: u64, settings: &Settings) -> Option<Arc<Conditions>> {
     let sites: Vec<MemberId> = settings.sites().collect();
     // One eligible site must remain if another is lost.
     let never = if sites.len() > 2 && rng.percent(30) { vec![*rng.pick(&sites)] } else { Vec::new() };
-    let (name, value) = (STATE.to_owned(), OFF.to_owned());
+    let name = STATE.to_owned();
+    let value = OFF.to_owned();
     let on =
         Prerequisite { asked: Asked::Always, name, comparison: Comparison::NotEqual, value, max_age: None };
     Some(Arc::new(Conditions { never, prerequisites: vec![on] }))

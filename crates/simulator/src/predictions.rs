@@ -108,7 +108,8 @@ impl World {
 
     /// Adds an obstacle that may keep a site from a ticket.
     fn add_obstacle(&mut self) {
-        let (via, (i, site)) = (self.draw_live(), self.draw_site());
+        let via = self.draw_live();
+        let (i, site) = self.draw_site();
         let ticket = self.rng.pick(&self.plan.tickets).clone();
         match self.rng.range(0, 7) {
             0 => drop(self.command(via, Command::Standby(site, StandbyMode::Keep))),
@@ -126,7 +127,8 @@ impl World {
     }
 
     fn draw_trial(&mut self) -> Trial {
-        let (live, (_, site)) = (self.draw_live(), self.draw_site());
+        let live = self.draw_live();
+        let (_, site) = self.draw_site();
         let ticket = self.rng.pick(&self.plan.tickets).clone();
         let manual = self.plan.manual.as_ref().map(|manual| manual.ticket.clone());
         let given = manual.filter(|_| self.rng.percent(30)).unwrap_or_else(|| ticket.clone());
@@ -147,7 +149,8 @@ impl World {
         };
         let facts = Facts::new(&prospects, &snapshot);
         let settings = trial.edit((*prospects.settings).clone());
-        let (mut after, mut dry_run) = (facts.clone(), None);
+        let mut after = facts.clone();
+        let mut dry_run = None;
         match trial {
             Trial::Nothing => {}
             Trial::Lose(i) => after = after.with(Change::Lost(self.nodes[*i].id)),
@@ -191,7 +194,8 @@ impl World {
         after: &Facts<'_>,
         trial: &Trial,
     ) -> Prediction {
-        let (outcome, before) = (after.settle(ticket), self.holder(ticket));
+        let outcome = after.settle(ticket);
+        let before = self.holder(ticket);
         let is_failover =
             matches!(trial, Trial::Lose(lost) if before.is_some_and(|(holder, _)| holder == *lost));
         let forecast = facts
@@ -232,7 +236,8 @@ impl World {
         predictions: &[Prediction],
         trial: &Trial,
     ) -> BTreeMap<TicketName, (usize, Time)> {
-        let (began, mut starts) = (self.time, BTreeMap::new());
+        let began = self.time;
+        let mut starts = BTreeMap::new();
         let least = if matches!(trial, Trial::Nothing) { LOOK } else { self.aftermath_within() };
         loop {
             self.wait(LOOK);

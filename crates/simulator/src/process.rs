@@ -16,7 +16,8 @@ use crate::world::{Happening, World};
 impl World {
     pub(crate) fn start_member(&mut self, i: usize) {
         let settings = self.settings_in_use(i);
-        let (nonce, seed) = (Nonce(self.births.next()), self.births.next());
+        let nonce = Nonce(self.births.next());
+        let seed = self.births.next();
         if !self.nodes[i].up || self.nodes[i].process.is_some() {
             return;
         }
@@ -74,14 +75,16 @@ impl World {
 
     /// Checks a frame as the daemon at `to` would. The sender may have left its machine since.
     pub(crate) fn check_frame(&mut self, to: usize, frame: Frame) -> Result<ValidFrame, Misbehaved> {
-        let (node, sender) = (&mut self.nodes[to], frame.header.from);
+        let node = &mut self.nodes[to];
+        let sender = frame.header.from;
         node.settings.membership.clone_from(&node.disk.durable.membership);
         ValidFrame::check(frame, sender, &node.settings)
     }
 
     pub(crate) fn deliver(&mut self, i: usize, event: Event) {
         if self.nodes[i].is_asleep(self.time) {
-            let (at, generation) = (self.nodes[i].asleep_until, self.nodes[i].generation);
+            let at = self.nodes[i].asleep_until;
+            let generation = self.nodes[i].generation;
             return self.schedule(at, Happening::Member { node: i, generation, event });
         }
         if self.print {
@@ -197,7 +200,8 @@ impl World {
 
     pub(crate) fn set_timer(&mut self, i: usize) {
         let node = &mut self.nodes[i];
-        let (clocks, generation) = (node.clocks, node.generation);
+        let clocks = node.clocks;
+        let generation = node.generation;
         let Some(process) = &mut node.process else { return };
         if process.frozen_until > self.time {
             return; // checked again afterwards
@@ -284,6 +288,8 @@ impl World {
 fn brief(event: &Event) -> String {
     let Event::Frame(frame) = event else { return format!("{event:?}") };
     let Frame { header, bodies } = frame.as_frame();
-    let (from, life, lsn) = (header.from, header.life, header.lsn);
+    let from = header.from;
+    let life = header.life;
+    let lsn = header.lsn;
     format!("from {from:?} ({life:?}, {lsn:?}, to {:?}): {bodies:?}", header.to)
 }

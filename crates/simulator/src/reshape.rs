@@ -121,7 +121,9 @@ impl World {
         self.plan.settings.members.remove(&self.nodes[i].id);
         self.plan.settings.members.insert(id, self.nodes[i].role);
         let node = &mut self.nodes[i];
-        (node.id, node.disk, node.proof) = (id, Disk::new(Identity(u128::from(self.rng.next()))), None);
+        node.id = id;
+        node.disk = Disk::new(Identity(u128::from(self.rng.next())));
+        node.proof = None;
         node.settings.me = id;
         self.refresh_member_list(i);
         self.checks.installed(i);

@@ -176,7 +176,9 @@ impl World {
         self.expect_claims_shown();
         self.wait(10 * SECOND);
         let before = self.expect_all_held(0);
-        let (commits, frames, since) = (self.commits, self.frames, self.time);
+        let commits = self.commits;
+        let frames = self.frames;
+        let since = self.time;
         self.wait(3 * lease);
         self.expect_quiet(commits, frames, since);
         self.expect_unchanged(&before, "in the calm");
@@ -215,7 +217,8 @@ impl World {
             return;
         }
         let lost = self.rng.pick(&tenures).1;
-        let (mut timed, member) = (Vec::new(), self.nodes[lost].process.as_ref().map(Process::member));
+        let mut timed = Vec::new();
+        let member = self.nodes[lost].process.as_ref().map(Process::member);
         // A ticket that depends on others has no bound of its own.
         let has_bound = |ticket: &TicketName| {
             !self.fails_back(ticket) && self.plan.settings.dependencies.depth(ticket) == 0

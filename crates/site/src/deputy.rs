@@ -159,11 +159,13 @@ async fn keep<C: Cluster>(
     let drift = Drift::from_ppm(configuration.formation.max_clock_drift.ppm()).ok_or(DeputyError::Drift)?;
     let mut ticks = interval((configuration.formation.heartbeat / 2).clamp(PAUSE_MIN, PAUSE_MAX));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut trouble, mut fenced): (Repeats, Option<Client>) = (Repeats::default(), None);
+    let mut trouble: Repeats = Repeats::default();
+    let mut fenced: Option<Client> = None;
     // The pending armings and fences. They may be slow, and renewals do not wait for them.
     let mut under_way = JoinSet::new();
     let local = &configuration.local;
-    let (mut here, mut there) = (Known::default(), Known::default());
+    let mut here = Known::default();
+    let mut there = Known::default();
     let mut in_step = InStep { file: local.runtime_dir.join("in-step"), is_so: false };
     let (heard, heard_at) = watch::channel(None);
     let mut voucher = JoinSet::new();
@@ -227,7 +229,8 @@ async fn keep<C: Cluster>(
         let why =
             ended.unwrap_or(Err(DeputyError::TimedOut(ANSWER_WITHIN))).err().map(|error| error.to_string());
         if why.is_some() {
-            (here, there) = (Known::default(), Known::default());
+            here = Known::default();
+            there = Known::default();
             line.hang_up();
         }
         tell(&mut trouble, why);
@@ -251,7 +254,8 @@ async fn heed_seat(
     match line.life().await {
         // In the background, because the disk may hang.
         Ok(life) => {
-            let (local, stores) = (local.clone(), Arc::clone(stores));
+            let local = local.clone();
+            let stores = Arc::clone(stores);
             under_way.spawn_blocking(move || outlive(&local, life, &stores));
         }
         // When the connection was opened, the seat did not know yet that this is one of its nodes.

@@ -125,7 +125,8 @@ impl Site {
     async fn is_readable(&self, ticket: &str) -> Result<(), &'static str> {
         let name = TicketName::new(ticket).map_err(|_| "unknown ticket")?;
         let snapshot = self.handle.look().await.map_err(|_| "shutting down")?;
-        let (ticket, me) = (snapshot.ticket(&name).ok_or("unknown ticket")?, snapshot.view.me);
+        let ticket = snapshot.ticket(&name).ok_or("unknown ticket")?;
+        let me = snapshot.view.me;
         let own = ticket.attributes.iter().find(|(site, _)| *site == me);
         let value =
             |name| own.and_then(|(_, attributes)| attributes.of.get(name)).map(|attribute| &*attribute.value);

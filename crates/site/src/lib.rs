@@ -47,8 +47,8 @@ pub fn attach(port: SitePort) -> Router {
     let configuration = port.shared.configuration.get();
     // Discards a successor that was named for a stop that did not happen.
     let _ = nodes::hand_over::successor(&configuration.local);
-    let (shared, nodes) =
-        (Arc::clone(&port.shared), Arc::new(Nodes::new(configuration.local.name.to_string())));
+    let shared = Arc::clone(&port.shared);
+    let nodes = Arc::new(Nodes::new(configuration.local.name.to_string()));
     shared.nodes.set(nodes.clone()).expect("a process attaches one site");
     let identity =
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };

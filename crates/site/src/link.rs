@@ -86,7 +86,8 @@ pub(super) async fn fence_all(socket: &Path) -> Result<(), String> {
     /// Shorter than the wait of the member that has asked for this.
     const WITHIN: Duration = Duration::from_secs(35);
     let fencing = async {
-        let (client, mut fences) = (Client::open(socket).await?, JoinSet::new());
+        let client = Client::open(socket).await?;
+        let mut fences = JoinSet::new();
         for resource in client.status().await?.resources {
             let (ResourceState::Arming { token }
             | ResourceState::Armed { token, .. }

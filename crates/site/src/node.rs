@@ -108,7 +108,8 @@ enum Next {
 
 impl Task {
     fn new(node: Node, config: NodeConfig, line: Line) -> Self {
-        let (deputy, findings) = (Deputy::new(node), FenceFindings::new());
+        let deputy = Deputy::new(node);
+        let findings = FenceFindings::new();
         Self { deputy, config, line, fenced: None, findings, ended: Arc::default() }
     }
 
@@ -245,7 +246,8 @@ impl Task {
     fn carry_out(&self, client: &Client, orders: Vec<(Name, Token, NodeRequest)>) {
         let mut deadlines: BTreeMap<Deadline, Vec<(Name, Token)>> = BTreeMap::new();
         for (resource, token, order) in orders {
-            let (ended, ticket) = (Arc::clone(&self.ended), resource.clone());
+            let ended = Arc::clone(&self.ended);
+            let ticket = resource.clone();
             let then = move |reply: Result<Reply, ClientError>| match reply {
                 Ok(_) => ended.notify_one(),
                 Err(error) => {

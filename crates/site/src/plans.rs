@@ -125,7 +125,8 @@ mod tests {
     #[test]
     fn a_deputy_that_has_missed_a_shorter_plan_keeps_the_longer_one_in_force() {
         let deputies = Deputies::default();
-        let (long, short) = (status("paris1", 9000), status("paris1", 2000));
+        let long = status("paris1", 9000);
+        let short = status("paris1", 2000);
         let of = |seat: &Status| {
             in_force(seat, &deputies).into_values().map(|f| (f.within.as_secs(), f.unconfirmed)).next()
         };

@@ -24,7 +24,8 @@ struct Host {
 }
 
 pub(super) fn router(port: &SitePort) -> Router {
-    let (shared, handle) = (Arc::clone(&port.shared), port.handle.clone());
+    let shared = Arc::clone(&port.shared);
+    let handle = port.handle.clone();
     Router::new()
         .route("/v1/fence/reload", post(async |host| reload_fence_daemon(host, Request::Reload {}).await))
         .route("/v1/fence/replace-plans", post(replace_plans))

@@ -79,7 +79,8 @@ async fn report(
             return Err(ApiError::unprocessable(why, "give each host its own name"));
         }
     }
-    let (configuration, node) = (shared.configuration.get(), report.node.clone());
+    let configuration = shared.configuration.get();
+    let node = report.node.clone();
     let asked = async {
         let _place = places.acquire().await;
         match roll::ask(&configuration.local.fence_socket, &Request::Report(report)).await? {

@@ -52,7 +52,8 @@ impl FenceRelay {
         A: Future<Output = Result<T, ClientError>> + Send,
     {
         let places = if matches!(who, Who::Node(_)) { &self.for_nodes } else { &self.for_readers };
-        let (places, path) = (Arc::clone(places), self.shared.configuration.get().local.fence_socket.clone());
+        let places = Arc::clone(places);
+        let path = self.shared.configuration.get().local.fence_socket.clone();
         // In a separate task, so that the slot stays taken until the fence daemon has answered, even if the
         // caller has gone.
         let asked = async {

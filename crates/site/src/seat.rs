@@ -92,7 +92,9 @@ impl WayToSeat {
             return Err(SeatCallError::NoAddress);
         }
         let one = |address: &Address| {
-            let (resolver, address, config) = (resolver.clone(), address.clone(), Arc::clone(&self.config));
+            let resolver = resolver.clone();
+            let address = address.clone();
+            let config = Arc::clone(&self.config);
             async move {
                 let called = call(&resolver, &address, config, ACCEPT_WITHIN).await;
                 called.map_err(|error| (address, error))

@@ -185,14 +185,16 @@ impl SiteLoop {
     }
 
     fn find_errors(&self) -> impl Future<Output = Errors> + use<> {
-        let (directory, configuration) = (self.port.directory.clone(), self.port.shared.configuration.get());
+        let directory = self.port.directory.clone();
+        let configuration = self.port.shared.configuration.get();
         let finding = spawn_blocking(move || Errors::find(&directory, &configuration));
         async { finding.await.unwrap_or_default() }
     }
 
     /// On a thread of its own, because looking for programs and users may hang.
     fn log_findings_of_start(&self) {
-        let (directory, configuration) = (self.port.directory.clone(), self.port.shared.configuration.get());
+        let directory = self.port.directory.clone();
+        let configuration = self.port.shared.configuration.get();
         let logging = on_thread("check", move || match budget::check(&directory, &configuration) {
             Ok(warnings) => warnings.iter().for_each(|warning| warn!("{warning}")),
             Err(errors) => {
@@ -207,7 +209,9 @@ impl SiteLoop {
     /// Examines the files in the background, and then compares them with the fence daemon.
     fn examine(&mut self, done: oneshot::Sender<()>) {
         self.examinations += 1;
-        let (number, errors, examined) = (self.examinations, self.find_errors(), self.examined.0.clone());
+        let number = self.examinations;
+        let errors = self.find_errors();
+        let examined = self.examined.0.clone();
         tokio::spawn(async move { examined.send((number, errors.await, done)).await });
     }
 
@@ -236,7 +240,8 @@ impl SiteLoop {
         if self.outbox.is_empty() {
             self.reloaded.clear();
         }
-        let (mut work, mut answers) = (Vec::new(), Vec::new());
+        let mut work = Vec::new();
+        let mut answers = Vec::new();
         tokio::select! {
             told = send_next(&self.events, &mut self.outbox), if !self.outbox.is_empty() => return told,
             count = self.port.work.recv_many(&mut work, AT_ONCE) => {
@@ -354,8 +359,9 @@ impl SiteLoop {
 
     fn connect(&self, line: Line) {
         let local = &self.port.shared.configuration.get().local;
-        let (path, site, linked) =
-            (local.fence_socket.clone(), local.name.to_string(), self.linked.0.clone());
+        let path = local.fence_socket.clone();
+        let site = local.name.to_string();
+        let linked = self.linked.0.clone();
         // The receiver is dropped only when the process ends.
         tokio::spawn(async move { linked.send((line, connect(&path, &site).await)).await });
     }
@@ -391,8 +397,10 @@ impl SiteLoop {
     /// Requests the fence daemon's status, to compare it with a new configuration of this daemon. If there is
     /// no answer, the next connection brings the status.
     fn compare(&self, link: &Link, done: oneshot::Sender<()>) {
-        let (line, reloads) = (link.line, self.fenced_reloads);
-        let (client, compared) = (link.client.clone(), self.compared.0.clone());
+        let line = link.line;
+        let reloads = self.fenced_reloads;
+        let client = link.client.clone();
+        let compared = self.compared.0.clone();
         tokio::spawn(async move {
             if let Ok(status) = client.status().await {
                 // The receiver is dropped only when the process ends.
@@ -483,7 +491,8 @@ impl SiteLoop {
     fn findings_changed(&mut self) {
         let down = [Kind::ServiceDown, Kind::StartFailed].map(|kind| self.findings.tickets_with(kind));
         self.unmanaged.update(down.concat(), &self.lookout);
-        let (facts, findings) = (self.port.shared.site(), self.all_findings());
+        let facts = self.port.shared.site();
+        let findings = self.all_findings();
         if facts.findings != findings {
             self.port.shared.set_site(SiteFacts { findings, ..(*facts).clone() });
         }
@@ -593,8 +602,8 @@ impl SiteLoop {
     /// The check before acquiring, which returns why it has failed. A ticket without one passes. One that could not be fenced in time,
     /// or with proof, does not.
     fn before_acquire(&self, ticket: &TicketName) -> impl Future<Output = Option<String>> + use<> {
-        let (late, launchers) =
-            (self.late.get(ticket).or(self.errors.void.get(ticket)).cloned(), self.launchers.clone());
+        let late = self.late.get(ticket).or(self.errors.void.get(ticket)).cloned();
+        let launchers = self.launchers.clone();
         let hook = self.hooks(ticket).and_then(|hooks| hooks.before_acquire);
         let run = hook.map(|hook| self.run(ticket, None, "before-acquire", hook));
         async move {
@@ -607,7 +616,8 @@ impl SiteLoop {
 
     /// Runs the check before acquiring for the protocol.
     fn check(&self, ticket: TicketName, check: CheckId) {
-        let (failed, checked) = (self.before_acquire(&ticket), self.checked.0.clone());
+        let failed = self.before_acquire(&ticket);
+        let checked = self.checked.0.clone();
         let shared = Arc::clone(&self.port.shared);
         tokio::spawn(async move {
             let failed = failed.await;
@@ -642,7 +652,8 @@ impl SiteLoop {
                 link.client.clone(),
                 self.lookout.clone(),
             );
-            let (ticket, released) = (ticket.clone(), self.released.0.clone());
+            let ticket = ticket.clone();
+            let released = self.released.0.clone();
             let task = tokio::spawn(async move { released.send((line, order, held.await)) });
             self.spared.insert(ticket, task.abort_handle()).inspect(AbortHandle::abort);
             return;

@@ -107,7 +107,8 @@ pub fn exec(command: &Command) -> std::io::Result<Infallible> {
     let list = |texts: &[CString]| -> Vec<*const c_char> {
         texts.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect()
     };
-    let (argv, envp) = (list(&words), list(&variables));
+    let argv = list(&words);
+    let envp = list(&variables);
     // SAFETY: both lists end with a null pointer, and their strings outlive the call. Descriptor 1 stays open, and SIGPIPE, which Rust
     // ignores, gets no handler.
     unsafe {

@@ -48,7 +48,8 @@ impl FenceSite {
     }
 
     fn configure(&self, within: &str) {
-        let (dir, uid) = (self.dir().display(), process::user(own_pid()).unwrap());
+        let dir = self.dir().display();
+        let uid = process::user(own_pid()).unwrap();
         let text = format!(
             "state-dir = \"{dir}/state\"\nruntime-dir = \"{dir}/run\"\ncontainment = \"tree\"\nkill-within = \"20s\"\n\
              [resource.db]\nfence = []\nunfenced = true\njoin = {{ uid = [{uid}], within = \"{within}\" }}\n\

@@ -5,7 +5,8 @@ use std::fs;
 /// Asserts that `page` has this table between `<!-- NAME -->` and `<!-- end -->`.
 pub fn assert_table(page: &str, name: &str, heading: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
     let path = format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"));
-    let (text, begin) = (fs::read_to_string(&path).unwrap(), format!("<!-- {name} -->\n"));
+    let text = fs::read_to_string(&path).unwrap();
+    let begin = format!("<!-- {name} -->\n");
     let (before, rest) = text.split_once(&begin).unwrap_or_else(|| panic!("{page} lacks {begin}"));
     let (old, after) = rest.split_once("<!-- end -->\n").unwrap();
     let lines: String = rows.into_iter().map(|cells| ["| ", &cells.join(" | "), " |\n"].concat()).collect();

@@ -33,7 +33,8 @@ impl Proxy {
     /// Returns a port that leads to `port`.
     pub fn in_front_of(&self, port: u16) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (front, proxy) = (listener.local_addr().unwrap().port(), self.clone());
+        let front = listener.local_addr().unwrap().port();
+        let proxy = self.clone();
         thread::spawn(move || {
             listener.incoming().flatten().for_each(|client| drop(proxy.join(client, port)));
         });

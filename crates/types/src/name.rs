@@ -49,7 +49,8 @@ impl Name {
     }
 
     fn of(name: &[u8]) -> Self {
-        let (mut text, mut number) = ([0; NAME_BYTES_MAX], [0; SHORT_BYTES_MAX]);
+        let mut text = [0; NAME_BYTES_MAX];
+        let mut number = [0; SHORT_BYTES_MAX];
         text[..name.len()].copy_from_slice(name);
         number.copy_from_slice(&text[..SHORT_BYTES_MAX]);
         if name.len() <= SHORT_BYTES_MAX {
@@ -268,7 +269,8 @@ mod tests {
         ];
         assert_eq!(size_of::<Name>(), 24, "there are many");
         for (one, other) in texts.iter().flat_map(|one| texts.iter().map(move |other| (*one, *other))) {
-            let (left, right) = (Name::new(one).unwrap(), Name::new(other).unwrap());
+            let left = Name::new(one).unwrap();
+            let right = Name::new(other).unwrap();
             assert_eq!(left.cmp(&right), one.cmp(other), "{one} and {other}");
             assert_eq!(left == right, one == other, "{one} and {other}");
             assert_eq!(left.as_str(), one);

@@ -281,7 +281,8 @@ mod tests {
 
     #[test]
     fn it_agrees_with_a_tree() {
-        let (mut table, mut tree) = (Table::new(), alloc::collections::BTreeMap::new());
+        let mut table = Table::new();
+        let mut tree = alloc::collections::BTreeMap::new();
         for step in 0..40_000_u32 {
             let key = if step % 3 == 0 { step * 7919 % 5000 } else { step / 4 % 5000 };
             match step % 7 {

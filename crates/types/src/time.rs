@@ -290,7 +290,8 @@ mod tests {
     fn a_deadline_passes_on_the_first_clock_and_a_guard_ends_on_the_last() {
         let base = now(100, 1000);
         let span = Span::from_nanos(50);
-        let (deadline, guard) = (Deadline::after(base, span), Guard::after(base, span));
+        let deadline = Deadline::after(base, span);
+        let guard = Guard::after(base, span);
         assert!(!deadline.has_passed(now(149, 1049)));
         assert!(deadline.has_passed(now(150, 1000)) && deadline.has_passed(now(100, 1050)));
         assert!(!guard.is_over(now(150, 1049)) && !guard.is_over(now(149, 1050)));

@@ -205,13 +205,14 @@ mod tests {
 
     #[test]
     fn they_ring_as_a_plain_list_would() {
-        let (mut timers, mut list) = (Timers::default(), BTreeMap::new());
+        let mut timers = Timers::default();
+        let mut list = BTreeMap::new();
         for step in 0..30_000_u64 {
             let draw =
                 |what: &str, below: u64| FxBuildHasher.hash_one((FxBuildHasher.hash_one(step), what)) % below;
             let time = |what| Some(step + draw(what, 997)).filter(|time| time % 3 != 0);
-            let (timer, at) =
-                (draw("timer", 101), Timeouts { boot: time("boot").map(Boot), raw: time("raw").map(Raw) });
+            let timer = draw("timer", 101);
+            let at = Timeouts { boot: time("boot").map(Boot), raw: time("raw").map(Raw) };
             timers.set(timer, at);
             list.insert(timer, at);
             if draw("rings", 53) == 0 {

@@ -175,7 +175,8 @@ impl<'a> Case<'a> {
     pub(crate) fn scene(&self, from: Token, to: Token) -> Scene<'a> {
         let mut order = Chronology::new(self.drift_ppm);
         let mut facts: Vec<Vec<(Node, &'a Fact)>> = Vec::new();
-        let (mut rebooted, mut cut) = (Vec::new(), false);
+        let mut rebooted = Vec::new();
+        let mut cut = false;
         for ticket_journal in &self.ticket_journals {
             let next = ticket_journal.index.first_from(from).unwrap_or(ticket_journal.facts.len());
             let Range { start: first, end: last } =

@@ -145,7 +145,8 @@ impl Chronology {
             if let Some(bound) = later[node].map(|bound| bound + wall + within)
                 && epoch.is_none_or(|epoch| bound < epoch)
             {
-                (*epoch, changed) = (Some(bound), true);
+                *epoch = Some(bound);
+                changed = true;
             }
         }
         for (node, wall) in walls() {
@@ -205,7 +206,8 @@ mod tests {
     #[test]
     fn readings_of_one_clock_are_as_far_apart_as_its_rate_allows() {
         let mut order = Chronology::new(1000);
-        let (a, b) = (order.moment(at(0, 0)), order.moment(at(0, 1001)));
+        let a = order.moment(at(0, 0));
+        let b = order.moment(at(0, 1001));
         assert_eq!(order.bounds(a, None).later_than(b), Some(-1000 * MS));
         let later = order.bounds(b, None).later_than(a).unwrap();
         assert!(later > 1002 * MS && later < 1003 * MS);
@@ -215,9 +217,11 @@ mod tests {
     fn messages_bound_how_clocks_lie_to_each_other() {
         let mut order = Chronology::new(0);
         // A question at 10 and an answer at 14, answered by a clock that read 505: it is 491 to 495 ahead.
-        let (asked, answered) = (order.moment(at(0, 10)), order.moment(at(0, 14)));
+        let asked = order.moment(at(0, 10));
+        let answered = order.moment(at(0, 14));
         let there = order.moment(at(1, 505));
-        let (early, late) = (order.moment(at(1, 400)), order.moment(at(0, 20)));
+        let early = order.moment(at(1, 400));
+        let late = order.moment(at(0, 20));
         order.led(asked, there);
         assert_eq!(order.bounds(late, None).later_than(there), Some(10 * MS));
         assert_eq!(order.bounds(there, None).later_than(late), None);
@@ -244,7 +248,8 @@ mod tests {
     #[test]
     fn times_of_day_count_only_if_they_are_believed() {
         let mut order = Chronology::new(0);
-        let (a, b) = (order.moment(at(0, 0)), order.moment(at(1, 5000)));
+        let a = order.moment(at(0, 0));
+        let b = order.moment(at(1, 5000));
         assert_eq!(order.bounds(a, None).later_than(b), None);
         assert_eq!(order.bounds(a, Some(1000 * MS)).later_than(b), Some(-3000 * MS));
     }

@@ -42,7 +42,8 @@ impl Index {
             }
             index.take(&fact.what);
         }
-        let (mut first, mut last) = (usize::MAX, 0);
+        let mut first = usize::MAX;
+        let mut last = 0;
         for places in index.places.values_mut() {
             last = last.max(places.last);
             places.last_up_to = last;

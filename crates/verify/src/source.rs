@@ -207,7 +207,8 @@ fn lines_of(file: &Path) -> Result<Vec<Line>, SourceError> {
 /// Reads line by line, so that a file that is no journal is refused at once. Pipes and devices have no length to check beforehand.
 fn parse(file: &Path, from: impl BufRead) -> Result<Vec<Line>, SourceError> {
     let mut from = from.take(FILE_BYTES_MAX + 1);
-    let (mut lines, mut bytes) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut bytes = Vec::new();
     for number in 1.. {
         bytes.clear();
         let read = from.by_ref().take(LINE_BYTES_MAX + 1).read_until(b'\n', &mut bytes);
@@ -271,7 +272,9 @@ fn put_together(member: String, mut pieces: Vec<Piece>) -> Journal {
     let mut sources: Vec<&str> = pieces.iter().map(|piece| piece.source.as_str()).collect();
     sources.dedup();
     let source = sources.join(", ");
-    let (mut chain, mut entries, mut unchecked) = (Chain::default(), Vec::new(), 0);
+    let mut chain = Chain::default();
+    let mut entries = Vec::new();
+    let mut unchecked = 0;
     for line in pieces.into_iter().flat_map(|piece| piece.lines) {
         let taken = match line {
             Line::Stored(line) => chain.take(&line),

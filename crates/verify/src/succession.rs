@@ -93,7 +93,8 @@ pub(crate) fn relate(
 
 impl Succession<'_, '_> {
     fn relate(&self) -> (Relation, Option<String>) {
-        let (mut contradicted, mut late) = (false, None);
+        let mut contradicted = false;
+        let mut late = None;
         for basis in [Basis::Chronology, Basis::Clocks] {
             let Some(after) = self.bounds(self.begin, basis) else { continue };
             if after.contradicted {

@@ -89,7 +89,8 @@ impl Deployment {
 
     fn set_deadline(&self, member: usize, ms: u64, detail: &mut Value) {
         let ns = (ms + if self.one_clock { 0 } else { AHEAD_MS[member] }) * 1_000_000;
-        (detail["deadline_boot_ns"], detail["deadline_raw_ns"]) = (ns.into(), ns.into());
+        detail["deadline_boot_ns"] = ns.into();
+        detail["deadline_raw_ns"] = ns.into();
     }
 
     fn promise(&mut self, member: usize, ms: u64, ballot: &str, renewed: Option<(u64, u64)>) {
@@ -242,7 +243,9 @@ fn moves_are_proven_wherever_the_entries_in_view_begin() {
     for padding in 0..12 {
         let mut d = Deployment::on_one_machine();
         for n in 0..10_u64 {
-            let (site, ms, round) = (if n % 2 == 0 { PARIS } else { LYON }, 100 + 100 * n, 2 * n + 1);
+            let site = if n % 2 == 0 { PARIS } else { LYON };
+            let ms = 100 + 100 * n;
+            let round = 2 * n + 1;
             let id = site as u64 + 1;
             let token = round * 256 + id;
             with_slow_proposer(&mut d, site, ms, &format!("{round}.{id}"), &held(site, token));

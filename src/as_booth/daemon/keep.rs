@@ -21,10 +21,13 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Runs until SIGTERM or SIGINT. SIGHUP reloads the member.
 pub(super) async fn run(own: &Own, mut lock: Taken) -> Result<(), Failure> {
     let listen = |kind| signal(kind).map_err(|error| Failure::machine("listen for signals", &error));
-    let (mut end, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut end = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     let mut hang_up = listen(SignalKind::hangup())?;
     let changed = follow::take_over(own).await;
-    let (mut member, mut logged, mut state) = (Member::start(own).await, String::new(), "starting");
+    let mut member = Member::start(own).await;
+    let mut logged = String::new();
+    let mut state = "starting";
     // If only the fence daemon has refused its file, the other files have still changed.
     let failed = changed.is_err();
     if (take(changed) || failed) && matches!(member, Member::Unit(_)) {

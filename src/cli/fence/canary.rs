@@ -70,7 +70,8 @@ pub(super) fn run(as_json: bool) -> Result<(), Failure> {
 
 impl<'a> NodePod<'a> {
     fn of(pod: &'a Value) -> Option<Self> {
-        let (name, namespace) = (pod["metadata"]["name"].as_str()?, pod["metadata"]["namespace"].as_str()?);
+        let name = pod["metadata"]["name"].as_str()?;
+        let namespace = pod["metadata"]["namespace"].as_str()?;
         let classes =
             pod["metadata"]["annotations"]["sitegate.internal/runtime-classes"].as_str().unwrap_or_default();
         Some(Self { name, namespace, node: pod["spec"]["nodeName"].as_str()?, spec: &pod["spec"], classes })

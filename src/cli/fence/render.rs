@@ -40,7 +40,8 @@ pub(super) fn status_text(status: &Status) -> String {
 pub(super) fn tested_text(tested: &[TestedResource]) -> String {
     let mut text = String::new();
     for resource in tested {
-        let (alone, all) = (at_most(resource.within_ms), at_most(resource.within_all_ms));
+        let alone = at_most(resource.within_ms);
+        let all = at_most(resource.within_all_ms);
         text.push_str(&format!(
             "{}: fenced within {alone}, or within {all} if all tickets are fenced at once\n",
             resource.name

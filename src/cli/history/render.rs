@@ -31,7 +31,8 @@ pub(crate) fn line_in(event: &Event, zone: &TimeZone, is_exact: bool) -> String 
 
 /// `events`, with the end of each problem folded into the line of its start.
 pub(super) fn with_ends_folded(events: Vec<Event>) -> Vec<Event> {
-    let (mut kept, mut open) = (Vec::<Event>::new(), BTreeMap::<_, Vec<usize>>::new());
+    let mut kept = Vec::<Event>::new();
+    let mut open = BTreeMap::<_, Vec<usize>>::new();
     for event in events {
         let key = event
             .problem

@@ -56,7 +56,8 @@ pub(crate) struct ForceArgs {
 /// # Errors
 /// Forcing is not needed or not possible, it is not confirmed, or the promotion fails.
 pub(crate) async fn run(args: &ForceArgs) -> Result<(), Failure> {
-    let (ticket, site) = (args.ticket.as_str(), args.to.as_str());
+    let ticket = args.ticket.as_str();
+    let site = args.to.as_str();
     let client = client_of(args.how.wait.place.resolve()?);
     let all = client.attributes(ticket, &AttributesQuery { site: None }).await?;
     let status = client.status(&StatusQuery::matching(&[ticket.to_owned()])).await?;
@@ -83,7 +84,8 @@ pub(crate) async fn run(args: &ForceArgs) -> Result<(), Failure> {
 
 /// Replaces the mark that the operator has been shown, and no later one. The agent's other attributes may change while the question is open.
 async fn mark_forced(client: &Client, shown: &SiteAttributes, args: &ForceArgs) -> Result<(), Failure> {
-    let (ticket, site) = (args.ticket.as_str(), args.to.as_str());
+    let ticket = args.ticket.as_str();
+    let site = args.to.as_str();
     let mark = |at: &SiteAttributes| {
         at.attributes.iter().find(|it| it.name == IN_SYNC).map(|it| (it.value.clone(), it.set_at.clone()))
     };
@@ -137,8 +139,8 @@ fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes)
 
 /// Describes the commits that the operator gives up.
 fn loss(standby: &SiteAttributes, primary: Option<&SiteAttributes>) -> String {
-    let (site, other) =
-        (one_line(&standby.site), one_line(primary.map_or("the other site", |primary| &primary.site)));
+    let other = one_line(primary.map_or("the other site", |primary| &primary.site));
+    let site = one_line(&standby.site);
     let age = |at: &SiteAttributes, name: &str| {
         at.attributes.iter().find(|it| it.name == name).map(|it| (it.set_at.clone(), length(it.age_ms)))
     };

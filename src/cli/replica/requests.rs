@@ -105,7 +105,8 @@ pub(crate) async fn maintenance(args: &MaintenanceArgs) -> Result<(), Failure> {
 }
 
 pub(crate) async fn reinit(args: &ReinitArgs) -> Result<(), Failure> {
-    let (pair, site) = (Pair::find(&args.request).await?, args.site.as_str());
+    let pair = Pair::find(&args.request).await?;
+    let site = args.site.as_str();
     let standby = pair.server(site)?;
     if pair.primary()?.site == site {
         return Err(refused(format!("{site} is the primary")).hint("name the site of the standby"));
@@ -155,7 +156,8 @@ fn refused(text: String) -> Failure {
 
 impl<'a> Pair<'a> {
     async fn find(args: &'a RequestArgs) -> Result<Self, Failure> {
-        let (client, ticket) = (client_of(args.place.resolve()?), args.ticket.as_str());
+        let client = client_of(args.place.resolve()?);
+        let ticket = args.ticket.as_str();
         let attributes = client.attributes(ticket, &AttributesQuery { site: None }).await?;
         let status = client.status(&StatusQuery::matching(&[ticket.to_owned()])).await?;
         let database = status.databases.into_iter().find(|database| database.ticket == ticket);
@@ -201,7 +203,8 @@ impl<'a> Pair<'a> {
 
     /// Waits until the former primary at `site` has restarted and is in sync.
     async fn await_standby(&self, site: &str) -> Result<(), Failure> {
-        let (query, began) = (StatusQuery::matching(&[self.args.ticket.to_string()]), Instant::now());
+        let query = StatusQuery::matching(&[self.args.ticket.to_string()]);
+        let began = Instant::now();
         while began.elapsed() < self.args.timeout.get() {
             let databases = self.client.status(&query).await?.databases;
             match databases.iter().flat_map(|it| &it.servers).find(|it| it.site == site) {
@@ -242,7 +245,8 @@ impl<'a> Pair<'a> {
     }
 
     async fn wait(&self, Server { site, .. }: &Server, request: &str) -> Result<(), Failure> {
-        let (ticket, began) = (self.args.ticket.as_str(), Instant::now());
+        let ticket = self.args.ticket.as_str();
+        let began = Instant::now();
         let names = self.database.names();
         while began.elapsed() < self.args.timeout.get() {
             let all = self.client.attributes(ticket, &AttributesQuery { site: Some(site.clone()) }).await?;

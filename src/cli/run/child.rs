@@ -71,7 +71,8 @@ impl Child {
         signals: &mut Signals,
     ) -> Result<Ended, Failure> {
         let mut due = Due::of(watch, token, within);
-        let (mut told, mut asked) = (false, false);
+        let mut told = false;
+        let mut asked = false;
         loop {
             let next = if asked { due.kill } else { due.ask };
             tokio::select! {

@@ -89,7 +89,9 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
 async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
     host.mark(true)?;
     host.warn_of_stops().await;
-    let (mut stopped_at, mut refused_at, mut announced) = (None, None::<Instant>, false);
+    let mut stopped_at = None;
+    let mut refused_at = None::<Instant>;
+    let mut announced = false;
     loop {
         // Announced on every poll, since sitegated may have moved to another node.
         let answer = host.announce(true).await;

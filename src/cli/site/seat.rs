@@ -117,7 +117,8 @@ fn is_seat(nodes: &[NodeStatus], name: &str) -> bool {
 }
 
 async fn wait(client: &Client, next: &str, timeout: Duration) -> bool {
-    let (until, mut shown) = (Instant::now() + timeout, Waiting::new());
+    let until = Instant::now() + timeout;
+    let mut shown = Waiting::new();
     shown.waits_for(&format!("waiting for Pacemaker to move sitegated to {next}"));
     while Instant::now() < until {
         // No daemon answers while the seat moves.

@@ -466,7 +466,8 @@ web/front  -       -      never granted  stopped; PAUSED; paris cannot take it: 
         );
         let older = shown(|answer| {
             lose(answer);
-            (answer["problems"], answer["tickets"][0]["forecast"]) = (Value::Null, Value::Null);
+            answer["problems"] = Value::Null;
+            answer["tickets"][0]["forecast"] = Value::Null;
             answer["warnings"] = json!(["the clock of lyon drifts"]);
         });
         let opening = "2 problems\n\ncritical  lyon is unreachable, and holds 1 ticket\n\

@@ -78,7 +78,8 @@ const fn word(verdict: Conclusion) -> &'static str {
 fn details(text: &mut String, judged: &Judged, style: Style) {
     let unproven: Vec<_> = judged.successions.iter().filter_map(|s| Some((s, s.why.as_ref()?))).collect();
     for (succeeded, why) in unproven.iter().take(REASONS_SHOWN) {
-        let (from, to) = (&succeeded.from, &succeeded.to);
+        let from = &succeeded.from;
+        let to = &succeeded.to;
         put_line(
             text,
             &format!(

@@ -35,7 +35,8 @@ fn client(formation: &Formation, directory: &str, name: &str) -> Client {
 #[tokio::test]
 async fn a_viewer_watches_over_tls_what_an_operator_does_on_the_socket() {
     let formation = Formation::start();
-    let (viewer, operator) = (viewer(&formation), Client::unix(formation.socket("paris")));
+    let viewer = viewer(&formation);
+    let operator = Client::unix(formation.socket("paris"));
     let status = viewer.status(&StatusQuery::default()).await.unwrap();
     assert_eq!(
         (status.role, status.standing, &status.tickets[0].wanted),
@@ -46,7 +47,8 @@ async fn a_viewer_watches_over_tls_what_an_operator_does_on_the_socket() {
 
     let pause = CommandRequest { ticket: Some("db".into()), ..CommandRequest::new(Command::Pause) };
     assert!(matches!(viewer.command(&pause).await, Err(Error::Refused { status, .. }) if status == 403));
-    let (mut progress, mut last) = (operator.command(&pause).await.unwrap(), None);
+    let mut progress = operator.command(&pause).await.unwrap();
+    let mut last = None;
     while let Some(event) = progress.next().await.unwrap() {
         last = Some(event);
     }

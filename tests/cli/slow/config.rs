@@ -86,8 +86,10 @@ fn of_two_applies_to_one_version_only_one_is_committed() {
 fn a_text_with_other_members_resumes_and_a_rollback_keeps_them() {
     let mut formation = Formation::start();
     let held = formation.db("paris");
-    let (first, address) = (formation.ok("paris", "config show"), free_address());
-    let (from, to) = (first.find("id = 3").unwrap(), first.find("\n[ticket-defaults]").unwrap());
+    let first = formation.ok("paris", "config show");
+    let address = free_address();
+    let from = first.find("id = 3").unwrap();
+    let to = first.find("\n[ticket-defaults]").unwrap();
     let oslo = format!("id = 7\nname = \"oslo\"\nrole = \"arbitrator\"\naddress = [\"{address}\"]\n");
     let second = format!("{}{oslo}{}[ticket.web]\n", &first[..from], &first[to..]);
     formation.write("new.toml", &second);
@@ -189,7 +191,8 @@ fn a_script_can_rely_on_what_apply_and_forget_report() {
 #[test]
 fn a_text_that_leaves_a_held_ticket_no_site_is_refused_and_one_that_moves_it_says_so() {
     let formation = Formation::start();
-    let (first, held) = (formation.ok("paris", "config show"), formation.db("paris"));
+    let first = formation.ok("paris", "config show");
+    let held = formation.db("paris");
     for (terms, cause) in [
         ("with = \"web\"\n[ticket.web]\norder = [\"paris\", \"lyon\"]", "waits for web"),
         ("never = \"paris\"\nafter = \"web\"\n[ticket.web]", "waits for web"),

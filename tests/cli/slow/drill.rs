@@ -64,7 +64,8 @@ fn a_lost_member_cancels_a_drill_and_bars_the_next() {
 #[test]
 fn a_plan_that_stops_nothing_fails_the_drill_and_no_other_site_starts() {
     let hook = |script| format!("{{ command = [\"/bin/sh\", \"-c\", \"{script}\"], within = \"2s\" }}");
-    let (start, status) = (hook("touch {host}/up"), hook("test -e {host}/up || exit 3"));
+    let start = hook("touch {host}/up");
+    let status = hook("test -e {host}/up || exit 3");
     let formation = formation_with(&format!("start = {start}\nstatus = {status}\n"));
     let drilled = wait_for("a drill that fences", || {
         Some(formation.run("paris", "drill db --yes")).filter(|ended| ended.out.contains("lost the lease"))

@@ -170,8 +170,8 @@ fn set_up_harmlessly(formation: &Formation, site: &str) {
 #[test]
 fn a_ticket_is_added_site_by_site_and_removed_again() {
     let formation = Formation::start();
-    let (held, before) =
-        (formation.db("paris"), fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap());
+    let held = formation.db("paris");
+    let before = fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap();
     let add = "ticket add guided/jobs --command /bin/worker";
     assert!(formation.ok("lyon", &format!("{add} --dry-run")).contains("would be added"));
     assert_eq!(fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap(), before);

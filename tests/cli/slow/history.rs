@@ -75,7 +75,8 @@ fn report(formation: &Formation, host: &str, name: &str) -> BTreeMap<String, Str
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let mut files = BTreeMap::new();
     for entry in tar::Archive::new(flate2::read::GzDecoder::new(file)).entries().unwrap() {
-        let (mut entry, mut text) = (entry.unwrap(), String::new());
+        let mut entry = entry.unwrap();
+        let mut text = String::new();
         entry.read_to_string(&mut text).unwrap();
         let path = entry.path().unwrap().to_str().unwrap().split_once('/').unwrap().1.to_owned();
         // The secrets are planted at paris, and no other host knows them.

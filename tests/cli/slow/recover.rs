@@ -52,7 +52,8 @@ fn assert_only_the_lost_holder_is_paris(formation: &Formation) {
     assert!(formation.ok("lyon", "status").contains("paris (LOST)"));
     formation.ok("lyon", "status db --holder none");
     let status = formation.status("lyon");
-    let (ticket, summary) = (&status["tickets"][0], &status["summary"]);
+    let ticket = &status["tickets"][0];
+    let summary = &status["summary"];
     assert_eq!((&ticket["holder"], &ticket["lost_holder"]), (&Value::Null, &json!("paris")));
     assert_eq!((&summary["held"], &summary["free"]), (&json!({}), &json!(1)));
     let metrics = formation.metrics("lyon");

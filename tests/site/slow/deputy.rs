@@ -23,15 +23,17 @@ fence = [ { driver = "pacemaker", ticket = "only-in-a-test-of-sitegate", within 
 
 #[test]
 fn a_deputy_keeps_its_connections_over_a_reload_and_replaces_a_stalled_one() {
-    let (fixture, proxy) = (Fixture::new(), Proxy::default());
+    let fixture = Fixture::new();
+    let proxy = Proxy::default();
     let file = fixture.of("paris", "formation.toml");
     let formation = fs::read_to_string(&file).unwrap();
     let port = formation.split("127.0.0.1:").nth(1).unwrap().split('"').next().unwrap();
     let front = proxy.in_front_of(port.parse().unwrap());
     fs::write(&file, formation.replacen(&format!(":{port}\""), &format!(":{front}\""), 1)).unwrap();
     fs::write(fixture.of("paris", "fenced.toml"), FENCED).unwrap();
-    let (_fenced, _seat, deputy) =
-        (fixture.start_fenced("paris"), fixture.start("paris"), fixture.start_deputy("paris"));
+    let _fenced = fixture.start_fenced("paris");
+    let _seat = fixture.start("paris");
+    let deputy = fixture.start_deputy("paris");
     // The deputy writes this file after each answer.
     let in_step = fixture.of("paris", "run/in-step");
     let gets_answers = || {

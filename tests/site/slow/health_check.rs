@@ -12,7 +12,8 @@ use crate::fixture::{Fixture, SITES};
 
 /// The status code and the body; `None` if the connection fails.
 fn ask(port: u16, request: &str) -> Option<String> {
-    let (mut stream, mut reply) = (TcpStream::connect(("127.0.0.1", port)).ok()?, String::new());
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    let mut reply = String::new();
     stream.write_all(format!("{request} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
     stream.read_to_string(&mut reply).ok()?;
     let (head, body) = reply.split_once("\r\n\r\n")?;
@@ -30,7 +31,8 @@ fn prepend(fixture: &Fixture, site: &str, line: &str) {
 
 #[test]
 fn it_passes_from_the_end_of_the_start_to_the_beginning_of_the_stop() {
-    let (fixture, port) = (Fixture::new(), free_port());
+    let fixture = Fixture::new();
+    let port = free_port();
     let tickets = ["db", "a/hand"];
     fixture.write_tickets(
         "[ticket-defaults]\nacquire-after = \"5s\"\n[ticket.db]\n[ticket.\"a/hand\"]\nmanual = true\n",

@@ -11,10 +11,12 @@ const REFUSAL: &str = "differ from those the formation was bootstrapped with";
 #[test]
 fn start_check_and_reload_refuse_another_member_list() {
     let (fixture, _fence_daemons, mut sites) = started(&["paris"]);
-    let (file, recorded) = (fixture.of("paris", "formation.toml"), fixture.of("paris", "state/members"));
+    let file = fixture.of("paris", "formation.toml");
+    let recorded = fixture.of("paris", "state/members");
     wait_for("the list to be recorded", || recorded.exists().then_some(()));
     let original = fs::read_to_string(&file).unwrap();
-    let (third, tickets) = (original.rfind("[[member]]").unwrap(), original.find("[ticket.").unwrap());
+    let third = original.rfind("[[member]]").unwrap();
+    let tickets = original.find("[ticket.").unwrap();
     let shorter = format!("{}{}", &original[..third], &original[tickets..]);
     let other_role = original.replace("\"nice\"\nrole = \"site\"", "\"nice\"\nrole = \"arbitrator\"");
     let assert_refused = |words: &[&str]| {

@@ -25,7 +25,8 @@ fn seat_address(fixture: &Fixture) -> String {
 
 /// Starts a node's daemons. The resource is the file `running`.
 fn start_node(fixture: &Fixture, node: &str) -> [Process; 2] {
-    let (running, seat) = (fixture.of(node, "running"), seat_address(fixture));
+    let running = fixture.of(node, "running");
+    let seat = seat_address(fixture);
     fs::create_dir_all(fixture.of(node, "")).unwrap();
     let resource = format!(
         "monitor-every = \"500ms\"\n[resource.db]\nlast-level-may-fail = true\n\

@@ -25,7 +25,8 @@ fn a_command_runs_to_its_end_without_a_reader() {
 #[test]
 fn a_reason_stays_on_its_line() {
     let (fixture, _fence_daemons, _sites) = started(&["paris"]);
-    let (reason, escaped) = ("ok\nforged\x1b[2J", r"ok\nforged\u{1b}[2J");
+    let reason = "ok\nforged\x1b[2J";
+    let escaped = r"ok\nforged\u{1b}[2J";
     fixture.shown("paris", &["grant", "db", "--site", "paris", "--reason", reason]);
     assert_eq!(fixture.ticket("paris")["intent_reason"], reason);
     fixture.wait_for_log("paris", &[escaped]);

@@ -158,7 +158,8 @@ fn before_acquire_decides_and_bad_hooks_are_told() {
 #[test]
 fn a_health_check_that_fails_in_a_row_moves_the_ticket() {
     let (fixture, _fence_daemons, _sites) = started(&["paris", "lyon"]);
-    let (ill, environment) = (fixture.of("paris", "ill"), fixture.of("paris", "environment"));
+    let ill = fixture.of("paris", "ill");
+    let environment = fixture.of("paris", "environment");
     let check = format!("env | grep ^SITEGATE_ > {}; test ! -e {}", environment.display(), ill.display());
     let check = fixture.script("paris", "check", &check);
     fixture.write_member(
@@ -315,7 +316,8 @@ fn the_start_hook_learns_who_held_the_ticket_and_with_what_proof() {
     let seen = fixture.of("paris", "seen");
     let _fence_daemons = ["paris", "lyon"].map(|site| {
         let line = format!("echo $SITEGATE_SITE:$SITEGATE_PREVIOUS:$SITEGATE_PROOF >>{}", seen.display());
-        let (file, start) = (fixture.of(site, "fenced.toml"), fixture.script(site, "start", &line));
+        let file = fixture.of(site, "fenced.toml");
+        let start = fixture.script(site, "start", &line);
         fs::write(&file, fs::read_to_string(&file).unwrap().replacen("/bin/true", &start, 1)).unwrap();
         fixture.start_fenced(site)
     });

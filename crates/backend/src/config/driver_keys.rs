@@ -21,7 +21,8 @@ pub(crate) fn level(table: &Table, keys: &mut Keys<'_>, backends: &Registry) -> 
             .filter(|backend| backend.reach != Reach::Announcement)
             .map(|backend| backend.name)
             .collect();
-        let (at, name) = (name.span(), name.get_ref());
+        let at = name.span();
+        let name = name.get_ref();
         return Err(keys.problem(at, format!("unknown value `{name}`"), suggestion(name, &names)));
     };
     // A misspelt key may be one that the back end would report as missing.
@@ -75,7 +76,8 @@ pub(crate) fn hook(table: &Table, keys: &mut Keys<'_>, backends: &Registry) -> R
 fn known_keys(table: &Table, keys: &mut Keys<'_>, known: &[&str]) -> Result<(), Reported> {
     let mut result = Ok(());
     for key in table.keys().filter(|key| !known.contains(&key.get_ref().as_str())) {
-        let (at, key) = (key.span(), key.get_ref());
+        let at = key.span();
+        let key = key.get_ref();
         result =
             Err(keys.problem(at, format!("unknown key `{}`", key.escape_debug()), suggestion(key, known)));
     }

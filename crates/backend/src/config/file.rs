@@ -130,7 +130,8 @@ impl Config {
 
     /// Replaces the settings that only a restart changes.
     pub fn set_limits(&mut self, limits: Limits) {
-        (self.kill_within, self.concurrency) = (limits.kill_within, limits.concurrency);
+        self.kill_within = limits.kill_within;
+        self.concurrency = limits.concurrency;
         self.watchdog = limits.watchdog.map(|(device, timeout)| WatchdogConfig { device, timeout });
     }
 
@@ -212,7 +213,8 @@ impl Config {
     /// their file systems and the name service do.
     #[must_use]
     pub fn unusable_programs(&self) -> Vec<(Name, SpawnError)> {
-        let (mut unusable, mut users) = (Vec::new(), BTreeMap::new());
+        let mut unusable = Vec::new();
+        let mut users = BTreeMap::new();
         for (name, resource) in &self.resources {
             unusable
                 .extend(resource.unusable_programs(&mut users).into_iter().map(|why| (name.clone(), why)));
@@ -232,7 +234,8 @@ impl Config {
             let level = self.resources.get(&spans[0].resource)?.plan.levels.get(spans[0].number - 1)?;
             Some(spans.iter().zip(level.parts().iter().map(|part| &part.driver)))
         });
-        let (levels, mut findings) = (levels.flatten().collect::<Vec<_>>(), Findings::default());
+        let levels = levels.flatten().collect::<Vec<_>>();
+        let mut findings = Findings::default();
         for backend in self.backends.entries() {
             findings.append(backend.check(&levels, self.context(&source)));
         }

@@ -141,7 +141,8 @@ fn options(
 ) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     for (name, value) in written {
-        let (at, name) = (name.span(), name.into_inner());
+        let at = name.span();
+        let name = name.into_inner();
         if secret(&name) {
             let cause =
                 format!("`{name}` is a secret, but fenced.toml is often copied and quoted in error messages");
@@ -170,7 +171,8 @@ fn plugs(written: Option<Spanned<Vec<Spanned<String>>>>, keys: &mut Keys<'_>) ->
     }
     let mut seen: Vec<String> = Vec::new();
     for plug in plugs {
-        let (at, plug) = (plug.span(), plug.into_inner());
+        let at = plug.span();
+        let plug = plug.into_inner();
         if plug.is_empty() || seen.contains(&plug) {
             let cause = format!("plug \"{plug}\" is empty or listed twice");
             keys.problem(at.clone(), cause, "remove it");

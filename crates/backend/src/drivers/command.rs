@@ -47,7 +47,8 @@ impl Settings for Command {
     }
 
     fn hook(keys: &mut Keys<'_>) -> Result<Self, Reported> {
-        let (user, adopt) = (user(keys), keys.path("adopt"));
+        let user = user(keys);
+        let adopt = keys.path("adopt");
         if matches!(adopt, Ok(Some(_))) && keys.verb() != Verb::Start {
             keys.problem(keys.span("adopt"), "only `start` can adopt a process", "move `adopt` to `start`");
         }
@@ -102,7 +103,8 @@ pub(super) fn user(keys: &mut Keys<'_>) -> Result<Option<String>, Reported> {
 
 /// A command that begins with an absolute path.
 pub(crate) fn checked(command: Spanned<Vec<String>>, keys: &mut Keys<'_>) -> Result<Vec<String>, Reported> {
-    let (at, command) = (command.span(), command.into_inner());
+    let at = command.span();
+    let command = command.into_inner();
     let Some(program) = command.first() else {
         return Err(keys.problem(
             at,
@@ -155,7 +157,8 @@ impl Backend for CommandBackend {
     }
 
     fn monitor(&self, hook: &Command, attempt: Attempt) -> Outcome<Health> {
-        let (program, run) = (hook.subject(), hook.exit(attempt));
+        let program = hook.subject();
+        let run = hook.exit(attempt);
         Box::pin(async move {
             let exited = run.await?;
             Ok(match exited.clone().try_into()? {
@@ -172,7 +175,9 @@ impl Backend for CommandBackend {
     }
 
     fn test(&self, level: &Command, attempt: Attempt) -> BoxFuture<Found> {
-        let (program, check, attempt) = (level.subject(), level.check.clone(), level.as_user(attempt));
+        let program = level.subject();
+        let check = level.check.clone();
+        let attempt = level.as_user(attempt);
         Box::pin(async move {
             let Some(check) = check else {
                 let what =

@@ -54,7 +54,10 @@ impl Settings for Dns {
             let hint = "remove it: the record stays until the next holder replaces it";
             return Err(keys.refuse(format!("`dns` has no `{}` hook", keys.verb()), hint));
         }
-        let (name, addresses, server, ttl) = (name(keys), addresses(keys), server(keys), ttl(keys));
+        let name = name(keys);
+        let addresses = addresses(keys);
+        let server = server(keys);
+        let ttl = ttl(keys);
         let Some(key_file) = keys.path("key-file")? else {
             let hint = "create a TSIG key with tsig-keygen, and add key-file = \"FILE\"";
             return Err(keys.refuse("`key-file` is required", hint));

@@ -129,7 +129,8 @@ impl Replica {
     fn call(&self, verb: &str, attempt: Attempt) -> Outcome<Exited> {
         let replica = serde_json::to_string(self).map_err(BackendError::other);
         let program = beside_daemon(PROGRAM).display().to_string();
-        let (verb, within) = (verb.to_owned(), format!("--within={}ms", attempt.within.as_millis()));
+        let verb = verb.to_owned();
+        let within = format!("--within={}ms", attempt.within.as_millis());
         Box::pin(async move {
             let shown = format!("{PROGRAM} {verb}");
             attempt.exit(vec![program, "hook".to_owned(), verb, within, replica?], shown).await

@@ -44,7 +44,8 @@ pub(super) fn line(name: &Name, lease: &Lease) -> String {
 pub(super) fn parse(line: &str, cohorts: &Cohorts) -> Option<(Name, Lease)> {
     let mut words = line.split(' ');
     let name = Name::new(words.next()?).ok()?;
-    let (token, incarnation) = (Token(number(&mut words)?), Incarnation(number(&mut words)?));
+    let token = Token(number(&mut words)?);
+    let incarnation = Incarnation(number(&mut words)?);
     let own = parse_deadline(&mut words)?;
     let activity = activity(words.next()?)?;
     let cohort = words.next().map(|word| word.parse().map(CohortId)).transpose().ok()?;

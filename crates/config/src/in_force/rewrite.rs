@@ -48,7 +48,9 @@ fn sites(membership: &Membership) -> impl Iterator<Item = &str> {
 
 /// The `[[member]]` entries that `membership` calls for; `None` if they are those that are written.
 fn edit_members(written: ArrayOfTables, membership: &Membership) -> Option<ArrayOfTables> {
-    let (mut members, mut listed, mut is_edited) = (ArrayOfTables::new(), BTreeSet::new(), false);
+    let mut members = ArrayOfTables::new();
+    let mut listed = BTreeSet::new();
+    let mut is_edited = false;
     for mut entry in written {
         match name_of(&entry).and_then(|name| membership.named(name)).filter(|id| listed.insert(*id)) {
             Some(id) => {
@@ -216,7 +218,8 @@ never = ["lyon"]
         let mut membership = membership_of(TEXT);
         membership.members.pop_last();
         let survivor = &mut membership.members.first_entry().unwrap().into_mut().profile;
-        (survivor.name, survivor.role) = ("tiebreak".into(), Role::Arbitrator);
+        survivor.name = "tiebreak".into();
+        survivor.role = Role::Arbitrator;
         assert!(stored(TEXT, &membership).tickets.values().all(|terms| terms.order.is_empty()));
     }
 

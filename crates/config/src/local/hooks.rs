@@ -81,7 +81,8 @@ impl LocalTicketEntry {
     pub(super) fn resolve(self, source: &Source, diagnostics: &mut Diagnostics) -> LocalTicket {
         let hold = self.check_hold.as_ref();
         let hold = bounded(hold, CHECK_HOLD_DEFAULT, CHECK_HOLD_MAX, source, diagnostics);
-        let (mut before_acquire, mut checks) = (None, Vec::new());
+        let mut before_acquire = None;
+        let mut checks = Vec::new();
         if let Some(entry) = self.before_acquire {
             let again = entry.every.is_some();
             if let (false, Some(failures)) = (again, &entry.failures) {

@@ -206,7 +206,9 @@ impl NotifySection {
                 None
             }
         };
-        let (ca, token_file, headers_file) = (path(self.ca), path(self.token_file), path(self.headers_file));
+        let ca = path(self.ca);
+        let token_file = path(self.token_file);
+        let headers_file = path(self.headers_file);
         Notify {
             command: self.command.map(|command| resolve_command(command, source, diagnostics)),
             webhook: target.map(|target| Webhook {

@@ -31,7 +31,8 @@ impl Backend for AgentBackend {
     type Settings = Agent;
 
     fn fence(&self, level: &Agent, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
-        let (agent, case) = (Arc::new(level.clone()), case(&attempt));
+        let agent = Arc::new(level.clone());
+        let case = case(&attempt);
         let Attempt { within, programs, cancel, .. } = attempt;
         Box::pin(async move {
             off::switch_off(agent, case, within, programs, cancel).await.map_err(BackendError::other)
@@ -39,7 +40,8 @@ impl Backend for AgentBackend {
     }
 
     fn test(&self, level: &Agent, attempt: Attempt) -> BoxFuture<Found> {
-        let (agent, case) = (Arc::new(level.clone()), case(&attempt));
+        let agent = Arc::new(level.clone());
+        let case = case(&attempt);
         let Attempt { is_armed, within, programs, cancel, .. } = attempt;
         Box::pin(async move {
             let plugs = trial::try_out(agent, case, is_armed, within, programs, cancel).await;

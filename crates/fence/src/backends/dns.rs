@@ -50,7 +50,9 @@ impl Backend for DnsBackend {
     type Settings = Dns;
 
     fn start(&self, hook: &Dns, attempt: Attempt) -> Outcome<()> {
-        let (ticket, token, shown) = (attempt.resource.clone(), attempt.token, hook.subject());
+        let ticket = attempt.resource.clone();
+        let token = attempt.token;
+        let shown = hook.subject();
         let claim = Claim { ticket: ticket.to_string(), token: token.0 };
         let job = serde_json::to_string(&Job { settings: hook.clone(), claim, within: attempt.within });
         Box::pin(async move {
@@ -76,7 +78,9 @@ impl Backend for DnsBackend {
     }
 
     fn warnings(&self, usages: &[Usage<'_, Dns>], _context: CheckContext<'_>) -> Vec<String> {
-        let (mut warnings, mut owners, mut probes) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        let mut warnings = Vec::new();
+        let mut owners = BTreeMap::new();
+        let mut probes = BTreeMap::new();
         for Usage { resource, settings, .. } in usages {
             if let Some(other) = owners.insert((&settings.name, &settings.server), resource) {
                 let name = &settings.name;

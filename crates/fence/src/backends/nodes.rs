@@ -40,7 +40,8 @@ impl NodesBackend {
         mut attempt: Attempt,
         obstacle: impl Fn(&Roll, Now, &Name, Token) -> Option<String> + Send + 'static,
     ) -> Outcome<()> {
-        let (mut roll, until) = (self.0.subscribe(), report_by(attempt.within));
+        let mut roll = self.0.subscribe();
+        let until = report_by(attempt.within);
         Box::pin(async move {
             loop {
                 let found =
@@ -68,7 +69,8 @@ impl Backend for NodesBackend {
     }
 
     fn why_unready(&self, hook: &Nodes) -> Option<String> {
-        let (roll, now) = (self.0.borrow(), leases::now());
+        let roll = self.0.borrow();
+        let now = leases::now();
         match roll.in_contact(now).count() {
             _ if !roll.knows_contacts(now) => None,
             0 => Some(NO_NODE.to_owned()),
@@ -91,7 +93,8 @@ impl Backend for NodesBackend {
     }
 
     fn monitor(&self, hook: &Nodes, attempt: Attempt) -> Outcome<Health> {
-        let (roll, now) = (self.0.borrow(), leases::now());
+        let roll = self.0.borrow();
+        let now = leases::now();
         let health = match not_running(&roll, now, &attempt.resource, attempt.token, hook.at_least) {
             None => Health::Up,
             Some(why) if roll.knows_contacts(now) => Health::Down(why),
@@ -116,7 +119,8 @@ impl Backend for NodesBackend {
     }
 
     fn test(&self, _level: &Nodes, _attempt: Attempt) -> BoxFuture<Found> {
-        let (roll, now) = (self.0.borrow(), leases::now());
+        let roll = self.0.borrow();
+        let now = leases::now();
         let tested = match (roll.stored().is_lost, silence(&roll, now)) {
             (true, _) => Err(LOST.to_owned()),
             (false, Some(why)) => Err(why),

@@ -61,7 +61,8 @@ pub(super) fn read(path: &Path) -> Result<String, SecretFileError> {
     if !metadata.is_file() {
         return Err(SecretFileError::NoFile(path.to_owned()));
     }
-    let (uid, own) = (metadata.uid(), geteuid().as_raw());
+    let uid = metadata.uid();
+    let own = geteuid().as_raw();
     if uid != 0 && uid != own {
         return Err(SecretFileError::Owner { path: path.to_owned(), uid, own });
     }

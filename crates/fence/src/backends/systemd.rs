@@ -127,7 +127,8 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let (tickets, until) = (Path::new(ticket::DIRECTORY), report_by(call.within));
+    let tickets = Path::new(ticket::DIRECTORY);
+    let until = report_by(call.within);
     let done = runtime.block_on(async {
         match call.verb {
             Verb::Start => start::start(&call, tickets, until).await,

@@ -64,7 +64,8 @@ fn findings(config: &WatchdogConfig, file: &Path) -> Findings {
             return Findings { errors: vec![finding(with_causes(&error))], warnings: Vec::new() };
         }
     };
-    let (name, mut findings) = (config.device.display(), Findings::default());
+    let name = config.device.display();
+    let mut findings = Findings::default();
     if let Some(least) = found.timeout_min.filter(|least| *least > config.timeout) {
         findings.errors.push(finding(format!("{name} needs a `timeout` of at least {} s", least.as_secs())));
     }

@@ -65,7 +65,8 @@ mod tests {
     #[test]
     fn an_id_is_made_once_and_outlives_the_loss_of_either_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let (kept, published) = (dir.path().join("state"), dir.path().join("run"));
+        let kept = dir.path().join("state");
+        let published = dir.path().join("run");
         let id = own_id(&kept, &published).unwrap();
         for lost in [&kept, &published] {
             assert_eq!(own_id(&kept, &published).unwrap(), id);

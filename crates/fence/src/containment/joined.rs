@@ -149,7 +149,8 @@ impl Joined {
 
     /// The resource other than `resource` that has one of `these`.
     pub(super) fn other_owner(&self, resource: &Name, these: &[Process]) -> Option<Name> {
-        let (these, processes) = (these.iter().copied().collect(), self.lock());
+        let these = these.iter().copied().collect();
+        let processes = self.lock();
         let mut others = processes.iter().filter(|(name, _)| *name != resource);
         others.find(|(_, known)| !known.is_disjoint(&these)).map(|(name, _)| name.clone())
     }
@@ -226,7 +227,8 @@ mod tests {
     #[test]
     fn who_has_joined_is_known_to_the_next_daemon_of_this_boot() {
         let dir = tempfile::tempdir().unwrap();
-        let (db, web) = (Name::new("db").unwrap(), Name::new("web").unwrap());
+        let db = Name::new("db").unwrap();
+        let web = Name::new("web").unwrap();
         let joined = Joined::load(dir.path());
         joined.add(&db, Process { pid: i32::MAX, started: 1 }).unwrap();
         assert!(joined.add(&db, me()).unwrap() && !joined.add(&db, me()).unwrap(), "it is new once");

@@ -251,7 +251,8 @@ impl Core {
         if let Directive::Kill { resource, .. } | Directive::Start { resource, .. } = &order {
             self.plan_tries.cancel(resource, &mut self.findings);
         }
-        let (config, site) = (&self.plans.config, &self.site);
+        let config = &self.plans.config;
+        let site = &self.site;
         let job = |run, name: Name, token| Job {
             run,
             resource: &config.resources[&name],
@@ -608,8 +609,8 @@ impl Core {
                 self.roll.attest(nodes.as_deref())
             }
             roll::Request::ArmAgain { id, resource, token, deadline } if rights == Rights::Everything => {
-                let (requester, arming) =
-                    (Requester::new(client, Some(id)), Arming { resource, token, deadline });
+                let requester = Requester::new(client, Some(id));
+                let arming = Arming { resource, token, deadline };
                 return self.arm(requester, arming, Incarnation::default(), Pump::arm_again);
             }
             _ => {
@@ -628,7 +629,8 @@ impl Core {
         let Some(Peer { uid, rights, .. }) = self.clients.get(client).map(|connected| connected.peer) else {
             return;
         };
-        let (requester, launcher) = (Requester::new(client, Some(id)), self.runs.launcher(self.site.get()));
+        let requester = Requester::new(client, Some(id));
+        let launcher = self.runs.launcher(self.site.get());
         let reply = match request {
             site::Request::RunCheck(check) if rights == Rights::Everything => {
                 self.site_checks.begin(requester, check, launcher, &self.runs.done)
@@ -871,7 +873,8 @@ impl Core {
             return;
         }
         let requesters: Vec<Requester> = asked.iter().map(|query| query.requester).collect();
-        let (status, history) = (Reply::Status(self.status_source().status()), self.history.clone());
+        let status = Reply::Status(self.status_source().status());
+        let history = self.history.clone();
         let write = move || asked.iter().map(|query| query.answer(&status, &history)).collect();
         match on_thread("readers", write) {
             Ok(written) => {
@@ -918,7 +921,8 @@ impl Core {
         if let Some(connected) = self.clients.get_mut(requester.client) {
             connected.joining = true;
         }
-        let (containment, done) = (self.runs.programs.containment.clone(), self.runs.done.clone());
+        let containment = self.runs.programs.containment.clone();
+        let done = self.runs.done.clone();
         tokio::spawn(async move {
             let Joining { resource, process, .. } = joining.clone();
             let moved = match on_thread("join", move || containment.move_in(&resource, process)) {
@@ -1120,7 +1124,8 @@ fn reply_of(requester: Requester, answer: FenceReply) -> Reply {
                 let why = refusal.to_string();
                 NotExtended { resource, token, refusal, why }
             });
-            let (cohorts, unknown) = (extended.cohorts, extended.unknown);
+            let cohorts = extended.cohorts;
+            let unknown = extended.unknown;
             Reply::Extended(Extended { refused: refused.collect(), cohorts, unknown })
         }
         FenceReply::Started(failed) => Reply::Started { failed },

@@ -53,7 +53,8 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         config.resources.iter().map(|(n, r)| (n.clone(), r.plan.schedule(config.kill_within))).collect();
     let deadman = Deadman::recover(leases::now(), 1, schedules, [].into(), &Leases::new());
     let containment = Containment::set_up(&ContainmentChoice::Tree, dir, dir).unwrap();
-    let (leases, kill_within) = (dir.join(leases::FILE_NAME), config.kill_within);
+    let leases = dir.join(leases::FILE_NAME);
+    let kill_within = config.kill_within;
     let setup = ClusterSetup {
         config_file: dir.join("fenced.toml"),
         leases: leases.clone(),

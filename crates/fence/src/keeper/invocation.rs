@@ -71,8 +71,13 @@ impl Invocation {
     #[must_use]
     pub fn from_arguments(mut arguments: impl Iterator<Item = OsString>) -> Option<Self> {
         let resource = Name::new(arguments.next()?.to_str()?).ok()?;
-        let (mut token, mut leases, mut cgroup, mut stay, mut input) = (None, None, None, false, false);
-        let (mut user, mut is_urgent) = (None, false);
+        let mut token = None;
+        let mut leases = None;
+        let mut cgroup = None;
+        let mut stay = false;
+        let mut input = false;
+        let mut user = None;
+        let mut is_urgent = false;
         loop {
             let argument = arguments.next()?;
             match argument.to_str()? {

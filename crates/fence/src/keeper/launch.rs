@@ -48,7 +48,8 @@ fn exec(invocation: &Invocation) -> Result<Infallible, Fate> {
     if !invocation.is_urgent {
         drop_priority(None);
     }
-    let (program, mut arguments) = (Path::new(&invocation.argv[0]), invocation.argv[1..].iter().cloned());
+    let program = Path::new(&invocation.argv[0]);
+    let mut arguments = invocation.argv[1..].iter().cloned();
     let mut command = helper::command(program);
     if program == Path::new(OWN_PROGRAM) {
         command.args(arguments.next()).envs(helper::variables(arguments));

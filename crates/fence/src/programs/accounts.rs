@@ -100,7 +100,8 @@ impl Accounts {
 
     /// Looks up one name, or saves the answers. Returns false when the thread's work is done.
     fn step(&self) -> bool {
-        let (mut name, mut unsaved) = (None, None);
+        let mut name = None;
+        let mut unsaved = None;
         self.state.send_modify(|state| {
             name = state.wanted.first().cloned();
             unsaved = (name.is_none() && mem::take(&mut state.is_unsaved)).then(|| state.known.clone());

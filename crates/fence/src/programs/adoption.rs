@@ -75,7 +75,8 @@ pub(crate) fn named_process(file: &Path) -> Result<Process, AdoptError> {
         Err(errno) => return Err(unreadable(errno.into())),
     };
     let metadata = opened.metadata().map_err(unreadable)?;
-    let (owner, mut head) = (metadata.uid(), Vec::new());
+    let owner = metadata.uid();
+    let mut head = Vec::new();
     opened.take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
     let pid = String::from_utf8_lossy(&head).lines().next().and_then(|line| line.trim().parse().ok());
     let process = pid.and_then(process::stat).filter(Stat::alive).ok_or_else(not_running)?.process;
@@ -110,7 +111,9 @@ mod tests {
     #[test]
     fn only_a_file_that_may_speak_for_a_running_process_names_one() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, link, own) = (dir.path().join("pid"), dir.path().join("link"), std::process::id());
+        let file = dir.path().join("pid");
+        let link = dir.path().join("link");
+        let own = std::process::id();
         assert!(matches!(named_process(&file), Err(AdoptError::NotRunning(_))));
         for text in ["", "0", "-1", "x", "2147483647", "99999999999999999999", &format!("\n{own}")] {
             fs::write(&file, text).unwrap();

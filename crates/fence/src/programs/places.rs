@@ -36,7 +36,8 @@ mod tests {
         let place = places.take(&a, "start").await;
         let others = (places.take(&b, "start").await, places.take(&a, "stop").await);
         let waits = tokio::spawn({
-            let (places, a) = (places.clone(), a.clone());
+            let places = places.clone();
+            let a = a.clone();
             async move { places.take(&a, "start").await }
         });
         tokio::task::yield_now().await;

@@ -94,7 +94,8 @@ impl Aims {
             let slot = &mut table.slots[*known];
             // A deadline that was already struck is not struck again.
             if slot.aim != aim || slot.state == State::Held {
-                (slot.aim, slot.state) = (aim, State::Aimed);
+                slot.aim = aim;
+                slot.state = State::Aimed;
             }
             return table;
         }
@@ -185,7 +186,8 @@ impl Aims {
         }
         // The resource leaves its cohort, which keeps its deadline.
         let aim = Aim::At(table.deadline(aim));
-        (table.slots[known].aim, table.slots[known].state) = (aim, State::Due);
+        table.slots[known].aim = aim;
+        table.slots[known].state = State::Due;
         Some(table)
     }
 
@@ -253,7 +255,8 @@ impl Table {
         let late_ns = self.deadline(self.slots[number].aim).passed_since(now).as_nanos();
         let slot = &mut self.slots[number];
         let killers = slot.killers.clone()?;
-        (slot.state, slot.late_ns) = (State::Striking, late_ns);
+        slot.state = State::Striking;
+        slot.late_ns = late_ns;
         Some((number, killers))
     }
 

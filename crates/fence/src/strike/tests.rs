@@ -132,8 +132,8 @@ fn a_strike_is_called_off_or_waited_for() {
 fn what_becomes_due_during_a_strike_is_not_forgotten() {
     let dir = tempfile::tempdir().unwrap();
     let shared = Shared::new().unwrap();
-    let (far, past) =
-        (leases::now().after(Span::from_nanos(FAR_NS)), leases::now().after(Span::from_nanos(0)));
+    let far = leases::now().after(Span::from_nanos(FAR_NS));
+    let past = leases::now().after(Span::from_nanos(0));
     shared.aim(&name(0), far, None, || killers(dir.path(), 0));
     shared.aim(&name(1), past, None, || killers(dir.path(), 1));
     shared.alarm.ring().unwrap();
@@ -168,7 +168,8 @@ fn slots_are_used_again_and_grow_with_what_is_armed() {
 fn a_cohort_is_struck_at_its_deadline_but_for_those_that_have_left() {
     let dir = tempfile::tempdir().unwrap();
     let shared = Shared::new().unwrap();
-    let (cohort, far) = (CohortId(1), leases::now().after(Span::from_nanos(FAR_NS)));
+    let cohort = CohortId(1);
+    let far = leases::now().after(Span::from_nanos(FAR_NS));
     shared.aim_cohort(cohort, far);
     (0..3).for_each(|i| shared.aim(&name(i), far, Some(cohort), || killers(dir.path(), i)));
     shared.aim(&name(2), far, None, || unreachable!("it is known"));

@@ -170,7 +170,8 @@ mod tests {
     fn any_span_of_any_line_is_rendered_short_and_printable() {
         for unit in ["東", "\u{301}", "\t", " ", "\u{3000}", "\u{200d}", "\u{9b}", "\r", "👩‍💻"] {
             let text = format!("{0}x{0}", unit.repeat(5000));
-            let (source, middle) = (Source::new("f.toml", text.as_str()), text.len() / 2);
+            let source = Source::new("f.toml", text.as_str());
+            let middle = text.len() / 2;
             let offsets = [0, 1, 100, middle, middle + 1, text.len() - 1, text.len()];
             for (start, end) in offsets.into_iter().flat_map(|start| offsets.map(|end| (start, end))) {
                 let shown = Diagnostic::at(&source, start..end, "no").to_string();

@@ -8,7 +8,8 @@ const TYPO_EDITS_MAX: usize = 2;
 ///
 /// Ties go to the earlier one.
 pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
-    let (length, plain) = (word.chars().count(), letters(word));
+    let length = word.chars().count();
+    let plain = letters(word);
     let limit = length.div_ceil(3);
     let rank = |candidate: &str| {
         let is_comparable = length.abs_diff(candidate.chars().count()) <= limit;

@@ -35,7 +35,8 @@ pub(super) fn wrong_brackets<T: DeserializeOwned>(
     let found = path_to(document, span)?;
     let path: Vec<Step<'_>> = found.iter().map(|entry| entry.step).collect();
     found.iter().enumerate().filter(|(_, entry)| entry.step.is_some()).find_map(|(depth, entry)| {
-        let (path, at) = (&path[..=depth], entry.value.span());
+        let path = &path[..=depth];
+        let at = entry.value.span();
         let heading = source.text().get(at.clone())?;
         let diagnostic = match (entry.value.get_ref(), expected::<T>(path)) {
             (DeValue::Table(_), Expected::List) if heading.starts_with('[') => needs_two_brackets(source, at),
@@ -59,7 +60,8 @@ pub(super) fn repeated_heading<T: DeserializeOwned>(
     line: Range<usize>,
 ) -> Option<Diagnostic> {
     let text = &source.text()[line.clone()];
-    let (open, close) = (text.find('[')?, text.find(']')?);
+    let open = text.find('[')?;
+    let close = text.find(']')?;
     let path: Vec<Step<'_>> = text.get(open + 1..close)?.split('.').map(|key| Some(key.trim())).collect();
     let is_list = path.len() <= DEPTH_MAX && expected::<T>(&path) == Expected::List;
     is_list.then(|| needs_two_brackets(source, line.start + open..line.start + close + 1))
@@ -80,10 +82,12 @@ pub(super) fn misplaced_key<T: DeserializeOwned>(
     span: &Range<usize>,
 ) -> Option<String> {
     let found = path_to(document, span)?;
-    let (last, key) = (found.last()?, found.last()?.step?);
+    let last = found.last()?;
+    let key = found.last()?.step?;
     match (&found[..], last.value.get_ref()) {
         ([section, name, _], DeValue::Table(_)) if expected::<T>(&[section.step]) == Expected::Names => {
-            let (section, name) = (section.step?, name.step?);
+            let section = section.step?;
+            let name = name.step?;
             Some(format!("if the dot is part of the name, quote it: [{section}.\"{name}.{key}\"]"))
         }
         ([_, _, ..], _) if expected::<T>(&[last.step]) == Expected::Other => {

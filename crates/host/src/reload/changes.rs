@@ -62,7 +62,8 @@ impl Changes {
     /// Records a change.
     pub fn add(&mut self, key: [&str; 3], old: Option<String>, new: Option<String>, note: Option<&str>) {
         let [kind, _, field] = key;
-        let (old, new) = (old.map(shorten), new.map(shorten));
+        let old = old.map(shorten);
+        let new = new.map(shorten);
         let same = self.listed.iter_mut().find(|((k, f), change)| {
             k == kind
                 && f == field

@@ -29,8 +29,10 @@ impl Look {
 
     pub(super) fn take_as(own_mark: Option<String>, marks: &mut Marks) -> Self {
         let own = i32::try_from(std::process::id()).unwrap_or(0);
-        let (stats, children) = (BTreeMap::new(), HashMap::new());
-        let (marked, in_exec) = (Vec::new(), BTreeSet::new());
+        let stats = BTreeMap::new();
+        let children = HashMap::new();
+        let marked = Vec::new();
+        let in_exec = BTreeSet::new();
         let mut look = Self { own, own_mark, stats, children, marked, in_exec, failed: None };
         match process::all() {
             Ok(all) => all.into_iter().filter(Stat::alive).for_each(|stat| look.add(stat, marks)),

@@ -63,7 +63,8 @@ fn what_is_in_the_middle_of_an_exec_is_waited_for() {
     look.in_exec.clear();
     assert!(job.is_over(&[], &look), "it bears none");
 
-    (job.empty_looks, job.doubtful) = (1, BTreeSet::from([Process { pid: i32::MAX, started: 0 }]));
+    job.empty_looks = 1;
+    job.doubtful = BTreeSet::from([Process { pid: i32::MAX, started: 0 }]);
     assert!(!job.is_over(&[], &look), "it has ended, and may have forked before");
     assert!(job.is_over(&[], &look), "whom nobody has seen");
 }
@@ -109,7 +110,8 @@ async fn finds_descendants_without_the_mark() {
 
 #[tokio::test]
 async fn spares_others() {
-    let (mine, other) = (mark("a"), mark("ab"));
+    let mine = mark("a");
+    let other = mark("ab");
     let mut spared = marked(&other, "echo ready; exec sleep 60");
     let mut child = marked(&format!("{mine}/start"), "echo ready; exec sleep 60");
     let swept = Sweeper::start().unwrap().kill(target(&mine), WITHIN).await.unwrap();
@@ -165,13 +167,15 @@ async fn empties_a_control_group() {
 async fn an_overdue_kill_spares_the_control_groups_of_its_successors() {
     let group = group("overdue");
     let target = Target { cgroups: vec![group.clone()], ..target(&mark("none")) };
-    let (sweeper, of_level) = (Sweeper::start().unwrap(), group.child("fence-2"));
+    let sweeper = Sweeper::start().unwrap();
+    let of_level = group.child("fence-2");
     of_level.create().unwrap();
     // It fails if another test's process is in the middle of an exec, which changes nothing here.
     let _ = sweeper.kill_before(Some("fence-"), target.clone(), Duration::ZERO).await;
     assert!(of_level.path().exists(), "the level has yet to join it");
 
-    let (mut workload, mut level) = (inside(&group.child("start")), inside(&of_level));
+    let mut workload = inside(&group.child("start"));
+    let mut level = inside(&of_level);
     sweeper.kill_before(Some("fence-"), target.clone(), Duration::ZERO).await.unwrap_err();
     assert!(!workload.wait().unwrap().success());
     assert_eq!(of_level.pids().len(), 2);

@@ -62,7 +62,8 @@ pub(super) async fn keep(cluster: &kube::Client, member: &sitegate_api::Client, 
         kind,
         written: BTreeMap::new(),
     };
-    let (mut trouble, mut is_pruned) = (Trouble::new("cannot update the Ticket objects"), false);
+    let mut trouble = Trouble::new("cannot update the Ticket objects");
+    let mut is_pruned = false;
     loop {
         let pass = async {
             let status = member.status_all_pages(&StatusQuery::default()).await?;
@@ -91,7 +92,8 @@ impl Mirror {
             return Ok(());
         }
         let is_news = before.is_some_and(|(before, _)| *before != shown);
-        let (name, now) = (object_name(&shown.ticket), Timestamp::now().strftime("%FT%TZ").to_string());
+        let name = object_name(&shown.ticket);
+        let now = Timestamp::now().strftime("%FT%TZ").to_string();
         let parameters = PatchParams::apply(MANAGER).force();
         let mut object = json!({ "apiVersion": self.kind.api_version, "kind": self.kind.kind, "metadata": { "name": name } });
         let uid = request(self.objects.patch(&name, &parameters, &Patch::Apply(&object))).await?.metadata.uid;

@@ -114,13 +114,15 @@ pub(super) async fn tend(
 ) {
     let api = Api::<Pod>::namespaced(cluster.clone(), &name);
     let mut events = pin!(watcher(api.clone(), watcher::Config::default().labels(TICKET_KEY)));
-    let (mut known, mut reviews) = (Namespace::default(), interval(REVIEW_EVERY));
+    let mut known = Namespace::default();
+    let mut reviews = interval(REVIEW_EVERY);
     reviews.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut watching, mut writing) =
-        (Trouble::new("cannot watch pods"), Trouble::new("cannot update a pod"));
+    let mut watching = Trouble::new("cannot watch pods");
+    let mut writing = Trouble::new("cannot update a pod");
     // The pods that were written to since the last review. The watch may not show that yet.
     let mut handled = BTreeSet::new();
-    let (mut reporting, mut reported) = (Trouble::new("cannot tell the seat about pods"), None);
+    let mut reporting = Trouble::new("cannot tell the seat about pods");
+    let mut reported = None;
     loop {
         tokio::select! {
             Some(event) = events.next() => {

@@ -50,8 +50,8 @@ pub(super) async fn review(
     namespace: &str,
     owners: BTreeSet<&Owner>,
 ) -> Result<Outdated, Fatal> {
-    let (mut outdated, mut deployments) =
-        (Outdated::default(), BTreeMap::<String, BTreeMap<u64, &Owner>>::new());
+    let mut outdated = Outdated::default();
+    let mut deployments = BTreeMap::<String, BTreeMap<u64, &Owner>>::new();
     for owner in owners {
         match owner {
             Owner::StatefulSet { name, revision } => {

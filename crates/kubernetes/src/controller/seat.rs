@@ -113,8 +113,8 @@ pub(super) async fn await_leave() -> Result<(), Fatal> {
 pub(super) async fn retire() -> Result<(), Fatal> {
     let stop = async {
         let cluster = kube::Client::try_default().await?;
-        let (sets, none) =
-            (Api::<StatefulSet>::default_namespaced(cluster.clone()), json!({ "spec": { "replicas": 0 } }));
+        let sets = Api::<StatefulSet>::default_namespaced(cluster.clone());
+        let none = json!({ "spec": { "replicas": 0 } });
         request(sets.patch_scale(SET, &PatchParams::default(), &Patch::Merge(none))).await?;
         let pods = Api::<Pod>::default_namespaced(cluster);
         until(LEAVES_WITHIN, async || request(pods.get_opt(POD)).await.is_ok_and(|pod| pod.is_none())).await;

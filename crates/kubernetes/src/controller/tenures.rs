@@ -31,7 +31,8 @@ pub(super) type Tenures = Option<BTreeMap<String, Tenure>>;
 
 /// Polls the seat, and requests the whole status only when its revision has changed.
 pub(super) async fn follow(member: &sitegate_api::Client, known: watch::Sender<Tenures>) {
-    let (mut trouble, mut revision) = (Trouble::new("cannot ask the seat"), None);
+    let mut trouble = Trouble::new("cannot ask the seat");
+    let mut revision = None;
     loop {
         let asked = async {
             if Some(member.fence_deadlines().await?.revision) == revision {

@@ -31,7 +31,8 @@ pub(super) async fn run(step: Step, config: &Path) -> Result<(), Fatal> {
         termination()?.recv().await;
         return Ok(());
     }
-    let (client, name) = (Client::open(&Settings::load(config)?.fence_socket).await?, Name::new(CANARY)?);
+    let client = Client::open(&Settings::load(config)?.fence_socket).await?;
+    let name = Name::new(CANARY)?;
     let found = client.status().await?.resources.into_iter().find(|resource| resource.name == name);
     let found = found.ok_or_else(|| format!("the nodes' fenced.toml has no [resource.{CANARY}]"))?;
     let token = match found.state {

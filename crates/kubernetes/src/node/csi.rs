@@ -81,7 +81,8 @@ struct UnpublishRequest {
 
 /// Serves until SIGTERM. Kubelet registers the plugin when the socket appears, and forgets it when that is deleted.
 pub(super) async fn serve(settings: Settings, kubelet_dir: PathBuf) -> Result<(), Fatal> {
-    let (mut terminated, socket) = (termination()?, kubelet_dir.join(SOCKET));
+    let mut terminated = termination()?;
+    let socket = kubelet_dir.join(SOCKET);
     let publisher = Arc::new(Publisher { settings, pods_dir: kubelet_dir.join("pods") });
     let serving = async {
         loop {
@@ -133,7 +134,8 @@ fn routes(publisher: &Arc<Publisher>) -> Router {
         }
         Ok(())
     };
-    let (first, second) = (Arc::clone(publisher), Arc::clone(publisher));
+    let first = Arc::clone(publisher);
+    let second = Arc::clone(publisher);
     let publish = move |request: PublishRequest| {
         let publisher = Arc::clone(&first);
         async move {

@@ -50,7 +50,8 @@ impl Publisher {
     }
 
     async fn link(&self, volume_request: &VolumeRequest<'_>) -> Result<(), Fatal> {
-        let (ticket, volumes) = (self.admit(volume_request)?, &self.settings.volumes);
+        let ticket = self.admit(volume_request)?;
+        let volumes = &self.settings.volumes;
         let marker = volumes.wanted().join(ticket.as_str()).join(volume_request.pod);
         ensure_directory(&volumes.wanted().join(ticket.as_str()), PUBLIC_DIRECTORY)?;
         if !marker.is_symlink() {
@@ -167,8 +168,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_pod_gets_the_volume_of_one_token_and_only_where_it_may() {
-        let (root, shop) = (tempfile::tempdir().unwrap(), Name::new("shop").unwrap());
-        let (root, volumes) = (root.path(), Volumes(root.path().join("run")));
+        let root = tempfile::tempdir().unwrap();
+        let shop = Name::new("shop").unwrap();
+        let volumes = Volumes(root.path().join("run"));
+        let root = root.path();
         let namespaces = [(shop.clone(), vec!["web".to_owned()])].into();
         let settings = Settings {
             fence_socket: root.into(),
@@ -176,8 +179,8 @@ mod tests {
             cgroup_dir: root.into(),
             namespaces,
         };
-        let (publisher, target) =
-            (Publisher { settings, pods_dir: root.join("pods") }, root.join("pods/a-1/ticket/mount"));
+        let publisher = Publisher { settings, pods_dir: root.join("pods") };
+        let target = root.join("pods/a-1/ticket/mount");
         fs::create_dir_all(target.parent().unwrap()).unwrap();
         volumes.open(&shop, Token(7)).unwrap();
         let volume_request = || VolumeRequest {

@@ -31,11 +31,13 @@ pub(super) fn is_ready() -> Result<(), Fatal> {
 }
 
 pub(super) async fn run(config: &Path, node: &str, kubelet_dir: &Path) -> Result<(), Fatal> {
-    let (mut terminated, settings) = (termination()?, Settings::load(config)?);
+    let mut terminated = termination()?;
+    let settings = Settings::load(config)?;
     let directory = &settings.volumes.0;
     ensure_directory(directory, PUBLIC_DIRECTORY)?;
     let lock = |name| File::options().append(true).create(true).open(directory.join(name));
-    let (active, successor) = (lock("active.lock")?, lock("successor.lock")?);
+    let active = lock("active.lock")?;
+    let successor = lock("successor.lock")?;
     let configured = ["--config".as_ref(), config.as_os_str()];
     if !is_taken(active.try_lock())? {
         if !command("sitegate-fenced", &configured).arg("--check").status().await?.success() {
@@ -110,7 +112,8 @@ async fn until_answered(socket: &Path) {
 
 /// Fences all pods directly: whatever the fence daemon has done, nothing may run once this pod is gone.
 fn fence_all(settings: &Settings) -> Result<(), Fatal> {
-    let (volumes, until) = (&settings.volumes, (Instant::now() + LAST_FENCE_WITHIN).into_std());
+    let volumes = &settings.volumes;
+    let until = (Instant::now() + LAST_FENCE_WITHIN).into_std();
     let fence = |ticket| sitegate_pods::fence(volumes, || Groups::find(&settings.cgroup_dir), &ticket, until);
     let failures: Vec<String> = volumes
         .tickets()?

@@ -98,7 +98,8 @@ pub(super) async fn give(
         api.may_forget(one.chain(many.iter().map(|(ticket, _)| ticket.clone()))).await?;
     }
     let caller = caller(&who, &headers, asked.reason.as_deref(), asked.request)?;
-    let (request, until) = (caller.request, deadline(asked.timeout_ms));
+    let request = caller.request;
+    let until = deadline(asked.timeout_ms);
     let (lines, response) = lines();
     lines.keep_alive_if_asked(&headers);
     let all: Vec<&Command> =
@@ -420,7 +421,9 @@ impl Watched {
         // The first report is delayed, because most commands finish before anybody could read it.
         let mut look = interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut accepted, mut recorded, mut waiting) = (false, false, String::new());
+        let mut accepted = false;
+        let mut recorded = false;
+        let mut waiting = String::new();
         loop {
             let progress = tokio::select! {
                 biased;

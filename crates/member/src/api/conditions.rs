@@ -113,7 +113,8 @@ mod tests {
         let configuration = example::configuration("tiebreak", "");
         let names = Names::of(&configuration);
         let mut settings = crate::state::settings::settings(&configuration, None);
-        let (db, lyon) = (TicketName::new("db").unwrap(), MemberId::new(2).unwrap());
+        let db = TicketName::new("db").unwrap();
+        let lyon = MemberId::new(2).unwrap();
         let lag = Prerequisite {
             asked: Asked::Takeover,
             name: "lag".into(),

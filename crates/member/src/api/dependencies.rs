@@ -33,7 +33,8 @@ impl<'r> Relations<'r> {
 
     /// The configured dependencies of `name`, a sentence each.
     pub(super) fn rules(&self, name: &TicketName) -> Vec<String> {
-        let (needs, followers) = (self.dependencies().needs(name), self.dependencies().followers(name));
+        let needs = self.dependencies().needs(name);
+        let followers = self.dependencies().followers(name);
         let with = needs.with.iter().map(|leader| {
             format!("{name} is held only at the site that holds {leader}. It starts after {leader}, and stops first.")
         });

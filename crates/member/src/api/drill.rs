@@ -29,7 +29,8 @@ pub(super) async fn drill(
 ) -> Result<Json<DrillReply>, ApiError> {
     let invalid = |error| ApiError::bad_request(error, "see docs/api.md");
     let Json(DrillRequest { ticket, token, step }) = body.map_err(|error| invalid(error.body_text()))?;
-    let (ticket, token) = (parse_ticket(&ticket).map_err(|error| invalid(error.to_string()))?, Token(token));
+    let ticket = parse_ticket(&ticket).map_err(|error| invalid(error.to_string()))?;
+    let token = Token(token);
     let state = async || {
         let observed = api.look().await?;
         let local = observed.snapshot.tickets.get(&ticket).and_then(|it| it.view.local.as_ref());

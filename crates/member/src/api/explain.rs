@@ -100,7 +100,8 @@ impl Explainer {
         let settings = api.shared.settings.get();
         let votes = observed.snapshot.view.standing == StandingView::Voting;
         let outlook = api.outlook(observed).ok()?;
-        let (relations, facts) = (Relations::of(api, observed, &outlook), outlook.facts(&observed.snapshot));
+        let relations = Relations::of(api, observed, &outlook);
+        let facts = outlook.facts(&observed.snapshot);
         Some(Self {
             dependencies: relations.rules(ticket),
             waits: relations.waits(ticket),
@@ -223,7 +224,9 @@ impl Explainer {
     /// How this site gives the ticket up. Until a quorum has agreed, the register still names this site.
     fn ending(&self) -> Option<String> {
         let local = self.status.local.as_ref().filter(|_| self.status.holder.as_ref() == Some(&self.me))?;
-        let (ticket, token, me) = (&self.status.ticket, self.status.token, &self.me);
+        let ticket = &self.status.ticket;
+        let token = self.status.token;
+        let me = &self.me;
         match local.state {
             LocalState::Stopping => Some(format!("{me} is stopping {ticket} (token {token}) to give it up.")),
             LocalState::Fencing if !self.fence_up => Some(format!(
@@ -375,7 +378,9 @@ impl Explainer {
 
     fn about_local(&self) -> Vec<String> {
         let Some(local) = &self.status.local else { return Vec::new() };
-        let (ticket, me, token) = (&self.status.ticket, &self.me, local.token.unwrap_or_default());
+        let ticket = &self.status.ticket;
+        let me = &self.me;
+        let token = local.token.unwrap_or_default();
         let mut sentences = Vec::from_iter(match local.state {
             LocalState::Resuming => {
                 Some(format!("{me} has restarted, and is asking a quorum to let it keep {ticket}."))
@@ -439,7 +444,8 @@ impl Explainer {
 
     fn about_round(&self) -> Vec<String> {
         let Some(round) = &self.status.round else { return Vec::new() };
-        let (ticket, me) = (&self.status.ticket, &self.me);
+        let ticket = &self.status.ticket;
+        let me = &self.me;
         let waits = round.leased.iter().filter(|_| !self.status.no_deadline).map(|leased| {
             let left = length(leased.remaining_ms);
             format!(
@@ -493,7 +499,8 @@ impl Explainer {
     }
 
     fn manual_headline(&self) -> String {
-        let (ticket, me) = (&self.status.ticket, &self.me);
+        let ticket = &self.status.ticket;
+        let me = &self.me;
         let state = self.status.local.as_ref().map(|local| &local.state);
         match (state, &self.status.holders[..]) {
             (Some(LocalState::Asking), _) => {

@@ -24,7 +24,8 @@ pub(super) async fn stops(
     tickets: &BTreeSet<&TicketName>,
     is_asked: impl Fn(&TicketName) -> bool,
 ) -> Vec<Stop> {
-    let (mut asked, mut failed) = (BTreeSet::new(), BTreeSet::new());
+    let mut asked = BTreeSet::new();
+    let mut failed = BTreeSet::new();
     loop {
         let stops =
             before.stops(&after.clone().with(Change::Checked(failed.clone())), tickets.iter().copied());
@@ -92,7 +93,8 @@ pub(super) fn describe<'s>(api: &Api, outlook: &Outlook, stops: impl Iterator<It
 
 /// The advice for clearing the obstacle that keeps the ticket of `stop` from starting again.
 pub(super) fn remedy(api: &Api, stop: &Stop) -> String {
-    let (ticket, holder) = (&stop.ticket, api.shared.names.name(stop.holder));
+    let ticket = &stop.ticket;
+    let holder = api.shared.names.name(stop.holder);
     let why = match stop.then {
         Outcome::Nowhere(Obstacle::NoReceipt(_, why)) => why,
         Outcome::Starts(Start { route: Route::Unproven(_), .. }) => NoReceipt::Nodes,

@@ -110,7 +110,8 @@ mod tests {
     #[test]
     fn who_asks_too_often_keeps_nobody_else_from_asking() {
         let limits = Limits::default();
-        let (dashboard, operator) = (Who::Local { uid: 1000 }, Who::Local { uid: 0 });
+        let dashboard = Who::Local { uid: 1000 };
+        let operator = Who::Local { uid: 0 };
         let refused = (0..=2 * BURST.get()).find_map(|_| limits.count(&dashboard).err());
         assert!(refused.is_some_and(|wait| wait < Duration::from_secs(1)), "{refused:?}");
         assert_eq!(limits.count(&operator), Ok(()));
@@ -118,7 +119,8 @@ mod tests {
 
     #[tokio::test]
     async fn unread_large_replies_are_bounded() {
-        let (limits, who) = (Limits::default(), Who::AttributeWriter { uid: 7 });
+        let limits = Limits::default();
+        let who = Who::AttributeWriter { uid: 7 };
         let reply = |bytes| limits.bound(&who, vec![0_u8; bytes].into_response());
         let mut unread = Vec::new();
         for _ in 0..LARGE_REPLIES_MAX {

@@ -236,7 +236,8 @@ async fn warn_of_holders_without_deadline(series: &Series, observed: &Observed, 
             tickets.filter(|(_, ticket)| ticket.holders_without_deadline().any(|holder| holder == *site));
         let held: Vec<_> = held.map(|(name, _)| name).collect();
         if !held.is_empty() {
-            let (site, held) = (series.api.shared.names.name(*site), few(held.iter()));
+            let site = series.api.shared.names.name(*site);
+            let held = few(held.iter());
             let warning = format!(
                 "WARNING: {site} needs no quorum for {held}, and may still run it: no wait stops that. Make sure that {site} is off"
             );
@@ -272,7 +273,9 @@ async fn report_tickets(series: &Series, before: &Observed, membership: &Members
             (other, _) => other.to_string(),
         };
         let text = format!("{name}: {holder}; {desired}{}", if status.paused { "; paused" } else { "" });
-        let (ticket, token, paused) = (status.ticket, token.0, status.paused);
+        let ticket = status.ticket;
+        let token = token.0;
+        let paused = status.paused;
         series.report(&Progress::Ticket { ticket, last_holder, token, paused, text }).await;
     }
     Ok(())

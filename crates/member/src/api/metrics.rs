@@ -82,7 +82,8 @@ fn expiries(api: &Api) -> Vec<(String, u64)> {
 }
 
 fn encode(collector: impl Collector) -> String {
-    let (mut registry, mut page) = (Registry::with_prefix("sitegate"), String::new());
+    let mut registry = Registry::with_prefix("sitegate");
+    let mut page = String::new();
     registry.register_collector(Box::new(collector));
     prometheus_text::encode(&mut page, &registry)
         .expect("a String takes any text, and every count fits an i64");

@@ -53,7 +53,9 @@ struct Peer {
 impl Connect for Peer {
     fn connect(&self) -> Connecting<'_> {
         let connect = |address: &Address| {
-            let (resolver, address, tls) = (self.resolver.clone(), address.clone(), Arc::clone(&self.tls));
+            let resolver = self.resolver.clone();
+            let address = address.clone();
+            let tls = Arc::clone(&self.tls);
             let accept_within = self.accept_within;
             async move {
                 let called = call(&resolver, &address, tls, accept_within).await;

@@ -105,7 +105,9 @@ mod tests {
     #[test]
     fn a_caller_leaves_others_their_reserved_permits_and_other_classes_everything() {
         let permits = Permits::new(2, 10);
-        let (greedy, other, root) = (all(&permits, 1), all(&permits, 2), all(&permits, 0));
+        let greedy = all(&permits, 1);
+        let other = all(&permits, 2);
+        let root = all(&permits, 0);
         assert_eq!([greedy.len(), other.len(), root.len()], [10, 2, 10]);
         drop(greedy);
         assert_eq!(all(&permits, 2).len(), 8);

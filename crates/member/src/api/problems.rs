@@ -45,13 +45,14 @@ impl Api {
     }
 
     fn assess(&self, observed: &Observed) {
-        let (view, mut links) = (&observed.snapshot.view, self.peers.states());
+        let view = &observed.snapshot.view;
+        let mut links = self.peers.states();
         // A retired member is not among the members, but must still report its own state.
         let ids: BTreeSet<_> = self.shared.names.all().map(|(id, _)| id).chain([view.me]).collect();
         let sighting = |id| {
             let link = links.remove(&id);
-            let (status, certificate) =
-                (self.member(id, link.as_ref(), observed), self.certificate(id, link.as_ref()));
+            let status = self.member(id, link.as_ref(), observed);
+            let certificate = self.certificate(id, link.as_ref());
             Sighting { id, status, certificate, link: link.unwrap_or_default() }
         };
         let inputs = Inputs {
@@ -84,8 +85,10 @@ impl Api {
     }
 
     fn host(&self, observed: &Observed) -> Host {
-        let (shared, now) = (&self.shared, SystemTime::now());
-        let (configuration, tls) = (shared.configuration.get(), shared.tls.get());
+        let shared = &self.shared;
+        let now = SystemTime::now();
+        let configuration = shared.configuration.get();
+        let tls = shared.tls.get();
         let certificates = tls.credentials.reports();
         let authorities = certificates.iter().skip(1).map(|authority| authority.validity);
         let mut node_findings = Vec::new();

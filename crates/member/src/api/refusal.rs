@@ -11,7 +11,8 @@ use crate::state::settings::Names;
 /// The last line of a refused command.
 pub(super) fn refused(command: &Command, refusal: &CommandRefusal, names: &Names) -> Progress {
     let refused = RefusedCommand { command, names };
-    let (text, hint) = (refused.text(refusal), refused.hint(refusal));
+    let text = refused.text(refusal);
+    let hint = refused.hint(refusal);
     match refusal {
         // To callers, a refusal means that nothing was written.
         CommandRefusal::OutcomeUnknown => Progress::Timeout { text: format!("{text}; {hint}") },
@@ -63,7 +64,8 @@ struct RefusedCommand<'t> {
 impl RefusedCommand<'_> {
     fn text(&self, refusal: &CommandRefusal) -> String {
         let name = |id: &MemberId| self.names.name(*id);
-        let (ticket, site) = (self.ticket(), self.site());
+        let ticket = self.ticket();
+        let site = self.site();
         match refusal {
             CommandRefusal::NotVoting => format!("{} is not voting", name(&self.names.me())),
             CommandRefusal::Busy => {
@@ -161,7 +163,9 @@ impl RefusedCommand<'_> {
     }
 
     fn hint_when_claimed(&self, holder: MemberId) -> String {
-        let (ticket, site, holder) = (self.ticket(), self.site(), self.names.name(holder));
+        let ticket = self.ticket();
+        let site = self.site();
+        let holder = self.names.name(holder);
         match self.command {
             Command::RevokeAt(..) => {
                 format!("{site} does not hold {ticket}; `sitegate revoke {ticket}` revokes it at every site")
@@ -176,7 +180,8 @@ impl RefusedCommand<'_> {
     }
 
     fn hint(&self, refusal: &CommandRefusal) -> String {
-        let (ticket, site) = (self.ticket(), self.site());
+        let ticket = self.ticket();
+        let site = self.site();
         match refusal {
             CommandRefusal::NotVoting => "`sitegate status` shows why; use another member, or wait".into(),
             CommandRefusal::Members(_) => "`sitegate status` shows its progress".into(),

@@ -81,7 +81,8 @@ impl Series {
             lines,
             reported: Mutex::default(),
         });
-        let (work, until) = (work(Arc::clone(&series)), deadline(timeout_ms));
+        let work = work(Arc::clone(&series));
+        let until = deadline(timeout_ms);
         tokio::spawn(async move {
             let last = tokio::select! {
                 ended = work => match ended {
@@ -233,7 +234,8 @@ pub(super) struct Given {
 
 impl Drop for Given {
     fn drop(&mut self) {
-        let (api, id) = (Arc::clone(&self.api), self.id);
+        let api = Arc::clone(&self.api);
+        let id = self.id;
         tokio::spawn(async move { api.abandon(id).await });
     }
 }

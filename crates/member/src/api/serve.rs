@@ -81,7 +81,8 @@ impl AttributeSocket {
         let _there = self.thread.enter();
         match listen(&attribute_socket(&local.socket), ATTRIBUTE_SOCKET_MODE) {
             Ok(listener) => {
-                let (router, connections) = (self.router.clone(), Connections::remote());
+                let router = self.router.clone();
+                let connections = Connections::remote();
                 let server =
                     Server { listener, router, connections, who: |uid| Who::AttributeWriter { uid } };
                 *serving = Some(self.thread.spawn(serve_socket(server)));

@@ -47,7 +47,8 @@ impl Api {
         let names = &self.shared.names;
         let selection = Selection::parse(query.ticket.as_deref(), None, None, names)?;
         let observed = self.look().await?;
-        let (mut starts, mut worst) = (Starts::default(), None);
+        let mut starts = Starts::default();
+        let mut worst = None;
         for (name, ticket) in selection.page(&observed.snapshot, None, None).tickets {
             // The result of a start is recorded before its end, so it is read after the end.
             let is_starting = self.shared.manual_start(name) == Some(ticket.view.ownership.token());
@@ -128,7 +129,11 @@ mod tests {
         let tenancy = example::tenancy();
         let stage = |state, starting, failed: Option<u64>| {
             let token = (state != LocalState::Idle).then_some(tenancy.token);
-            let (deadline, cohort, evicted, resting, check) = (None, None, false, false, CheckState::None);
+            let deadline = None;
+            let cohort = None;
+            let evicted = false;
+            let resting = false;
+            let check = CheckState::None;
             let local = LocalView {
                 renews_itself: false,
                 drill: false,

@@ -56,7 +56,8 @@ pub(super) async fn status(
 }
 
 pub(super) async fn problems(State(api): State<Arc<Api>>) -> Result<Json<Problems>, ApiError> {
-    let (problems, names) = (api.problems(&api.look().await?).to_vec(), &api.shared.names);
+    let problems = api.problems(&api.look().await?).to_vec();
+    let names = &api.shared.names;
     Ok(Json(Problems { member: names.name(names.me()), problems }))
 }
 
@@ -148,8 +149,9 @@ impl Api {
 
     /// The members, without any standing that may be out of date. Reports trail a bootstrap or a short recovery.
     pub(super) fn members_as_believed(&self, observed: &Observed) -> Vec<MemberStatus> {
-        let (mut members, view, outlook) =
-            (self.members(observed), &observed.snapshot.view, self.monitor.outlook());
+        let mut members = self.members(observed);
+        let view = &observed.snapshot.view;
+        let outlook = self.monitor.outlook();
         for member in &mut members {
             let (Some(id), Some(report)) = (MemberId::new(member.id), &mut member.report) else { continue };
             let is_believed = outlook.as_ref().is_some_and(|outlook| outlook.lacks_vote_of(id));

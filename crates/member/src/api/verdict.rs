@@ -42,7 +42,9 @@ fn selection(api: &Api, asked: &CommandRequest) -> Result<Selection, ApiError> {
 
 /// This site's verdict on `asked`, a grant or a move.
 pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVerdict, ApiError> {
-    let (names, settings, facts) = (&api.shared.names, api.shared.settings.get(), api.shared.site());
+    let names = &api.shared.names;
+    let settings = api.shared.settings.get();
+    let facts = api.shared.site();
     let selection = selection(api, asked)?;
     let observed = api.look().await?;
     let snapshot = &observed.snapshot;
@@ -50,7 +52,8 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
 
     let outlook = api.outlook(&observed)?;
     let model = outlook.facts(snapshot);
-    let (mut verdict, mut checks) = (SiteVerdict::default(), Vec::new());
+    let mut verdict = SiteVerdict::default();
+    let mut checks = Vec::new();
     for (name, ticket) in selection.page(snapshot, None, None).tickets {
         if snapshot.holder(ticket) == Some(names.me()) {
             let plan = facts.runnable.as_ref().and_then(|plans| plans.get(name));

@@ -89,7 +89,8 @@ async fn follow(
     first: Arc<Snapshot>,
     lines: &Lines,
 ) {
-    let (mut handle, mut outlooks) = (api.handle.clone(), api.monitor.outlook.subscribe());
+    let mut handle = api.handle.clone();
+    let mut outlooks = api.monitor.outlook.subscribe();
     let here = Position::of(&first, None);
     // A position from another process, or from the future, cannot be resumed.
     let known =

@@ -34,7 +34,8 @@ pub enum InitError {
 /// As [`init`], and if `seat` is invalid.
 pub fn join(configuration: &Configuration, seat: &SiteIdentity) -> Result<String, InitError> {
     let identity = u128::from_str_radix(&seat.identity, 16).map_err(|_| InitError::NoIdentity)?;
-    let (owner, state_dir) = (Owner::of(configuration), &configuration.local.state_dir);
+    let owner = Owner::of(configuration);
+    let state_dir = &configuration.local.state_dir;
     if identity_in(state_dir, &owner) == Some(Identity(identity)) {
         return Ok(unchanged(configuration));
     }
@@ -62,7 +63,8 @@ pub fn init_once(configuration: &Configuration) -> Result<String, InitError> {
 }
 
 fn unchanged(configuration: &Configuration) -> String {
-    let (owner, directory) = (Owner::of(configuration), configuration.local.state_dir.display());
+    let owner = Owner::of(configuration);
+    let directory = configuration.local.state_dir.display();
     format!("{owner} already has its store in {directory}; nothing was changed")
 }
 

@@ -121,8 +121,10 @@ impl Reloader {
 
     async fn follow(&self, reported: Reported) {
         let _alone = self.shared.reloading.lock().await;
-        let (old, committed) = (self.shared.configuration.get(), reported.committed.clone());
-        let (before, arguments) = (Arc::clone(&old), Arc::clone(&self.setup.arguments));
+        let old = self.shared.configuration.get();
+        let committed = reported.committed.clone();
+        let before = Arc::clone(&old);
+        let arguments = Arc::clone(&self.setup.arguments);
         let next =
             tokio::task::spawn_blocking(move || follow::next(&before, &committed, &arguments.directory));
         if let Ok(Some(new)) = next.await {

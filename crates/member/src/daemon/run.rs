@@ -248,9 +248,11 @@ fn assemble(
     let mut site_reload = None;
     let more = to_attach.map(|(attach, work, events, reload)| {
         site_reload = Some(reload.clone());
-        let (handle, directory) = (handle.clone(), setup.arguments.directory.clone());
+        let handle = handle.clone();
+        let directory = setup.arguments.directory.clone();
         let incarnation = driver.life().incarnation;
-        let (shared, journal) = (Arc::clone(&shared), journal.clone());
+        let shared = Arc::clone(&shared);
+        let journal = journal.clone();
         attach(SitePort { work, events, shared, journal, incarnation, identity, handle, reload, directory })
     });
     let (reloads, queue) = mpsc::channel(RELOADS_WAITING_MAX);

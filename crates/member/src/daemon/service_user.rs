@@ -117,7 +117,8 @@ impl ServiceUser {
         let found = fstat(file)?;
         let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
         if found.st_uid == 0 && (is_directory || found.st_nlink == 1) {
-            let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
+            let uid = Uid::from_raw(self.uid);
+            let gid = Gid::from_raw(self.gid);
             chownat(file, "", Some(uid), Some(gid), AtFlags::EMPTY_PATH)?;
         }
         if !is_directory || depth == 0 {

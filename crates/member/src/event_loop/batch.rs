@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn few_wait_for_the_command_before_them_and_not_for_long() {
-        let (mut batch, now) = (Batch::default(), Instant::now());
+        let mut batch = Batch::default();
+        let now = Instant::now();
         assert_eq!(batch.gathers_until(1, now), None);
         batch.begun(CommandId(2), now);
         batch.ended(&[CommandId(1)], 1, now);
@@ -58,7 +59,8 @@ mod tests {
 
     #[test]
     fn a_client_by_itself_never_waits() {
-        let (mut batch, now) = (Batch::default(), Instant::now());
+        let mut batch = Batch::default();
+        let now = Instant::now();
         batch.begun(CommandId(1), now);
         batch.ended(&[CommandId(1)], 0, now);
         assert_eq!(batch.gathers_until(1, now), None);

@@ -63,7 +63,8 @@ fn lines<T, N: Display>(
 
 /// Logs an entry at the level that its kind deserves.
 fn say(draft: &Draft, text: &str) {
-    let (ticket, kind) = (draft.ticket.as_deref(), draft.content.kind());
+    let ticket = draft.ticket.as_deref();
+    let kind = draft.content.kind();
     match draft.content {
         Content::Quarantined(_)
         | Content::RolledBack(_)
@@ -114,7 +115,9 @@ mod tests {
     #[test]
     fn commands_are_one_line_if_somebody_wants_the_same() {
         let command = |name: &str, by: &str, ticket: &str| {
-            let (by, command, reason) = (by.to_owned(), name.to_owned(), String::new());
+            let by = by.to_owned();
+            let command = name.to_owned();
+            let reason = String::new();
             let content = Content::Command(Command { by, command, reason, request: 0 });
             Draft::about(ticket, format!("{name} {ticket}"), content)
         };

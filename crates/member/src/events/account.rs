@@ -22,7 +22,8 @@ pub struct Account {
 impl Account {
     /// Splits the account into small parts.
     pub fn into_parts(self) -> impl Iterator<Item = Self> {
-        let (mut leases, mut notes) = (self.leases.into_iter(), self.notes.into_iter());
+        let mut leases = self.leases.into_iter();
+        let mut notes = self.notes.into_iter();
         std::iter::from_fn(move || {
             let leases: Vec<Lease> = leases.by_ref().take(RECORDS_PER_PART).collect();
             let notes: Vec<Note> = notes.by_ref().take(RECORDS_PER_PART - leases.len()).collect();
@@ -175,7 +176,8 @@ impl Lease {
             (Some(one), Some(other)) => Some(one.merged(other)),
             (one, other) => one.or(other),
         };
-        let (ours, theirs) = (std::mem::take(&mut self.end), other.end);
+        let ours = std::mem::take(&mut self.end);
+        let theirs = other.end;
         // Only the holder measures the stop, and its cause is better than the guess of another member.
         let (best, rest) = if theirs.stopping_ms.is_some() { (theirs, ours) } else { (ours, theirs) };
         self.end = End {

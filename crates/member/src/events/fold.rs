@@ -65,7 +65,9 @@ pub(crate) fn retell(event: &mut Event, story: &[Event]) {
     let Some(told) = story.iter().rfind(is_same) else { return };
     let subject = event.folded.as_ref().map_or_else(|| ticket.clone(), subject);
     event.text = told.text.replacen(&ticket, &subject, 1);
-    (event.at, event.kind, event.transfer) = (told.at.clone(), told.kind.clone(), told.transfer.clone());
+    event.at = told.at.clone();
+    event.kind = told.kind.clone();
+    event.transfer = told.transfer.clone();
 }
 
 /// `5 tickets (a, b, c and 2 more)`.
@@ -105,7 +107,8 @@ impl Group {
 
     fn close(self, single_max: usize) -> Vec<(usize, Event)> {
         let (Some(worst), true) = (&self.worst, self.events.len() > single_max) else { return self.events };
-        let (count, ticket) = (self.tickets.len(), worst.ticket.as_deref().unwrap_or_default());
+        let count = self.tickets.len();
+        let ticket = worst.ticket.as_deref().unwrap_or_default();
         let folded = Folded { count, tickets: self.tickets.iter().take(NAMES_MAX).cloned().collect() };
         let text = match worst.text.strip_prefix(ticket).filter(|_| worst.problem.is_none()) {
             Some(rest) => subject(&folded) + rest,
@@ -115,7 +118,8 @@ impl Group {
             }
         };
         let (place, first) = &self.events[0];
-        let (id, at) = (format!("folded:{:016x}", self.digest), first.at.clone());
+        let id = format!("folded:{:016x}", self.digest);
+        let at = first.at.clone();
         vec![(*place, Event { id, at, text, ticket: None, folded: Some(folded), ..worst.clone() })]
     }
 }

@@ -71,13 +71,15 @@ impl Holders {
 
     /// The changes since the last snapshot.
     pub(crate) fn follow(&mut self, snapshot: &Snapshot, now_ms: u64, site_of: SiteOf<'_>) -> Vec<Change> {
-        let (seen, view) = (std::mem::replace(&mut self.position, snapshot.position), &snapshot.view);
+        let seen = std::mem::replace(&mut self.position, snapshot.position);
+        let view = &snapshot.view;
         let own = view.membership.as_ref().and_then(|membership| membership.members.get(&view.me));
         let is_catching_up = view.standing != StandingView::Voting
             || own.is_some_and(|own| own.status == MemberStatus::Joining);
         let mut changes = Vec::new();
         for (name, ticket) in snapshot.tickets.into_iter().filter(|(_, ticket)| ticket.position > seen) {
-            let (ticket, before) = (&ticket.view, self.known.get(name).copied().unwrap_or_default());
+            let ticket = &ticket.view;
+            let before = self.known.get(name).copied().unwrap_or_default();
             let now = Known::of(ticket);
             // A free manual ticket has no token.
             let is_news = now.token > before.token || before.is_held && !now.is_held;

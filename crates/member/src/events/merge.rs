@@ -130,7 +130,8 @@ impl Merger {
         };
         let mut leases: Vec<Lease> =
             self.leases.into_values().filter(is_believed).map(|(lease, _)| lease).collect();
-        let (mut transfers, mut fulfilled) = (Vec::new(), BTreeSet::new());
+        let mut transfers = Vec::new();
+        let mut fulfilled = BTreeSet::new();
         for of_ticket in leases.chunk_by_mut(|one, other| one.ticket == other.ticket) {
             return_grants(of_ticket);
             tell_leases(of_ticket, &site_of, &mut transfers, &mut fulfilled);

@@ -10,7 +10,8 @@ use crate::journal::{Content, Draft, Entry};
 /// Identifies an occurrence of a problem among all others.
 fn key(problem: &Problem) -> String {
     let Problem { id, ticket, member, occurrence, .. } = problem;
-    let (ticket, member) = (ticket.as_deref().unwrap_or_default(), member.as_deref().unwrap_or_default());
+    let ticket = ticket.as_deref().unwrap_or_default();
+    let member = member.as_deref().unwrap_or_default();
     format!("{id}:{ticket}:{member}:{occurrence}")
 }
 
@@ -31,8 +32,10 @@ pub(super) fn event(problem: Problem, has_ended: bool, at: String) -> Event {
         true => (EventKind::ProblemEnded, "resolved"),
         false => (EventKind::ProblemBegan, problem.severity.as_str()),
     };
-    let (id, text) = (format!("{state}:{}", key(&problem)), format!("{state}: {}", problem.text));
-    let (ticket, member) = (problem.ticket.clone(), problem.member.clone());
+    let id = format!("{state}:{}", key(&problem));
+    let text = format!("{state}: {}", problem.text);
+    let ticket = problem.ticket.clone();
+    let member = problem.member.clone();
     Event { ticket, member, problem: Some(problem), ..Event::new(id, at, kind, text) }
 }
 
@@ -40,7 +43,8 @@ pub(super) fn event(problem: Problem, has_ended: bool, at: String) -> Event {
 pub(crate) fn draft(event: &Event) -> Option<Draft> {
     let Problem { id, severity, ticket, member, started_at, text, runbook, occurrence, .. } =
         event.problem.clone()?;
-    let (id, severity) = (id.to_string(), severity.to_string());
+    let id = id.to_string();
+    let severity = severity.to_string();
     let detail = Detail { id, occurrence, runbook, severity, started_at, text };
     let content = match event.kind {
         EventKind::ProblemEnded => Content::ProblemEnded(detail),
@@ -52,7 +56,9 @@ pub(crate) fn draft(event: &Event) -> Option<Draft> {
 /// The problem of an entry that [`draft`] made.
 pub(super) fn read(entry: &Entry, detail: Detail) -> Problem {
     let Detail { id, occurrence, runbook, severity, started_at, text } = detail;
-    let (id, severity) = (id.as_str().into(), severity.as_str().into());
-    let (ticket, member) = (entry.ticket.clone(), entry.member.clone());
+    let id = id.as_str().into();
+    let severity = severity.as_str().into();
+    let ticket = entry.ticket.clone();
+    let member = entry.member.clone();
     Problem { id, severity, ticket, member, started_at, text, runbook, occurrence, handover_at: None }
 }

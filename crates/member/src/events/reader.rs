@@ -69,7 +69,8 @@ impl Reader {
     /// Takes the next entry.
     pub fn take(&mut self, entry: &Entry) {
         let (Ok(content), Some(at_ms)) = (entry.content(), time::parse(&entry.at)) else { return };
-        (self.context.at_ms, self.context.boot_ns) = (at_ms, entry.boot_ns);
+        self.context.at_ms = at_ms;
+        self.context.boot_ns = entry.boot_ns;
         self.context.is_from_start |= entry.seq == 1;
         match (content, &entry.ticket) {
             (Content::ProblemBegan(detail), _) => {
@@ -129,7 +130,7 @@ impl Reader {
             Content::Started(process) => self.started(entry, &process),
             Content::Stopped(_) => self.stopped(entry),
             Content::RenewalsSuspended(silence) => {
-                self.context.suspension = Some((cause_of(silence.bar), entry.boot_ns))
+                self.context.suspension = Some((cause_of(silence.bar), entry.boot_ns));
             }
             Content::Unbarred(_) => self.context.suspension = None,
             Content::FenceDown(_) => self.context.has_lost_fence_daemon = true,
@@ -147,7 +148,8 @@ impl Reader {
             }
             Content::Membership(list) => self.members(entry, &list),
             Content::Configured(applied) => {
-                let (version, author) = (applied.version, author(&applied.by, &applied.reason));
+                let version = applied.version;
+                let author = author(&applied.by, &applied.reason);
                 let text = format!("configuration version {version} applied{author}");
                 self.note_shared(
                     entry,
@@ -183,7 +185,8 @@ impl Reader {
         // The text begins with the program and its version.
         let program = entry.text.split(' ').take(2).collect::<Vec<_>>().join(" ");
         self.note_own(entry, EventKind::Started, &format!("started{after} ({program})"));
-        (self.context.started_ns, self.context.suspension) = (Some(entry.boot_ns), None);
+        self.context.started_ns = Some(entry.boot_ns);
+        self.context.suspension = None;
         self.context.has_lost_fence_daemon = false;
         self.tickets.values_mut().for_each(|ticket| ticket.restarted(is_reboot));
     }
@@ -218,7 +221,8 @@ impl Reader {
             self.context.is_vacating = mode == StandbyMode::Vacate;
         }
         let (version, author) = self.standby.entry(site.clone()).or_default();
-        let (id, author) = (format!("standby:{site}:{version}"), author.take());
+        let id = format!("standby:{site}:{version}");
+        let author = author.take();
         if *version == 0 {
             return;
         }

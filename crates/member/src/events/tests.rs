@@ -87,7 +87,8 @@ impl World {
     }
 
     fn story(&self, members: &[u8], query: &StoryQuery) -> Vec<Event> {
-        let (selection, mut merger) = (Selection::of(query).unwrap(), Merger::default());
+        let selection = Selection::of(query).unwrap();
+        let mut merger = Merger::default();
         for member in members {
             let mut reader = Reader::new(name(*member), *member, selection.clone());
             self.0[member].iter().for_each(|entry| reader.take(entry));
@@ -245,7 +246,8 @@ fn a_failover_of_many_tickets_is_one_line_and_each_ticket_has_its_own() {
 
 #[test]
 fn the_journals_of_the_last_release_tell_their_story() {
-    let (selection, mut merger) = (Selection::of(&StoryQuery::default()).unwrap(), Merger::default());
+    let selection = Selection::of(&StoryQuery::default()).unwrap();
+    let mut merger = Merger::default();
     for (id, name) in (1..).zip(MEMBERS) {
         let directory =
             format!("{}/../../tests/stored/3b42b4c/{name}/state/journal", env!("CARGO_MANIFEST_DIR"));

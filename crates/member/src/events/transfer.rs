@@ -22,7 +22,8 @@ struct Explanation {
 
 /// The event for the beginning of `lease`, which follows `previous`.
 pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site_of: SiteOf<'_>) -> Event {
-    let (ticket, to) = (&lease.ticket, site_of(lease.token));
+    let ticket = &lease.ticket;
+    let to = site_of(lease.token);
     let id = format!("held:{ticket}:{}", lease.token);
     let mut transfer = Transfer {
         from: None,
@@ -54,7 +55,8 @@ pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site
 
 /// The event for a lease that left its ticket free at `at_ms`.
 pub(super) fn released(lease: &Lease, at_ms: u64, site_of: SiteOf<'_>) -> Event {
-    let (ticket, from) = (&lease.ticket, site_of(lease.token));
+    let ticket = &lease.ticket;
+    let from = site_of(lease.token);
     let (cause, text) = if is_revoked(lease) {
         let author = lease.end.request.as_ref().map_or("", |request| &request.author);
         (format!("revoked{author}"), format!("{ticket} revoked at {from}{author}"))

@@ -98,7 +98,8 @@ fn content(note: &Note, names: &Names, now: Now) -> Content {
         Note::Resumed(_, token) => Content::Resumed(TokenDetail { token: *token }),
         Note::Lost(_, token) => Content::Lost(TokenDetail { token: *token }),
         Note::Relinquishing(_, token, why) => {
-            let (follows, before_reset) = (*why == GiveUp::Follows, *why == GiveUp::Reset);
+            let follows = *why == GiveUp::Follows;
+            let before_reset = *why == GiveUp::Reset;
             let why = Some(match why {
                 GiveUp::Follows => GiveUp::Vacate,
                 GiveUp::Reset => GiveUp::Standby,

@@ -37,7 +37,9 @@ mod tests {
 
     #[test]
     fn only_the_first_writes_of_an_attribute_in_each_hour_are_recorded() {
-        let (db, site, began) = (TicketName::new("db").unwrap(), MemberId::new(1).unwrap(), Instant::now());
+        let db = TicketName::new("db").unwrap();
+        let site = MemberId::new(1).unwrap();
+        let began = Instant::now();
         let mut writes = AttributeWrites::default();
         let mut is_recorded = |name: &str, reason: &str, now| {
             let change = Change { name: name.into(), value: None, at: Date(0), only_if: OnlyIf::default() };

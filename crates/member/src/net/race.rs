@@ -19,7 +19,8 @@ pub async fn first_success<T: Send + 'static, E: Send + 'static>(
     attempts: Vec<impl Future<Output = Result<T, E>> + Send + 'static>,
 ) -> Result<T, Vec<E>> {
     let mut waiting = attempts.into_iter().enumerate();
-    let (mut running, mut errors) = (JoinSet::new(), BTreeMap::new());
+    let mut running = JoinSet::new();
+    let mut errors = BTreeMap::new();
     loop {
         if let Some((index, attempt)) = waiting.next() {
             running.spawn(async move { (index, attempt.await) });

@@ -193,7 +193,8 @@ impl Resolver {
     async fn look_up(self, name: String, state: watch::Sender<Name>) {
         let permit = Arc::clone(&self.0.threads).acquire_owned().await;
         let work = {
-            let (name, state) = (name.clone(), state.clone());
+            let name = name.clone();
+            let state = state.clone();
             move || {
                 let _permit = permit;
                 if record(&name, &state, (self.0.look_up)(&name)) {
@@ -246,12 +247,14 @@ fn record(name: &str, state: &watch::Sender<Name>, found: io::Result<Vec<SocketA
     let mut has_changed = false;
     state.send_modify(|state| {
         let now = Instant::now();
-        (state.running_since, state.finished) = (None, Some(now));
+        state.running_since = None;
+        state.finished = Some(now);
         match found {
             Ok(mut addresses) => {
                 addresses.truncate(ADDRESSES_MAX);
                 has_changed = BTreeSet::from_iter(&addresses) != BTreeSet::from_iter(&state.addresses);
-                (state.addresses, state.error) = (addresses, None);
+                state.addresses = addresses;
+                state.error = None;
                 if state.repeats.succeeded() > 0 {
                     info!(name, "the DNS lookup is working again");
                 }

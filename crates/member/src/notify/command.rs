@@ -25,7 +25,8 @@ pub(super) struct CommandError(Ended);
 
 /// The environment of the command. Variables that do not apply to `event` are empty.
 pub(super) fn variables(event: &Event, formation: &str, sender: &str) -> BTreeMap<String, String> {
-    let (transfer, problem) = (event.transfer.as_ref(), event.problem.as_ref());
+    let transfer = event.transfer.as_ref();
+    let problem = event.problem.as_ref();
     let own = [
         ("FORMATION", Some(formation)),
         ("SENDER", Some(sender)),
@@ -85,7 +86,8 @@ fn start(
     let program = PathBuf::from(&argv[0]);
     let machine = |source| SpawnError::Machine { program: program.clone(), source };
     let (reader, stdout) = io::pipe().map_err(machine)?;
-    let (stdin, stderr) = (input(json).map_err(machine)?, stdout.try_clone().map_err(machine)?);
+    let stdin = input(json).map_err(machine)?;
+    let stderr = stdout.try_clone().map_err(machine)?;
     let reader = pipe::Receiver::from_owned_fd(reader.into()).map_err(machine)?;
     Ok((Running::spawn(&program, argv, variables, stdin, stdout.into(), stderr.into())?, reader))
 }

@@ -112,7 +112,8 @@ impl Prepared {
     }
 
     async fn connect(&self) -> Result<Box<dyn Connection>, WebhookError> {
-        let (resolver, address) = (Resolver::for_command(), &self.url.address);
+        let resolver = Resolver::for_command();
+        let address = &self.url.address;
         let reached = resolver.reach(address, STAGGER, TcpStream::connect).await;
         let tcp =
             reached.map_err(|unreached| WebhookError::Connect(unreached.describe(ToString::to_string)))?;

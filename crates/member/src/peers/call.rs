@@ -134,7 +134,8 @@ impl Call {
     async fn at_socket(self, socket: SocketAddr) -> Result<Called, CallError> {
         let was_accepted = Arc::new(AtomicBool::new(false));
         let attempt = || {
-            let (call, was_accepted) = (self.clone(), Arc::clone(&was_accepted));
+            let call = self.clone();
+            let was_accepted = Arc::clone(&was_accepted);
             async move {
                 let stream = call.connect(socket, Packets::Small).await?;
                 was_accepted.store(true, Ordering::Relaxed);
@@ -161,7 +162,8 @@ impl Call {
 
     /// Runs TLS and the hello over `stream`, and records the member's version and certificate.
     pub(super) async fn shake_hands(&self, stream: TcpStream, extras: &Extras) -> Result<Called, CallError> {
-        let (shared, link) = (&self.peers.shared, &self.link);
+        let shared = &self.peers.shared;
+        let link = &self.link;
         let tls = shared.tls.get().client(&link.name);
         let mut stream = TlsConnector::from(tls).connect(server_name(), stream).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
@@ -175,7 +177,8 @@ impl Call {
         write_message(&mut stream, &encode_greeting(&hello, extras, sender(&ours))).await?;
         let message = read_message(&mut stream, HELLO_BYTES_MAX).await?;
         let message = message.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-        let (answer, theirs) = (HelloReply::decode(&message)?, Sender::of::<HelloReply>(&message));
+        let answer = HelloReply::decode(&message)?;
+        let theirs = Sender::of::<HelloReply>(&message);
         if let Some(theirs) = theirs
             && let Some(why) = exchange(&mut stream, &ours, (&link.name, theirs), &self.peers.inbox).await?
         {

@@ -64,13 +64,15 @@ impl Connection {
         lane: Lane,
         health: &watch::Sender<Health>,
     ) -> io::Result<String> {
-        let (pace, has_probes) = (self.called.pace, self.called.version >= VERSION_PROBES);
+        let pace = self.called.pace;
+        let has_probes = self.called.version >= VERSION_PROBES;
         let mut probes = Probes::new(lane, pace, Instant::now());
         let mut reloads = peers.reloads.subscribe();
         reloads.mark_changed();
         let has_reports = lane == Lane::Bulk && self.called.version >= VERSION_REPORTS;
         let mut reports = has_reports.then(|| Reports::new(peers));
-        let (mut echoes, mut is_outdated) = ([0_u8; 64], false);
+        let mut echoes = [0_u8; 64];
+        let mut is_outdated = false;
         // Set while TCP ends the connection if messages stay unacknowledged.
         let mut idle_at: Option<Instant> = None;
         loop {

@@ -44,10 +44,12 @@ impl Peers {
 
     /// Keeps the connections of `link` open until it is closed.
     fn keep_up(self: &Arc<Self>, link: &Arc<Link>) {
-        let (peers, checked) = (Arc::clone(self), Arc::clone(link));
+        let peers = Arc::clone(self);
+        let checked = Arc::clone(link);
         tokio::spawn(async move { checked.while_open(keep_checking(peers, Arc::clone(&checked))).await });
         for lane in Lane::ALL {
-            let (peers, link) = (Arc::clone(self), Arc::clone(link));
+            let peers = Arc::clone(self);
+            let link = Arc::clone(link);
             tokio::spawn(
                 async move { link.while_open(keep_connected(peers, Arc::clone(&link), lane)).await },
             );
@@ -163,7 +165,8 @@ impl<'a> Dialer<'a> {
     }
 
     fn connected(&mut self, called: &Called) {
-        let (link, lane) = (self.link, self.lane);
+        let link = self.link;
+        let lane = self.lane;
         info!(member = %link.name, lane = lane.name(), failures = self.repeats.succeeded(), "connected");
         self.opened = Some(Instant::now());
         link.set_calling(lane, Calling::Connected);
@@ -174,7 +177,9 @@ impl<'a> Dialer<'a> {
     }
 
     fn failed(&mut self, error: &CallError, health: Health) {
-        let (link, lane, why) = (self.link, self.lane, error.to_string());
+        let link = self.link;
+        let lane = self.lane;
+        let why = error.to_string();
         match self.repeats.failed(&why, Instant::now().into_std()) {
             Some(Tally { failures, for_s }) => {
                 warn!(member = %link.name, lane = lane.name(), why, failures, for_s, "cannot connect");

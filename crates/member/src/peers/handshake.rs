@@ -36,7 +36,8 @@ pub(super) fn answer(
     if version < hello.oldest.max(oldest) {
         return HelloReply::Refused(Refused::Version { oldest, newest: VERSION_NEWEST });
     }
-    let (listed, membership) = (ours.formation.member(name), ours.committed().membership.as_ref());
+    let listed = ours.formation.member(name);
+    let membership = ours.committed().membership.as_ref();
     let refused = match theirs.filter(|theirs| theirs.rank.is_some() || membership.is_some()) {
         Some(theirs) if membership.is_some_and(|it| it.retired.contains_key(&theirs.id)) => {
             Some(Refused::CallerRetired)

@@ -62,8 +62,10 @@ mod tests {
 
     #[test]
     fn heartbeats_without_answers_take_both_lanes_and_so_do_the_answers() {
-        let (mut paris, mut lyon) = (Heartbeats::default(), Heartbeats::default());
-        let (heartbeat, answer) = (|seq| [Body::Heartbeat { seq }], |seq| [Body::Pong { seq }]);
+        let mut paris = Heartbeats::default();
+        let mut lyon = Heartbeats::default();
+        let heartbeat = |seq| [Body::Heartbeat { seq }];
+        let answer = |seq| [Body::Pong { seq }];
         assert!(!paris.take_both_lanes(&heartbeat(1)));
         lyon.heard(&heartbeat(1), Lane::Pulse);
         assert!(!lyon.take_both_lanes(&answer(1)), "all is well");

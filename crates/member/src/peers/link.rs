@@ -226,7 +226,9 @@ impl Link {
         }
         self.with_state(|state| {
             state.report.take_if(|_| version.wire < VERSION_REPORTS);
-            (state.configuration, state.version, state.refused) = (Some(configuration), Some(version), None);
+            state.configuration = Some(configuration);
+            state.version = Some(version);
+            state.refused = None;
         });
     }
 
@@ -234,7 +236,8 @@ impl Link {
     pub(super) fn reported(&self, report: PeerReport, connection: u64, boot: u128) {
         self.with_state(|state| {
             if connection >= state.report_source.0 {
-                (state.report, state.report_source) = (Some(Arc::new(report)), (connection, boot));
+                state.report = Some(Arc::new(report));
+                state.report_source = (connection, boot);
             }
         });
     }
@@ -292,7 +295,8 @@ mod tests {
     #[test]
     fn a_lane_that_is_down_is_stood_in_for() {
         let link = Link::new(MemberId::new(2).unwrap(), "lyon".parse().unwrap());
-        let (small, large) = (vec![vec![0; 100]; 3], vec![vec![0; DETOUR_BYTES_MAX]; 2]);
+        let small = vec![vec![0; 100]; 3];
+        let large = vec![vec![0; DETOUR_BYTES_MAX]; 2];
         let ways = || [Lane::Pulse, Lane::Bulk].map(|lane| [&small, &large].map(|m| link.way_for(lane, m)));
         let connect = |lane, state| link.with_state(|s| s.calling.insert(lane, state));
         let own = [[Lane::Pulse; 2], [Lane::Bulk; 2]];

@@ -52,8 +52,10 @@ impl Peers {
 
     /// Makes the links match the configuration, and returns the new ones. A retired member has none.
     pub(super) fn renew_links(&self) -> Vec<Arc<Link>> {
-        let (ours, mut before) = (self.shared.configuration.get(), BTreeMap::clone(&self.links.get()));
-        let (mut links, mut new) = (BTreeMap::new(), Vec::new());
+        let ours = self.shared.configuration.get();
+        let mut before = BTreeMap::clone(&self.links.get());
+        let mut links = BTreeMap::new();
+        let mut new = Vec::new();
         for member in
             ours.formation.members.iter().filter(|member| *member != ours.me() && !ours.is_retired())
         {

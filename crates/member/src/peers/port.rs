@@ -246,7 +246,8 @@ impl Port {
             )
         });
         let valid_for = peer.validity.not_after.duration_since(SystemTime::now()).unwrap_or_default();
-        let (principal, who) = (peer.principal.clone(), self.who(peer, address));
+        let principal = peer.principal.clone();
+        let who = self.who(peer, address);
         // An expired member certificate is still accepted, but no longer has the rights of the site's own
         // hosts.
         let within = if matches!(who, Who::Node(_)) { valid_for } else { Duration::MAX };

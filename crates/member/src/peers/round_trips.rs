@@ -64,7 +64,8 @@ mod tests {
 
     /// One round trip a second, with `rtt-max = "250ms"`.
     fn judged(took_ms: &[u64]) -> Option<Slowness> {
-        let (mut trips, mut now) = (RoundTrips::default(), Instant::now());
+        let mut trips = RoundTrips::default();
+        let mut now = Instant::now();
         for ms in took_ms {
             now += Duration::from_secs(1);
             trips.add(now, Duration::from_millis(*ms));

@@ -39,7 +39,8 @@ pub async fn serve(peers: &Arc<Peers>, mut stream: TlsStream<TcpStream>, address
     if let Some(link) = link_named(peers, name) {
         link.with_state(|state| state.certificate = Some(caller.validity));
     }
-    let (complaints, now) = (&peers.shared.complaints, SystemTime::now());
+    let complaints = &peers.shared.complaints;
+    let now = SystemTime::now();
     match caller.standing(now) {
         Standing::Valid => {}
         Standing::Expiring => complaints.about_certificate(name, || {
@@ -122,8 +123,10 @@ async fn greet(
     address: IpAddr,
 ) -> Result<Option<(Arc<Link>, Greeted)>, WireError> {
     let Some(message) = read_message(stream, HELLO_BYTES_MAX).await? else { return Ok(None) };
-    let (hello, theirs) = (Hello::decode(&message)?, Sender::of::<Hello>(&message));
-    let (ours, link) = (peers.shared.configuration.get(), link_named(peers, name));
+    let hello = Hello::decode(&message)?;
+    let theirs = Sender::of::<Hello>(&message);
+    let ours = peers.shared.configuration.get();
+    let link = link_named(peers, name);
     let complain =
         |why: &str| peers.shared.complaints.about(address, || format!("refused member {name}: {why}"));
     let answer = answer(&ours, name, &hello, theirs);

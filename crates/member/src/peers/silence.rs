@@ -99,7 +99,8 @@ impl Probes {
 
     fn probe(&mut self, now: Instant) {
         let due = now + self.echo_within + time_to_send(std::mem::take(&mut self.bytes_ahead));
-        (self.last_probe, self.state) = (now, State::Waiting { due });
+        self.last_probe = now;
+        self.state = State::Waiting { due };
     }
 }
 
@@ -109,7 +110,8 @@ mod tests {
     use crate::example;
 
     fn probes(lane: Lane) -> (Probes, Pace, Instant) {
-        let (pace, now) = (Pace::of(&example::configuration("paris", "").formation), Instant::now());
+        let pace = Pace::of(&example::configuration("paris", "").formation);
+        let now = Instant::now();
         (Probes::new(lane, pace, now), pace, now)
     }
 

@@ -74,7 +74,8 @@ impl Suspicion {
     /// How far the boot clock of `member`, in its boot `run`, is ahead of ours, in ns. It is taken from the
     /// least delayed recent message.
     pub fn ahead(&self, member: MemberId, run: u128) -> Option<i128> {
-        let (clocks, now) = (self.clocks.lock().unwrap_or_else(PoisonError::into_inner), boot_ns());
+        let clocks = self.clocks.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = boot_ns();
         let clock = clocks.get(&OtherClock::Member(member)).filter(|clock| clock.run == run)?;
         clock.ahead.iter().filter(|(at, _)| now.abs_diff(*at) <= WINDOW).map(|(_, ahead)| *ahead).max()
     }

@@ -47,7 +47,8 @@ impl DiskProbe {
     /// # Errors
     /// If the machine gives no thread.
     pub fn start(state_dir: &Path, commits: impl Fn() -> u64 + Send + 'static) -> io::Result<Self> {
-        let (path, state) = (state_dir.join(FILE), Arc::default());
+        let path = state_dir.join(FILE);
+        let state = Arc::default();
         let follows_crash = path.exists();
         modes::correct(&path, PRIVATE_FILE);
         // A failure is repeated and reported by the first probe.

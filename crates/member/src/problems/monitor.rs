@@ -139,7 +139,8 @@ impl Monitor {
     /// How many tickets run. Counting visits them all, so the result is kept until something changes.
     pub(crate) fn running(&self, snapshot: &Snapshot) -> Option<usize> {
         let outlook = self.outlook()?;
-        let (key, kept) = ((snapshot.position, outlook.generation), self.memory().running);
+        let key = (snapshot.position, outlook.generation);
+        let kept = self.memory().running;
         let count =
             || snapshot.tickets.into_iter().filter(|(name, ticket)| outlook.runs(name, ticket)).count();
         let running = kept.filter(|(of, _)| *of == key).map_or_else(count, |(_, running)| running);
@@ -178,7 +179,8 @@ impl Monitor {
 
     /// Makes an assessment, and publishes its outlook. `None` if the inputs lack this member.
     pub(crate) fn assess(&self, inputs: &Inputs<'_>) -> Option<Assessment> {
-        let (memory, view) = (&mut *self.memory(), &inputs.snapshot.view);
+        let memory = &mut *self.memory();
+        let view = &inputs.snapshot.view;
         let now = Moment { at: inputs.at, unix_ms: inputs.unix_ms };
         let lately = memory.lately(inputs, self.disk.get().map(Arc::as_ref));
         let (own, others): (Vec<&Sighting>, Vec<&Sighting>) =
@@ -258,7 +260,8 @@ impl Monitor {
 
 impl Memory {
     fn lately(&mut self, inputs: &Inputs<'_>, disk: Option<&DiskProbe>) -> Lately {
-        let (now, host) = (inputs.at, &inputs.host);
+        let now = inputs.at;
+        let host = &inputs.host;
         let (started, last) = self.assessed.unwrap_or((now, now));
         self.assessed = Some((started, now));
         self.stalls += u64::from(now - last > STOOD_STILL);
@@ -284,7 +287,8 @@ impl Memory {
 
     /// This member's report, with the tickets and problems of the last one. Noise in measurements does not change it.
     fn report_of_member(&self, inputs: &Inputs<'_>, me: &Sighting, others: &[Seen<'_>]) -> PeerReport {
-        let (view, before) = (&inputs.snapshot.view, self.report.as_deref());
+        let view = &inputs.snapshot.view;
+        let before = self.report.as_deref();
         let boot_began_ms = inputs.unix_ms.saturating_sub(inputs.now.boot.0 / 1_000_000);
         let link = |(other, sighting): (&Seen<'_>, &Sighting)| {
             let earlier = before.and_then(|before| before.link(other.id)?.round_trip_us);
@@ -302,7 +306,8 @@ impl Memory {
             }
         };
         let configuration = me.status.config_digest.as_deref().unwrap_or_default();
-        let (life, returns) = (view.life.nonce.0, self.attendance.returns);
+        let life = view.life.nonce.0;
+        let returns = self.attendance.returns;
         PeerReport {
             presence: digest(format_args!("{life} {returns} {} {configuration}", self.stalls)),
             boot_began_ms: before
@@ -367,7 +372,8 @@ impl Memory {
     }
 
     fn survey_now(&mut self, inputs: &Inputs<'_>, prospects: Arc<Prospects>) {
-        let (began, services) = (Instant::now(), Arc::clone(&self.site.1));
+        let began = Instant::now();
+        let services = Arc::clone(&self.site.1);
         let Inputs { snapshot, now, failed_checks, .. } = inputs;
         self.survey =
             Surveyor { snapshot, now: *now, prospects: &prospects, services: &services, failed_checks }.run();
@@ -409,7 +415,8 @@ impl Memory {
         me: &Seen<'_>,
         lately: &Lately,
     ) -> Vec<Symptom> {
-        let (view, survey) = (&inputs.snapshot.view, &self.survey);
+        let view = &inputs.snapshot.view;
+        let survey = &self.survey;
         let now = UNIX_EPOCH + Duration::from_millis(inputs.unix_ms);
         let own = Own {
             me,

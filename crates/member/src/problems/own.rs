@@ -132,7 +132,9 @@ impl Own<'_> {
     }
 
     fn process(&self) -> impl Iterator<Item = Symptom> {
-        let (me, host, lately) = (self.me.name(), self.host, self.lately);
+        let me = self.me.name();
+        let host = self.host;
+        let lately = self.lately;
         let disk =
             lately.disk_failure.as_deref().or(host.is_commit_stuck.then_some("a commit hangs or has failed"));
         let restarted = match (lately.has_crashed, lately.has_lost_fence) {
@@ -170,7 +172,8 @@ impl Own<'_> {
     }
 
     fn configuration(&self) -> Vec<Symptom> {
-        let (me, host) = (self.me.name(), self.host);
+        let me = self.me.name();
+        let host = self.host;
         let mut unused = Folded::default();
         for text in &host.unused {
             unused.add(|| self.symptom(ProblemId::ConfigUnused, format!("{me}: {text}")).with_detail(text));
@@ -223,7 +226,8 @@ impl Own<'_> {
     }
 
     fn connections(&self, other: &Seen<'_>, link: &LinkState) -> Option<Symptom> {
-        let (me, peer) = (self.me.name(), other.name());
+        let me = self.me.name();
+        let peer = other.name();
         let (text, grace) = if let Some(why) = &link.refused {
             // A new member is refused until the others have learnt of it.
             (format!("{peer} and {me} refuse each other: {why}"), DAEMON_GRACE)
@@ -251,7 +255,8 @@ impl Own<'_> {
     }
 
     fn path(&self, other: &Seen<'_>, link: &LinkState) -> Vec<Symptom> {
-        let (me, peer) = (self.me.name(), other.name());
+        let me = self.me.name();
+        let peer = other.name();
         let mut symptoms = Vec::new();
         if let Some(slowness) = link.slowness {
             let how = match slowness {

@@ -93,7 +93,8 @@ fn free(intent: Intent) -> TicketView {
 impl Node {
     fn new(node: usize) -> Self {
         let mut snapshot = example::snapshot(&[]);
-        (snapshot.view.me, snapshot.view.life.nonce) = (id(node), Nonce(node as u64));
+        snapshot.view.me = id(node);
+        snapshot.view.life.nonce = Nonce(node as u64);
         let is_site = node != TIEBREAK;
         let status = MemberStatus {
             id: id(node).get(),
@@ -182,7 +183,8 @@ impl World {
             self.nodes[me].heard[other] = self.second;
             self.nodes[me].snapshot.view.heartbeats.insert(id(other), example::now(self.second));
         }
-        let (node, seen) = (&self.nodes[me], &self.nodes[other]);
+        let node = &self.nodes[me];
+        let seen = &self.nodes[other];
         let silent_s = if other == me { 0 } else { self.second - node.heard[other] };
         let report = MemberReport {
             fence: FenceDaemon::Up,
@@ -226,7 +228,8 @@ impl World {
             host: node.host.clone(),
         };
         let assessment = node.monitor.assess(&inputs).unwrap();
-        (node.report, node.problems) = (Some(assessment.report), assessment.problems);
+        node.report = Some(assessment.report);
+        node.problems = assessment.problems;
     }
 
     fn problem(&self, node: usize, id: &ProblemId) -> Problem {
@@ -340,7 +343,8 @@ fn every_fault_shows_alike_on_all_members_within_ten_seconds_and_then_ends() {
         assert_eq!(world.nodes[TIEBREAK].problems, before, "a problem does not change while it lasts");
 
         for (index, node) in world.nodes.iter_mut().enumerate() {
-            let (monitor, mut healed) = (std::mem::take(&mut node.monitor), Node::new(index));
+            let monitor = std::mem::take(&mut node.monitor);
+            let mut healed = Node::new(index);
             healed.snapshot.position = node.snapshot.position;
             *node = Node { monitor, heard: node.heard, ..healed };
         }
@@ -535,7 +539,8 @@ fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
         let snapshot = &mut world.nodes[PARIS].snapshot;
         let mut view = snapshot.ticket(&db()).unwrap().clone();
         let local = view.local.as_mut().unwrap();
-        (local.state, local.stalled) = (state, stalled);
+        local.state = state;
+        local.stalled = stalled;
         snapshot.position += 1;
         snapshot.put(&db(), view, false);
         assert_eq!(world.after(lease + 3), [""; 3]);

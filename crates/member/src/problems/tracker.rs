@@ -73,8 +73,8 @@ impl Tracker {
                     Scope::Common(facts) => facts,
                     Scope::Reported | Scope::Local => digest(format_args!("{life} {}", self.raised)),
                 };
-                let (ticket, member) =
-                    (ticket.as_ref().map_or("", TicketName::as_str), member.map_or(0, MemberId::get));
+                let ticket = ticket.as_ref().map_or("", TicketName::as_str);
+                let member = member.map_or(0, MemberId::get);
                 tracked.occurrence = Some(digest(format_args!("{id} {ticket} {member} {detail} {facts}")));
             }
         }

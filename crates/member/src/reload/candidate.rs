@@ -36,7 +36,9 @@ pub enum CandidateError {
 /// # Errors
 /// Why this host cannot run with the text.
 pub async fn check(shared: &Shared, text: String) -> Result<Vec<String>, CandidateError> {
-    let (running, site, files) = (shared.configuration.get(), shared.site(), shared.files.get().cloned());
+    let running = shared.configuration.get();
+    let site = shared.site();
+    let files = shared.files.get().cloned();
     let checking = spawn_blocking(move || {
         let formation = Formation::parse_candidate(&Source::new(FORMATION_FILE, text))?;
         let name = &running.formation.name;

@@ -53,7 +53,8 @@ fn usable(old: &Configuration, committed: Committed, directory: &Path) -> Result
 fn add_hooks(old: &Configuration, new: &mut Configuration, directory: &Path) {
     match Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)) {
         Ok(mut written) => {
-            let (before, after) = (&old.formation.tickets, &new.formation.tickets);
+            let before = &old.formation.tickets;
+            let after = &new.formation.tickets;
             written.tickets.retain(|name, _| after.contains_key(name) && !before.contains_key(name));
             new.local.tickets.extend(written.tickets);
         }

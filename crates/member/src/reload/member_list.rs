@@ -92,7 +92,8 @@ pub(crate) fn admit(
     if configuration.committed().membership.is_some() {
         return Ok(());
     }
-    let (state_dir, formation) = (&configuration.local.state_dir, &configuration.formation);
+    let state_dir = &configuration.local.state_dir;
+    let formation = &configuration.formation;
     modes::correct(&state_dir.join(FILE), PRIVATE_FILE);
     if let Some(recorded) = recorded(state_dir)? {
         check_format(&recorded)?;

@@ -186,7 +186,8 @@ pub fn timing(formation: &Formation) -> Timing {
 /// [`Timing::failover_max`] for a ticket of `formation` with these terms.
 #[must_use]
 pub fn failover_max(formation: &Formation, terms: &Terms, still_sends: bool, rank: usize) -> Duration {
-    let (expire, acquire_after) = (span(terms.expire), span(terms.acquire_after));
+    let expire = span(terms.expire);
+    let acquire_after = span(terms.acquire_after);
     let worst =
         timing(formation).failover_max(expire, acquire_after, still_sends, rank, formation.tickets.len());
     Duration::from_nanos(worst.as_nanos())

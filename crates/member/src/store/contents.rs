@@ -35,7 +35,8 @@ pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, Read
     if !matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG | FORMAT_CHANGES | FORMAT_VERSION) {
         return Err(ReadError::OtherFormat(format));
     }
-    let (lsn, owner) = (fact(META_LSN)?, fact(META_OWNER)?);
+    let lsn = fact(META_LSN)?;
+    let owner = fact(META_OWNER)?;
     let mut sum = Sum::default();
     sum.add((META_LSN.as_bytes(), &lsn));
     sum.add((META_OWNER.as_bytes(), &owner));

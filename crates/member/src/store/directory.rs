@@ -44,7 +44,8 @@ pub(crate) fn identity_in(directory: &Path, owner: &Owner) -> Option<Identity> {
 pub fn create(directory: &Path, owner: &Owner, identity: Identity) -> Result<(), CreateError> {
     prepare(directory)?;
     let _lock = LockFile::acquire(&directory.join(LOCK))?;
-    let (file, new) = (directory.join(FILE), directory.join(FILE_NEW));
+    let file = directory.join(FILE);
+    let new = directory.join(FILE_NEW);
     if file.exists() {
         return Err(CreateError::Exists(directory.to_path_buf()));
     }

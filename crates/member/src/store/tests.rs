@@ -209,7 +209,8 @@ fn what_is_no_store_is_corrupt() {
     fill(&mut open(directory.path(), &paris()).unwrap().store, 5);
     let file = directory.path().join(FILE);
     let whole = fs::read(&file).unwrap();
-    let (garbage, logged) = (vec![0x5a; whole.len()], legacy_file(3));
+    let garbage = vec![0x5a; whole.len()];
+    let logged = legacy_file(3);
     for (what, bytes) in [
         ("empty", &[][..]),
         ("short garbage", b"hello"),
@@ -233,7 +234,8 @@ fn an_entry_that_cannot_be_read_is_corrupt() {
     made(directory.path());
     let database = database(directory.path());
     let transaction = database.begin_write().unwrap();
-    let (key, value) = (encode(&Slot::Own), encode(&Record::Touch));
+    let key = encode(&Slot::Own);
+    let value = encode(&Record::Touch);
     transaction.open_table(RECORDS).unwrap().insert(key.as_slice(), value.as_slice()).unwrap();
     transaction.commit().unwrap();
     drop(database);

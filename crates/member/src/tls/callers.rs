@@ -80,7 +80,8 @@ mod tests {
     #[test]
     fn a_node_counts_until_it_has_a_new_certificate_or_is_gone() {
         let nodes = NodeCertificates::default();
-        let (start, address) = (Instant::now(), IpAddr::from(Ipv4Addr::LOCALHOST));
+        let start = Instant::now();
+        let address = IpAddr::from(Ipv4Addr::LOCALHOST);
         let is_due = |now| !nodes.due(now, day(990)).is_empty();
         let open = nodes.record(&deputy(1000), address, start);
         assert!(nodes.due(start, day(900)).is_empty());
@@ -93,7 +94,8 @@ mod tests {
 
     #[test]
     fn the_first_expiry_is_kept_among_ten_thousand_nodes() {
-        let (nodes, now) = (NodeCertificates::default(), Instant::now());
+        let nodes = NodeCertificates::default();
+        let now = Instant::now();
         for number in 0..10_000 {
             let until = if number == 5000 { 1000 } else { 2000 };
             nodes.record(&deputy(until), Ipv4Addr::from_bits(number).into(), now);

@@ -180,7 +180,8 @@ mod slow {
     fn a_slow_commit_does_not_hold_up_heartbeats() {
         let formation = Formation::new();
         let runtime_dir = tempfile::tempdir().unwrap();
-        let (paris, me) = (MemberId::new(1).unwrap(), MemberId::new(3).unwrap());
+        let paris = MemberId::new(1).unwrap();
+        let me = MemberId::new(3).unwrap();
         let of = [(paris, Identity(1)), (MemberId::new(2).unwrap(), Identity(2)), (me, IDENTITY)].into();
         let bootstrapped = Some(Identities { epoch: Epoch(0), of });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -191,7 +192,8 @@ mod slow {
             let running = tokio::spawn(driver.run());
             let says = |body| {
                 let life = Life { incarnation: Incarnation(1), nonce: Nonce(5) };
-                let (epoch, identity) = (Epoch(0), Identity(1));
+                let epoch = Epoch(0);
+                let identity = Identity(1);
                 let header =
                     Header { epoch, from: paris, identity, life, lsn: Lsn(1), to: None, known: vec![] };
                 let frame = Frame { header, bodies: vec![body] };
@@ -207,7 +209,8 @@ mod slow {
             fault.store(SLOW, Ordering::SeqCst);
             let began = Instant::now();
             let key = Key::Ownership(TicketName::new("db").unwrap());
-            let (promises_before, ballot) = (promises(), Ballot::new(1, 1));
+            let promises_before = promises();
+            let ballot = Ballot::new(1, 1);
             assert!(inbox.put(says(Body::Prepare { key, ballot, rank: 0 })).await);
             for seq in 2..=5 {
                 assert!(inbox.put(says(Body::Heartbeat { seq })).await);

@@ -27,7 +27,8 @@ fn set_notify(member: &MemberFiles, lines: &str) {
 
 #[test]
 fn a_full_queue_drops_its_oldest_events_and_a_rejected_event_does_not_block_it() {
-    let (formation, receiver) = (Formation::new(), Receiver::start(&[503]));
+    let formation = Formation::new();
+    let receiver = Receiver::start(&[503]);
     let member = &formation.members[2];
     set_notify(member, &receiver.configure(&member.directory));
     std::fs::create_dir(member.state_dir()).unwrap();

@@ -101,7 +101,8 @@ fn accepted(value: Value) -> Accepted {
 
 /// The bodies about manual tickets.
 fn manual() -> Vec<(&'static str, Body)> {
-    let (db, id) = (ticket("db"), RequestId(0x1122_3344_5566_7788));
+    let db = ticket("db");
+    let id = RequestId(0x1122_3344_5566_7788);
     vec![
         (
             "claim",
@@ -119,7 +120,8 @@ fn manual() -> Vec<(&'static str, Body)> {
 
 /// One body of each kind.
 fn bodies() -> Vec<(&'static str, Body)> {
-    let (db, id) = (ticket("db"), RequestId(0x1122_3344_5566_7788));
+    let db = ticket("db");
+    let id = RequestId(0x1122_3344_5566_7788);
     let key = Key::Ownership(db.clone());
     let accept =
         |desired| Body::Accept { key: key.clone(), ballot: ballot(7, 1), value: held(), attempt: 3, desired };
@@ -353,7 +355,8 @@ fn membership(phase: MembershipPhase) -> Arc<Membership> {
 }
 
 fn bodies_of_version_3() -> [(&'static str, Body); 5] {
-    let (text, reason) = ("formation = \"acme\"\n".into(), "drill".into());
+    let text = "formation = \"acme\"\n".into();
+    let reason = "drill".into();
     let revision = Revision { version: 2, text, author: Author::none(), reason, at: Date(1_800_000_000_000) };
     let report = SurveyReply {
         votes: true,
@@ -382,8 +385,8 @@ fn bodies_of_version_3() -> [(&'static str, Body); 5] {
 #[test]
 fn version_3_is_written_and_read_as_ever() {
     let extras = Extras { release: "0.1.0".into(), is_path_check: false };
-    let (new, old) =
-        (Sender { id: member(4), rank: None }, Sender { id: member(1), rank: Some((1, Epoch(6))) });
+    let new = Sender { id: member(4), rank: None };
+    let old = Sender { id: member(1), rank: Some((1, Epoch(6))) };
     let answer = |answer: HelloReply| encode_greeting(&answer, &extras, old);
     let handshake = [
         ("hello", encode_greeting(&Hello { newest: 3, ..hello() }, &extras, new)),
@@ -415,7 +418,8 @@ fn version_3_is_written_and_read_as_ever() {
 }
 
 fn report_of_version_4() -> sitegate_assess::PeerReport {
-    let (mut services, mut refusals) = (Runs::default(), Runs::default());
+    let mut services = Runs::default();
+    let mut refusals = Runs::default();
     services.push(&ticket("db"), Some(ServiceState::Down));
     refusals.push(&ticket("web"), Some(sitegate_protocol::TicketRefusal::Resting));
     sitegate_assess::PeerReport {
@@ -452,7 +456,8 @@ fn report_of_version_4() -> sitegate_assess::PeerReport {
 
 #[test]
 fn version_4_is_read_as_ever_and_begins_every_later_report() {
-    let (golden, report) = (&lines(VERSION_4)["report"][4..], report_of_version_4());
+    let golden = &lines(VERSION_4)["report"][4..];
+    let report = report_of_version_4();
     assert!(wire::report_message(&report)[4..].starts_with(golden));
     assert_eq!(wire::decode_report(golden).unwrap(), report);
 }
@@ -480,7 +485,8 @@ fn bodies_of_version_5() -> Vec<(&'static str, Body)> {
         Arc::new(Attributes { version: 3, of, request: 33 }),
         Arc::new(Writers { token: Some(Token(514)), earlier: vec![22, 11] }),
     );
-    let (key, ballot) = (Key::Attributes(ticket("db"), member(2)), ballot(7, 1));
+    let key = Key::Attributes(ticket("db"), member(2));
+    let ballot = ballot(7, 1);
     let mut register = Register::default();
     register.accept(ballot, &value).unwrap();
     let accepted = register.accepted().unwrap().clone();

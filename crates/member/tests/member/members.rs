@@ -189,7 +189,8 @@ fn history_metrics_and_health_tell_what_happened() {
 
 /// Reads from `stream` until `what` has come.
 fn read_until(stream: &mut UnixStream, what: &str) -> String {
-    let (mut text, mut more) = (String::new(), [0; 4096]);
+    let mut text = String::new();
+    let mut more = [0; 4096];
     while !text.contains(what) {
         let count = stream.read(&mut more).unwrap();
         assert!(count > 0, "{what} has not come, and nothing more will:\n{text}");
@@ -273,8 +274,10 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 /// Stops lyon, runs it once more, and then restores its earlier disk.
 fn put_back(formation: &Formation, daemons: &mut Vec<Daemon>, with_proof: bool) -> MemberFiles {
     let lyon = formation.members[1].clone();
-    let (state, run) = (lyon.state_dir(), lyon.directory.join("run"));
-    let (old_state, old_run) = (lyon.directory.join("old-state"), lyon.directory.join("old-run"));
+    let state = lyon.state_dir();
+    let run = lyon.directory.join("run");
+    let old_state = lyon.directory.join("old-state");
+    let old_run = lyon.directory.join("old-run");
     assert!(daemons.remove(1).stop().success());
     copy(&state, &old_state);
     copy(&run, &old_run);
@@ -482,7 +485,8 @@ mod slow {
         let request = "GET /healthz HTTP/1.1\r\nhost: paris\r\n";
         let burst = format!("{request}\r\n").repeat(99) + request + "connection: close\r\n\r\n";
         wait_for("a refusal", || {
-            let (mut connection, mut answers) = (paris.files.api().connect().unwrap(), Vec::new());
+            let mut connection = paris.files.api().connect().unwrap();
+            let mut answers = Vec::new();
             connection.write_all(burst.as_bytes()).unwrap();
             connection.read_to_end(&mut answers).unwrap();
             let answers = String::from_utf8(answers).unwrap();

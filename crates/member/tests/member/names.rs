@@ -103,7 +103,8 @@ async fn a_final_dot_and_a_zone_reach_the_resolver() {
 
 #[test]
 fn a_day_of_failures_with_alternating_reasons_takes_thirty_lines() {
-    let (mut repeats, began) = (Repeats::default(), Instant::now());
+    let mut repeats = Repeats::default();
+    let began = Instant::now();
     let logged = (0..86_400_u64).filter(|second| {
         let why = if second % 2 == 0 { "no route" } else { "no answer" };
         repeats.failed(why, began + Duration::from_secs(*second)).is_some()
@@ -121,7 +122,8 @@ mod slow {
     async fn a_slow_lookup_is_named_as_the_cause_runs_once_and_is_used_when_it_ends() {
         let directory = tempfile::tempdir().unwrap();
         let (answer, answers) = mpsc::channel();
-        let (answers, lookups) = (Mutex::new(answers), Arc::new(AtomicUsize::new(0)));
+        let answers = Mutex::new(answers);
+        let lookups = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&lookups);
         let resolver = Resolver::with_look_up(Some(directory.path().join("addresses.json")), move |_| {
             counted.fetch_add(1, Ordering::Relaxed);

@@ -22,7 +22,8 @@ impl Proxied {
     fn new(proxy: Proxy) -> Self {
         let formation = Formation::new().with_long_leases();
         for MemberFiles { port, .. } in &formation.members {
-            let (old, new) = (format!(":{port}\""), format!(":{}\"", proxy.in_front_of(*port)));
+            let old = format!(":{port}\"");
+            let new = format!(":{}\"", proxy.in_front_of(*port));
             formation.members.iter().for_each(|member| edit(member, "formation.toml", &old, &new));
         }
         let (formation, daemons) = formation.launch();
@@ -84,7 +85,8 @@ fn wait_for_warning(daemon: &Daemon, text: &str, is_there: bool) {
 #[test]
 fn a_reload_keeps_connections_until_new_ones_are_open() {
     let proxied = Proxied::new(Proxy::default());
-    let (paris, lyon) = (&proxied.daemons[0], &proxied.daemons[1]);
+    let paris = &proxied.daemons[0];
+    let lyon = &proxied.daemons[1];
     proxied.proxy.with(|faults| faults.refuses = true);
     edit(&paris.files, "member.toml", "[tls]", "[log]\nfilter = \"info,hyper=warn\"\n[tls]");
     reload(paris);
@@ -179,7 +181,8 @@ mod slow {
 
     #[test]
     fn members_that_refuse_each_other_back_off_and_log_it_once() {
-        let (formation, proxy) = (Formation::new(), Proxy::default());
+        let formation = Formation::new();
+        let proxy = Proxy::default();
         let [paris, lyon, _] = &formation.members[..] else { unreachable!() };
         for (member, other) in [(paris, lyon), (lyon, paris)] {
             let front = proxy.in_front_of(other.port);

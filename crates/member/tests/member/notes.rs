@@ -118,7 +118,8 @@ fn records() -> Vec<Record> {
     let free =
         |proof| Value::Ownership(Ownership::Free { last_token: TOKEN, proof, takeovers: Takeovers::NONE });
     let mut standby = Standby::initial();
-    (standby.version, standby.mode) = (3, StandbyMode::Keep);
+    standby.version = 3;
+    standby.mode = StandbyMode::Keep;
     let identities = Identities { epoch: Epoch(4), of: BTreeMap::new() };
     let values = [
         (Key::Ownership(db()), Value::Ownership(held())),
@@ -163,7 +164,8 @@ fn commands() -> Vec<Command> {
 
 fn line(draft: &Draft) -> String {
     let Draft { ticket, member, text, content } = draft;
-    let (kind, detail) = (content.kind(), content.detail());
+    let kind = content.kind();
+    let detail = content.detail();
     serde_json::json!({ "kind": kind, "ticket": ticket, "member": member, "text": text, "detail": detail })
         .to_string()
 }

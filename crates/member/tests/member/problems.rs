@@ -59,7 +59,8 @@ mod slow {
         for daemon in &daemons {
             wait_for("a healthy status", || {
                 let status = daemon.get("/v1/status").json();
-                let (ticket, report) = (&status["tickets"][0], &status["members"][0]["report"]);
+                let ticket = &status["tickets"][0];
+                let report = &status["members"][0]["report"];
                 let is_known = ticket["service"] == "running" && ticket["forecast"]["successor"] == "lyon";
                 let is_reported =
                     report["links"][1]["round_trip_ms"].is_number() && report["clock_ahead_ms"].is_number();

@@ -101,7 +101,8 @@ fn members_and_operators_meet() {
 
 #[test]
 fn another_ca_is_refused_by_both_sides() {
-    let (mut ours, mut theirs) = (Authority::alone(), Authority::alone());
+    let mut ours = Authority::alone();
+    let mut theirs = Authority::alone();
     let paris = load(&theirs.member("paris"), "paris");
     let lyon = load(&ours.member("lyon"), "lyon");
     let met = handshake(paris.client(&name("lyon")), &lyon);
@@ -237,7 +238,8 @@ fn the_list_of_an_intermediate_ca_revokes() {
     let mut ca = Authority::alone();
     let of_root = ca.member("paris");
     ca.delegate(-1..1000);
-    let (paris, tiebreak) = (load(&ca.member("paris"), "paris"), load(&ca.member("tiebreak"), "tiebreak"));
+    let paris = load(&ca.member("paris"), "paris");
+    let tiebreak = load(&ca.member("tiebreak"), "tiebreak");
     let crl = Some(ca.revoke(&[2]));
     let lyon = load(&TlsFiles { crl: crl.clone(), ..ca.member("lyon") }, "lyon");
     let refused = handshake(paris.client(&name("lyon")), &lyon);
@@ -338,7 +340,8 @@ fn reload_swaps_for_new_connections() {
 fn files_that_do_not_fit_are_named() {
     let mut ca = Authority::alone();
     let directory = ca.directory().to_owned();
-    let (good, other) = (ca.member("paris"), ca.member("lyon"));
+    let good = ca.member("paris");
+    let other = ca.member("lyon");
     let text = ca.path("text");
     std::fs::write(&text, "hello\n").unwrap();
     std::fs::set_permissions(&text, std::fs::Permissions::from_mode(0o644)).unwrap();
@@ -386,7 +389,8 @@ fn a_certificate_of_another_formation_is_named() {
 
 #[test]
 fn a_list_of_another_ca_is_refused() {
-    let (mut ours, theirs) = (Authority::alone(), Authority::alone());
+    let mut ours = Authority::alone();
+    let theirs = Authority::alone();
     let files = TlsFiles { crl: Some(theirs.revoke(&[1])), ..ours.member("paris") };
     // Both test CAs have the same name, so only the signature shows that the list is foreign.
     let error = load_error(&files, ours.directory());

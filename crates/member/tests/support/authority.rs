@@ -46,7 +46,8 @@ impl Authority {
     /// Replaces this CA by an intermediate one that is valid for these days from now. `ca.pem` keeps only the root.
     pub fn delegate(&mut self, days: std::ops::Range<i64>) {
         let (mut params, key) = authority("issuing CA");
-        (params.not_before, params.not_after) = (in_days(days.start).into(), in_days(days.end).into());
+        params.not_before = in_days(days.start).into();
+        params.not_after = in_days(days.end).into();
         self.chain = params.signed_by(&key, &self.issuer).unwrap().pem();
         self.issuer = Issuer::new(params, key);
     }
@@ -93,7 +94,8 @@ impl Authority {
         params.not_after = end.into();
         let name = uri.rsplit('/').next().unwrap();
         let file = |kind: &str| self.path(&format!("{}-{name}.{kind}", self.serials));
-        let (cert, key_file) = (file("pem"), file("key"));
+        let cert = file("pem");
+        let key_file = file("key");
         std::fs::write(&cert, params.signed_by(&key, &self.issuer).unwrap().pem() + &self.chain).unwrap();
         std::fs::write(&key_file, key.serialize_pem()).unwrap();
         std::fs::set_permissions(&key_file, std::fs::Permissions::from_mode(0o600)).unwrap();

@@ -74,7 +74,10 @@ fn become_cluster_user() -> Result<(), String> {
 
 fn ids(line: &str) -> Option<(u32, u32)> {
     let mut fields = line.split(':');
-    let (name, _, uid, gid) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
+    let name = fields.next()?;
+    let _ = fields.next()?;
+    let uid = fields.next()?;
+    let gid = fields.next()?;
     (name == USER).then_some((uid.parse().ok()?, gid.parse().ok()?))
 }
 
@@ -191,7 +194,8 @@ mod tests {
 
     #[test]
     fn all_of_a_group_one_of_a_clone_and_its_role() {
-        let (found, cib) = (resources(SIMULATED).unwrap(), Cib::parse(CIB).unwrap());
+        let found = resources(SIMULATED).unwrap();
+        let cib = Cib::parse(CIB).unwrap();
         let why = |id: &str| could_run(id, &found, &cib).err().unwrap_or_default();
         assert_eq!((why("r_a"), why("cl")), (String::new(), String::new()));
         assert!(why("g").contains("r_b could not run on any node"));

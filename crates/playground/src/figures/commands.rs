@@ -38,12 +38,14 @@ async fn stable_memory(harness: &mut Harness) -> Result<Vec<Figure>, ScenarioErr
     let processes = looked_at(harness)?;
     let look = || processes.iter().map(|(_, process)| Memory::of(*process)).collect::<Result<Vec<_>, _>>();
     let until = Instant::now() + STABLE_MAX;
-    let (mut last, mut since) = (look()?, Instant::now());
+    let mut last = look()?;
+    let mut since = Instant::now();
     while Instant::now() < until && since.elapsed() < STABLE_FOR {
         sleep(LOOK_AGAIN).await;
         let now = look()?;
         if now != last {
-            (last, since) = (now, Instant::now());
+            last = now;
+            since = Instant::now();
         }
     }
     let figures = processes.iter().zip(&last).flat_map(|((name, _), memory)| memory.figures(name));

@@ -18,7 +18,9 @@ const WRITE_MAX: Duration = Duration::from_secs(5);
 /// Kills paris a number of times, and brings it back each time.
 pub(super) async fn measure(harness: &mut Harness, runs: u16) -> Result<Vec<Figure>, ScenarioError> {
     harness.begin().await?;
-    let (mut in_all, mut beyond, mut after_guards) = (Vec::new(), Vec::new(), Vec::new());
+    let mut in_all = Vec::new();
+    let mut beyond = Vec::new();
+    let mut after_guards = Vec::new();
     for _ in 0..runs {
         let before = harness.newest_token();
         give(harness, "lyon", &request(Command::Grant, "db", Some("paris"))).await?;

@@ -44,7 +44,8 @@ pub(super) async fn give(
 pub(super) async fn give_to(client: &Client, request: &CommandRequest) -> Result<Given, ScenarioError> {
     let sent_ns = boot_ns();
     let last = async {
-        let (mut lines, mut last) = (client.command(request).await?, None);
+        let mut lines = client.command(request).await?;
+        let mut last = None;
         while let Some(line) = lines.next().await? {
             last = Some(line);
         }

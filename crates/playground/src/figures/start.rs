@@ -21,7 +21,8 @@ const ASK_AGAIN: Duration = Duration::from_millis(1);
 /// Restarts all daemons `runs` times, and then the holder's sitegated as often.
 pub(super) async fn measure(harness: &mut Harness, runs: u16) -> Result<Vec<Figure>, ScenarioError> {
     harness.begin().await?;
-    let (mut answers, mut votes) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut votes = Vec::new();
     for _ in 0..runs {
         for (member, program) in harness.daemons() {
             harness.terminate(member, program).await?;
@@ -36,7 +37,8 @@ pub(super) async fn measure(harness: &mut Harness, runs: u16) -> Result<Vec<Figu
         harness.ready(&MEMBERS).await?;
     }
     harness.grant("paris").await?;
-    let (mut from_start, mut from_end) = (Vec::new(), Vec::new());
+    let mut from_start = Vec::new();
+    let mut from_end = Vec::new();
     for _ in 0..runs {
         let renewal = restart_holder(harness).await?;
         from_start.push(ms(renewal.started_ns, renewal.renewed_ns));

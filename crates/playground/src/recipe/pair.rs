@@ -114,7 +114,8 @@ impl Pair {
     pub(super) async fn cut(&self, one: usize, other: usize) -> ScenarioResult {
         for (from, to) in [(one, other), (other, one)] {
             // No interface has this hardware address, so packets vanish without an error.
-            let (host, nowhere) = (host_of(MEMBERS[to]), "02:00:00:00:00:00");
+            let host = host_of(MEMBERS[to]);
+            let nowhere = "02:00:00:00:00:00";
             ip(MEMBERS[from], &["neighbour", "replace", &host, "lladdr", nowhere, "dev", "eth0"]).await?;
         }
         Ok(())

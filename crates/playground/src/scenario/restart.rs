@@ -39,7 +39,9 @@ async fn power_fails(harness: &mut Harness) -> Result<u64, ScenarioError> {
 pub(super) async fn rolling(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;
-    let (from, writer, token) = (boot_ns(), harness.writers(), harness.newest_token());
+    let from = boot_ns();
+    let writer = harness.writers();
+    let token = harness.newest_token();
     for (member, program) in harness.daemons() {
         harness.terminate(member, program).await?;
         harness.start_member(member)?;

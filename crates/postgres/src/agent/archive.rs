@@ -48,7 +48,8 @@ pub(super) async fn keep(
         slot()
     );
     let row = session.run(&sql).await?;
-    let (restore_command, is_standby): (String, _) = (row.require(1)?, row.is_true(4));
+    let restore_command: String = row.require(1)?;
+    let is_standby = row.is_true(4);
     if restore_command == bypass::COMMAND || is_standby == has_gate {
         return Err(Error::NotReady);
     }
@@ -120,7 +121,8 @@ impl Archive<'_> {
             .session
             .run("SELECT pg_current_wal_flush_lsn(), pg_walfile_name(pg_current_wal_lsn())")
             .await?;
-        let (Lsn(flushed), name): (_, String) = (row.require(0)?, row.require(1)?);
+        let Lsn(flushed) = row.require(0)?;
+        let name: String = row.require(1)?;
         let current = Lsn(flushed - flushed % self.segment_bytes);
         let last = Lsn(current.0.saturating_sub(self.segment_bytes));
         let name = format!("{:.8}{}", name, last.segment(self.segment_bytes));
@@ -203,7 +205,8 @@ impl Archive<'_> {
 
     /// Stores `names` as the gap, from the first one on that the archive lacks.
     async fn shrink_gap(&self, names: Vec<String>) -> Result<()> {
-        let (before, mut rest) = (stored_gap(self.server)?, &names[..]);
+        let before = stored_gap(self.server)?;
+        let mut rest = &names[..];
         while let Some((first, others)) = rest.split_first()
             && self.has(first).await?
         {

@@ -238,7 +238,9 @@ impl<'a> Primary<'a> {
     }
 
     async fn act(&mut self, action: Action, facts: &Facts, session: &Session) -> Result<()> {
-        let (state, peer, token) = (&self.server.state, &self.server.instance.pair.peer, self.gate.token);
+        let state = &self.server.state;
+        let peer = &self.server.instance.pair.peer;
+        let token = self.gate.token;
         match action {
             Action::Disqualify | Action::GoAlone => {
                 self.switching = JoinSet::new();
@@ -282,7 +284,8 @@ impl<'a> Primary<'a> {
 /// Makes commits wait for the standby. Returns [`last_unsynchronized`] once the other site itself confirms
 /// that position, because any replica can have its name and its slot.
 async fn switch(server: Server) -> Result<Lsn> {
-    let (position, began) = (last_unsynchronized(&server).await?, Instant::now());
+    let position = last_unsynchronized(&server).await?;
+    let began = Instant::now();
     loop {
         let why = match Peer(&server).received().await {
             Ok(received) if received >= position => return Ok(position),

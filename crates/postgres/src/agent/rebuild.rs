@@ -101,7 +101,8 @@ impl Rebuild<'_> {
 
     /// Rewinds the directory. Returns false if it needs a base backup instead.
     async fn rewind(&self) -> Result<bool> {
-        let (server, peer) = (self.server, Peer(self.server));
+        let server = self.server;
+        let peer = Peer(self.server);
         self.reporter.set(AgentPass::new(ServerRole::Rewinding));
         if !server.state.has(Flag::Replicated) && !server.instance.discard_diverged {
             let kept = kept::new_path(&self.directory()?)?;
@@ -156,7 +157,8 @@ impl Rebuild<'_> {
 
     /// Makes a copy that shares nothing with the data directory.
     async fn copy_to(&self, copy: &Path) -> Result<()> {
-        let (server, directory) = (self.server, self.directory()?);
+        let server = self.server;
+        let directory = self.directory()?;
         let unfinished = kept::sibling(&directory, ".copying");
         remove_tree(&unfinished).await?;
         self.create(&unfinished)?;
@@ -177,7 +179,8 @@ impl Rebuild<'_> {
 
     /// Leaves an empty data directory. A stale one stays beside it until the base backup has succeeded, as the only other copy.
     async fn empty(&self, is_stale: bool) -> Result<()> {
-        let (server, directory) = (self.server, self.directory()?);
+        let server = self.server;
+        let directory = self.directory()?;
         let unreadable = || Error::file("read", &directory);
         let is_empty = server.owner.act(|| outside::entries(&directory)).map_err(unreadable())?.is_empty();
         // A base backup writes the control file last. With one, the directory may be something that an operator has restored.
@@ -206,7 +209,8 @@ impl Rebuild<'_> {
     }
 
     async fn delete(&self, outside: &Outside) -> Result<()> {
-        let (server, directory) = (self.server, self.directory()?);
+        let server = self.server;
+        let directory = self.directory()?;
         self.store_outside(outside)?;
         server.state.set(Flag::Cloning, true)?;
         server.remove("global/pg_control")?;
@@ -298,7 +302,8 @@ impl Rebuild<'_> {
 
     /// Clones the primary into the empty data directory.
     async fn fill(&self, primary: &Primary) -> Result<()> {
-        let (server, outside) = (self.server, self.prepare_outside().await?);
+        let server = self.server;
+        let outside = self.prepare_outside().await?;
         let mut is_restored = false;
         if let Some((program, arguments)) =
             server.instance.clone_command.split_first().filter(|_| self.may_restore)

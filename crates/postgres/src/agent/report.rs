@@ -162,7 +162,8 @@ impl<'a> Reporter<'a> {
     }
 
     async fn publish(&self, finding: &AgentPass, problem: Option<String>, is_unready: bool) -> Result<()> {
-        let (view, instance) = (self.marks.view().await?, &self.server.instance);
+        let view = self.marks.view().await?;
+        let instance = &self.server.instance;
         let stored = |name| value(&view.ticket, &instance.pair.site, name);
         let mode = match instance.max_lag {
             Some(_) => Mode::Async,

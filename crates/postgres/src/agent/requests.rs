@@ -54,7 +54,8 @@ impl<'a> Requests<'a> {
     }
 
     async fn exchange(&self) -> Result<()> {
-        let (view, site) = (self.marks.view().await?, &self.server.instance.pair.site);
+        let view = self.marks.view().await?;
+        let site = &self.server.instance.pair.site;
         // The hooks, and the agent after a reboot, must know this without the member.
         let is_maintained = value(&view.ticket, site, REQUEST).map(Request::of) == Some(Request::Maintenance);
         self.server.state.set(Flag::Maintenance, is_maintained)?;

@@ -34,7 +34,8 @@ struct Reviewer {
 }
 
 pub(super) async fn run(server: &Server, reporter: &Reporter<'_>) {
-    let (mut reviewer, mut has_failed) = (Reviewer::default(), false);
+    let mut reviewer = Reviewer::default();
+    let mut has_failed = false;
     loop {
         let review = reviewer.review(server).await.unwrap_or_else(|error| {
             debug!("cannot review the server: {error}");

@@ -273,7 +273,8 @@ impl<'a> Standby<'a> {
 
     /// The finding for `condition`. `error` is why the server gave no answer.
     fn finding(&self, condition: Condition, error: Option<Error>) -> AgentPass {
-        let (standby, stopped) = (AgentPass::new(ServerRole::Standby), AgentPass::new(ServerRole::Stopped));
+        let standby = AgentPass::new(ServerRole::Standby);
+        let stopped = AgentPass::new(ServerRole::Stopped);
         let finding = match condition {
             Condition::Empty => AgentPass::new(ServerRole::Empty),
             Condition::Foreign => AgentPass::new(ServerRole::Foreign).unready(&cluster::foreign(self.server)),
@@ -316,9 +317,11 @@ impl<'a> Standby<'a> {
             Upkeep::AdaptLimits => self.restart(None, None, "the primary's limits have changed").await?,
             Upkeep::BypassArchive => {
                 warn!("restore_command hangs; restarting the standby without the WAL archive");
-                (self.session, self.memory.position) = (None, None);
+                self.session = None;
+                self.memory.position = None;
                 bypass::begin(server).await?;
-                (self.memory.starts, self.memory.comparisons) = (Backoff::after_start(), Backoff::default());
+                self.memory.starts = Backoff::after_start();
+                self.memory.comparisons = Backoff::default();
             }
             Upkeep::ResumeArchive => {
                 self.memory.position = None;
@@ -359,7 +362,8 @@ impl<'a> Standby<'a> {
         let upstream = upstream.map(str::to_owned).or(present).unwrap_or_default();
         server.shut_down(SHUTDOWN_WITHIN).await?;
         server.start_standby(&upstream, timeline, &server.inherited_limits().await?).await?;
-        (self.memory.starts, self.memory.position) = (Backoff::after_start(), None);
+        self.memory.starts = Backoff::after_start();
+        self.memory.position = None;
         Ok(())
     }
 
@@ -375,7 +379,8 @@ impl<'a> Standby<'a> {
 
     /// Clones the standby again. `None` until the primary, which sees the request too, has stopped waiting for it.
     pub(super) async fn reinit(&mut self) -> Result<Option<()>> {
-        let (server, view) = (self.server, self.marks.view().await?);
+        let server = self.server;
+        let view = self.marks.view().await?;
         if !server.instance.is_strict && may_take_over(view.own.as_ref()) {
             return Ok(None);
         }
@@ -396,7 +401,8 @@ impl<'a> Standby<'a> {
         memory.rewinds += u32::from(is_rewind);
         Rebuild { server, marks, reporter, may_restore: !memory.is_cloned }.run(reason, primary).await?;
         memory.is_cloned |= !is_rewind;
-        (memory.starts, memory.position) = (Backoff::after_start(), None);
+        memory.starts = Backoff::after_start();
+        memory.position = None;
         Ok(())
     }
 
@@ -432,7 +438,8 @@ impl<'a> Standby<'a> {
 
     /// Finds out why the standby does not stream, and removes the cause. Holds no lock while it waits for the other site, which may be lost.
     async fn follow(&mut self, observed: &Observed, view: &View) -> Result<()> {
-        let (server, peer) = (self.server, &self.server.instance.pair.peer);
+        let server = self.server;
+        let peer = &self.server.instance.pair.peer;
         Peer(server).learn_port(view)?;
         let unreachable = |error| Error::Blocked(format!("cannot follow {peer}: {error}"));
         let primary = Peer(server).primary().await.map_err(unreachable)?;
@@ -466,7 +473,8 @@ impl<'a> Standby<'a> {
     }
 
     async fn compare(&self, observed: &Observed, primary: &Primary) -> Result<Comparison> {
-        let (server, control) = (self.server, self.server.control().await?);
+        let server = self.server;
+        let control = self.server.control().await?;
         let receiving = if let Local::Up(receiving) = observed.local { Some(receiving) } else { None };
         let lineage = server.lineage(&control, receiving.map(|it| it.replayed))?;
         let redo: String = control.field("Latest checkpoint's REDO WAL file")?;

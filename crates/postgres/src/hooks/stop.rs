@@ -135,7 +135,8 @@ async fn wait_for_standby(session: &Session, within: Duration) -> Result<Sending
 async fn drain_archive(server: &Server, session: &Session) -> Result<()> {
     let works = "SELECT current_setting('archive_mode') <> 'off' AND (last_failed_time > coalesce(last_archived_time, '-infinity')) IS NOT TRUE
                  FROM pg_stat_archiver";
-    let (mut least, mut gained_at) = (usize::MAX, Instant::now());
+    let mut least = usize::MAX;
+    let mut gained_at = Instant::now();
     while gained_at.elapsed() < ARCHIVE_WITHIN {
         match server.unarchived()? {
             0 => break,
@@ -152,7 +153,8 @@ async fn drain_archive(server: &Server, session: &Session) -> Result<()> {
 async fn shorten_shutdown(server: &Server, session: &Session) -> Result<()> {
     drain_archive(server, session).await?;
     session.checkpoint().await?;
-    let (mut least, mut gained_at) = (u64::MAX, Instant::now());
+    let mut least = u64::MAX;
+    let mut gained_at = Instant::now();
     while gained_at.elapsed() < server.instance.standby_timeout {
         let sending = Sending::of(session).await?;
         match sending.standby.and(sending.lag()) {

@@ -110,7 +110,8 @@ impl Commands {
             | Command::Inspect(ticket) => Stage::Writing(BTreeSet::from([Key::Intent(ticket.clone())])),
         };
         room::check(cx, &command)?;
-        let (seen, wrote) = (Ownership::NEVER, None);
+        let seen = Ownership::NEVER;
+        let wrote = None;
         let follows_relay = matches!(&command, Command::Revoke(ticket) if cx.settings.is_manual(ticket));
         let replaced = matches!(command, Command::Configure(_)).then(|| cx.revision().cloned()).flatten();
         let judged = match &command {
@@ -295,7 +296,8 @@ impl Commands {
         id: CommandId,
     ) {
         if let Some(Pending { stage: Stage::Vouching { id: request, since }, .. }) = self.pending.get(&id) {
-            let (request, since) = (*request, *since);
+            let request = *request;
+            let since = *since;
             self.drive_vouching(cx, now, id, request, since);
         }
         let Some(pending) = self.pending.get(&id) else { return };
@@ -339,7 +341,9 @@ impl Commands {
         else {
             return;
         };
-        let (ticket, site, id) = (ticket.clone(), *site, *id);
+        let ticket = ticket.clone();
+        let site = *site;
+        let id = *id;
         let is_late = |check| now.since_at_most(*since) > retry.times(WILLING_WITHIN).plus(check);
         // The other site's check limit is unknown here, so use our longest. Finding it takes a pass over all
         // tickets.

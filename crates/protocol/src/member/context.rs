@@ -466,7 +466,8 @@ impl Context {
         if let Some(accepted) = self.memory.accepted(key).cloned()
             && self.memory.chosen_at(key) == Some(accepted.ballot)
         {
-            let (ballot, value) = (accepted.ballot, accepted.value);
+            let ballot = accepted.ballot;
+            let value = accepted.value;
             self.send_to_others(&Body::Chosen { key: key.clone(), ballot, value });
         }
     }

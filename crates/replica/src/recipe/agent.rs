@@ -53,7 +53,8 @@ impl Tended for Instance {
         let instance = self.clone();
         service::thread(async move || {
             let _span = info_span!("replica", ticket = instance.pair.ticket).entered();
-            let (server, marks) = (instance.server(), instance.marks());
+            let server = instance.server();
+            let marks = instance.marks();
             let context = Context { instance, server, marks, reporter: Reporter::default() };
             let Context { instance, server, marks, reporter } = &context;
             tokio::join!(

@@ -22,7 +22,8 @@ const UP_WITHIN: Duration = Duration::from_secs(10);
 
 /// Makes this the only site that is in sync, and promotes its server.
 pub(super) async fn start(instance: &Instance, token: u64) -> Result<String> {
-    let (server, marks) = (instance.server(), instance.marks());
+    let server = instance.server();
+    let marks = instance.marks();
     if server.gate()?.is_some() {
         if server.gate()? == Some(token) && server.recipe.role(QUICK).await? == Role::Primary {
             return Ok("an earlier run has promoted the server".to_owned());
@@ -97,7 +98,8 @@ async fn refuse_unfit(server: &Server, marked: Option<u64>, is_forced: bool) -> 
 
 /// Demotes the server, and closes the gate. The server goes on as the standby.
 pub(super) async fn stop(instance: &Instance) -> Result<String> {
-    let (server, marks) = (instance.server(), instance.marks());
+    let server = instance.server();
+    let marks = instance.marks();
     let Some(token) = server.gate()? else { return Ok("the server is not primary".to_owned()) };
     // Without the lock: writes may be waiting for a lost standby, and only the agent can end that.
     if server.recipe.role(QUICK).await? == Role::Primary {
@@ -175,7 +177,8 @@ pub(super) async fn test(server: &Server) -> Result<String> {
 
 /// Whether this site could be promoted. Refusing here costs the clients no pause.
 pub(super) async fn ready(instance: &Instance) -> Result<String> {
-    let (server, marks) = (instance.server(), instance.marks());
+    let server = instance.server();
+    let marks = instance.marks();
     let began = Instant::now();
     loop {
         let view = marks.view().await?;
@@ -194,7 +197,8 @@ pub(super) async fn ready(instance: &Instance) -> Result<String> {
 }
 
 fn why_not_in_sync(view: &View, instance: &Instance) -> String {
-    let (site, peer) = (&instance.pair.site, &instance.pair.peer);
+    let site = &instance.pair.site;
+    let peer = &instance.pair.peer;
     let mark = view.ticket.attributes.iter().find(|it| it.site == *site && it.name == IN_SYNC);
     let since = mark.map(|mark| format!(" for {}", length(mark.age_ms))).unwrap_or_default();
     let problem =

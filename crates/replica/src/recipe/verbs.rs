@@ -96,7 +96,8 @@ impl Recipe {
         };
         let line = Vec::from_iter(self.prefix.iter().map(String::as_str).chain(program));
         let in_memory = || memfd_create("output", MemfdFlags::CLOEXEC).map(File::from);
-        let (output, complaint) = (in_memory()?, in_memory()?);
+        let output = in_memory()?;
+        let complaint = in_memory()?;
         let mut command = Command::new(line[0]);
         command.args(&line[1..]).arg(verb).args(arguments).current_dir("/").process_group(0);
         command.env_clear().envs(spawn::base_environment()).envs(&self.variables);

@@ -57,7 +57,8 @@ impl HandOver {
         let is_first = self.failures.is_empty();
         if is_first {
             let in_use = deadman.views().filter(|(_, view)| view.state != State::Unarmed);
-            (self.awaited, self.released_by) = (in_use.map(|(name, _)| name.clone()).collect(), None);
+            self.awaited = in_use.map(|(name, _)| name.clone()).collect();
+            self.released_by = None;
         }
         self.awaited.remove(resource);
         if is_first && self.awaited.is_empty() {

@@ -102,8 +102,9 @@ mod tests {
     #[test]
     fn a_failure_is_confirmed_before_overdue_routine_checks() {
         let start = Boot(1);
-        let (mut schedule, db, at) =
-            (all_due(start), Name::new("db").unwrap(), start.plus(Span::from_secs(2)));
+        let mut schedule = all_due(start);
+        let db = Name::new("db").unwrap();
+        let at = start.plus(Span::from_secs(2));
         schedule.add(Turn { at, is_urgent: true }, db.clone());
         assert_ne!(schedule.pop(start), Some(db.clone()));
         assert_eq!(schedule.pop(at), Some(db));

@@ -131,7 +131,8 @@ impl Deadlines {
         let mut numbers = renewed.cohorts.iter();
         let mut taken = Vec::new();
         for renewal in renewals {
-            let (wants_number, is_unknown) = (renewal.wants_number(), renewal.is_among(&renewed.unknown));
+            let wants_number = renewal.wants_number();
+            let is_unknown = renewal.is_among(&renewed.unknown);
             let mut extension = renewal.extension;
             if let Some(id) = extension.cohort {
                 if wants_number && let Some(number) = numbers.next() {
@@ -231,7 +232,8 @@ mod tests {
             let renewals = deadlines.next().unwrap();
             let asked: Vec<Whose> = renewals.iter().map(|renewal| renewal.request().whose).collect();
             let numbers = |numbers: &[u64]| numbers.iter().copied().map(fence::CohortId).collect();
-            let (cohorts, unknown) = (numbers(cohorts), numbers(unknown));
+            let cohorts = numbers(cohorts);
+            let unknown = numbers(unknown);
             let taken = deadlines.renewed(renewals, &Renewed { cohorts, unknown, ..Renewed::default() });
             (asked, taken.len())
         };

@@ -23,7 +23,8 @@ pub enum SiteFault {
 
 /// Sorts `findings` into the protocol's part, and the failovers that are due.
 pub(super) fn sort(findings: impl IntoIterator<Item = SiteFault>) -> (Reviews, Table<TicketName, Token>) {
-    let (mut reviews, mut failovers) = (Reviews::default(), Table::default());
+    let mut reviews = Reviews::default();
+    let mut failovers = Table::default();
     for finding in findings {
         match finding {
             SiteFault::CannotArm => reviews.cannot_arm = true,

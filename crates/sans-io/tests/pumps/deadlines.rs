@@ -24,7 +24,8 @@ impl Asker for Site {
 
 #[test]
 fn deadlines_take_steps_for_each_cohort_and_none_for_each_resource() {
-    let (one, many) = (renewal(1), renewal(10_000));
+    let one = renewal(1);
+    let many = renewal(10_000);
     assert!(one > 0);
     let cohorts = 10_000 / COHORT as u64 + 1;
     assert!(many < one + 8 * cohorts * TIMES, "{one} allocations for one, {many} for ten thousand");

@@ -35,7 +35,8 @@ mod slow {
 
     #[test]
     fn renewal_takes_steps_for_each_cohort_and_none_for_each_ticket() {
-        let (one, many) = (renewal(1), renewal(10_000));
+        let one = renewal(1);
+        let many = renewal(10_000);
         assert!(one > 0);
         let cohorts = 10_000 / COHORT + 1;
         assert!(
@@ -179,7 +180,8 @@ impl Formation {
 
 impl Node {
     fn start(number: u8, settings: Settings, now: Now) -> Self {
-        let (id, seed) = (member(number), u64::from(number));
+        let id = member(number);
+        let seed = u64::from(number);
         let durable = Durable::new(Identity(u128::from(number)));
         let start = Start { nonce: Nonce(seed), seed, lsn: Lsn(0), proven: false };
         let (mut pump, first) = MemberPump::start(settings.clone(), durable.clone(), start, now);

@@ -77,8 +77,8 @@ impl FromStr for NewMember {
                 "write NAME=HOST, as in paris=paris.example.net",
             )
         })?;
-        let (written, addresses) =
-            (addresses.to_owned(), addresses.split(',').map(str::parse).collect::<Result<_, _>>()?);
+        let written = addresses.to_owned();
+        let addresses = addresses.split(',').map(str::parse).collect::<Result<_, _>>()?;
         Ok(Self { name: name.trim().parse()?, addresses, written })
     }
 }

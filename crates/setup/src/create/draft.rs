@@ -153,7 +153,8 @@ formation = "{}"
     pub(super) fn node_files(&self, site: &NewMember) -> Vec<(PathBuf, String)> {
         let resources =
             self.tables("resource", |kind, gate| kind.on_nodes.map(|keys| keys(gate)).unwrap_or_default());
-        let (name, seat) = (&site.name, listed(&site.addresses));
+        let name = &site.name;
+        let seat = listed(&site.addresses);
         let (directory, fenced, deputy) = if self.is_in_pods() {
             (NODES_DIRECTORY, kubernetes::nodes_fenced_toml(&resources), kubernetes::deputy_toml(name, &seat))
         } else if self.args.patroni.is_some() {
@@ -228,7 +229,8 @@ formation = "{}"
         parent: &str,
         keys: impl Fn(&Kind, &Gate<'_>) -> String,
     ) -> String {
-        let (mut text, mut commented) = (String::new(), BTreeSet::new());
+        let mut text = String::new();
+        let mut commented = BTreeSet::new();
         for (kind, gate) in self.gates.iter().filter(|(_, gate)| is_meant(gate)) {
             text += &tables::header(parent, gate.ticket);
             let is_first = commented.insert(kind.flag);

@@ -125,7 +125,8 @@ mod tests {
 
     /// Returns the completed arguments, and the questions that were asked.
     fn interview(line: &str, answers: &str) -> Result<(CreateArgs, String), Failure> {
-        let (mut args, mut asked) = (Cli::parse_from(line.split(' ')).args, Vec::new());
+        let mut args = Cli::parse_from(line.split(' ')).args;
+        let mut asked = Vec::new();
         Interview { from: answers.as_bytes(), to: &mut asked }.complete(&mut args)?;
         assert_eq!(missing(&args), [""; 0]);
         Ok((args, String::from_utf8(asked).unwrap()))

@@ -100,7 +100,8 @@ pub(crate) fn described(
     heartbeat_ms: u64,
     runs_alone: bool,
 ) -> String {
-    let (seconds, in_pods) = (|ms: u64| ms.div_ceil(1000), kind.is_in_pods());
+    let seconds = |ms: u64| ms.div_ceil(1000);
+    let in_pods = kind.is_in_pods();
     let timers = match ticket.and_then(|ticket| Some((ticket, ticket.failover_last_ms?))) {
         None => "  Failover  only by an operator\n".to_owned(),
         Some((ticket, failover_ms)) => format!(

@@ -76,7 +76,8 @@ pub(crate) fn fitted<D>(
             // Each second of lease adds slightly more than a second to the failover, because of clock drift.
             return with_lease((EXPIRE_MIN_S + spare.div_f64(1.0021).as_secs()).min(EXPIRE_MAX_S));
         }
-        let (subject, fencing_s) = (subjects[&*slowest.name], slowest.acquire_after_ms / 1000);
+        let subject = subjects[&*slowest.name];
+        let fencing_s = slowest.acquire_after_ms / 1000;
         let text = format!("fencing {subject} needs {fencing_s} s, and the lease at least {EXPIRE_MIN_S} s");
         let hint =
             format!("allow {}s or more, or shorten the plan with --fence-within", least_ms.div_ceil(1000));

@@ -30,7 +30,8 @@ pub(crate) async fn edit_site(
     fenced: &Source,
     dry_run: bool,
 ) -> Result<(bool, Vec<ResetRisk>), Failure> {
-    let (local, resources) = (Local::parse(member, None)?, parse(fenced, &registry())?);
+    let local = Local::parse(member, None)?;
+    let resources = parse(fenced, &registry())?;
     let mut writes = Vec::new();
     for new in [member, fenced] {
         let old = Source::read(new.file())?;

@@ -35,7 +35,8 @@ pub(super) async fn check(formation: &Formation, me: &Member) -> Result<(), Fail
     let mut lookups = JoinSet::new();
     for other in formation.members.iter().filter(|other| other.name != me.name) {
         for address in other.addresses.clone() {
-            let (name, is_named) = (other.name.clone(), is_named(other, &host));
+            let name = other.name.clone();
+            let is_named = is_named(other, &host);
             lookups.spawn(async move {
                 (is_named || matches!(locate(address).await, Location::Here)).then_some(name)
             });

@@ -55,7 +55,8 @@ impl Installation {
     /// # Errors
     /// The host belongs to another formation or member, or the resulting configuration is incomplete or invalid.
     pub(super) fn plan(bundle: &Bundle, args: &JoinArgs) -> Result<Self, Failure> {
-        let (directory, overwrite) = (&*args.config, args.overwrite);
+        let directory = &*args.config;
+        let overwrite = args.overwrite;
         refuse_foreign_files(bundle, directory)?;
         let mut choice = Choice { directory, private: &bundle.private, writes: Vec::new(), kept: Vec::new() };
         let missing = |name: &str| {
@@ -233,7 +234,8 @@ fn refuse_foreign_files(bundle: &Bundle, directory: &Path) -> Result<(), Failure
 
 /// Refuses if the host has another formation's CA or store. Two formations can share a name, but never a CA.
 fn refuse_foreign_state(bundle: &Bundle, local: &Local) -> Result<(), Failure> {
-    let (ca, store) = (&local.tls.ca, local.state_dir.join(store::FILE));
+    let ca = &local.tls.ca;
+    let store = local.state_dir.join(store::FILE);
     let Some(trusted) = durable::read(ca).map_err(failed)? else {
         if !store.try_exists().map_err(DurableError::on("read", &store)).map_err(failed)? {
             return Ok(());

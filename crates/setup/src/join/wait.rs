@@ -21,7 +21,8 @@ const QUIET_FOR: Duration = Duration::from_secs(2);
 /// The member was removed, so waiting is pointless.
 pub(super) async fn until_voting(member: &Client, timeout: Duration) -> Result<Vec<String>, Failure> {
     let began = Instant::now();
-    let (mut seen_since, mut shown) = (BTreeMap::new(), BTreeSet::new());
+    let mut seen_since = BTreeMap::new();
+    let mut shown = BTreeSet::new();
     // Texts that differ only in a count or a duration are one obstacle.
     let key = |obstacle: &String| obstacle.replace(|c: char| c.is_ascii_digit(), "");
     loop {

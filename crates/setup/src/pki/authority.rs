@@ -82,7 +82,8 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, root.common_name);
         params.subject_alt_names = vec![uri(&authority_uri(formation))?];
         params.serial_number = Some(root.serial);
-        (params.not_before, params.not_after) = (root.not_before.into(), root.not_after.into());
+        params.not_before = root.not_before.into();
+        params.not_after = root.not_after.into();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = root.key;

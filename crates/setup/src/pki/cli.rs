@@ -343,8 +343,9 @@ fn init(args: &InitArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<()
     for pack in &packs {
         say_pack(out, pack)?;
         if let Some(cause) = lacking(pack, &wanted.hosts_of(&pack.principal)) {
-            let (pki, file, directory) =
-                (args.out.display(), args.formation.display(), pack.directory.display());
+            let pki = args.out.display();
+            let file = args.formation.display();
+            let directory = pack.directory.display();
             let renew = format!("sitegate pki renew --pki {pki} --formation {file} {directory}");
             say(talk, &format!("warning: {cause}; run `{renew}`"))?;
         }

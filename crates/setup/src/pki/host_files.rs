@@ -26,7 +26,8 @@ pub(super) struct HostFiles {
 impl HostFiles {
     /// The files of the first of `places`, each of which is a member with its directory.
     pub(super) fn of(places: &[(&Member, PathBuf)]) -> Result<Self, PkiError> {
-        let ((member, own), mut doubts) = (&places[0], Vec::new());
+        let (member, own) = &places[0];
+        let mut doubts = Vec::new();
         let find = |name: &str| {
             let found = places.iter().find(|(_, directory)| directory.join(name).exists());
             found
@@ -38,7 +39,8 @@ impl HostFiles {
             Some((_, file)) => renamed(&file, &member.name, &mut doubts)?,
             None => member_toml(&member.name, ""),
         };
-        let (mut fenced, mut nodes) = (None, Vec::new());
+        let mut fenced = None;
+        let mut nodes = Vec::new();
         match if member.role == Role::Site { find(FENCED_FILE)? } else { None } {
             Some((model, file)) if model.name != member.name => {
                 fenced = Some(Source::new(

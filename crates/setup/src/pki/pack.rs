@@ -130,7 +130,8 @@ impl Authority {
     pub(super) fn existing_pack(&self, pki: &Path, principal: &Principal, days: u32) -> Option<Pack> {
         let directory = place_of(pki, principal);
         let [_, cert, key] = paths(&directory, principal.name());
-        let (ca, crl) = (self.certificate_file(), Some(self.revoked_file()).filter(|list| list.exists()));
+        let ca = self.certificate_file();
+        let crl = Some(self.revoked_file()).filter(|list| list.exists());
         let files = TlsFiles { ca, cert, key, crl, strict_expiry: true };
         let not_after = Credentials::load(&files).ok()?.reports().first()?.validity.not_after;
         let is_as_long = self.lifetime_in(&files.cert).is_none_or(|issued_for| issued_for == days);

@@ -303,8 +303,8 @@ impl SetupDirectory {
         if !directory.is_dir() {
             return Ok(None);
         }
-        let (fenced, deputy) =
-            (Source::read(&directory.join(FENCED_FILE))?, Source::read(&directory.join(DEPUTY_FILE))?);
+        let fenced = Source::read(&directory.join(FENCED_FILE))?;
+        let deputy = Source::read(&directory.join(DEPUTY_FILE))?;
         sitegate_site::check_deputy_file(&deputy)?;
         sitegate_backend::config::parse(&fenced, &sitegate_backend::drivers::registry())?;
         let viewer = Principal::Viewer(site.as_str().parse().expect("a member's name is also a person's"));
@@ -315,7 +315,8 @@ impl SetupDirectory {
             let pack = self.issue_if_missing(formation, &principal, Hosts::default())?;
             certificates(formation, &site, &pack, &self.pki())
         };
-        let (own, viewer) = (pack(Principal::Deputy(site.clone()))?, pack(viewer)?);
+        let own = pack(Principal::Deputy(site.clone()))?;
+        let viewer = pack(viewer)?;
         let viewer = viewer.pki_files().map(|(name, text)| (name.replacen("pki/", "viewer/", 1), text));
         let texts = [(FENCED_FILE, &fenced), (DEPUTY_FILE, &deputy)]
             .map(|(name, file)| (name.to_owned(), Some(file.text())));
@@ -323,7 +324,8 @@ impl SetupDirectory {
             let is_key = Path::new(&name).extension().is_some_and(|extension| extension == "key");
             Some((name, text?, is_key))
         });
-        let (bytes, path) = (archive(files), self.0.join(format!("{site}.patroni.tar.gz")));
+        let bytes = archive(files);
+        let path = self.0.join(format!("{site}.patroni.tar.gz"));
         Ok(Some(Rendered { member: site, path, bytes, is_doubtful: false }))
     }
 
@@ -409,7 +411,8 @@ impl SetupDirectory {
     }
 
     fn render(&self, bundle: &Bundle) -> Result<Rendered, PkiError> {
-        let (member, nodes) = (&bundle.member, self.host(&bundle.member)?.join(NODES_DIRECTORY));
+        let member = &bundle.member;
+        let nodes = self.host(&bundle.member)?.join(NODES_DIRECTORY);
         let path = self.bundle_file(member);
         bundle.verify().map_err(|error| Diagnostic::of_file(&path, error.to_string()))?;
         let bytes =
@@ -423,8 +426,8 @@ impl SetupDirectory {
                 Diagnostic::of_file(nodes.with_file_name(""), "the site's files are missing or invalid");
             return Err(invalid.hint("`sitegate bundle` names the mistake").into());
         }
-        let (fenced, deputy) =
-            (Source::read(&nodes.join(FENCED_FILE))?, Source::read(&nodes.join(DEPUTY_FILE))?);
+        let fenced = Source::read(&nodes.join(FENCED_FILE))?;
+        let deputy = Source::read(&nodes.join(DEPUTY_FILE))?;
         let pack = self.issue_if_missing(
             &seat.formation,
             &Principal::Deputy(seat.member.clone()),

@@ -101,7 +101,8 @@ impl Rehearsal {
         purpose: Purpose,
     ) -> Result<Self, Failure> {
         let mut reached = std::mem::take(&mut survey.reached);
-        let (mut is_changed, mut risks) = (false, Vec::new());
+        let mut is_changed = false;
+        let mut risks = Vec::new();
         reached.on_each(|host| {
             let bundle = read(directory, host)?;
             let preview = host.try_bundle(&bundle, purpose)?;

@@ -102,7 +102,8 @@ fn take(
     text: &str,
     is_private: bool,
 ) -> Result<(), Failure> {
-    let (name, previous) = (path.to_string_lossy(), ours.map(Source::text));
+    let name = path.to_string_lossy();
+    let previous = ours.map(Source::text);
     match previous {
         Some(previous) if previous == text => return Ok(()),
         Some(previous) => {

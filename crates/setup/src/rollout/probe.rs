@@ -36,7 +36,8 @@ pub fn check(host: &Host, peers: &[Peer<'_>]) -> Result<(), Failure> {
     let addresses = Vec::from_iter(peers.iter().flat_map(|peer| peer.addresses).map(ToString::to_string));
     let input = serde_json::to_vec(&addresses).expect("it has only strings");
     let Some(errors) = host.ask::<Vec<Option<String>>>("on-host probe", &input)? else { return Ok(()) };
-    let (mut errors, mut unreached) = (errors.into_iter(), Vec::new());
+    let mut errors = errors.into_iter();
+    let mut unreached = Vec::new();
     for peer in peers {
         let failed = peer
             .addresses

@@ -63,7 +63,8 @@ impl Survey {
 
     /// Logs in at the members in formation.toml that are not clusters, without fetching their files.
     pub(crate) fn of_listed(args: &SshArgs, directory: &SetupDirectory) -> Result<Self, Failure> {
-        let (members, mut reached) = (directory.formation()?.members, Reached::default());
+        let members = directory.formation()?.members;
+        let mut reached = Reached::default();
         for member in members.iter().filter(|member| !directory.is_cluster(&member.name)) {
             reached.reach(args, &member.name, &member.addresses)?;
         }

@@ -32,7 +32,8 @@ pub async fn connect(
         if limited.read_until(b'\n', &mut prelude).await? == 0 {
             drop((input, output));
             child.wait().await?;
-            let (prelude, messages) = (String::from_utf8_lossy(&prelude), messages.read());
+            let prelude = String::from_utf8_lossy(&prelude);
+            let messages = messages.read();
             return Err(io::Error::other(match after_mark(&prelude) {
                 Some(_) => {
                     messages.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()

@@ -56,7 +56,8 @@ impl Base<'_> {
             None => fitted(timing, &[(ticket, workload)].into(), drafted)?,
         };
         if self.formation.tickets.contains_key(ticket) {
-            let (asked, present) = (&workload.options, self.formation.dependencies.needs(ticket));
+            let asked = &workload.options;
+            let present = self.formation.dependencies.needs(ticket);
             if asked.with.as_ref().is_some_and(|leader| present.with.as_ref() != Some(leader))
                 || asked.after.iter().any(|earlier| !present.after.contains(earlier))
             {
@@ -66,7 +67,8 @@ impl Base<'_> {
                 )
                 .hint("change `with` and `after` with `sitegate config apply`"));
             }
-            (draft.formation, draft.summary) = (self.file.text().to_owned(), String::new());
+            draft.formation = self.file.text().to_owned();
+            draft.summary = String::new();
         }
         Ok(draft)
     }
@@ -84,7 +86,9 @@ impl Base<'_> {
         timing: &TimingArgs,
         timers: Timers,
     ) -> Result<(Draft, Checked), ConfigError> {
-        let (name, kind, document) = (ticket.as_str(), workload.kind, editable(self.file)?);
+        let name = ticket.as_str();
+        let kind = workload.kind;
+        let document = editable(self.file)?;
         let default = |key| document.get("ticket-defaults").and_then(|defaults| defaults.get(key));
         let is_manual = self.formation.members.len() < MEMBERS_FOR_FAILOVER
             || default("manual").and_then(Item::as_bool) == Some(true);

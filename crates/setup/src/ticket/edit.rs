@@ -81,7 +81,8 @@ impl SiteEdit {
     }
 
     fn own_files(&self, directory: &Path) -> Result<[(Source, String); 2], Failure> {
-        let (tables, path) = (self.tables.as_ref(), directory.join(FENCED_FILE));
+        let tables = self.tables.as_ref();
+        let path = directory.join(FENCED_FILE);
         let fenced = self.edited(&path, "resource", tables.map(|it| &*it.resource))?;
         if let Some((tables, present)) = tables.zip(table(&editable(&fenced.0)?, "resource", &self.ticket))
             && tables.on_nodes.is_none()

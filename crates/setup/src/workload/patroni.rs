@@ -121,7 +121,8 @@ pub(crate) fn settings<'m>(
     gate: &Gate<'_>,
     members: impl Iterator<Item = (&'m MemberName, String, bool)>,
 ) -> String {
-    let (mut hosts, mut addresses) = (String::new(), String::new());
+    let mut hosts = String::new();
+    let mut addresses = String::new();
     for (name, address, is_site) in members {
         hosts.extend(is_site.then(|| format!("{name} =\n")));
         addresses += &format!("{name} = {address}\n");

@@ -7,7 +7,8 @@ use crate::world::World;
 impl World {
     /// Checks a body of a frame that leaves `i` for `to`.
     pub(super) fn check_backed(&mut self, i: usize, to: usize, header: &Header, body: &Body) {
-        let (me, disk) = (self.nodes[i].id, &self.nodes[i].disk.durable);
+        let me = self.nodes[i].id;
+        let disk = &self.nodes[i].disk.durable;
         let witnessed = !matches!(body, Body::RecoverPage { .. }) || self.has_written_down(i, to, header);
         if !witnessed || !is_backed(disk, me, header, body) {
             let what = format!("{me:?} says {body:?} under {:?}: not on its disk", header.life);

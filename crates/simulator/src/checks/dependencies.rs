@@ -51,7 +51,8 @@ impl World {
     /// I19: a start is ordered only while the ticket's leader has started here, and while the tickets in its
     /// `after` have started somewhere, or had within the lifetime of an answer.
     pub(super) fn check_starts(&mut self, i: usize, now: Now, step: &Step) {
-        let (node, starts) = (&self.nodes[i], &mut self.checks.starts);
+        let node = &self.nodes[i];
+        let starts = &mut self.checks.starts;
         let Some(process) = node.process.as_ref().filter(|_| !node.settings.dependencies.is_empty()) else {
             return;
         };

@@ -166,8 +166,8 @@ mod tests {
 
     #[test]
     fn a_grant_that_died_unanswered_may_undo_the_revoke_that_was_open_with_it() {
-        let (grant, revoke) =
-            (Command::Grant(ticket(), MemberId::new(1).unwrap()), Command::Revoke(ticket()));
+        let grant = Command::Grant(ticket(), MemberId::new(1).unwrap());
+        let revoke = Command::Revoke(ticket());
         let mut desired_states = DesiredStates::default();
         desired_states.given(&grant, 5);
         desired_states.may_have_come_true(&grant, 20); // its process is killed

@@ -17,7 +17,8 @@ use crate::world::World;
 impl World {
     /// Checks I1 and I12 after any action of a member that may concern ticket `t`.
     pub(super) fn check_hold(&mut self, i: usize, t: usize, lease: &LeaseView) {
-        let (node, ticket) = (&self.nodes[i], self.checks.places.name(t));
+        let node = &self.nodes[i];
+        let ticket = self.checks.places.name(t);
         let Some(process) = &node.process else { return };
         let published = node.fence.leases.get(ticket).map(|lease| (lease.token, lease.deadline));
         if let Err(broken) = process.member().check_ticket(ticket) {
@@ -172,7 +173,8 @@ impl World {
     /// I12: the deadman's deadline is never later than a base of this very moment would allow under the E in
     /// force, nor than the latest that the acks of this lease have ever justified.
     fn check_deadman(&mut self, i: usize, t: usize, (token, deadline): (Token, Deadline), now: Now) {
-        let (node, seen) = (&self.nodes[i], &mut self.checks.seen[i]);
+        let node = &self.nodes[i];
+        let seen = &mut self.checks.seen[i];
         seen.published[t] = Some((token, deadline));
         let both_run = node.process.is_some() && node.fence.pump.is_some();
         let Some(lease) = seen.leases[t].filter(|lease| both_run && lease.token == token) else { return };
@@ -231,7 +233,8 @@ impl World {
             if let Some(other) = self.nodes[j].fence.running.get(&name).copied()
                 && !self.is_attested(ticket, other)
             {
-                let (a, b) = (self.nodes[i].id, self.nodes[j].id);
+                let a = self.nodes[i].id;
+                let b = self.nodes[j].id;
                 let what = format!("{ticket} runs at {a:?} under {token} and still at {b:?} under {other}");
                 self.checks.violate("I2", self.time, what);
             }
@@ -299,7 +302,8 @@ impl World {
             let (name, Some(hold)) = (self.checks.places.name(t), hold) else { continue };
             let lease = node.fence.leases.get(name).filter(|lease| lease.token == hold.token);
             if let Some(lease) = lease.filter(|_| !hold.receipted) {
-                (hold.deadline, hold.end) = (lease.deadline, node.clocks.when_passed(lease.deadline));
+                hold.deadline = lease.deadline;
+                hold.end = node.clocks.when_passed(lease.deadline);
             }
         }
         let now = node.clocks.now(self.time);

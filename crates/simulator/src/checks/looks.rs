@@ -88,8 +88,10 @@ impl World {
     /// is compared with all others there.
     fn tickets_to_look_at(&mut self, i: usize) -> (Vec<usize>, Vec<Tickets>) {
         let Some(process) = &self.nodes[i].process else { return Default::default() };
-        let (member, generation) = (process.member(), self.nodes[i].generation);
-        let (seen, places) = (&mut self.checks.seen[i], &self.checks.places);
+        let member = process.member();
+        let generation = self.nodes[i].generation;
+        let seen = &mut self.checks.seen[i];
+        let places = &self.checks.places;
         if std::mem::take(&mut seen.clocks_changed) || seen.process != generation {
             seen.process = generation;
             return ((0..places.len()).collect(), Vec::new());
@@ -122,7 +124,8 @@ impl World {
 
 impl Superseded {
     fn by(step: &Step, checks: &mut Checks) -> Self {
-        let (mut newest, mut superseded) = (Table::new(), Self(Table::new()));
+        let mut newest = Table::new();
+        let mut superseded = Self(Table::new());
         if step.extensions().count() < 2 {
             return superseded;
         }

@@ -229,7 +229,8 @@ impl World {
         let after: BTreeSet<&T> = after.iter().collect();
         let gone: Vec<&T> = before.iter().filter(|tenure| !after.contains(tenure)).collect();
         if !gone.is_empty() {
-            let (n, few) = (gone.len(), &gone[..gone.len().min(FEW)]);
+            let n = gone.len();
+            let few = &gone[..gone.len().min(FEW)];
             let what = format!("{n} of {} tenures changed {since}, such as {few:?}", before.len());
             self.checks.violate("L2", self.time, what);
         }
@@ -265,7 +266,8 @@ impl World {
         let frames = self.frames - frames;
         // Each heartbeat allows one test write or the like, and one frame each way between any two members.
         // That is doubled for other activity.
-        let (commits_max, frames_max) = (2 * n * beats + 100, 4 * n * n * beats + 400);
+        let commits_max = 2 * n * beats + 100;
+        let frames_max = 4 * n * n * beats + 400;
         if commits > commits_max || frames > frames_max {
             let what = format!("{commits} commits and {frames} frames in {beats} beats of the calm");
             self.checks.violate("quiet", self.time, what);

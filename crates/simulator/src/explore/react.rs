@@ -122,7 +122,10 @@ impl<'a> Reacting<'a> {
         let votes = votes_of(first.step()).collect();
         pump.add(first, self.now);
         let site_pump = if machine.site.is_some() { SitePump::new() } else { SitePump::default() };
-        let (mail, committing, handled, since) = (Vec::new(), None, 1, self.tick);
+        let mail = Vec::new();
+        let committing = None;
+        let handled = 1;
+        let since = self.tick;
         machine.process = Some(Process { pump, site_pump, mail, committing, votes, handled, since });
         self.work();
         self.work_site_pump();
@@ -136,7 +139,8 @@ impl<'a> Reacting<'a> {
         if self.world.planted == Some(Planted::OldDisk)
             && let Some((durable, lsn)) = self.machine.disk.image.as_deref().cloned()
         {
-            (self.machine.disk.durable, self.machine.disk.lsn) = (durable, lsn);
+            self.machine.disk.durable = durable;
+            self.machine.disk.lsn = lsn;
         }
     }
 
@@ -270,7 +274,8 @@ impl<'a> Reacting<'a> {
     /// Sends frames, and checks that their content is on the disk.
     fn say(&mut self, frames: Vec<(MemberId, Frame)>) {
         for (_, frame) in &frames {
-            let (disk, header) = (&self.machine.disk.durable, &frame.header);
+            let disk = &self.machine.disk.durable;
+            let header = &frame.header;
             let lie = frame.bodies.iter().find(|body| !is_backed(disk, id(self.i), header, body));
             if let Some(body) = lie {
                 let what = format!("{:?} says {body:?}: not on its disk", id(self.i));
@@ -288,7 +293,8 @@ impl<'a> Reacting<'a> {
     // The fence daemon of a site: its disk, its runtime directory, and its resources.
 
     fn start_fenced(&mut self) {
-        let (now, schedule) = (self.now, self.world.schedule());
+        let now = self.now;
+        let schedule = self.world.schedule();
         let Some(site) = self.machine.site.as_mut().filter(|site| site.pump.is_none()) else { return };
         let schedules = BTreeMap::from([(db(), schedule)]);
         let deadman = Deadman::recover(now, 1, schedules, site.records.clone(), &site.leases);
@@ -368,7 +374,8 @@ impl<'a> Reacting<'a> {
     }
 
     fn ask(&mut self, request: Request) {
-        let (now, incarnation) = (self.now, self.machine.disk.durable.own.incarnation);
+        let now = self.now;
+        let incarnation = self.machine.disk.durable.own.incarnation;
         let Some(pump) = self.pump() else { return };
         ask(pump, now, request, incarnation);
         self.carry_out_fencing();
@@ -426,7 +433,8 @@ impl<'a> Reacting<'a> {
     fn follow_lease(&mut self) {
         let Some(site) = &mut self.machine.site else { return };
         if let Some(lease) = site.leases.get(&db()) {
-            let (token, deadline) = (lease.token, lease.deadline);
+            let token = lease.token;
+            let deadline = lease.deadline;
             site.hold = Some(Hold { token, deadline, over: false });
         }
         let receipt = site.receipt();
@@ -440,7 +448,8 @@ impl<'a> Reacting<'a> {
     }
 
     fn begin(&mut self, order: &Directive) {
-        let (now, name) = (self.now, db());
+        let now = self.now;
+        let name = db();
         let Some(site) = &mut self.machine.site else { return };
         match *order {
             Directive::Kill { run, .. } => {

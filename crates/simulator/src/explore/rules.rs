@@ -125,7 +125,8 @@ impl<'a> Rules<'a> {
         for swift in [false, true] {
             let reaction = self.react(i, scene.tick, &scene.machines[i], &input, None, swift);
             choices.push(Choice::React { frame, hitch: None, swift });
-            let (kill, slow) = (scene.left.left(Fault::Kill) > 0, scene.left.left(Fault::SlowCommit) > 0);
+            let kill = scene.left.left(Fault::Kill) > 0;
+            let slow = scene.left.left(Fault::SlowCommit) > 0;
             for (turn, (dirty, loud)) in (0..).zip(reaction.did.turns.iter().copied()) {
                 let hitch = |how| Some(Hitch { turn, how });
                 let mut add = |how| choices.push(Choice::React { frame, hitch: hitch(how), swift });

@@ -88,7 +88,8 @@ impl Judge {
         let chosen = self.proposals.iter().filter(|((k, _), (_, tally))| k == key && tally.is_chosen());
         let chain: Vec<(Ballot, &Shared<Value>)> = chosen.map(|((_, b), (value, _))| (*b, value)).collect();
         for pair in chain.windows(2) {
-            let ((low, a), (high, b)) = (&pair[0], &pair[1]);
+            let (low, a) = &pair[0];
+            let (high, b) = &pair[1];
             if !follows(a, b, *high) {
                 return Err(("I4", format!("{key:?}: {b:?} is chosen at {high} after {a:?} at {low}")));
             }

@@ -175,7 +175,8 @@ impl World {
 
     /// Whether `deadline` of member `i`, plus `after` units of true time, is at or before `tick`.
     pub(crate) fn is_over(&self, i: usize, deadline: Deadline, after: u64, tick: u16) -> bool {
-        let (now, zero) = (self.now(i, tick), self.now(i, 0));
+        let now = self.now(i, tick);
+        let zero = self.now(i, 0);
         let [boot, raw] = self.rates[i];
         // Both sides are multiplied by the clock's rate and the units per tick, to stay in integers.
         let over = |deadline: u64, zero: u64, now: u64, rate: u64| {

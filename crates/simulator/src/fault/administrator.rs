@@ -150,7 +150,8 @@ impl World {
         if !node.is_site() || node.edits.deputy.is_some() {
             return false;
         }
-        let (long_plan, within) = (node.edits.long_plan, self.fenced_within(node.edits.long_plan));
+        let long_plan = node.edits.long_plan;
+        let within = self.fenced_within(node.edits.long_plan);
         let running = node
             .fence
             .leases
@@ -181,7 +182,8 @@ impl World {
             self.trace(i, || "init".into());
             let node = &mut self.nodes[i];
             node.settings.members.clone_from(&self.plan.settings.members);
-            (node.disk, node.proof) = (Disk::new(Identity(u128::from(self.rng.next()))), None);
+            node.disk = Disk::new(Identity(u128::from(self.rng.next())));
+            node.proof = None;
             self.schedule(self.time, Happening::StartMember { node: i });
         }
         self.checks.begin_formation(&self.plan);

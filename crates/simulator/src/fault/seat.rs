@@ -41,9 +41,11 @@ impl World {
     /// Moves the member to another node, whose deadlines are earlier by `behind` because its last poll was a
     /// while ago.
     pub(crate) fn move_seat(&mut self, i: usize, behind: Time, found: Found) {
-        let (node, drift) = (&self.nodes[i], self.plan.settings.timing.drift);
+        let node = &self.nodes[i];
+        let drift = self.plan.settings.timing.drift;
         let host = &node.fence;
-        let (running, before) = (host.running.clone(), host.leases.clone());
+        let running = host.running.clone();
+        let before = host.leases.clone();
         let told = node.clocks.now(self.time);
         let asked = earlier(told, behind);
         let kept = host.leases.iter().map(|(name, lease)| {
@@ -64,15 +66,20 @@ impl World {
         let mut records: BTreeMap<Name, Record> =
             armed.map(|(name, token)| (name.clone(), Record { open: Some(token), receipt: None })).collect();
         if planted!(GrantedUnarmed) {
-            (leases, records) = (Leases::new(), BTreeMap::new());
+            leases = Leases::new();
+            records = BTreeMap::new();
         }
         let node = &mut self.nodes[i];
         let generation = node.fence.generation;
         let fence = &mut node.fence;
         *fence = FenceHost::default();
-        (fence.records, fence.leases, fence.running, fence.generation) =
-            (records, leases, running, generation);
-        (node.up, node.boot, node.proof) = (true, node.boot + 1, None);
+        fence.records = records;
+        fence.leases = leases;
+        fence.running = running;
+        fence.generation = generation;
+        node.up = true;
+        node.boot += 1;
+        node.proof = None;
         find_disk(node, found);
         self.checks_moved(i, &before);
         self.start_fenced(i);

@@ -60,7 +60,8 @@ impl World {
         }
         let node = &self.nodes[i];
         if let Some(due) = node.fence.supervision.monitor.due() {
-            let (at, generation) = (node.clocks.boot.when(due.0).max(self.time + 1), node.fence.generation);
+            let at = node.clocks.boot.when(due.0).max(self.time + 1);
+            let generation = node.fence.generation;
             self.schedule(at, Happening::Fenced { node: i, generation, fencing: Fencing::Check });
         }
     }

@@ -72,7 +72,8 @@ impl Setup {
         };
         // A plan that takes about half of the shortest acquire-after at worst.
         let shortest = self.tickets.values().map(|t| t.acquire_after.as_nanos()).min().unwrap_or(SECOND);
-        let (delay_min, delay_max) = (self.delay.0.as_nanos(), self.delay.1.as_nanos());
+        let delay_min = self.delay.0.as_nanos();
+        let delay_max = self.delay.1.as_nanos();
         Plan {
             options: Options { faults: false, ..Options::of(self.seed) },
             tickets: self.tickets.keys().cloned().collect(),

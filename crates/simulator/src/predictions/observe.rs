@@ -68,7 +68,8 @@ impl World {
     }
 
     fn report(&self, i: usize) -> Option<PeerReport> {
-        let (snapshot, prospects) = (self.snapshot(i)?, self.prospects(i, &[])?);
+        let snapshot = self.snapshot(i)?;
+        let prospects = self.prospects(i, &[])?;
         let checked = prospects.settings.local.iter().filter(|(_, local)| local.check.is_some());
         let fails = self.nodes[i].unready_until > self.time;
         let failed_checks: BTreeSet<_> = checked.filter(|_| fails).map(|(name, _)| name.clone()).collect();

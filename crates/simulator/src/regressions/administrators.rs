@@ -25,7 +25,8 @@ fn terms(s: &Stage) -> (Span, Span) {
 /// Paris holds db under the longer plan, which takes 8 s more and has an `acquire-after` to match.
 fn held_with_long_plan() -> Stage {
     let mut plan = with_ticket(|ticket| ticket.acquire_after = Span::from_secs(12));
-    (plan.fence.stretch, plan.fence.restart) = (8 * SECOND, 100 * MS);
+    plan.fence.stretch = 8 * SECOND;
+    plan.fence.restart = 100 * MS;
     let mut s = Stage::bootstrapped_with(plan);
     assert!(s.world.replan(PARIS));
     s.grant();
@@ -99,7 +100,8 @@ fn a_longer_heartbeat_period_does_not_outlast_a_running_lease() {
 fn a_grant_does_not_report_the_lease_that_a_revoke_is_ending() {
     let mut s = Stage::held();
     s.world.plan.faults.stop_max = 10 * SECOND;
-    let (old, revoke) = (s.token(PARIS), s.ask(LYON, Command::Revoke(db())));
+    let old = s.token(PARIS);
+    let revoke = s.ask(LYON, Command::Revoke(db()));
     s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == LocalState::Stopping);
     s.world.time_out(revoke);
     let grant = s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));

@@ -32,7 +32,8 @@ fn a_text_is_reported_as_applied_while_its_rival_completes_it() {
             Body::Accept { key: Key::Configuration(_), .. } => (from, to) == (LYON, PARIS),
             body => matches!(body, Body::Chosen { key: Key::Configuration(_), .. }),
         });
-        let (first, second) = (s.world.configure(LYON), s.world.configure(PARIS));
+        let first = s.world.configure(LYON);
+        let second = s.world.configure(PARIS);
         let first = s.ask(LYON, first);
         s.run(12 * MS);
         s.slow_disk(TIEBREAK, 30 * MS);
@@ -91,7 +92,8 @@ fn a_member_that_retires_with_an_unfinished_text_comes_to_rest() {
 fn returns_after_a_change(conditions: Conditions) -> Stage {
     let mut s = Stage::held();
     s.isolate(LYON, 15 * SECOND);
-    let (mut edition, conditions) = (s.world.plan.settings.tickets.clone(), Arc::new(conditions));
+    let mut edition = s.world.plan.settings.tickets.clone();
+    let conditions = Arc::new(conditions);
     edition.values_mut().for_each(|ticket| Arc::make_mut(ticket).conditions = Some(Arc::clone(&conditions)));
     s.world.plan.editions = vec![edition];
     assert_eq!(apply(&mut s, PARIS), Reply::Done(Done::Configured(1)));

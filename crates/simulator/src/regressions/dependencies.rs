@@ -120,7 +120,8 @@ fn a_leader_that_is_fenced_by_hand_is_released_after_its_follower() {
 fn a_follower_is_stopped_for_a_restart_of_its_leader_but_restarts_alone() {
     let mut s = running(with_db(), PARIS);
     s.world.nodes[LYON].unready_until = Time::MAX;
-    let (token, first) = (s.token(PARIS).expect("it holds db"), app_token(&s, PARIS).expect("it holds app"));
+    let token = s.token(PARIS).expect("it holds db");
+    let first = app_token(&s, PARIS).expect("it holds app");
     s.world.deliver(PARIS, Event::Unhealthy(app(), first));
     s.run(2 * SECOND);
     assert_eq!(app_token(&s, PARIS), Some(first));

@@ -116,7 +116,8 @@ fn a_grant_is_not_answered_by_a_tenure_that_others_know_to_be_over() {
 /// and others may follow the round that confirmed it.
 #[test]
 fn promises_from_before_and_after_a_request_begin_no_tenure() {
-    let (fourth, fifth) = (3, 4);
+    let fourth = 3;
+    let fifth = 4;
     let mut plan = five();
     plan.members[fifth].role = Role::Site;
     plan.settings.members.insert(id_of(fifth), Role::Site);
@@ -164,7 +165,8 @@ fn outbid_paris(s: &mut Stage, key: &Key) {
 /// Paris may not take the ticket without a grant. It has voted for its own first proposal, which is outbid.
 #[test]
 fn a_grant_outlasts_a_proposal_that_came_to_nothing() {
-    let (asked, comparison) = (sitegate_protocol::Asked::Takeover, Comparison::Equal);
+    let asked = sitegate_protocol::Asked::Takeover;
+    let comparison = Comparison::Equal;
     let prerequisites =
         vec![Prerequisite { asked, name: "replica".into(), comparison, value: "ok".into(), max_age: None }];
     let conditions = Arc::new(Conditions { prerequisites, ..Conditions::default() });
@@ -216,8 +218,10 @@ type Kept = Rc<RefCell<Vec<(usize, usize, Frame)>>>;
 #[test]
 fn a_round_that_began_before_the_request_does_not_confirm_it() {
     let mut s = Stage::held();
-    let (kept, alone): (Kept, _) = (Rc::default(), Rc::new(Cell::new(false)));
-    let (keep, lyon_is_alone) = (Rc::clone(&kept), Rc::clone(&alone));
+    let kept: Kept = Rc::default();
+    let alone = Rc::new(Cell::new(false));
+    let keep = Rc::clone(&kept);
+    let lyon_is_alone = Rc::clone(&alone);
     s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
     s.wait_for(SECOND, "nothing runs at paris", |s| s.state(PARIS) == LocalState::Stopped);
     s.world.lost = Some(Box::new(move |from, to, frame| {

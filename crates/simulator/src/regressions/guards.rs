@@ -76,7 +76,8 @@ fn a_member_that_is_told_the_time_while_its_commit_does_not_end_pings() {
     let mut s = Stage::held_with(quick());
     s.slow_disk(PARIS, 60 * SECOND);
     s.wait_for(SECOND, "a commit has begun", |s| s.process(PARIS).committing.is_some());
-    let (clocks, mut disk) = (s.world.nodes[PARIS].clocks, s.world.nodes[PARIS].disk.clone());
+    let clocks = s.world.nodes[PARIS].clocks;
+    let mut disk = s.world.nodes[PARIS].disk.clone();
     let mut member = s.process(PARIS).member().clone();
     let mut turn = s.process(PARIS).committing.clone().expect("it has begun");
     let mut time = s.world.time;
@@ -127,8 +128,12 @@ fn a_site_that_hears_of_its_standby_with_its_promises_proposes_nothing() {
     let mut s = Stage::bootstrapped();
     s.ask(LYON, Command::Standby(id_of(LYON), StandbyMode::Keep));
     s.run(SECOND);
-    let (asks, hears, tenures) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(true)), Rc::new(Cell::new(0)));
-    let (may_ask, may_hear, seen) = (Rc::clone(&asks), Rc::clone(&hears), Rc::clone(&tenures));
+    let asks = Rc::new(Cell::new(false));
+    let hears = Rc::new(Cell::new(true));
+    let tenures = Rc::new(Cell::new(0));
+    let may_ask = Rc::clone(&asks);
+    let may_hear = Rc::clone(&hears);
+    let seen = Rc::clone(&tenures);
     s.world.lost = Some(Box::new(move |from, to, frame| {
         let asks = |body: &Body| matches!(body, Body::Prepare { key: Key::Ownership(_), .. });
         let promises = |body: &Body| matches!(body, Body::Promise { .. });

@@ -70,7 +70,9 @@ fn a_deaf_holder_is_failed_over_in_one_and_a_half_e_and_a() {
     let took = s.wait_for(20 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
     // The holder sends heartbeats until E/2 after its last ack. E + A follow, on clocks of one rate, and then
     // a round.
-    let (half, lease, round) = (2500 * MS, 7 * SECOND, 200 * MS);
+    let half = 2500 * MS;
+    let lease = 7 * SECOND;
+    let round = 200 * MS;
     assert!(took <= half + lease + round, "{took}");
     assert!(took > lease, "{took}");
 }

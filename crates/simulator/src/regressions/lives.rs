@@ -7,7 +7,9 @@ use crate::node::Disk;
 
 #[test]
 fn a_promise_of_an_earlier_life_is_asked_for_again() {
-    let (third, fourth, fifth) = (TIEBREAK, 3, 4);
+    let third = TIEBREAK;
+    let fourth = 3;
+    let fifth = 4;
     let mut s = Stage::bootstrapped_with(five());
     s.ask(third, Command::Grant(db(), id_of(LYON)));
     s.run(SECOND);
@@ -115,7 +117,8 @@ fn a_member_that_recovers_is_not_told_to_start_again() {
 /// Otherwise a healthy member would restart its recovery, and never finish if two others were gone by then.
 #[test]
 fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
-    let (fourth, fifth) = (3, 4);
+    let fourth = 3;
+    let fifth = 4;
     let mut s = Stage::bootstrapped_with(five());
     for _ in 0..5 {
         s.ask(PARIS, Command::Pause(db()));

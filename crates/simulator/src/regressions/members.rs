@@ -170,7 +170,8 @@ fn a_lease_that_is_carried_over_is_guarded_in_full() {
     s.isolate_from(PARIS, TIEBREAK, 60 * SECOND);
     s.run(10 * SECOND);
     s.remove(LYON, FIFTH);
-    let (view, now) = (s.process(TIEBREAK).member().view(), s.world.nodes[TIEBREAK].now(s.world.time));
+    let view = s.process(TIEBREAK).member().view();
+    let now = s.world.nodes[TIEBREAK].now(s.world.time);
     assert!(s.ticket(TIEBREAK).guard.is_some_and(|guard| view.remaining(&guard, now).is_some()));
 }
 

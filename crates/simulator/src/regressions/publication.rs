@@ -7,7 +7,9 @@ use super::*;
 
 /// A start hook reaches its exec so late that a kill has already missed it.
 fn exec_late(s: &mut Stage, token: Token) {
-    let (run, name, generation) = (RunId(1_000_000), db(), s.world.nodes[PARIS].fence.generation);
+    let run = RunId(1_000_000);
+    let name = db();
+    let generation = s.world.nodes[PARIS].fence.generation;
     s.world.nodes[PARIS].fence.starting.push((run, name.clone(), token));
     s.world.exec_start(PARIS, generation, run, &name, token);
 }

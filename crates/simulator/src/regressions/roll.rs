@@ -19,11 +19,13 @@ use world::World;
 #[test]
 fn no_node_runs_after_the_sites_receipt_or_its_time() {
     let seeds = std::env::var("ROLL_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1500);
-    let (mut receipts, mut armed_again) = (0, 0);
+    let mut receipts = 0;
+    let mut armed_again = 0;
     // In seed 15035, a report from before the loss of the roll arrives just before an attestation.
     for seed in [15_035].into_iter().chain(0..seeds) {
         let world = World::run(seed);
-        (receipts, armed_again) = (receipts + world.receipts, armed_again + world.armed_again);
+        receipts += world.receipts;
+        armed_again += world.armed_again;
     }
     assert!(receipts > seeds && armed_again > seeds / 2, "{receipts} receipts, {armed_again} armed again");
 }
@@ -31,7 +33,8 @@ fn no_node_runs_after_the_sites_receipt_or_its_time() {
 /// The random runs cannot show this: their nodes always manage to fence.
 #[test]
 fn time_does_not_replace_a_missing_roll() {
-    let (opened, day) = (Now::default(), Span::from_secs(86_400));
+    let opened = Now::default();
+    let day = Span::from_secs(86_400);
     let later = Now { boot: opened.boot.plus(day), raw: opened.raw.plus(day) };
     let mut roll = Roll::open(opened, None, None);
     assert_eq!(roll.unproven(later, &db()), Some(Unproven::Lost));
@@ -42,7 +45,8 @@ fn time_does_not_replace_a_missing_roll() {
 /// I21, for a manual ticket, whose nodes never stop by themselves.
 #[test]
 fn time_does_not_make_up_for_a_tenure_that_the_roll_has_missed() {
-    let (opened, day) = (Now::default(), Span::from_secs(86_400));
+    let opened = Now::default();
+    let day = Span::from_secs(86_400);
     let later = Now { boot: opened.boot.plus(day), raw: opened.raw.plus(day) };
     let mut roll = Roll::open(opened, Some(StoredRoll::default()), None);
     roll.note_lease(&db(), Token(1), false);
@@ -62,7 +66,8 @@ fn time_does_not_make_up_for_a_tenure_that_the_roll_has_missed() {
 fn one_report_enrols_a_node_for_ten_thousand_tickets_and_one_frees_it() {
     let tenure =
         Tenure { token: Token(1), is_open: true, left: Span::from_secs(5), fence_within: Span::ZERO };
-    let (now, node) = (Now::default(), Node { name: "a".into(), identity: 1 });
+    let now = Now::default();
+    let node = Node { name: "a".into(), identity: 1 };
     for count in [1, 100, 10_000] {
         let names = (0..count).map(|number| Name::new(&format!("t{number}")).unwrap());
         let tenures: BTreeMap<Name, Tenure> = names.map(|name| (name, tenure)).collect();

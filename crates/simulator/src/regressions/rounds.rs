@@ -104,7 +104,8 @@ fn nobody_waits_for_a_command_and_it_comes_true() {
 fn bereaved(seed: u64, check_max: Time) -> Stage {
     let mut plan = with_arbitrators(4);
     plan.options.seed = seed;
-    (plan.network.delay_min, plan.network.delay_max) = (20 * MS, 25 * MS);
+    plan.network.delay_min = 20 * MS;
+    plan.network.delay_max = 25 * MS;
     plan.faults.check_max = check_max;
     plan.members[TIEBREAK].role = Role::Site;
     plan.settings.members.insert(id_of(TIEBREAK), Role::Site);

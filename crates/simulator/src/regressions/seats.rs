@@ -80,7 +80,9 @@ fn a_seat_that_takes_its_store_along_needs_no_recovery_peers() {
 /// elsewhere with a valid proof, and reaches paris first.
 #[test]
 fn a_disk_left_behind_does_not_vote_beside_the_one_that_has_recovered() {
-    let (third, fourth, fifth) = (TIEBREAK, 3, 4);
+    let third = TIEBREAK;
+    let fourth = 3;
+    let fifth = 4;
     for starts in 0..6 {
         let mut s = Stage::bootstrapped_with(five());
         (0..starts).for_each(|_| s.restart_member(fourth)); // so that the lives to come have other nonces

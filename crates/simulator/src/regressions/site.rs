@@ -93,14 +93,15 @@ fn an_arming_that_a_fence_has_overtaken_is_not_waited_for() {
 #[test]
 fn a_site_on_standby_releases_a_confirmed_lease_that_it_only_proposed() {
     let mut s = Stage::bootstrapped_with(with_ticket(|ticket| {
-        ticket.takeover = sitegate_protocol::Takeover::Confirmed
+        ticket.takeover = sitegate_protocol::Takeover::Confirmed;
     }));
     s.lose(|_, to, body| to == PARIS && matches!(body, Body::Accepted { key: Key::Ownership(_), .. }));
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
     s.wait_for(SECOND, "the others have voted", |s| s.written(LYON).is_some());
     s.world.deliver(PARIS, Event::Departing(true));
     // A refusal ends its round.
-    let (key, ballot) = (Key::Ownership(db()), s.round(PARIS).expect("it proposes").ballot);
+    let key = Key::Ownership(db());
+    let ballot = s.round(PARIS).expect("it proposes").ballot;
     for from in [LYON, TIEBREAK] {
         let frame =
             s.frame_of(from, PARIS, Body::Nack { key: key.clone(), ballot, promised: ballot.closed() });

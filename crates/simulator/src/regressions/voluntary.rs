@@ -30,7 +30,8 @@ fn edit_db(mut plan: Plan, edit: impl Fn(&mut TicketSettings)) -> Plan {
 impl Stage {
     /// Paris holds db, which only lyon may take over. A check may take 10 s, so that waiting for one shows.
     fn with_replica() -> Self {
-        let (name, value) = ("replica".into(), "ok".into());
+        let name = "replica".into();
+        let value = "ok".into();
         let replica = Prerequisite {
             asked: Asked::Takeover,
             name,

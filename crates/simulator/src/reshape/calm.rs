@@ -54,7 +54,8 @@ impl World {
         if voters.is_empty() {
             return;
         }
-        let (via, id) = (*self.rng.pick(&voters), self.nodes[i].id);
+        let via = *self.rng.pick(&voters);
+        let id = self.nodes[i].id;
         let standing = self.nodes[i].process.as_ref().map(|process| process.member().view().standing);
         if standing == Some(StandingView::Quarantined) && self.refresh_member_list(i) {
             return self.restart(i); // it may have been calling only members that are gone
@@ -85,7 +86,8 @@ impl World {
         let mut versions = BTreeSet::new();
         let is_restored = |i: usize| {
             let (node, Some(process)) = (&self.nodes[i], &self.nodes[i].process) else { return false };
-            let (member, view) = (process.member(), process.member().view());
+            let member = process.member();
+            let view = process.member().view();
             let accepted = member.register_of(&Key::Identities).and_then(Register::accepted);
             let is_proposed = accepted
                 .and_then(|accepted| accepted.value.membership())
@@ -117,7 +119,8 @@ impl World {
         if self.rng.percent(50) {
             self.power_off(i);
         }
-        let (via, id) = ((i + 1) % self.nodes.len(), self.nodes[i].id);
+        let via = (i + 1) % self.nodes.len();
+        let id = self.nodes[i].id;
         let removal = self.command(via, self.change(MemberChange::Remove(id)));
         self.until(self.change_within(), |world| {
             removal.is_none_or(|id| !world.workload.open.contains_key(&id))

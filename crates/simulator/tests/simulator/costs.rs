@@ -19,7 +19,8 @@ fn a_failover_takes_one_and_a_half_round_trips_and_two_commits_after_the_guard()
 
 #[test]
 fn renewal_costs_the_same_with_many_tickets() {
-    let (one, many) = (pulse(1), pulse(20));
+    let one = pulse(1);
+    let many = pulse(20);
     assert_eq!(one, many);
     // Each of two sites sends a heartbeat to two members, and gets two acks.
     assert_eq!(one.frames, 8);

@@ -35,7 +35,8 @@ pub(super) fn status(now: Now, state: ResourceState, level: &str) -> Status {
 }
 
 pub(super) fn armed(token: u64, deadline: Deadline) -> ResourceState {
-    let (token, incarnation) = (Token(token), Incarnation(1));
+    let token = Token(token);
+    let incarnation = Incarnation(1);
     ResourceState::Armed { token, incarnation, deadline, activity: Activity::Started }
 }
 

@@ -24,7 +24,8 @@ pub(super) async fn follow(directory: PathBuf, mut line: Line, current: watch::S
         match timeout(ANSWER_WITHIN, line.committed(&tag)).await {
             Ok(Ok(Some(committed))) => {
                 tag = committed.tag();
-                let (directory, current) = (directory.clone(), current.clone());
+                let directory = directory.clone();
+                let current = current.clone();
                 let taken = spawn_blocking(move || take(&committed, &directory, &current)).await;
                 if let Err(why) = taken.unwrap_or_else(|error| Err(error.to_string())) {
                     warn!("cannot update this node's copy of the committed configuration: {why}");

@@ -69,7 +69,8 @@ impl Renewal {
 pub(super) fn orders(asked: Now, seat: &Status, mine: &Status, drift: Drift) -> Orders {
     let mine_of = |theirs: Deadline| deadline(asked, theirs.remaining(seat.now), drift);
     let theirs: BTreeMap<&Name, &ResourceStatus> = seat.resources.iter().map(|r| (&r.name, r)).collect();
-    let (mut orders, mut renewed) = (Orders::default(), BTreeMap::<_, Vec<_>>::new());
+    let mut orders = Orders::default();
+    let mut renewed = BTreeMap::<_, Vec<_>>::new();
     for here in mine.resources.iter().filter(spans_cluster) {
         let name = here.name.clone();
         let there = theirs.get(&name).map(|resource| &resource.state);
@@ -112,7 +113,8 @@ mod tests {
     const PPM: u64 = 1000;
 
     fn done(seat: ResourceState, here: ResourceState, level: &str) -> Orders {
-        let (seat, here) = (status(at(50), seat, level), status(at(900), here, level));
+        let seat = status(at(50), seat, level);
+        let here = status(at(900), here, level);
         orders(at(1000), &seat, &here, Drift::from_ppm(1000).unwrap())
     }
 
@@ -121,7 +123,8 @@ mod tests {
         let deadline = Deadline::after(at(50), Span::from_nanos(2002));
         let mine = Deadline::after(at(1000), Span::from_nanos(1997));
         let db = Name::new("db").unwrap();
-        let (new, old) = (armed(7, deadline), armed(5, deadline));
+        let new = armed(7, deadline);
+        let old = armed(5, deadline);
         assert_eq!(
             done(new.clone(), ResourceState::Unarmed, CLUSTER_LEVEL).arm,
             [(db.clone(), Token(7), mine, Incarnation(1))]
@@ -189,14 +192,17 @@ mod tests {
         };
         for _ in 0..100_000 {
             // Each clock's ticks in a million ns.
-            let (theirs, ours) = (1_000_000 - PPM + draw(2 * PPM + 1), 1_000_000 - PPM + draw(2 * PPM + 1));
-            let (left, way) = (draw(60_000_000_000), draw(5_000_000_000));
+            let theirs = 1_000_000 - PPM + draw(2 * PPM + 1);
+            let ours = 1_000_000 - PPM + draw(2 * PPM + 1);
+            let left = draw(60_000_000_000);
+            let way = draw(5_000_000_000);
             let seat = status(at(7), armed(7, Deadline::after(at(7), Span::from_nanos(left))), CLUSTER_LEVEL);
             let here = status(at(0), ResourceState::Unarmed, CLUSTER_LEVEL);
             let orders = orders(at(0), &seat, &here, Drift::from_ppm(1000).unwrap());
             let (.., deadline, _) = &orders.arm[0];
             let in_truth = |ns: u64, rate: u64| u128::from(ns) * 1_000_000 / u128::from(rate);
-            let (mine, seats) = (in_truth(deadline.boot.0, ours), u128::from(way) + in_truth(left, theirs));
+            let mine = in_truth(deadline.boot.0, ours);
+            let seats = u128::from(way) + in_truth(left, theirs);
             assert!(mine <= seats, "{left} ns left, {way} ns on the way: {mine} > {seats}");
         }
     }

@@ -99,7 +99,8 @@ impl Reloader {
         // The certificates must be usable.
         Line::new(&self.directory, &new, &self.resolver).map_err(|error| error.to_string())?;
         let old = self.configuration.borrow().clone();
-        let (o, n) = (&old.local, &new.local);
+        let o = &old.local;
+        let n = &new.local;
         if (&o.name, &o.state_dir, &o.runtime_dir, &o.socket, &o.fence_socket, &o.log.format)
             != (&n.name, &n.state_dir, &n.runtime_dir, &n.socket, &n.fence_socket, &n.log.format)
         {

@@ -158,7 +158,8 @@ impl<C: Cluster> Voucher<C> {
         if !self.hears_seat() {
             return if mine.deputy { self.ask(&client, me, &mine).await } else { Ok(()) };
         }
-        (self.asked, self.is_vouched_for) = (None, false);
+        self.asked = None;
+        self.is_vouched_for = false;
         if questions.remove(me).is_some() {
             self.cluster.withdraw(Topic::Question).await.map_err(DeputyError::cluster)?;
         }

@@ -64,7 +64,8 @@ impl Line {
 
     /// Uses the addresses and certificates of `config` from the next question on.
     pub(super) fn follow(&mut self, config: &NodeConfig) -> Result<(), ConfigError> {
-        (self.way, self.connection) = (way(config)?.1, None);
+        self.way = way(config)?.1;
+        self.connection = None;
         Ok(())
     }
 

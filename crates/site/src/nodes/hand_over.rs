@@ -91,7 +91,8 @@ pub(super) async fn hand_over(successors: &Successors, configuration: Arc<Config
 
 /// The bytes of the store of the member that has just stopped here. The local store is marked as stale.
 fn give(configuration: &Configuration, within: Duration) -> Result<Vec<u8>, HandOverError> {
-    let (local, until) = (&configuration.local, Instant::now() + within);
+    let local = &configuration.local;
+    let until = Instant::now() + within;
     let Loaded { store, durable, lsn } = open_once_free(configuration, within)?;
     let own = &durable.own;
     // The same proof that would let the member vote at once after a restart here.
@@ -112,7 +113,8 @@ fn give(configuration: &Configuration, within: Duration) -> Result<Vec<u8>, Hand
 /// # Errors
 /// [`HandOverError`]. The member then recovers its state from peers.
 pub(crate) fn take(configuration: &Configuration, store: &[u8]) -> Result<(), HandOverError> {
-    let (local, owner) = (&configuration.local, Owner::of(configuration));
+    let local = &configuration.local;
+    let owner = Owner::of(configuration);
     let here = match store::open(&local.state_dir, &owner) {
         Ok(loaded) => Some(loaded.durable.own),
         Err(OpenError::Missing(_)) => None,
@@ -167,7 +169,8 @@ mod tests {
             let mut paris = paris();
             let place = dir.path().join(node);
             fs::create_dir(&place).unwrap();
-            (paris.local.state_dir, paris.local.runtime_dir) = (place.join("state"), place);
+            paris.local.state_dir = place.join("state");
+            paris.local.runtime_dir = place;
             paris
         });
         init(&one).unwrap();

@@ -68,10 +68,12 @@ mod tests {
     async fn the_node_that_is_named_gets_the_store_and_is_waited_for() {
         let all = Arc::new(Successors::default());
         let ask = |node: &str| {
-            let (all, node) = (Arc::clone(&all), node.to_owned());
+            let all = Arc::clone(&all);
+            let node = node.to_owned();
             tokio::spawn(async move { all.ask(node).await })
         };
-        let (other, first) = (ask("c"), ask("b"));
+        let other = ask("c");
+        let first = ask("b");
         all.asked_by("b").await;
         all.asked_by("c").await;
         let again = ask("b");

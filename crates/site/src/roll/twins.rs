@@ -93,8 +93,10 @@ mod tests {
 
     #[test]
     fn a_copy_does_not_speak_for_an_original_that_may_still_run() {
-        let (node, began) = (Node { name: "web".to_owned(), identity: 7 }, Instant::now());
-        let (db, token) = (Name::new("db").unwrap(), Token(1));
+        let node = Node { name: "web".to_owned(), identity: 7 };
+        let began = Instant::now();
+        let db = Name::new("db").unwrap();
+        let token = Token(1);
         let tenure =
             Tenure { token, is_open: true, left: Span::from_secs(40), fence_within: Span::from_secs(8) };
         let enrolled =
@@ -111,7 +113,8 @@ mod tests {
 
     #[test]
     fn a_copy_is_a_twin_and_a_reboot_is_not() {
-        let (node, began) = (Node { name: "web".to_owned(), identity: 7 }, Instant::now());
+        let node = Node { name: "web".to_owned(), identity: 7 };
+        let began = Instant::now();
         let copy = [(0, 1, Accept), (1, 2, Wait), (5, 1, Accept), (20, 2, Twin)];
         let reboot = [(0, 1, Accept), (1, 2, Wait), (2, 1, Accept), (8, 2, Accept)];
         for story in [copy, reboot] {

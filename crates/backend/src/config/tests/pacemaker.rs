@@ -11,7 +11,8 @@ fn with(resources: &str) -> Result<Config, ConfigError> {
 #[test]
 fn reads_tickets_of_pacemaker() {
     let config = with(&format!("{START}\nfence = [{LEVEL}]")).unwrap();
-    let (resource, ticket) = (&config.resources[&db()], Name::new("ticket-A").unwrap());
+    let resource = &config.resources[&db()];
+    let ticket = Name::new("ticket-A").unwrap();
     let settings = Pacemaker { ticket: ticket.clone(), probe: false, allow_empty: false };
     assert_eq!(resource.start.as_ref().unwrap().driver.settings(), Some(&settings));
     assert_eq!(levels(&resource.plan.levels), [(settings, Duration::from_secs(20))]);

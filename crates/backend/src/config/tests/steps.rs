@@ -17,7 +17,9 @@ fn steps_start_in_order_and_stop_in_reverse() {
     let step = |unit| {
         format!("start = {{ unit = '{unit}', within = '5s' }}\nstop = {{ unit = '{unit}', within = '5s' }}\n")
     };
-    let (a, b, then) = (step("a.service"), step("b.service"), "[[resource.db.then]]\n");
+    let a = step("a.service");
+    let b = step("b.service");
+    let then = "[[resource.db.then]]\n";
     let text = format!(
         "[resource.db]\nfence = [[{UNITS}], {{ driver = 'reboot' }}]\n{a}{then}start = {{ {DNS} }}\n{then}{b}{then}start = {{ {} }}",
         DNS.replace("DB", "app")

@@ -139,8 +139,10 @@ fn listen(
     for pipe in [stdout.as_fd(), stderr.as_fd()] {
         fcntl_setfl(pipe, OFlags::NONBLOCK).map_err(|error| machine(error.into()))?;
     }
-    let (mut printed, mut wrong) = (Vec::new(), Vec::new());
-    let (mut is_over, mut open) = (false, [true; 2]);
+    let mut printed = Vec::new();
+    let mut wrong = Vec::new();
+    let mut is_over = false;
+    let mut open = [true; 2];
     loop {
         open[0] = open[0] && take(stdout, &mut printed).map_err(machine)?;
         open[1] = open[1] && take(stderr, &mut wrong).map_err(machine)?;

@@ -144,7 +144,9 @@ impl AgentRuns {
     ) -> Self {
         // A placeholder: `all_plugs` sets the real channel.
         let (_, cancelled) = watch::channel(());
-        let (secrets, parts, until) = (Options::default(), AtomicU32::new(0), Instant::now() + within);
+        let secrets = Options::default();
+        let parts = AtomicU32::new(0);
+        let until = Instant::now() + within;
         Self { agent, case, programs, secrets, variables: Options::default(), role, parts, until, cancelled }
     }
 

@@ -55,7 +55,9 @@ async fn ask(runs: &AgentRuns, plug: Option<&str>, armed: bool) -> Found {
 
 /// The result for a level is the worst among its plugs.
 pub(crate) fn worst(plugs: Vec<Found>) -> Found {
-    let (mut ready, mut untested, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut ready = Vec::new();
+    let mut untested = Vec::new();
+    let mut failed = Vec::new();
     for found in plugs {
         match found {
             Found::Ready { what } => ready.push(what),

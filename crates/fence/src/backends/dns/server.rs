@@ -60,7 +60,8 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn connect(settings: &Dns) -> Result<Self, DnsError> {
-        let (key, address) = (key::read(&settings.key_file)?, settings.server.clone());
+        let key = key::read(&settings.key_file)?;
+        let address = settings.server.clone();
         let stream =
             connect(&address).map_err(|source| DnsError::Connection { server: address.clone(), source })?;
         Ok(Self { address, stream, key, last_id: 0 })
@@ -81,7 +82,8 @@ impl Server {
             let record = record.map_err(|_| DnsError::InvalidReply)?;
             // An answer may also hold a CNAME and the records of its target.
             if record.rtype() == rtype && record.owner().name_eq(name) {
-                let (ttl, data) = (record.ttl().as_secs(), record.data().data().to_vec());
+                let ttl = record.ttl().as_secs();
+                let data = record.data().data().to_vec();
                 records.push(Record { name: name.clone(), class: Class::IN, rtype, ttl, data });
             }
         }

@@ -46,7 +46,8 @@ pub(super) fn point(server: &mut Server, settings: &Dns, claim: &Claim) -> Resul
     let mut changes = vec![names.about(Rtype::TXT, Class::ANY)];
     changes.extend(ADDRESS_TYPES.map(|rtype| names.about(rtype, Class::ANY)));
     changes.extend_from_slice(&wanted);
-    let (mut has_updated, mut failure) = (false, DnsError::NoEffect);
+    let mut has_updated = false;
+    let mut failure = DnsError::NoEffect;
     for _ in 0..ATTEMPTS_MAX {
         let mut prerequisites = names.claims(server, claim)?;
         let mut present = prerequisites.clone();
@@ -101,7 +102,8 @@ impl Names {
     /// The zone is the nearest name with an SOA record, from the name itself upwards.
     fn find(server: &mut Server, settings: &Dns) -> Result<Self, DnsError> {
         let parse = |text: &str| text.parse::<DomainName>().map_err(|_| DnsError::TooLong);
-        let (name, token) = (parse(&settings.name)?, parse(&format!("{TOKEN_LABEL}.{}", settings.name))?);
+        let name = parse(&settings.name)?;
+        let token = parse(&format!("{TOKEN_LABEL}.{}", settings.name))?;
         let parents =
             std::iter::successors(Some(settings.name.as_str()), |name| Some(name.split_once('.')?.1));
         for parent in parents {

@@ -50,7 +50,8 @@ pub fn reset_risks(config: &Config) -> Vec<ResetRisk> {
         .filter_map(|(name, level)| Some(Call::new(Verb::Test, name, level.settings()?, WITHIN)))
         .collect();
     let asking = async {
-        let (until, mut fragile) = (Instant::now() + WITHIN, BTreeMap::new());
+        let until = Instant::now() + WITHIN;
+        let mut fragile = BTreeMap::new();
         for call in &calls {
             let Ok(forecast) = forecast(call, Path::new(ticket::DIRECTORY), until).await else { break };
             fragile.extend(forecast.fragile);

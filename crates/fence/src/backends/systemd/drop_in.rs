@@ -34,8 +34,8 @@ pub fn changes(units: &Path, suffix: &str, config: &Config) -> BTreeMap<PathBuf,
     }
     // systemd could only require all of several tickets, or weaken the unit's own conditions.
     for (unit, tickets) in tickets.into_iter().filter(|(_, tickets)| tickets.len() == 1) {
-        let (file, wanted) =
-            (units.join(format!("{unit}.d")).join(&file_name), tickets.first().map(|it| text(it)));
+        let file = units.join(format!("{unit}.d")).join(&file_name);
+        let wanted = tickets.first().map(|it| text(it));
         let is_foreign = file.exists() && !changes.contains_key(&file);
         if is_foreign || read_own(&file) == wanted {
             changes.remove(&file);
@@ -99,7 +99,8 @@ mod tests {
     #[test]
     fn a_drop_in_follows_its_ticket_and_other_files_are_left_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let (units, file) = (dir.path(), dir.path().join("web.service.d/sitegate.conf"));
+        let units = dir.path();
+        let file = dir.path().join("web.service.d/sitegate.conf");
         let first = config(&[
             ("a/web", "web.service"),
             ("b", "b.target"),

@@ -135,7 +135,8 @@ async fn irreproducible<'a>(
     let may_be_due = |unit: &&Unit| {
         unit.teardown.depends_on_skippable() || unit.is_down() && ledger.is_due(&unit.id, unit)
     };
-    let (manager, mut all) = (Manager::connect(call).await?, Vec::new());
+    let manager = Manager::connect(call).await?;
+    let mut all = Vec::new();
     for unit in found.all.iter().map(|name| &table[name]).filter(may_be_due) {
         all.extend(skipped::reproducible(&manager.properties(&unit.id).await?).err().map(|why| (unit, why)));
     }

@@ -76,7 +76,8 @@ impl Properties {
             "socket" => (&["ExecStopPre", "ExecStopPost"], "TimeoutUSec"),
             _ => (&[], ""),
         };
-        let (mut commands, main) = (Vec::new(), self.commands("ExecStart").unwrap_or_default());
+        let mut commands = Vec::new();
+        let main = self.commands("ExecStart").unwrap_or_default();
         let pid_file = self.text("PIDFile").unwrap_or_default();
         for &setting in settings {
             let timeout_us = u64::try_from(self.get(timeout)?).ok()?;

@@ -32,7 +32,8 @@ impl Service<'_> {
     fn signals(&self, command: &[&str]) -> bool {
         let [program, arguments @ ..] = command else { return false };
         let has = |options: &[&str], is_own: &dyn Fn(&str) -> bool| values(arguments, options).any(is_own);
-        let (is_pid_file, is_main) = (|path: &str| self.is_pid_file(path), |path: &str| path == self.main[0]);
+        let is_pid_file = |path: &str| self.is_pid_file(path);
+        let is_main = |path: &str| path == self.main[0];
         match (file_name(program), arguments) {
             ("kill", _) => {
                 let targets = targets(arguments);

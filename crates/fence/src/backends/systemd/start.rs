@@ -90,7 +90,8 @@ enum Start {
 fn judge(Snapshot { root, found, table }: &Snapshot) -> Start {
     let mut units = Vec::new();
     for name in &found.all {
-        let (unit, is_root) = (&table[name], name == root);
+        let unit = &table[name];
+        let is_root = name == root;
         let started = is_root || table[root].pulls.contains(name);
         match unit.active.as_str() {
             _ if unit.job != 0 => return Start::Coming(format!("{name} still has a job queued")),

@@ -103,7 +103,8 @@ impl<'a> Stopping<'a> {
     fn new(call: &'a Call, tickets: &'a Path) -> Self {
         let loaded = Ledger::load(tickets, &call.resource);
         let ledger_error = loaded.as_ref().err().cloned();
-        let (began, ledger) = (Instant::now(), loaded.unwrap_or_default());
+        let began = Instant::now();
+        let ledger = loaded.unwrap_or_default();
         let skipped = Skipped::default();
         Self {
             call,
@@ -119,7 +120,9 @@ impl<'a> Stopping<'a> {
 
     /// Runs rounds until nothing is left, and returns the stopped units.
     async fn carry_through(&mut self, until: Instant) -> Result<String, SystemdError> {
-        let (mut manager, mut quiet, mut why) = (None, 0, None);
+        let mut manager = None;
+        let mut quiet = 0;
+        let mut why = None;
         let mut answered = Instant::now();
         while Instant::now() < until.min(answered + SILENCE_MAX) {
             let round = async {
@@ -154,7 +157,8 @@ impl<'a> Stopping<'a> {
                     }
                 }
                 Ok(Ok(Round { left, unproven })) => {
-                    (quiet, why) = (0, Some(SystemdError::Units([left, unproven].concat())));
+                    quiet = 0;
+                    why = Some(SystemdError::Units([left, unproven].concat()));
                 }
             }
             sleep(POLL).await;
@@ -176,8 +180,8 @@ impl<'a> Stopping<'a> {
         }
         // Saved before systemd can forget anything, and again below, where a failure counts.
         let _ = self.save();
-        let (is_fence, phase) =
-            (self.call.verb == Verb::Fence, Phase::after(self.began.elapsed(), self.call.within));
+        let is_fence = self.call.verb == Verb::Fence;
+        let phase = Phase::after(self.began.elapsed(), self.call.within);
         let mut round = Round::default();
         if is_fence {
             let is_due = up.iter().any(|unit| !unit.teardown.commands.is_empty())

@@ -48,7 +48,9 @@ fn is_in(list: &str, key: &str) -> bool {
 /// The keys of the `[Service]` sections of a unit file (systemd.syntax(7)). The properties do not show
 /// whether a value was set or is the default.
 pub(super) fn keys(file: &str) -> BTreeSet<String> {
-    let (mut keys, mut in_service, mut continues) = (BTreeSet::new(), false, false);
+    let mut keys = BTreeSet::new();
+    let mut in_service = false;
+    let mut continues = false;
     let lines = file.trim_start_matches('\u{feff}').lines().map(str::trim_start);
     for line in lines.filter(|line| !line.starts_with(['#', ';'])) {
         if !continues && line.starts_with('[') {

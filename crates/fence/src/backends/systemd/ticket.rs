@@ -70,7 +70,8 @@ mod tests {
     #[test]
     fn it_is_there_while_the_ticket_is_held() {
         let dir = tempfile::tempdir().unwrap();
-        let (tickets, ticket) = (dir.path().join("tickets"), Name::new("a/my-db").unwrap());
+        let tickets = dir.path().join("tickets");
+        let ticket = Name::new("a/my-db").unwrap();
         release(&tickets, &ticket).unwrap();
         hold(&tickets, &ticket, "259", "paris").unwrap();
         withdraw(&tickets, &ticket).unwrap();

@@ -1,8 +1,13 @@
 use super::*;
 
 fn job(keeper: &str) -> Job {
-    let (arguments, group, env, stdin) = (Vec::new(), None, BTreeMap::new(), Stdio::null());
-    let (resource, role, within) = (db(), Role::Start(0), Duration::from_secs(30));
+    let arguments = Vec::new();
+    let group = None;
+    let env = BTreeMap::new();
+    let stdin = Stdio::null();
+    let resource = db();
+    let role = Role::Start(0);
+    let within = Duration::from_secs(30);
     Job { resource, role, within, keeper: keeper.into(), arguments, group, env, stdin }
 }
 

@@ -81,12 +81,17 @@ impl Plans {
         let limits = new.limits();
         needs_restart(&self.config, &new, self.deferred_limits.as_ref() == Some(&limits))?;
         self.deferred_limits.take_if(|deferred| *deferred != limits);
-        let (mut changes, old) = (Changes::default(), &mut self.config);
+        let mut changes = Changes::default();
+        let old = &mut self.config;
         FENCED.compare(&mut changes, "", old, &new);
         LOG.compare(&mut changes, "", &old.log, &new.log);
         let old_text = mem::replace(&mut old.text, new.text);
-        (old.level_spans, old.allow_uid, old.join_uid) = (new.level_spans, new.allow_uid, new.join_uid);
-        (old.log, old.site, old.monitor_every) = (new.log, new.site, new.monitor_every);
+        old.level_spans = new.level_spans;
+        old.allow_uid = new.allow_uid;
+        old.join_uid = new.join_uid;
+        old.log = new.log;
+        old.site = new.site;
+        old.monitor_every = new.monitor_every;
         self.replacing = replacing;
         self.take_resources(pump, new.resources, &mut changes);
         self.take_up(pump, &Allowed::new(), &mut changes);
@@ -97,7 +102,8 @@ impl Plans {
 
     /// Puts the deferred changes in force that need not wait any more; `None` if all still must.
     pub(crate) fn take_up_deferred(&mut self, pump: &mut Pump, allowed: &Allowed) -> Option<Changes> {
-        let (mut changes, before) = (Changes::default(), self.deferred.len());
+        let mut changes = Changes::default();
+        let before = self.deferred.len();
         self.take_up(pump, allowed, &mut changes);
         (self.deferred.len() < before).then(|| {
             self.forget_origins();
@@ -131,7 +137,8 @@ impl Plans {
             changes.compare(key("join"), &current.join, &resource.join, |found| list(found.iter().map(join)));
             let after = |after: &Option<Duration>| list(after.iter().map(period));
             changes.compare(key("failover-after"), &current.failover_after, &resource.failover_after, after);
-            (current.failover_after, current.join) = (resource.failover_after, resource.join.clone());
+            current.failover_after = resource.failover_after;
+            current.join = resource.join.clone();
             if !current.has_steps_of(&resource) {
                 self.deferred.insert(name, Pending::Steps(Box::new(resource)));
             }
@@ -221,7 +228,8 @@ impl Plans {
                                revoke it and grant it again; otherwise see `sitegate reload --replace-plan`";
         const RESTART: &str =
             "would slow down fencing; restart sitegate-fenced while no ticket is armed here";
-        let (config, mut pending) = (&self.config, Changes::default());
+        let config = &self.config;
+        let mut pending = Changes::default();
         let show = |plan| show_plan(plan, config.kill_within);
         for (name, deferred) in &self.deferred {
             match (deferred, config.resources.get(name)) {
@@ -313,7 +321,8 @@ impl Plans {
     /// The work of [`keep`](Self::keep). It does nothing if a later call has overtaken it.
     pub(crate) fn keeper(&self) -> impl FnOnce() + Send + 'static {
         let deferred = self.differences();
-        let (directory, text) = (self.config.runtime_dir.clone(), self.config.text.clone());
+        let directory = self.config.runtime_dir.clone();
+        let text = self.config.text.clone();
         let kept = Arc::clone(&self.kept);
         let number = kept.0.fetch_add(1, Ordering::Relaxed) + 1;
         move || {

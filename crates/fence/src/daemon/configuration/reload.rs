@@ -42,7 +42,8 @@ impl Reread {
             self.again = true;
             return;
         }
-        let (path, backends) = (self.path.clone(), self.backends.clone());
+        let path = self.path.clone();
+        let backends = self.backends.clone();
         let reading = on_thread("reload", move || read(&path, &backends)).unwrap_or_else(|error| {
             let (tell, told) = oneshot::channel();
             // The receiver is still in scope, so this cannot fail.

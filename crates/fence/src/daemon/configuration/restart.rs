@@ -56,7 +56,8 @@ fn carry_on(
 }
 
 fn keep_limits(plans: &mut Plans, before: &Config) {
-    let (old, new) = (before.limits(), plans.config.limits());
+    let old = before.limits();
+    let new = plans.config.limits();
     let count = before.resources.len();
     let more_turns = count.div_ceil(new.concurrency.get()) > count.div_ceil(old.concurrency.get());
     let slower_watchdog = match (&old.watchdog, &new.watchdog) {

@@ -45,7 +45,8 @@ impl Review {
 
     /// A reload has checked the file itself.
     pub(crate) fn reloaded(&mut self, findings: &mut Findings) {
-        (self.doubts_file, self.due) = (false, Instant::now());
+        self.doubts_file = false;
+        self.due = Instant::now();
         findings.end(&[Kind::ConfigError], None);
     }
 
@@ -59,9 +60,11 @@ impl Review {
         if old.is_empty() && !self.doubts_file {
             return;
         }
-        (self.is_running, self.due) = (true, Instant::now() + AGAIN_AFTER);
-        let (config, path, done) =
-            (plans.config.clone(), self.doubts_file.then(|| self.path.clone()), done.clone());
+        self.is_running = true;
+        self.due = Instant::now() + AGAIN_AFTER;
+        let config = plans.config.clone();
+        let path = self.doubts_file.then(|| self.path.clone());
+        let done = done.clone();
         let is_first = std::mem::take(&mut self.is_first);
         tokio::spawn(async move {
             let reviewed = off_loop("review", move || review(config, &old, path.as_deref(), is_first)).await;

@@ -11,7 +11,8 @@ async fn the_end_of_a_run_costs_the_same_however_many_resources_there_are() {
         let text = (0..count).map(table).collect::<Vec<_>>().concat();
         let restarter = crate::reboot::Restarter::start(|_| String::new()).unwrap();
         let (mut core, _done) = crate::daemon::fixture::core(dir.path(), &text, restarter);
-        let (resource, end) = (Name::new("t0").unwrap(), End::Stop(Ok(())));
+        let resource = Name::new("t0").unwrap();
+        let end = End::Stop(Ok(()));
         allocation_counter::measure(|| core.done(Completion::Run { resource, run: RunId(1), end }))
             .bytes_total
     });

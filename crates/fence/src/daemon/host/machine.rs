@@ -52,7 +52,8 @@ impl sitegate_backend::Machine for Switches<'_> {
         method: RebootMethod,
         record_within: Duration,
     ) -> BoxFuture<BackendError> {
-        let (recorded, restarter) = (self.records.recorded(resource, record_within), self.restarter.clone());
+        let recorded = self.records.recorded(resource, record_within);
+        let restarter = self.restarter.clone();
         Box::pin(async move {
             recorded.await;
             BackendError::other(restarter.restart(method).await)

@@ -46,7 +46,8 @@ impl NodeRole {
         let restarted = durable::read(&runtime_dir.join(RESTARTED_FILE))?.unwrap_or_default();
         let restarted = String::from_utf8_lossy(&restarted).lines().filter_map(parse).collect();
         let is_seat = !roster.is_shared() || durable::read(&runtime_dir.join(SEAT_FILE))?.is_some();
-        let (runtime_dir, state_dir) = (runtime_dir.to_path_buf(), state_dir.to_path_buf());
+        let runtime_dir = runtime_dir.to_path_buf();
+        let state_dir = state_dir.to_path_buf();
         Ok(Self { runtime_dir, state_dir, is_seat, restarted, next: None })
     }
 
@@ -139,7 +140,8 @@ mod tests {
     /// The state of a resource that was armed in the last boot, and fenced once before.
     fn loaded() -> Loaded {
         let proof = Proof { what: "done".to_owned(), unix_ms: 0 };
-        let (reason, then) = (Reason::new("release").unwrap(), Now { boot: Boot(1), raw: Raw(1) });
+        let reason = Reason::new("release").unwrap();
+        let then = Now { boot: Boot(1), raw: Raw(1) };
         let receipt =
             Receipt { resource: db(), token: Token(5), reason, level: None, proof, began: then, ended: then };
         let record = Record { open: Some(Token(7)), receipt: Some(Arc::new(receipt)) };
@@ -155,14 +157,16 @@ mod tests {
     #[test]
     fn a_node_forgets_what_was_armed_before_it_restarted_but_not_that_it_has() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut state, mut first) = (loaded(), role(dir.path()));
+        let mut state = loaded();
+        let mut first = role(dir.path());
         first.rejoin(&mut state, &Leases::new(), "this boot");
         assert_eq!((state.records[&db()].open, &first.restarted), (None, &[(db(), Token(7))].into()));
         assert_eq!(role(dir.path()).restarted, first.restarted, "known to the next process of this boot");
 
         let armed = Deadline { boot: Boot(9), raw: Raw(9) };
         let leases = [(db(), lease(Token(7), Activity::Idle, armed))].into();
-        let (mut state, mut again) = (loaded(), role(dir.path()));
+        let mut state = loaded();
+        let mut again = role(dir.path());
         again.rejoin(&mut state, &leases, "this boot");
         assert_eq!(
             (state.records[&db()].open, again.restarted.len()),

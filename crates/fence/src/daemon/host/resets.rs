@@ -56,7 +56,8 @@ impl Resets {
             warn!("the record of earlier resets is lost: {why}");
             None
         });
-        let (boot_id, resets) = (boot_id.to_owned(), resets.unwrap_or_default());
+        let boot_id = boot_id.to_owned();
+        let resets = resets.unwrap_or_default();
         let loaded = Self {
             path,
             boot_id,
@@ -151,7 +152,8 @@ impl Resets {
     fn write(&self) -> impl Future<Output = ()> + use<> {
         let bytes = serde_json::to_vec(&self.resets).expect("JSON can hold names, numbers and text");
         *self.unwritten.0.lock().unwrap_or_else(PoisonError::into_inner) = bytes;
-        let (path, unwritten) = (self.path.clone(), Arc::clone(&self.unwritten));
+        let path = self.path.clone();
+        let unwritten = Arc::clone(&self.unwritten);
         let writing = on_thread("resets", move || {
             let _in_order = unwritten.1.lock().unwrap_or_else(PoisonError::into_inner);
             let bytes = std::mem::take(&mut *unwritten.0.lock().unwrap_or_else(PoisonError::into_inner));
@@ -185,7 +187,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_record_of_a_reset_is_removed_with_its_ticket() {
-        let (dir, mut findings) = (tempfile::tempdir().unwrap(), Findings::default());
+        let dir = tempfile::tempdir().unwrap();
+        let mut findings = Findings::default();
         let mut before = Resets::load(dir.path(), "first", &mut findings);
         let names = ["db", "web"].map(|name| Name::new(name).unwrap());
         for name in &names {
@@ -206,7 +209,8 @@ mod tests {
         for (reason, has_failed, blocks_reset) in
             [("release", true, true), ("lost", true, false), ("release", false, false)]
         {
-            let (dir, mut findings) = (tempfile::tempdir().unwrap(), Findings::default());
+            let dir = tempfile::tempdir().unwrap();
+            let mut findings = Findings::default();
             let mut before = Resets::load(dir.path(), "first", &mut findings);
             before.begin(&db, Token(7), &Reason::new(reason).unwrap(), usize::from(has_failed)).await;
             assert!(

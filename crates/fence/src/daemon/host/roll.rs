@@ -66,7 +66,8 @@ impl SeatRoll {
             );
         }
         let now = leases::now();
-        let (tenures, mut answer) = (tenures(now, config, pump), None);
+        let tenures = tenures(now, config, pump);
+        let mut answer = None;
         self.roll.send_modify(|roll| answer = roll.hear(now, report, tenures, is_served));
         match answer {
             Some(answer) => self.once_durable(Reply::Answer(answer)),
@@ -90,7 +91,8 @@ impl SeatRoll {
     }
 
     pub(crate) fn attest(&self, names: Option<&[String]>) -> BoxFuture<Reply> {
-        let (now, mut struck) = (leases::now(), Vec::new());
+        let now = leases::now();
+        let mut struck = Vec::new();
         if let Some(why) = objection(&self.roll.borrow(), now, names.unwrap_or_default()) {
             return refuse(why);
         }
@@ -107,7 +109,8 @@ impl SeatRoll {
     }
 
     fn once_durable(&self, reply: Reply) -> BoxFuture<Reply> {
-        let (mut disk, version) = (self.disk.clone(), self.roll.borrow().stored().version);
+        let mut disk = self.disk.clone();
+        let version = self.roll.borrow().stored().version;
         Box::pin(async move {
             let is_durable = timeout(DURABLE_WITHIN, disk.wait_for(|disk| disk.version >= version)).await;
             if is_durable.is_ok_and(|found| found.is_ok()) {
@@ -144,7 +147,8 @@ impl SeatRoll {
         let roll = self.roll.borrow();
         let is_lost = roll.stored().is_lost && config.resources.values().any(|it| it.plan.waits_for_nodes());
         let lost = self.disk.borrow().failure.clone().or_else(|| is_lost.then(|| nodes::LOST.to_owned()));
-        let (now, silence) = (leases::now(), nodes::silence(&roll, leases::now()));
+        let now = leases::now();
+        let silence = nodes::silence(&roll, leases::now());
         let is_blocked = |name: &Name| {
             config.resources.get(name).is_some_and(|it| it.plan.depends_on_nodes())
                 && roll.is_blocked(now, name)
@@ -227,7 +231,8 @@ async fn keep_stored(mut roll: watch::Receiver<Roll>, files: RollFiles, disk: wa
     let mut proven = files.proof();
     loop {
         let due = {
-            let (roll, durable) = (roll.borrow_and_update(), disk.borrow().version);
+            let roll = roll.borrow_and_update();
+            let durable = disk.borrow().version;
             let version = roll.stored().version;
             let proves = roll.is_settled(leases::now()) && version > 0 && proven != Some(version);
             (version > durable || proves).then(|| (roll.stored().clone(), version > durable, proves))
@@ -238,7 +243,8 @@ async fn keep_stored(mut roll: watch::Receiver<Roll>, files: RollFiles, disk: wa
             }
             continue;
         };
-        let (files, version) = (files.clone(), stored.version);
+        let files = files.clone();
+        let version = stored.version;
         let write = move || {
             is_new.then(|| files.write(&stored)).transpose()?;
             proves.then(|| files.prove(version)).transpose()

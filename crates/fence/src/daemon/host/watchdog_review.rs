@@ -15,7 +15,8 @@ use crate::watchdog::WatchdogControl;
 /// Prepares the first review after a start. A fence counts from its deadline, even if no daemon was running
 /// then.
 pub(crate) fn resume(watchdog: &mut WatchdogControl, config: &Config, leases: &Leases) {
-    let (now, petted_ns) = (leases::now(), duration_ns(config.petted_for()));
+    let now = leases::now();
+    let petted_ns = duration_ns(config.petted_for());
     for lease in leases.values().filter(|lease| lease.deadline.has_passed(now)) {
         watchdog.missed(lease.deadline.boot.0.saturating_add(petted_ns));
     }
@@ -24,7 +25,8 @@ pub(crate) fn resume(watchdog: &mut WatchdogControl, config: &Config, leases: &L
 /// Pets the watchdog, unless something should be fenced by now and is not.
 pub(crate) fn review(watchdog: &mut WatchdogControl, config: &Config, pump: &Pump, machine: &Machine) {
     let petted_ns = duration_ns(config.petted_for());
-    let (mut armed, mut fences) = (u64::MAX, BTreeMap::new());
+    let mut armed = u64::MAX;
+    let mut fences = BTreeMap::new();
     for (name, view) in pump.deadman().views() {
         match view.state {
             State::Armed { deadline, .. } => armed = armed.min(deadline.boot.0.saturating_add(petted_ns)),

@@ -104,7 +104,8 @@ pub(crate) fn set_up(
     }
 
     raise_open_files(config);
-    let (kill_within, places) = (for_sweeper(config.kill_within), Places::default());
+    let kill_within = for_sweeper(config.kill_within);
+    let places = Places::default();
     let accounts = Accounts::load(&config.state_dir);
     accounts.refresh(config.users());
     let programs = Programs { containment, leases: leases_file.clone(), kill_within, places, accounts };
@@ -330,7 +331,8 @@ fn known_records(
     records: BTreeMap<Name, Record>,
     resources: &mut BTreeMap<Name, Resource>,
 ) -> (BTreeMap<Name, Record>, BTreeMap<Name, Arc<Receipt>>) {
-    let (mut known, mut forgotten) = (BTreeMap::new(), BTreeMap::new());
+    let mut known = BTreeMap::new();
+    let mut forgotten = BTreeMap::new();
     for (name, record) in records {
         if !resources.contains_key(&name) {
             if record.open.is_none() {

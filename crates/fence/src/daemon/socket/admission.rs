@@ -37,12 +37,14 @@ struct Room {
 impl Room {
     fn new(bytes_in: usize, bytes_out: usize) -> Self {
         let semaphore = |permits| Arc::new(Semaphore::new(permits));
-        let (places, bytes_in) = (semaphore(CLIENTS_MAX), semaphore(bytes_in));
+        let places = semaphore(CLIENTS_MAX);
+        let bytes_in = semaphore(bytes_in);
         Self { places, bytes_in, bytes_out: semaphore(bytes_out) }
     }
 
     fn connection(&self, client: ClientId, peer: Peer, to: mpsc::Sender<FromClient>) -> Connection {
-        let (room_in, room_out) = (Arc::clone(&self.bytes_in), Arc::clone(&self.bytes_out));
+        let room_in = Arc::clone(&self.bytes_in);
+        let room_out = Arc::clone(&self.bytes_out);
         Connection { client, peer, to, room_in, room_out }
     }
 }

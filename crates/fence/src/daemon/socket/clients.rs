@@ -49,7 +49,10 @@ impl Clients {
         cut: oneshot::Sender<()>,
     ) {
         let watched = BTreeSet::new();
-        let (watches, joining, testing, finished) = (false, false, false, false);
+        let watches = false;
+        let joining = false;
+        let testing = false;
+        let finished = false;
         let connected = Client {
             peer,
             outbox,

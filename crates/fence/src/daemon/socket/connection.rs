@@ -126,7 +126,8 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) async fn serve(self, stream: UnixStream, _place: OwnedSemaphorePermit) {
         let Self { client, peer, to, .. } = &self;
-        let (client, peer) = (*client, *peer);
+        let client = *client;
+        let peer = *peer;
         let (read, write) = stream.into_split();
         let (outbox, queue) = Outbox::new(Arc::clone(&self.room_out));
         let (cut, is_cut) = oneshot::channel();

@@ -116,8 +116,10 @@ fn log(notice: &Notice, others: &str) {
             "FENCE FAILED: no level of the plan succeeded, so the resource may still be running; retrying. Last error: {why}{others}"
         ),
         Notice::Receipt(receipt) => {
-            let (token, reason, level, proof) =
-                (receipt.token.0, &receipt.reason, receipt.level, &receipt.proof.what);
+            let token = receipt.token.0;
+            let reason = &receipt.reason;
+            let level = receipt.level;
+            let proof = &receipt.proof.what;
             info!(%ticket, token, %reason, level, proof, "fenced: the resource no longer runs here{others}");
         }
     }

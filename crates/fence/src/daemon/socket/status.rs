@@ -51,7 +51,8 @@ impl StatusSource<'_> {
     /// The deadlines, which the other nodes of a cluster poll several times a second.
     pub(crate) fn deadlines(&self) -> Deadlines {
         const SHARED: Deadline = Deadline { boot: Boot(0), raw: Raw(0) };
-        let (mut hasher, mut cohorts) = (DefaultHasher::new(), BTreeMap::new());
+        let mut hasher = DefaultHasher::new();
+        let mut cohorts = BTreeMap::new();
         let deadman = self.pump.deadman();
         self.machine.role.is_seat.hash(&mut hasher);
         for (name, View { mut state, .. }) in deadman.views() {
@@ -62,7 +63,9 @@ impl StatusSource<'_> {
             let spans_cluster = self.config.resources[name].plan.spans_cluster();
             (name, state, cohort, spans_cluster).hash(&mut hasher);
         }
-        let (boot_id, now, revision) = (self.machine.boot_id.clone(), leases::now(), hasher.finish());
+        let boot_id = self.machine.boot_id.clone();
+        let now = leases::now();
+        let revision = hasher.finish();
         Deadlines { boot_id, now, revision, cohorts: cohorts.into_iter().collect() }
     }
 

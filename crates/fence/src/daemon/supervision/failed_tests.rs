@@ -127,7 +127,8 @@ fn read(path: &Path) -> Result<Failures, DurableError> {
 /// Writes one version at a time, on a thread, because the disk may hang.
 async fn write_changes(path: PathBuf, mut changes: watch::Receiver<Failures>) {
     while changes.changed().await.is_ok() {
-        let (path, failures) = (path.clone(), changes.borrow_and_update().clone());
+        let path = path.clone();
+        let failures = changes.borrow_and_update().clone();
         let writing = on_thread("failed-tests", move || {
             let bytes = serde_json::to_vec(&failures).expect("JSON can hold names, numbers and text");
             if let Err(error) = durable::write_with_mode(&path, &bytes, PRIVATE_FILE) {

@@ -142,8 +142,8 @@ impl Monitor {
         );
         attempt.token = check.token;
         self.running.insert(name.clone(), cancel);
-        let (survivors, done) =
-            (self.survivors.remove(name).then(|| runs.programs.clone()), runs.done.clone());
+        let survivors = self.survivors.remove(name).then(|| runs.programs.clone());
+        let done = runs.done.clone();
         tokio::spawn(async move {
             let result = async {
                 if let Some(programs) = survivors {
@@ -250,7 +250,8 @@ fn with_forecast(why: &str, after: Option<Duration>, plan: &Plan) -> String {
         format!("; {when} the site hands the ticket over, or else restarts the service")
     });
     let reset = Resetting::of(plan.levels.len(), plan.certain()).map(|when| format!("; {when}"));
-    let (next, reset) = (next.unwrap_or_default(), reset.unwrap_or_default());
+    let next = next.unwrap_or_default();
+    let reset = reset.unwrap_or_default();
     if next.is_empty() && reset.is_empty() {
         return why.to_owned();
     }
@@ -265,7 +266,8 @@ fn report(
     findings: &mut Findings,
 ) {
     let ticket = &check.resource;
-    let (name, token) = (Some(ticket), Some(check.token));
+    let name = Some(ticket);
+    let token = Some(check.token);
     match verdict {
         Liveness::Up => {
             if findings.end(&CHECKED, name) {
@@ -313,8 +315,8 @@ mod tests {
                     fence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"1s\" }, { driver = \"reboot\" }]\n";
         let config =
             sitegate_backend::config::parse(&Source::new("fenced.toml", text), &crate::backends::registry());
-        let ((name, resource), mut findings) =
-            (config.unwrap().resources.pop_first().unwrap(), Findings::default());
+        let (name, resource) = config.unwrap().resources.pop_first().unwrap();
+        let mut findings = Findings::default();
         let verdict = Liveness::Down {
             why: "x".repeat(1000),
             failover_after: resource.failover_after.map(span),

@@ -26,7 +26,8 @@ pub(crate) fn test_plans(
     launcher: &Launcher,
     only: Option<&Name>,
 ) -> impl Future<Output = Vec<TestedResource>> + Send + use<> {
-    let (room, host_is_armed) = (Arc::new(Semaphore::new(AT_ONCE)), !is_idle(pump));
+    let room = Arc::new(Semaphore::new(AT_ONCE));
+    let host_is_armed = !is_idle(pump);
     let within_all_ms = milliseconds(config.all_fenced_within(None));
     let mut plans = Vec::new();
     for (name, resource) in config.resources.iter().filter(|(name, _)| only.is_none_or(|only| only == *name))
@@ -81,10 +82,12 @@ impl LevelTest {
         let Self { launcher, room, resource, number, level, is_armed, host_is_armed } = self;
         // The semaphore is never closed.
         let _place = room.acquire().await;
-        let (began, run) = (Instant::now(), boot_ns());
+        let began = Instant::now();
+        let run = boot_ns();
         let (mut attempt, _never_cancelled) =
             launcher.attempt(Verb::Test, resource, run, Role::trial(run, number), level.within);
-        (attempt.is_armed, attempt.host_is_armed) = (is_armed, host_is_armed);
+        attempt.is_armed = is_armed;
+        attempt.host_is_armed = host_is_armed;
         let found = level.driver.test(attempt).await;
         TestedLevel {
             driver: level.name(),

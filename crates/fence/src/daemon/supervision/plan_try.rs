@@ -35,7 +35,8 @@ impl PlanTries {
         launcher: &Launcher,
         runs: &Runs,
     ) {
-        let (plan, run) = (&config.resources[&resource].plan, boot_ns());
+        let plan = &config.resources[&resource].plan;
+        let run = boot_ns();
         // Nodes hand in their receipts only for a real fence.
         let is_tried =
             |level: &&Level| !level.driver.descriptor().restarts_machine() && !plan.waits_for_nodes();
@@ -47,14 +48,15 @@ impl PlanTries {
                 Role::trial(run, part),
                 level.within,
             );
-            (attempt.token, attempt.environment.reason) =
-                (token, Reason::new("release").expect("a word is a reason"));
+            attempt.token = token;
+            attempt.environment.reason = Reason::new("release").expect("a word is a reason");
             ((level.clone(), attempt), cancel)
         };
         let (levels, cancels) = (0..).zip(plan.levels.iter().take_while(is_tried)).map(prepare).unzip();
         self.0.insert(resource.clone(), (run, cancels));
-        let (containment, kill_within, done) =
-            (runs.programs.containment.clone(), config.kill_within, runs.done.clone());
+        let containment = runs.programs.containment.clone();
+        let kill_within = config.kill_within;
+        let done = runs.done.clone();
         tokio::spawn(async move {
             let failure = try_levels(levels, &containment, kill_within).await;
             tell(&done, Completion::Tried(requester, Tried { resource, run, why, failure })).await;

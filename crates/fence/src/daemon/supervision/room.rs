@@ -43,7 +43,8 @@ impl Room {
             None => {}
         }
         if self.not_before.is_none_or(|at| Instant::now() >= at) {
-            let (path, probe) = (runtime_dir.join(PROBE_FILE), Arc::clone(&self.probe));
+            let path = runtime_dir.join(PROBE_FILE);
+            let probe = Arc::clone(&self.probe);
             // The next review tries again.
             let _ = on_thread("probe", move || {
                 let written = durable::replace(&path, b"probe").map_err(|error| with_causes(&error));

@@ -71,7 +71,8 @@ impl SiteChecks {
         }
         let (sender, cancel) = oneshot::channel();
         self.pending.insert((requester.client, check.number), sender);
-        let (shared, done) = (Arc::clone(&self.shared), done.clone());
+        let shared = Arc::clone(&self.shared);
+        let done = done.clone();
         tokio::spawn(async move {
             let number = check.number;
             let reply = shared.run(check, launcher, cancel).await;
@@ -128,7 +129,8 @@ impl Shared {
     }
 
     async fn is_listed(&self, check: &Check) -> bool {
-        let (hook, program) = ((check.command.clone(), check.user.clone()), Path::new(&check.program));
+        let hook = (check.command.clone(), check.user.clone());
+        let program = Path::new(&check.program);
         let is_of_hook = |own: &String| {
             program == Path::new(own)
                 || (program.file_name().is_some() && program.parent() == Some(Path::new(own)))

@@ -55,7 +55,9 @@ impl StatusChecks {
                 continue;
             };
             self.under_way.insert(name.clone(), run);
-            let (resource, room, done) = (name.clone(), Arc::clone(&self.room), done.clone());
+            let resource = name.clone();
+            let room = Arc::clone(&self.room);
+            let done = done.clone();
             tokio::spawn(async move {
                 // The semaphore is never closed.
                 let place = room.acquire().await;

@@ -87,7 +87,8 @@ impl JoinedProcesses {
             });
             let Some(first) = self.processes.first() else { return Ok(()) };
             if Instant::now() >= until {
-                let (count, name) = (self.processes.len(), process::name(first.pid));
+                let count = self.processes.len();
+                let name = process::name(first.pid);
                 let within = self.within.as_millis();
                 return Err(format!(
                     "{count} joined processes did not exit within {within} ms of SIGTERM, including {} ({name})",

@@ -72,7 +72,8 @@ impl Runs {
     pub(crate) fn kill(&self, run: RunId, resource: Name, until: Deadline) {
         let left = until.remaining(leases::now());
         let within = for_sweeper(Duration::from_nanos(left.as_nanos()));
-        let (containment, done) = (self.programs.containment.clone(), self.done.clone());
+        let containment = self.programs.containment.clone();
+        let done = self.done.clone();
         tokio::spawn(async move {
             let killed = containment.kill(&resource, None, within).await;
             let result = killed.map(|swept| proof(killed_text(swept))).map_err(|left| left.to_string());
@@ -89,7 +90,8 @@ impl Runs {
         if let Some(hook) = &job.resource.stop {
             return self.hook(job, hook, deadline, Some(joined));
         }
-        let (Job { run, name, .. }, done) = (job, self.done.clone());
+        let Job { run, name, .. } = job;
+        let done = self.done.clone();
         tokio::spawn(async move {
             let end = End::Stop(joined.terminate().await);
             tell(&done, Completion::Run { resource: name, run, end }).await;
@@ -105,7 +107,8 @@ impl Runs {
         };
         let driver = hook.with_levels(resource.plan.drivers());
         let (mut attempt, cancel) = self.launcher(site).attempt(verb, name.clone(), run.0, role, hook.within);
-        (attempt.token, attempt.environment.deadline) = (token, deadline);
+        attempt.token = token;
+        attempt.environment.deadline = deadline;
         if verb == Verb::Start {
             let known = self.predecessors.get(&name).filter(|(lease, _)| *lease == token);
             attempt.environment.predecessor = Some(known.map(|(_, it)| it.clone()).unwrap_or_default());
@@ -137,7 +140,8 @@ impl Runs {
         machine: &mut dyn Machine,
     ) {
         let Job { run, name, resource, token, site } = job;
-        let (Level { driver, within }, launcher) = (&resource.plan.levels[number], self.launcher(site));
+        let Level { driver, within } = &resource.plan.levels[number];
+        let launcher = self.launcher(site);
         // A resource that `status` has found running is checked again, to catch a level that reports success
         // and stops nothing.
         let status = (reason == Reason::stray())
@@ -149,11 +153,13 @@ impl Runs {
         } else {
             let (mut attempt, cancel) =
                 launcher.attempt(Verb::Fence, name.clone(), run.0, Role::Level(run.0), *within);
-            (attempt.token, attempt.environment.reason) = (token, reason);
+            attempt.token = token;
+            attempt.environment.reason = reason;
             self.cancels.insert(run, cancel);
             driver.fence(attempt, machine)
         };
-        let (done, record_within) = (self.done.clone(), *within / RECORD_SHARE);
+        let done = self.done.clone();
+        let record_within = *within / RECORD_SHARE;
         tokio::spawn(async move {
             if let Boot::Ends(recorded) = boot {
                 // The disk may be what has failed.

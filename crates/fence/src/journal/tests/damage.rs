@@ -28,8 +28,8 @@ fn history() -> Vec<Moment> {
         for batch in [names.iter().map(armed).collect::<Vec<_>>(), names.iter().map(fenced).collect()] {
             journal.append(batch.iter().map(|(name, record)| (name, record))).unwrap();
             let bytes = fs::read(dir.path().join(FILE_NAME)).unwrap();
-            let (records, receipts) =
-                (journal.records.clone().into_iter().collect(), journal.receipts.clone());
+            let records = journal.records.clone().into_iter().collect();
+            let receipts = journal.receipts.clone();
             moments.push(Moment { bytes, records, receipts });
         }
     }
@@ -58,7 +58,8 @@ fn sectors_of_a_batch_that_are_missing_cost_no_other() {
     let mut tried = 0;
     for pair in history().windows(2) {
         let [before, after] = pair else { unreachable!("windows of two") };
-        let (from, to) = (before.bytes.len(), after.bytes.len());
+        let from = before.bytes.len();
+        let to = after.bytes.len();
         // The file has grown, and of the sectors that hold the new batch any may be missing: the old part of the first one
         // is there, since it was synced.
         for missing in (from / SECTOR..=to / SECTOR).map(|sector| sector * SECTOR) {

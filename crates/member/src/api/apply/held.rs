@@ -18,15 +18,18 @@ impl Candidate {
     /// Refuses a text after which a running ticket would run nowhere: that must not happen by accident, as in a rollback. Notes the
     /// tickets that would move.
     pub(super) async fn spares_held_tickets(&self, series: &Series, observed: &Observed) -> Result<(), Stop> {
-        let (outlook, snapshot) = (series.api.outlook(observed)?, &*observed.snapshot);
+        let outlook = series.api.outlook(observed)?;
+        let snapshot = &*observed.snapshot;
         let old = &*outlook.prospects.settings;
         let dependencies = Arc::clone(&self.formation.dependencies);
         let new = Settings { tickets: tickets(&self.formation), dependencies, ..old.clone() };
-        let (before, after) = (outlook.facts(snapshot), outlook.facts(snapshot).with(Change::Settings(&new)));
+        let before = outlook.facts(snapshot);
+        let after = outlook.facts(snapshot).with(Change::Settings(&new));
 
         let changed =
             snapshot.tickets.into_iter().filter(|(name, _)| old.tickets.get(name) != new.tickets.get(name));
-        let (mut alone, mut abandoned) = (Vec::new(), Vec::new());
+        let mut alone = Vec::new();
+        let mut abandoned = Vec::new();
         for (name, ticket) in changed.filter(|(_, ticket)| outlook.is_holder_unreachable(ticket)) {
             let held = format!(
                 "{name} at {}",

@@ -32,7 +32,8 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
     let checking = [&me].into_iter().chain(reachable.iter().map(|other| &other.name));
     series.waits_for(format!("checking the configuration on {}", few(checking))).await;
     let ask = |other: Other| {
-        let (name, request) = (other.name.clone(), CheckRequest { text: text.to_owned() });
+        let name = other.name.clone();
+        let request = CheckRequest { text: text.to_owned() };
         let asking = async move { other.client.check_config(&request).await.map_err(|error| cause(&error)) };
         (name, tokio::spawn(timeout(CHECK_WITHIN, asking)))
     };
@@ -65,7 +66,8 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
 /// Calls the other members at their new addresses. Refuses if too few for a quorum answer there, and otherwise returns a note for each
 /// that does not: it may be about to move.
 pub(super) async fn try_addresses(series: &Series, members: &[Member]) -> Result<Vec<String>, Stop> {
-    let (api, configuration) = (&series.api, series.api.shared.configuration.get());
+    let api = &series.api;
+    let configuration = series.api.shared.configuration.get();
     let has_moved = |listed: &&Member| {
         let now = configuration.formation.members.iter().find(|member| member.id == listed.id);
         listed.id != configuration.me().id && now.is_some_and(|now| now.addresses != listed.addresses)
@@ -77,7 +79,8 @@ pub(super) async fn try_addresses(series: &Series, members: &[Member]) -> Result
             tokio::spawn(timeout(IN_FORCE_WITHIN, async move { client.config_history().await.is_ok() })),
         )
     };
-    let (calls, mut silent): (Vec<_>, _) = (members.iter().filter(has_moved).map(call).collect(), Vec::new());
+    let calls: Vec<_> = members.iter().filter(has_moved).map(call).collect();
+    let mut silent = Vec::new();
     for (name, answer) in calls {
         if !matches!(answer.await, Ok(Ok(true))) {
             silent.push(name);
@@ -167,8 +170,10 @@ impl Other {
     /// The reachable members, and the names of the rest. With `only`, just those members, also at the addresses there.
     async fn all(series: &Series, only: Option<&[Member]>) -> Result<(Vec<Self>, Vec<String>), Stop> {
         let api = &series.api;
-        let (configuration, statuses) = (api.shared.configuration.get(), api.members(&api.look().await?));
-        let (mut reachable, mut unreachable) = (Vec::new(), Vec::new());
+        let configuration = api.shared.configuration.get();
+        let statuses = api.members(&api.look().await?);
+        let mut reachable = Vec::new();
+        let mut unreachable = Vec::new();
         for member in
             configuration.formation.members.iter().filter(|member| member.id != configuration.me().id)
         {

@@ -23,8 +23,10 @@ impl Plan {
         };
         let mut leaving: BTreeSet<MemberId> =
             current.members.keys().filter(|id| !wanted.contains_key(id)).copied().collect();
-        let (mut moves, mut adds, mut successions, mut arriving) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut moves = Vec::new();
+        let mut adds = Vec::new();
+        let mut successions = Vec::new();
+        let mut arriving = Vec::new();
         for (id, profile) in wanted {
             let Profile { name, addresses, .. } = profile;
             let add = || (MemberChange::Add(profile.clone(), Some(*id)), format!("add {name} (id {id})"));

@@ -73,9 +73,13 @@ impl Many {
         let mut tasks = JoinSet::new();
         let mut look = interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut coming, mut all_recorded) = (self.commands.clone().into_iter(), false);
-        let (at_once, mut wave, mut next_wave) = (self.at_once(), BTreeSet::new(), Instant::now());
-        let (mut ended_before, mut ended_at) = (0, Instant::now());
+        let mut coming = self.commands.clone().into_iter();
+        let mut all_recorded = false;
+        let at_once = self.at_once();
+        let mut wave = BTreeSet::new();
+        let mut next_wave = Instant::now();
+        let mut ended_before = 0;
+        let mut ended_at = Instant::now();
         let stage_of = self.stages();
         let mut stage = 0;
         let last = loop {
@@ -90,10 +94,12 @@ impl Many {
                 for (ticket, command) in coming.by_ref().take(due.min(at_once - tasks.len())) {
                     wave.insert(ticket.clone());
                     under_way.insert(ticket.clone(), command.clone());
-                    let (api, recorded) = (Arc::clone(&self.api), Arc::clone(&self.recorded));
+                    let api = Arc::clone(&self.api);
+                    let recorded = Arc::clone(&self.recorded);
                     let awaits_starts = stage > stage_of(&self.commands[0]) && self.refused == 0;
                     let one = One { api, command, recorded, awaits_starts };
-                    let (caller, stopped) = (caller.clone(), stopped.clone());
+                    let caller = caller.clone();
+                    let stopped = stopped.clone();
                     tasks.spawn(async move { (ticket, one.follow(caller, stopped).await) });
                 }
                 next_wave = Instant::now() + WAVE_WITHIN;
@@ -119,7 +125,8 @@ impl Many {
                 () = sleep_until(self.until) => break self.out_of_time(&under_way).await,
                 _ = look.tick() => {
                     if self.ended() != ended_before {
-                        (ended_before, ended_at) = (self.ended(), Instant::now());
+                        ended_before = self.ended();
+                        ended_at = Instant::now();
                     }
                     let is_stuck = ended_at.elapsed() >= STUCK_AFTER;
                     let text = if is_stuck { self.obstacle(&under_way).await } else { self.progress() };
@@ -212,7 +219,8 @@ impl Many {
 
     /// The last line if this member shuts down, or the caller has gone.
     fn cut_off(&self) -> Progress {
-        let (done, all) = (self.done, self.commands.len());
+        let done = self.done;
+        let all = self.commands.len();
         let text = format!(
             "this member is shutting down; {done} of {all} tickets are done, and more requests may be recorded"
         );

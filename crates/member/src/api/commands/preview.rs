@@ -61,7 +61,8 @@ fn predict(
         text,
         hint: "`sitegate status` shows the members and their problems".into(),
     };
-    let (mut routes, mut refusals) = (BTreeMap::new(), Vec::new());
+    let mut routes = BTreeMap::new();
+    let mut refusals = Vec::new();
     for (ticket, command) in commands {
         let no_quorum = no_quorum.clone().filter(|_| !outlook.prospects.settings.is_manual(ticket));
         let refusal = match (facts.give(command, is_starting(outlook, &observed.snapshot)), no_quorum) {
@@ -110,7 +111,8 @@ impl Preview<'_> {
 
     fn note_unchecked(&mut self, unchecked: usize) {
         if unchecked > 0 {
-            let (site, tickets) = (self.api.shared.names.name(self.site), messages::tickets(unchecked));
+            let site = self.api.shared.names.name(self.site);
+            let tickets = messages::tickets(unchecked);
             self.notes.push(format!(
                 "{site} has not run the before-acquire check of {tickets}, which may still fail."
             ));
@@ -150,7 +152,8 @@ impl Preview<'_> {
         asked: &CommandRequest,
     ) {
         let names = &self.api.shared.names;
-        let (site, what) = (names.name(self.site), few(tickets.iter()));
+        let site = names.name(self.site);
+        let what = few(tickets.iter());
         let (steps, downtime) = match route {
             Route::Stays => (format!("{site} already holds {what}."), "none".into()),
             Route::Free => (

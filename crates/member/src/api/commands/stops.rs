@@ -34,7 +34,8 @@ pub(super) async fn judge(
     let until = Instant::now() + REPORTS_TRAIL;
     loop {
         let observed = api.look().await?;
-        let (outlook, snapshot) = (api.outlook(&observed)?, &*observed.snapshot);
+        let outlook = api.outlook(&observed)?;
+        let snapshot = &*observed.snapshot;
         let is_move = matches!(commands[0], Command::Move(..));
         let stops = if is_move {
             of_move(api, &outlook, snapshot, commands).await
@@ -79,7 +80,8 @@ async fn of_move(
     moves: &[&Command],
 ) -> Result<Vec<Stop>, Obstacle> {
     let before = outlook.facts(snapshot).with(Change::Checked(BTreeSet::new()));
-    let (mut after, mut moved) = (before.clone(), BTreeSet::new());
+    let mut after = before.clone();
+    let mut moved = BTreeSet::new();
     for command in moves {
         match after.give(command, |_| false) {
             Ok(_) => moved.extend(command.ticket()),
@@ -94,7 +96,8 @@ async fn of_move(
 
 /// The stops of a standby, or those of revokes beyond the revoked tickets themselves.
 fn of_stop(outlook: &Outlook, snapshot: &Snapshot, commands: &[&Command]) -> Vec<Stop> {
-    let (before, settings) = (outlook.facts(snapshot), &outlook.prospects.settings);
+    let before = outlook.facts(snapshot);
+    let settings = &outlook.prospects.settings;
     if let Command::Standby(site, mode) = *commands[0] {
         return before.stops(&before.clone().with(Change::Standby(site, mode)), settings.tickets.keys());
     }

@@ -36,9 +36,11 @@ pub(super) async fn after(api: &Api, command: &Command, request: u64, mut last: 
 /// The new holders of the tickets that `request` has attested, and whether a takeover or a start is still under way.
 async fn successors(api: &Api, request: u64) -> Option<(BTreeSet<String>, bool)> {
     let observed = api.look().await.ok()?;
-    let (outlook, snapshot) = (api.outlook(&observed).ok()?, &*observed.snapshot);
+    let outlook = api.outlook(&observed).ok()?;
+    let snapshot = &*observed.snapshot;
     let facts = outlook.facts(snapshot);
-    let (mut holders, mut is_pending) = (BTreeSet::new(), false);
+    let mut holders = BTreeSet::new();
+    let mut is_pending = false;
     let is_meant = |name: &TicketName| {
         let intent = snapshot.ticket(name).and_then(|it| it.intent.as_ref());
         intent.is_some_and(|it| it.attested.is_some() && it.request == request)

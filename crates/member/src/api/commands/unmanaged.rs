@@ -43,7 +43,8 @@ async fn write(
     is_unmanaged: bool,
     (caller, until): (&Caller, Instant),
 ) -> Result<Option<Progress>, ApiError> {
-    let (observed, mut changes) = (api.look().await?, Vec::new());
+    let observed = api.look().await?;
+    let mut changes = Vec::new();
     let members = api.members(&observed);
     for name in commands.iter().filter_map(|command| command.ticket()) {
         let ticket = observed.snapshot.ticket(name).filter(|_| !api.shared.settings.get().is_manual(name));

@@ -91,7 +91,8 @@ fn a_lost_holder_is_waited_for() {
     let lose = |explainer: &mut Explainer| {
         explainer.members[0].reachable = false;
         let forecast = explainer.status.forecast.as_mut().unwrap();
-        (forecast.holder_unreachable_ms, forecast.within_ms) = (Some(62_000), Some(27_000));
+        forecast.holder_unreachable_ms = Some(62_000);
+        forecast.within_ms = Some(27_000);
         explainer.status.round = Some(RoundStatus {
             aim: Aim::Acquire,
             ballot: "7.2".into(),
@@ -134,7 +135,9 @@ fn nothing_waits_for_the_lease_of_a_holder_without_a_deadline() {
     let (_, reasons, next) = explained(|explainer| {
         explainer.members[0].reachable = false;
         let status = &mut explainer.status;
-        (status.takeover, status.no_deadline, status.wanted) = (Takeover::Confirmed, true, Wanted::Revoked);
+        status.takeover = Takeover::Confirmed;
+        status.no_deadline = true;
+        status.wanted = Wanted::Revoked;
         status.guard_remaining_ms = Some(5000);
     });
     assert!(reasons.contains("may still run it") && !reasons.contains("expire"), "{reasons}");

@@ -51,7 +51,8 @@ pub(crate) async fn record_events(api: Arc<Api>) {
 }
 
 async fn follow_problems(api: &Api) {
-    let (shared, mut current) = (&api.shared, api.shared.problems.subscribe());
+    let shared = &api.shared;
+    let mut current = api.shared.problems.subscribe();
     loop {
         let assessed = current.borrow_and_update().clone();
         if let Some(assessed) = assessed {
@@ -69,7 +70,9 @@ async fn follow_problems(api: &Api) {
 
 fn log_problem(event: &Event) {
     let Some(about) = &event.problem else { return };
-    let (problem, ticket, runbook) = (about.id.as_str(), event.ticket.as_deref(), about.runbook.as_str());
+    let problem = about.id.as_str();
+    let ticket = event.ticket.as_deref();
+    let runbook = about.runbook.as_str();
     // The level of the line gives the severity.
     let text = one_line(event.text.strip_prefix(&format!("{}: ", about.severity)).unwrap_or(&event.text));
     match (&event.kind, &about.severity) {
@@ -83,14 +86,17 @@ async fn follow_holders(api: &Arc<Api>, mut holders: Holders) {
     let names = &api.shared.names;
     let site_of =
         |token| MemberId::new(Ballot::of(token).member()).map(|id| names.name(id)).unwrap_or_default();
-    let (mut handle, mut gathered) = (api.handle.clone(), Vec::new());
-    let (mut first_at, mut last_at) = (Instant::now(), Instant::now());
+    let mut handle = api.handle.clone();
+    let mut gathered = Vec::new();
+    let mut first_at = Instant::now();
+    let mut last_at = Instant::now();
     loop {
         let next = match gathered.is_empty() && !holders.is_waiting() {
             true => Some(handle.next().await),
             false => timeout(QUIET / 3, handle.next()).await.ok(),
         };
-        let (mut changes, mut pause) = (Vec::new(), Duration::ZERO);
+        let mut changes = Vec::new();
+        let mut pause = Duration::ZERO;
         match next {
             Some(Err(_gone)) => return,
             Some(Ok(snapshot)) if holders.is_behind(&snapshot) => {

@@ -82,8 +82,10 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
         Some(_) => (None, TICKET_WITHIN),
         None => (Some(api.shared.events.merging.lock().await), ACCOUNT_WITHIN),
     };
-    let (members, me) = (api.members(&api.look().await?), api.shared.names.me());
-    let (majority, mut missing) = (members.len() / 2 + 1, Vec::new());
+    let members = api.members(&api.look().await?);
+    let me = api.shared.names.me();
+    let majority = members.len() / 2 + 1;
+    let mut missing = Vec::new();
     let (parts, mut received) = mpsc::channel(4);
     let mut asked = JoinSet::new();
     for member in members.into_iter().filter(|member| member.id != me.get()) {
@@ -93,7 +95,8 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
             continue;
         };
         let sink = Sink { id: member.id, name: member.name, parts: parts.clone() };
-        let (query, selection) = (query.clone(), selection.clone());
+        let query = query.clone();
+        let selection = selection.clone();
         asked.spawn(async move {
             let answer = timeout(within, ask(&client, &query, selection, &sink)).await;
             let has_answered = matches!(answer, Ok(Ok(())));
@@ -102,7 +105,9 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
         });
     }
     drop(parts);
-    let (shared, mut merger, mut count) = (Arc::clone(&api.shared), Merger::default(), 0);
+    let shared = Arc::clone(&api.shared);
+    let mut merger = Merger::default();
+    let mut count = 0;
     let name = move |id| MemberId::new(id).map(|id| shared.names.name(id)).unwrap_or_default();
     let mut add = |id, part| match part {
         Part::Account(account) => merger.add(id, account),
@@ -156,7 +161,8 @@ fn trim_after(parts: usize) {
 async fn own_account(api: &Arc<Api>, selection: Selection) -> Result<Account, ApiError> {
     let events = &api.shared.events;
     let turn = if selection.only_ticket().is_some() { &events.reading_one } else { &events.reading_many };
-    let (turn, api) = (Arc::clone(turn).lock_owned().await, Arc::clone(api));
+    let turn = Arc::clone(turn).lock_owned().await;
+    let api = Arc::clone(api);
     in_background(move || {
         let _turn = turn;
         let names = &api.shared.names;

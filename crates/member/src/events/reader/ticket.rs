@@ -102,7 +102,9 @@ impl Ticket {
             Content::Intent(intent) => self.intent(entry, &intent, cx),
             Content::Command(command) => self.command(entry, &command),
             Content::Acquired(of) => {
-                (self.held, self.failure, self.has_failed_to_start) = (Some(of.token), None, false);
+                self.held = Some(of.token);
+                self.failure = None;
+                self.has_failed_to_start = false;
                 self.begin(of.token, Evidence::Acquired, cx);
             }
             Content::Resumed(of) => {
@@ -171,7 +173,9 @@ impl Ticket {
             self.lease(token).end.cause.get_or_insert(Cause::Restarted);
         }
         if is_reboot {
-            (self.renewed, self.freed, self.stopping) = (None, None, None);
+            self.renewed = None;
+            self.freed = None;
+            self.stopping = None;
         }
     }
 
@@ -242,14 +246,18 @@ impl Ticket {
     }
 
     fn begin(&mut self, token: Token, evidence: Evidence, cx: &Context) -> &mut Begin {
-        let (silent, free) = (cx.gap(self.renewed, token), cx.gap(self.freed, token));
+        let silent = cx.gap(self.renewed, token);
+        let free = cx.gap(self.freed, token);
         // A vote of this site for itself may find no quorum, and the grant then applies to the next attempt.
         let is_attempt = evidence == Evidence::Voted && cx.owns(token);
         let grant = if is_attempt { self.grant.clone() } else { self.grant.take() };
         let begin =
             self.lease(token).begin.get_or_insert_with(|| Begin { at_ms: cx.at_ms, ..Begin::default() });
         if evidence > begin.evidence {
-            (begin.at_ms, begin.evidence, begin.silent, begin.free) = (cx.at_ms, evidence, silent, free);
+            begin.at_ms = cx.at_ms;
+            begin.evidence = evidence;
+            begin.silent = silent;
+            begin.free = free;
         }
         begin.grant = begin.grant.take().or(grant);
         begin
@@ -280,8 +288,10 @@ impl Ticket {
         let failure = self.failure.take().filter(|_| cause == Cause::Unhealthy);
         let down_since_ns = self.running_at_ns.take().filter(|_| failure.is_some()).unwrap_or(cx.boot_ns);
         let end = &mut self.lease(token).end;
-        (end.cause, end.failure) = (Some(cause), failure);
-        (self.held, self.stopping) = (None, Some((token, down_since_ns)));
+        end.cause = Some(cause);
+        end.failure = failure;
+        self.held = None;
+        self.stopping = Some((token, down_since_ns));
     }
 
     fn lost(&mut self, token: Token, cx: &Context) {

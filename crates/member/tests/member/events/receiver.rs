@@ -51,7 +51,8 @@ impl Receiver {
         let state = Arc::clone(&receiver.state);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (tls, state) = (ServerConnection::new(Arc::clone(&config)).unwrap(), Arc::clone(&state));
+                let tls = ServerConnection::new(Arc::clone(&config)).unwrap();
+                let state = Arc::clone(&state);
                 std::thread::spawn(move || serve(StreamOwned::new(tls, stream), &state));
             }
         });
@@ -81,7 +82,8 @@ impl Receiver {
 }
 
 fn serve(stream: StreamOwned<ServerConnection, TcpStream>, state: &Mutex<State>) -> io::Result<()> {
-    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
     while stream.read_line(&mut head)? > 2 {}
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.ok_or(io::ErrorKind::InvalidData)?];

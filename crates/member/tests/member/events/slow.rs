@@ -26,7 +26,8 @@ fn is_transfer(line: &Value) -> bool {
 
 #[test]
 fn all_members_send_the_same_ids_and_retry_until_the_webhook_takes_them() {
-    let (formation, receiver) = (Formation::new().with_long_leases(), Receiver::start(&[503, 500, 200]));
+    let formation = Formation::new().with_long_leases();
+    let receiver = Receiver::start(&[503, 500, 200]);
     for member in &formation.members {
         std::fs::write(member.directory.join("token"), "s3cret-token\n").unwrap();
         std::fs::write(member.directory.join("headers"), "# a comment\nX-Team: s3cret-header\n").unwrap();
@@ -60,8 +61,10 @@ fn all_members_send_the_same_ids_and_retry_until_the_webhook_takes_them() {
 
 #[test]
 fn a_hanging_or_untrusted_webhook_does_not_hold_up_the_command() {
-    let (formation, receiver) = (Formation::new().with_long_leases(), Receiver::start(&[HANG]));
-    let (member, out) = (formation.members[2].clone(), formation.directory.path().join("out"));
+    let formation = Formation::new().with_long_leases();
+    let receiver = Receiver::start(&[HANG]);
+    let member = formation.members[2].clone();
+    let out = formation.directory.path().join("out");
     let script = format!("{{ echo \\\"$SITEGATE_EVENT $SITEGATE_TO\\\"; cat; }} >> {}", out.display());
     let command = format!("command = [\"/bin/sh\", \"-c\", \"{script}\"]\n");
     set_notify(&member, &format!("{command}{}within = \"30s\"", receiver.configure(&member.directory)));
@@ -98,7 +101,8 @@ fn a_hanging_or_untrusted_webhook_does_not_hold_up_the_command() {
 
 #[test]
 fn a_stream_and_a_queue_resume_after_a_restart_without_old_grants() {
-    let (formation, receiver) = (Formation::new().with_long_leases(), Receiver::start(&[503]));
+    let formation = Formation::new().with_long_leases();
+    let receiver = Receiver::start(&[503]);
     let member = formation.members[2].clone();
     set_notify(&member, &receiver.configure(&member.directory));
     let (_formation, mut daemons) = formation.launch();

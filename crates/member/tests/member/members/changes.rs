@@ -62,7 +62,8 @@ mod slow {
         let (host, add) = announce(&mut formation, &lyon, "oslo");
         let _oslo = host.start();
         lyon.change("/v1/members/change", &add);
-        let (members, files) = (members_of(&lyon), paris.files.clone());
+        let members = members_of(&lyon);
+        let files = paris.files.clone();
         assert_eq!(members.len(), 4);
 
         assert!(paris.stop().success());

@@ -174,7 +174,8 @@ impl StorageBackend for Disk {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut state = self.state();
-        let (fault, at) = (state.begin()?, usize::try_from(offset).unwrap());
+        let fault = state.begin()?;
+        let at = usize::try_from(offset).unwrap();
         let part = data.len() / 2 / SECTOR * SECTOR;
         match fault {
             Some(Fault::LosesSilently) => {}

@@ -35,7 +35,9 @@ fn commits_for_ever() {
 fn killed_until(commits: u64) {
     let directory = tempfile::tempdir().unwrap();
     create(directory.path(), &owner(), IDENTITY).unwrap();
-    let (mut acknowledged, mut kills, mut chance) = (0, 0, Chance(commits));
+    let mut acknowledged = 0;
+    let mut kills = 0;
+    let mut chance = Chance(commits);
     while acknowledged < commits {
         let mut writer = Writer::start(directory.path());
         for _ in 0..=chance.below(LIFE_MAX) {

@@ -83,7 +83,8 @@ fn every_earlier_format_opens_whole() {
 
 #[test]
 fn a_symbolic_link_to_the_store_stays() {
-    let (legacy, directory) = (Legacy::new(3), tempfile::tempdir().unwrap());
+    let legacy = Legacy::new(3);
+    let directory = tempfile::tempdir().unwrap();
     let link = directory.path().join("store.redb");
     symlink(legacy.file(), &link).unwrap();
     drop(reopen(directory.path()));
@@ -154,7 +155,8 @@ mod slow {
     #[test]
     fn a_kill_at_any_step_loses_nothing() {
         for format in FORMATS {
-            let (mut before_rename, mut after_rename) = (0, 0);
+            let mut before_rename = 0;
+            let mut after_rename = 0;
             let survived = (0..STEPS_MAX).find(|steps| {
                 let legacy = Legacy::new(format);
                 let mut command = rerun("storage::migration::migrates_until_killed", legacy.path());
@@ -177,8 +179,8 @@ mod slow {
         for format in FORMATS {
             let mut failed_migrations = 0;
             let succeeded = (0..STEPS_MAX).any(|steps| {
-                let (legacy, what) =
-                    (Legacy::new(format), format!("format {format}, full after {steps} steps"));
+                let legacy = Legacy::new(format);
+                let what = format!("format {format}, full after {steps} steps");
                 STEPS_LEFT.set(steps);
                 let fills = || if has_step_left() { Ok(()) } else { Err(Errno::NOSPC.into()) };
                 let error = open_directory(legacy.path(), fills).err();

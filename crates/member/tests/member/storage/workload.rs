@@ -30,7 +30,8 @@ pub(super) fn records(lsn: u64) -> Vec<Record> {
     let mut records = vec![Record::Met(member, Identity(lsn.into()))];
     for i in 0..lsn * lsn % AT_ONCE_MAX {
         let ticket = TicketName::new(&format!("ticket-{:02}", (lsn * 7 + i) % TICKETS)).unwrap();
-        let (mut register, ballot) = (Register::default(), Ballot::new(lsn, 1));
+        let mut register = Register::default();
+        let ballot = Ballot::new(lsn, 1);
         register.accept(ballot, &desired(lsn)).unwrap();
         records.push(Record::Register(Key::Intent(ticket), register));
     }

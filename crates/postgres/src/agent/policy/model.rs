@@ -143,7 +143,8 @@ impl Pair {
         match facts.action() {
             Some(action @ (Action::Disqualify | Action::GoAlone)) => {
                 if action == Action::GoAlone || self.write(peer, InSync::No) {
-                    (primary.phase, primary.is_synchronous) = (Phase::Alone, self.is_strict);
+                    primary.phase = Phase::Alone;
+                    primary.is_synchronous = self.is_strict;
                     primary.is_proven_no = true;
                 }
             }
@@ -158,7 +159,8 @@ impl Pair {
     }
 
     fn standby_pass(&mut self, primary: &Primary, is_paused: bool) -> Result<(), &'static str> {
-        let (site, theirs) = (1 - primary.site, self.sites[primary.site].wal.clone());
+        let site = 1 - primary.site;
+        let theirs = self.sites[primary.site].wal.clone();
         let receiving = Receiving {
             is_streaming: self.is_streaming(primary),
             is_paused,
@@ -195,8 +197,9 @@ impl Pair {
     }
 
     fn step(&mut self, has_faults: bool) -> Result<(), &'static str> {
-        let (kind, site, is_odd) =
-            (self.roll(if has_faults { 14 } else { 8 }), self.roll(2), self.roll(3) == 0);
+        let kind = self.roll(if has_faults { 14 } else { 8 });
+        let site = self.roll(2);
+        let is_odd = self.roll(3) == 0;
         let mut primary = self.primary.take();
         match (kind, &mut primary) {
             (0..4, None) => self.promote(site, has_faults && is_odd),
@@ -224,7 +227,8 @@ impl Pair {
 fn play(seed: u64, mistake: Option<Mistake>) -> Result<(), &'static str> {
     let mut pair = Pair { dice: seed, mistake, is_strict: seed.is_multiple_of(4), ..Pair::default() };
     (0..STEPS).try_for_each(|_| pair.step(true))?;
-    (pair.is_cut, pair.lacks_quorum) = (false, false);
+    pair.is_cut = false;
+    pair.lacks_quorum = false;
     (0..STEPS).try_for_each(|_| pair.step(false))?;
     let is_whole = pair.primary.is_some() && pair.sites.iter().all(|site| site.mark == Some(InSync::Yes));
     is_whole.then_some(()).ok_or("the pair does not heal")

@@ -259,7 +259,8 @@ pub(super) mod tests {
 
     #[test]
     fn a_standby_is_kept_running() {
-        let (down, streaming) = (at(Local::Down), up(|it| it.is_streaming = true));
+        let down = at(Local::Down);
+        let streaming = up(|it| it.is_streaming = true);
         for (observed, upkeep, condition) in [
             (at(Local::Empty), None, Condition::Empty),
             (down.clone(), Some(Upkeep::Start), Condition::Starting),

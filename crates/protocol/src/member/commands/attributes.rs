@@ -80,7 +80,8 @@ fn conditional(
     change: &Change,
     issued: Issued,
 ) -> Result<Write, CommandRefusal> {
-    let (request, version) = (pending.caller.request, current.attributes.version);
+    let request = pending.caller.request;
+    let version = current.attributes.version;
     if let Some(made) =
         current.version_by(request).filter(|made| *made == version || !planted!(OvertakenWriteRefused))
     {

@@ -428,7 +428,8 @@ fn is_quorum(cx: &Context, key: &Key, members: &[MemberId], outsiders: &[MemberI
 
 /// The message that a round repeats; `None` if it would renew a lease while renewals are suspended.
 fn repetition(cx: &Context, now: Now, key: &Key, round: &mut Round, suspended: bool) -> Option<Body> {
-    let (ballot, rank) = (round.ballot, round.rank);
+    let ballot = round.ballot;
+    let rank = round.rank;
     match &mut round.phase {
         Phase::Preparing(_) => Some(Body::Prepare { key: key.clone(), ballot, rank }),
         Phase::Accepting { value, votes, desired } => {

@@ -28,7 +28,8 @@ impl Member {
         let brings_members = bodies.iter().any(|body| matches!(body, Body::Membership { .. }));
         let sender = sender::classify(&mut self.cx, &mut self.acceptor, now, &header, brings_members);
         let addressed = header.to == Some(self.cx.life.nonce) || planted!(ReplyToAnother);
-        let (from, nonce) = (header.from, header.life.nonce);
+        let from = header.from;
+        let nonce = header.life.nonce;
         if !addressed {
             bodies.retain(|body| !body.is_reply());
         }
@@ -67,7 +68,7 @@ impl Member {
             Body::RolledBack { incarnation, lsn } => recovery::on_rolled_back(&mut self.cx, incarnation, lsn),
             Body::Meet { ask } => self.on_meet(now, from, nonce, ask),
             Body::Met { ask, identities, bootstrapped } => {
-                self.on_met(now, from, ask, &identities, bootstrapped)
+                self.on_met(now, from, ask, &identities, bootstrapped);
             }
             Body::RecoverAsk { after } => recovery::on_ask(&mut self.cx, from, nonce, after),
             Body::RecoverPage { after, registers, last, sureness } => {

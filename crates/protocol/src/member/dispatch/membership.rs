@@ -30,8 +30,8 @@ use crate::value::Value;
 impl Member {
     pub(super) fn on_meet(&mut self, now: Now, from: MemberId, nonce: Nonce, ask: RequestId) {
         if !bootstrap::is_delayed(&self.cx, &self.tickets, &self.fence, &self.heartbeats, now) {
-            let (identities, bootstrapped) =
-                (bootstrap::known_identities(&self.cx), self.cx.memory.own().formation.clone());
+            let identities = bootstrap::known_identities(&self.cx);
+            let bootstrapped = self.cx.memory.own().formation.clone();
             self.cx.reply(from, nonce, Body::Met { ask, identities, bootstrapped });
         }
     }
@@ -97,7 +97,8 @@ impl Member {
             return;
         };
         let cx = &mut self.cx;
-        let (me, membership) = (cx.me(), value.membership());
+        let me = cx.me();
+        let membership = value.membership();
         let before = cx.memory.own().formation.clone();
         let mine = identities.of.get(&me) == Some(&cx.memory.own().identity);
         match &before {
@@ -108,7 +109,8 @@ impl Member {
             }
             _ => {}
         }
-        let (first, was_site) = (before.is_none(), cx.is_site());
+        let first = before.is_none();
+        let was_site = cx.is_site();
         // An epoch after bootstrap may have replaced this member. Its empty disk then lacks the votes cast
         // under its id.
         let was_out = cx.standing == Standing::Quarantined || (first && identities.epoch > Epoch(0));

@@ -24,8 +24,8 @@ use crate::timer::Soonest;
 pub(crate) fn watch_sites(cx: &mut Context, now: Now, has_quorum: bool) {
     let patience = cx.settings.timing.heartbeat.times(3).plus(cx.settings.timing.retry());
     let is_unheard = |site: &MemberId| cx.is_unheard(now, *site, patience);
-    let (unheard, before): (Vec<_>, _) =
-        (cx.settings.sites().filter(is_unheard).collect(), core::mem::take(&mut cx.absences.0));
+    let unheard: Vec<_> = cx.settings.sites().filter(is_unheard).collect();
+    let before = core::mem::take(&mut cx.absences.0);
     for site in unheard {
         let mut absence = before.get(&site).copied().unwrap_or_else(|| Absence {
             id: cx.request_id(),

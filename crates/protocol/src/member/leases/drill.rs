@@ -31,11 +31,13 @@ pub(crate) fn set(
     let State::Held(tenure) = &mut local.state else { return };
     let terms = &tenure.terms;
     if local.drill.is_none() && terms.token == token && terms.takeover == Takeover::Timed {
-        let (last_rank, tickets) = (cx.settings.sites().count(), cx.settings.tickets.len());
+        let last_rank = cx.settings.sites().count();
+        let tickets = cx.settings.tickets.len();
         let bound =
             cx.settings.timing.failover_max(terms.expire, terms.acquire_after, false, last_rank, tickets);
         local.drill = Some((token, now.boot.plus(bound).plus(PATIENCE)));
-        (tenure.is_forgone, local.poll) = (true, None);
+        tenure.is_forgone = true;
+        local.poll = None;
         deadlines::leave_cohort(cx, ticket, tenure);
         cx.note(Note::DrillBegan(ticket.clone(), token));
     }

@@ -59,7 +59,8 @@ impl Heartbeats {
     }
 
     pub(crate) fn reload(&mut self, settings: &Settings) {
-        (self.configured, self.watches_sites) = (smallest_configured(settings), watches_sites(settings));
+        self.configured = smallest_configured(settings);
+        self.watches_sites = watches_sites(settings);
     }
 
     pub(crate) const fn watches_sites(&self) -> bool {

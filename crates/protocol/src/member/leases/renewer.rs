@@ -359,8 +359,8 @@ impl Renewer<'_> {
         let tenure = state.tenure().filter(|tenure| tenure.countdown.is_armed() && tenure.cohort.is_none());
         let next = |tenure: &Tenure| {
             let own = deadlines::next_deadline(self.cx, now, ticket, tenure)?;
-            let (allowed, ordered) =
-                (within_leaders(self.cx, self.tickets, ticket, own)?, tenure.countdown.ordered());
+            let allowed = within_leaders(self.cx, self.tickets, ticket, own)?;
+            let ordered = tenure.countdown.ordered();
             let deadline = if allowed == own { own } else { allowed.later(ordered) };
             (deadline != ordered).then_some(deadline)
         };
@@ -389,7 +389,8 @@ impl Renewer<'_> {
             return;
         }
         let again = |countdown: &Countdown| {
-            let (ordered, in_force) = (countdown.ordered(), countdown.deadline());
+            let ordered = countdown.ordered();
+            let in_force = countdown.deadline();
             let deadline = if ordered.has_passed(now) { in_force } else { ordered };
             (!deadline.has_passed(now) && !in_force.has_passed(now)).then_some(deadline)
         };

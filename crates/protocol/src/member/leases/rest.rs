@@ -21,7 +21,8 @@ const BRIEF_HEARTBEATS: u64 = 10;
 
 /// Begins a rest. It is durable, so that a restart does not bring the ticket back.
 pub(crate) fn begin(cx: &mut Context, now: Now, ticket: &TicketName, local: &mut Local) {
-    (local.resting, local.rests_briefly) = (Some(now), false);
+    local.resting = Some(now);
+    local.rests_briefly = false;
     cx.write(Record::Resting(ticket.clone(), Some(intent_version(cx, ticket))));
 }
 
@@ -29,7 +30,8 @@ pub(crate) fn begin(cx: &mut Context, now: Now, ticket: &TicketName, local: &mut
 /// ticket.
 pub(crate) fn after_refusal(now: Now, local: &mut Local) {
     if now.certainly_past(*local.refused_since.get_or_insert(now), RETRIED_FOR) {
-        (local.resting, local.rests_briefly) = (Some(now), true);
+        local.resting = Some(now);
+        local.rests_briefly = true;
     }
 }
 

@@ -70,7 +70,8 @@ pub(crate) fn has_target_dropped_out(
     local: &mut Local,
     soonest: &mut Soonest,
 ) -> bool {
-    let (me, ownership) = (cx.me(), cx.ownership(ticket));
+    let me = cx.me();
+    let ownership = cx.ownership(ticket);
     let intent =
         cx.intent(ticket).filter(|it| ownership.held().is_none() && it.displaces(me, ownership.token()));
     let Some(target) = intent.and_then(|it| it.wanted.preferred()?).filter(|site| *site != me) else {

@@ -157,7 +157,8 @@ impl Tenure {
         self.ballot = ballot;
         self.votes = Some(Box::new(votes));
         self.unsupported = None;
-        (self.interrupted, self.is_forgone) = (false, false);
+        self.interrupted = false;
+        self.is_forgone = false;
     }
 
     /// Notes that a renewal round has failed.

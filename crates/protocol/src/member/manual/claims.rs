@@ -46,7 +46,8 @@ pub(crate) fn is_of_this_store(cx: &Context, ticket: &TicketName) -> bool {
 pub(crate) fn next_ballot(cx: &Context, ticket: &TicketName, last: Token) -> Ballot {
     /// How many claims one life can make, in bits.
     const CLAIMS: u32 = 8;
-    let (epoch, life) = (cx.life.incarnation.0 >> 32, cx.life.incarnation.0 & 0xffff_ffff);
+    let epoch = cx.life.incarnation.0 >> 32;
+    let life = cx.life.incarnation.0 & 0xffff_ffff;
     let life = if planted!(ClaimBallotsSaturate) { life.min((1 << (EPOCH - CLAIMS)) - 1) } else { life };
     let last = Some(Ballot::of(last)).filter(|last| last.is_within_reach()).unwrap_or(Ballot::ZERO);
     let least = cx.settings.floor() + (epoch << EPOCH) + (life << CLAIMS);

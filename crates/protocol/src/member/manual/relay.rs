@@ -204,7 +204,8 @@ impl Relay {
                     lost.push((sent.to, sent.id));
                     continue;
                 }
-                (sent.asked, sent.at) = (sent.asked.saturating_add(1), now.boot);
+                sent.asked = sent.asked.saturating_add(1);
+                sent.at = now.boot;
                 sent.ask(cx, &job.ticket);
             }
         }
@@ -275,8 +276,8 @@ impl Relay {
             (&mut Task::Release { from, to, turn }, Reply::Done(_)) => {
                 // The new site may not have received the old site's release yet.
                 cx.announce(&Key::Claim(job.ticket.clone(), from));
-                (job.task, reserved) =
-                    (Task::One(to, Errand::Take), Some(turn).filter(|_| !planted!(MoveBeatsRevoke)));
+                job.task = Task::One(to, Errand::Take);
+                reserved = Some(turn).filter(|_| !planted!(MoveBeatsRevoke));
             }
             (_, reply) => {
                 cx.out.answer(command, reply);

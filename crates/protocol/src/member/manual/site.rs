@@ -87,7 +87,8 @@ impl ManualSite<'_> {
     /// Claims the ticket again if this site has outlasted a later holder or an attestation, or if the claim
     /// was made by a life whose state is lost.
     fn reaffirm(&mut self, ticket: &TicketName, token: Token) {
-        let (claim, own) = (Claim { token, held: true }, claims::own_ballot(self.cx, ticket));
+        let claim = Claim { token, held: true };
+        let own = claims::own_ballot(self.cx, ticket);
         let claims = self.cx.settings.sites().filter_map(|site| self.cx.claim(ticket, site));
         let outlasted = claims.filter(|other| !other.held).any(|other| other.token > own.token());
         let attested = self.cx.intent(ticket).and_then(|intent| intent.attested);
@@ -117,7 +118,8 @@ impl ManualSite<'_> {
         }
         self.cx.note(Note::RestartsHere(ticket.clone(), *token));
         self.cx.order(Order::Stop(ticket.clone(), *token), None);
-        (local.manual.stage, local.manual.again) = (ManualStage::Restarting(*token), None);
+        local.manual.stage = ManualStage::Restarting(*token);
+        local.manual.again = None;
     }
 
     /// Resumes a ticket that an earlier process of this site held, or fences it.
@@ -460,7 +462,8 @@ impl ManualSite<'_> {
     fn asking(&mut self, now: Now, unasked: bool) -> ManualStage {
         let me = self.cx.me();
         let open = self.cx.settings.sites().filter(|site| !unasked && *site != me).collect();
-        let (id, since) = (self.cx.request_id(), now.boot);
+        let id = self.cx.request_id();
+        let since = now.boot;
         ManualStage::Asking { id, unasked, open, last: Token(0), since, asked: Boot(0), tentative: false }
     }
 

@@ -53,7 +53,8 @@ pub(crate) fn meet(cx: &mut Context, now: Now, header: &Header) {
     cx.write(Record::Met(header.from, header.identity));
     // A new identity's incarnations start over from 1.
     if let Some(peer) = cx.peers.get_mut(header.from) {
-        (peer.life, peer.told) = (None, None);
+        peer.life = None;
+        peer.told = None;
     }
     begin(cx, now);
 }
@@ -74,7 +75,8 @@ pub(crate) fn confirm_list(
     identities: &BTreeMap<MemberId, Identity>,
 ) -> Option<Identities> {
     let all = known_identities(cx);
-    let (n, majority) = (cx.settings.n(), cx.settings.majority());
+    let n = cx.settings.n();
+    let majority = cx.settings.majority();
     let Standing::Bootstrapping(bootstrap) = &mut cx.standing else { return None };
     let met = all.len();
     let met = if planted!(BootstrapByMajority) && met >= majority { n } else { met };

@@ -148,7 +148,8 @@ pub(crate) fn enter_epoch(cx: &mut Context, identities: &Identities, readmitted:
     if readmitted {
         // Go above every life of the earlier identity, which registers and leases may still name.
         cx.life.incarnation = cx.life.incarnation.max(identities.epoch.first_incarnation());
-        let (me, life) = (cx.me(), cx.life);
+        let me = cx.me();
+        let life = cx.life;
         if let Some(peer) = cx.peers.get_mut(me) {
             peer.life = Some(life);
         }

@@ -65,9 +65,11 @@ pub(crate) fn classify(
 }
 
 fn classify_life(cx: &mut Context, acceptor: &mut Acceptor, header: &Header) -> Sender {
-    let (from, life) = (header.from, header.life);
+    let from = header.from;
+    let life = header.life;
     let Some(peer) = cx.peers.get(from) else { return Sender::Ignored };
-    let (known, told) = (peer.life, peer.told);
+    let known = peer.life;
+    let told = peer.told;
     let outlived = known.is_some_and(|known| {
         life.incarnation < known.incarnation
             || (life.incarnation == known.incarnation && life.nonce != known.nonce)

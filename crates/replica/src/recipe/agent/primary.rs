@@ -46,8 +46,9 @@ impl Primary {
     }
 
     async fn replicate(&mut self, context: &Context, view: Option<&View>) -> Result<RecipePass> {
-        let (recipe, options, pair) =
-            (&context.server.recipe, &context.server.options, &context.instance.pair);
+        let recipe = &context.server.recipe;
+        let options = &context.server.options;
+        let pair = &context.instance.pair;
         let began = Instant::now();
         let (position, is_guarded) = tokio::join!(recipe.number("position", QUICK), recipe.is_guarded(QUICK));
         let standby = recipe.number("peer", options.standby_timeout).await;
@@ -57,7 +58,8 @@ impl Primary {
             Role::Stopped => return Ok(RecipePass::new(ServerRole::Stopped, false)),
             Role::Standby | Role::Detached => return Ok(RecipePass::new(ServerRole::Standby, false)),
         }
-        let (position, is_guarded) = (position?, is_guarded?);
+        let position = position?;
+        let is_guarded = is_guarded?;
         self.lag.observe(began, position, standby.as_ref().ok().copied());
         if let Some(view) = view {
             self.follow(context, view).await?;
@@ -102,7 +104,8 @@ impl Primary {
     }
 
     fn facts(&self, context: &Context, is_synchronous: bool, standby: Option<u64>) -> Facts {
-        let (options, now) = (&context.server.options, Instant::now());
+        let options = &context.server.options;
+        let now = Instant::now();
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let (lag, is_gone) = match options.max_lag {
             Some(_) => (self.lag.age(now).map(millis), false),
@@ -123,7 +126,9 @@ impl Primary {
     }
 
     async fn act(&mut self, action: Action, facts: &Facts, context: &Context) -> Result<()> {
-        let (recipe, marks, peer) = (&context.server.recipe, &context.marks, &context.instance.pair.peer);
+        let recipe = &context.server.recipe;
+        let marks = &context.marks;
+        let peer = &context.instance.pair.peer;
         let guard = async |switch| recipe.run("guard", &[switch], QUICK).await.map(drop);
         match action {
             Action::Disqualify | Action::GoAlone => {

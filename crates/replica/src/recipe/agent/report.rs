@@ -95,7 +95,8 @@ impl Reporter {
             Some(format!("{path} may have writes that the primary lacks; save what you need, and delete it"))
         };
         let problem = self.misconfigured.borrow().clone().or(lasting).or_else(kept);
-        let (names, max_lag) = (&Names::RECIPE, server.options.max_lag);
+        let names = &Names::RECIPE;
+        let max_lag = server.options.max_lag;
         let wanted = [
             (RECIPE, Some(fitted(&server.recipe.name(), NAME_BYTES_MAX))),
             (names.mode, Some(max_lag.map_or(Mode::Sync, |_| Mode::Async).to_string())),

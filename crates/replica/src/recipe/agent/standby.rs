@@ -49,7 +49,8 @@ impl Standby {
     }
 
     async fn tend(&mut self, context: &Context, role: Role, view: Option<&View>) -> Result<RecipePass> {
-        let (server, pair) = (&context.server, &context.instance.pair);
+        let server = &context.server;
+        let pair = &context.instance.pair;
         let marked = view.and_then(|view| view.peer_system.or(view.own_system));
         let token = view.map(|view| view.ticket.token);
         let observed = Observed {
@@ -95,7 +96,9 @@ impl Standby {
                     && !server.has(Flag::Copying)
                     && !server.recipe.can("empty", QUICK).await? =>
             {
-                let (directory, ticket, site) = (server.directory.display(), &pair.ticket, &pair.site);
+                let directory = server.directory.display();
+                let ticket = &pair.ticket;
+                let site = &pair.site;
                 let advice = format!(
                     "to keep it aside and replace it, run `sitegate replica reinit {ticket} --site {site}`"
                 );
@@ -134,7 +137,8 @@ impl Standby {
 
     /// Keeps the data aside, and replaces it by a copy of the primary's.
     async fn copy(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
-        let (server, peer) = (&context.server, &context.instance.pair.peer);
+        let server = &context.server;
+        let peer = &context.instance.pair.peer;
         context.reporter.set(RecipePass::new(ServerRole::Cloning, false));
         withdraw(context).await?;
         // A copy that has never been in sync has nothing of its own.

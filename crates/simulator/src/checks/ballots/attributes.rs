@@ -101,7 +101,9 @@ impl World {
         };
         access.is_refused = matches!(reply, Reply::Refused(why) if *why != CommandRefusal::OutcomeUnknown);
         let lease = access.ownership_before;
-        let (key, token, before) = (access.key.clone(), access.only_if.token, access.attributes_before);
+        let key = access.key.clone();
+        let token = access.only_if.token;
+        let before = access.attributes_before;
         let known =
             choices.still_chosen(&key, before).and_then(Value::attributes).map_or(0, |known| known.version);
         let fault = match reply {

@@ -29,7 +29,8 @@ impl World {
 
     fn check_vote(&mut self, i: usize, vote: Vote) {
         let Vote { key, ballot, value, voters } = vote;
-        let (ever, remembered) = (Machines::default(), Machines::default());
+        let ever = Machines::default();
+        let remembered = Machines::default();
         let of_key = self.checks.choices.votes.or_default(key.clone());
         let votes = of_key.entry(ballot).or_insert_with(|| Votes {
             value: value.clone(),
@@ -68,7 +69,8 @@ impl World {
             && tenancy.token == ballot.token()
             && !late
         {
-            let (site, token) = (tenancy.site, tenancy.token);
+            let site = tenancy.site;
+            let token = tenancy.token;
             self.check_allowed(ticket, site, token);
             self.check_conditions(ticket, site, ballot);
             self.check_desired_state(ticket, ballot);
@@ -91,7 +93,8 @@ impl World {
     /// round began.
     pub(super) fn check_version(&mut self, i: usize, ticket: &TicketName, ballot: Ballot) {
         let chosen = self.checks.choices.versions.get(&(ticket.clone(), ballot)).copied().unwrap_or(0);
-        let (site, used) = (self.nodes[i].id, self.nodes[i].settings.version);
+        let site = self.nodes[i].id;
+        let used = self.nodes[i].settings.version;
         if used < chosen {
             let what = format!("{site:?} acquires {ticket} by version {used}, and {chosen} is in force");
             self.checks.violate("I22", self.time, what);

@@ -26,7 +26,8 @@ impl World {
         else {
             return;
         };
-        let (site, identity) = (node.id, node.disk.durable.own.identity);
+        let site = node.id;
+        let identity = node.disk.durable.own.identity;
         let released = match value {
             Value::Ownership(Ownership::Free { last_token, proof: FreeReason::Receipt, .. }) => *last_token,
             Value::Claim(claim) if !claim.held => claim.token,

@@ -19,18 +19,21 @@ impl World {
     pub(crate) fn record_renewal(&mut self, i: usize, to: usize, header: &Header, body: &Body) {
         match body {
             Body::Heartbeat { seq } => {
-                let (now, site) = (self.nodes[i].now(self.time), &mut self.checks.renewals.sites[i]);
+                let now = self.nodes[i].now(self.time);
+                let site = &mut self.checks.renewals.sites[i];
                 site.begin(header.life.nonce);
                 push_first(&mut site.heartbeats, *seq, now);
             }
             Body::ListAsk { seq: Some(seq), .. } => {
-                let (now, site) = (self.nodes[i].now(self.time), &mut self.checks.renewals.sites[i]);
+                let now = self.nodes[i].now(self.time);
+                let site = &mut self.checks.renewals.sites[i];
                 site.begin(header.life.nonce);
                 push_first(&mut site.list_asks, *seq, now);
             }
             Body::Accept { key, ballot, attempt, .. } => {
                 let Some(ticket) = self.checks.places.of_ownership(key) else { return };
-                let (at, site) = (self.nodes[i].now(self.time), &mut self.checks.renewals.sites[i]);
+                let at = self.nodes[i].now(self.time);
+                let site = &mut self.checks.renewals.sites[i];
                 site.begin(header.life.nonce);
                 let attempts = &mut site.attempts[ticket];
                 if !attempts.iter().rev().any(|a| a.ballot == *ballot && a.number == *attempt) {
@@ -176,7 +179,8 @@ impl World {
             });
         }
         let under_it = under_it.unwrap_or([lease.ordered; 2]);
-        let (ordered, fencing_until) = (lease.ordered, lease.fencing_until);
+        let ordered = lease.ordered;
+        let fencing_until = lease.fencing_until;
         let in_force = [in_force, previous];
         let justified = Justified { token: lease.token, ordered, fencing_until, latest, under_it, in_force };
         self.checks.renewals.sites[i].leases[t] = Some(justified);
@@ -243,8 +247,8 @@ impl World {
         t: usize,
         (ballot, expire): (Ballot, Span),
     ) -> impl Iterator<Item = Deadline> {
-        let (process, span) =
-            (self.nodes[i].process.as_ref(), self.plan.settings.timing.drift.at_most(expire));
+        let process = self.nodes[i].process.as_ref();
+        let span = self.plan.settings.timing.drift.at_most(expire);
         self.checks.renewals.sites[i].answers.iter_mut().zip(&self.nodes).filter_map(
             move |(answers, node)| {
                 // The answers of an acceptor's earlier incarnation do not count once a later one is known.

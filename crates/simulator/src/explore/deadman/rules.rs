@@ -158,7 +158,9 @@ impl<'a> Rules<'a> {
         for choice in (0..self.world.resources).flat_map(|i| steps(i).into_iter().take(taken)) {
             scene = self.happen(&scene, choice).unwrap_or(scene);
         }
-        let (requests, faults, deaths) = (self.world.requests, self.world.faults, self.world.deaths);
+        let requests = self.world.requests;
+        let faults = self.world.faults;
+        let deaths = self.world.deaths;
         Scene { left: Left { requests, faults, deaths }, ..scene }
     }
 

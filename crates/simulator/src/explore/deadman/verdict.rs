@@ -37,7 +37,8 @@ impl Judge {
     /// Records that a lease that is open on the disk must be fenced after its deadline, or at once if it has
     /// none.
     fn owe(scene: &mut Scene, world: &DeadmanWorld, name: &Name) {
-        let (open, tick) = (scene.open(name), scene.tick);
+        let open = scene.open(name);
+        let tick = scene.tick;
         let ledger = scene.judge.of(name);
         let ends =
             |token| ledger.accepted.filter(|(armed, _)| *armed == token).map_or(tick, |(_, ends)| ends);
@@ -46,7 +47,9 @@ impl Judge {
 
     /// Checks a request that was accepted.
     pub(super) fn accepted(scene: &mut Scene, world: &DeadmanWorld, name: &Name, request: Request) {
-        let (open, receipted, tick) = (scene.open(name), scene.receipted(name), scene.tick);
+        let open = scene.open(name);
+        let receipted = scene.receipted(name);
+        let tick = scene.tick;
         let ledger = scene.judge.of(name);
         let (token, ahead) = match request {
             Request::Arm(token, ahead, _) => (token, Some(ahead)),
@@ -150,7 +153,9 @@ impl Judge {
 
     /// Promise 2: checks a resource that begins to run.
     pub(super) fn began(scene: &mut Scene, name: &Name, token: Token) {
-        let (open, receipted, tick) = (scene.open(name), scene.receipted(name), scene.tick);
+        let open = scene.open(name);
+        let receipted = scene.receipted(name);
+        let tick = scene.tick;
         scene.judge.newest = scene.judge.newest.max(Some(token));
         let ledger = scene.judge.of(name).clone();
         let armed = ledger.accepted.is_some_and(|(armed, ends)| armed == token && ends > tick);

@@ -47,12 +47,14 @@ impl Machine {
     }
 
     pub(super) fn restart_deputy(&mut self) {
-        (self.deputy, self.question) = (Deputy::new(self.node.clone()), None);
+        self.deputy = Deputy::new(self.node.clone());
+        self.question = None;
     }
 
     pub(super) fn reboot(&mut self, time: Time) {
         self.restart_deputy();
-        (self.running, self.under_way) = (None, Vec::new());
+        self.running = None;
+        self.under_way = Vec::new();
         self.deadman = recover(self.clocks.now(time), self.level_within, &self.record);
     }
 
@@ -69,7 +71,9 @@ impl Machine {
 
     /// Applies the seat's order. Returns whether a receipt was voided.
     pub(super) fn obey(&mut self, time: Time, token: Token, order: NodeRequest) -> bool {
-        let (now, ticket, life) = (self.clocks.now(time), db(), Incarnation(0));
+        let now = self.clocks.now(time);
+        let ticket = db();
+        let life = Incarnation(0);
         let had_receipt = self.locals()[&ticket].receipt == Some(token);
         let obeyed = match order {
             NodeRequest::Arm(deadline) => {
@@ -87,7 +91,8 @@ impl Machine {
 
     /// Lets the deadman work. A `stop` never ends the service, and a level takes up to its whole limit.
     pub(super) fn tick(&mut self, time: Time, rng: &mut Rng, is_calm: bool) {
-        let (now, ticket) = (self.clocks.now(time), db());
+        let now = self.clocks.now(time);
+        let ticket = db();
         let proof = || Ok(Proof { what: String::new(), unix_ms: 0 });
         for (_, run) in self.under_way.extract_if(.., |(at, _)| *at <= time).collect::<Vec<_>>() {
             match run {

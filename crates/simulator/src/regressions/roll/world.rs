@@ -105,8 +105,10 @@ impl World {
     }
 
     fn fault(&mut self) {
-        let (place, until) = (self.rng.index(self.machines.len()), self.time + self.rng.range(0, 2 * EXPIRE));
-        let (now, stored) = (self.now(), self.roll.stored().clone());
+        let place = self.rng.index(self.machines.len());
+        let until = self.time + self.rng.range(0, 2 * EXPIRE);
+        let now = self.now();
+        let stored = self.roll.stored().clone();
         let proof = self.roll.is_settled(now).then_some(stored.version);
         match self.rng.range(0, 2500) {
             0..6 => self.cut_until[place] = until,
@@ -198,13 +200,15 @@ impl World {
         let has_expired = self.deadlines.get(&self.token).is_some_and(|deadline| *deadline <= self.time);
         match self.phase {
             Phase::Free if self.time >= self.suspended_until && self.rng.percent(5) => {
-                (self.phase, self.token) = (Phase::Open, Token(self.token.0 + 1));
+                self.phase = Phase::Open;
+                self.token = Token(self.token.0 + 1);
             }
             Phase::Open | Phase::Stopping if has_expired => self.phase = Phase::Fencing,
             Phase::Stopping if !self.roll.is_stopping(now, &db()) => self.phase = Phase::Fencing,
             Phase::Fencing if self.roll.unproven(now, &db()).is_none() => {
-                (self.phase, self.receipt, self.receipts) =
-                    (Phase::Free, Some(self.token), self.receipts + 1);
+                self.phase = Phase::Free;
+                self.receipts += 1;
+                self.receipt = Some(self.token);
             }
             _ => {}
         }
@@ -263,7 +267,8 @@ impl World {
 
     fn check(&self, place: usize) {
         let Some(token) = self.machines[place].running else { return };
-        let (seed, time) = (self.seed, self.time);
+        let seed = self.seed;
+        let time = self.time;
         assert!(Some(token) > self.receipt, "seed {seed}: violation of I20 by node {place} at {time} ns");
         let is_in_time = time <= self.deadlines[&token] + FENCE_WITHIN;
         assert!(is_in_time, "seed {seed}: violation of I21 by node {place} at {time} ns");

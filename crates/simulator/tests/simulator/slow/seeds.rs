@@ -9,7 +9,8 @@ fn check_all(seeds: Range<u64>, options: impl Fn(u64) -> Options + Sync) {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
     std::thread::scope(|scope| {
         for first in 0..threads {
-            let (seeds, options) = (seeds.clone(), &options);
+            let seeds = seeds.clone();
+            let options = &options;
             scope.spawn(move || {
                 for seed in seeds.filter(|seed| seed % threads == first) {
                     let report = run(options(seed), false);

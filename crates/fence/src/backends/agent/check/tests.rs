@@ -37,7 +37,8 @@ fn found(dir: &Path, body: &str, keys: &str) -> (Vec<String>, Vec<String>) {
     let source = Source::new(&file, config.text.as_str());
     let Findings { errors, warnings } = check_on(&levels, &source, &here, SOON);
     let shown = |findings: Vec<Diagnostic>| {
-        let (file, agent) = (file.display().to_string(), agent.clone());
+        let file = file.display().to_string();
+        let agent = agent.clone();
         let line = |d: Diagnostic| {
             assert_eq!(
                 (d.file().display().to_string(), d.line_column().map(|(line, _)| line)),

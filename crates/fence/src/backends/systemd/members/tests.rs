@@ -13,7 +13,8 @@ pub(in crate::backends::systemd) fn table(lines: &str) -> Table {
         for other in words {
             for unit in [name, other] {
                 let entry = table.entry(unit.to_owned()).or_default();
-                (entry.id, entry.load) = (unit.to_owned(), "loaded".to_owned());
+                entry.id = unit.to_owned();
+                entry.load = "loaded".to_owned();
             }
             if relation != "part-of" {
                 table.get_mut(name).unwrap().pulls.insert(other.to_owned());

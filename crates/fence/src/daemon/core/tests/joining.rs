@@ -35,7 +35,8 @@ fn armed(dir: &std::path::Path) -> (Core, tokio::sync::mpsc::Receiver<Completion
     let lease = lease(Token(5), Activity::Idle, deadline);
     let schedule = core.plans.config.resources[&db()].plan.schedule(core.plans.config.kill_within);
     let record = Record { open: Some(Token(5)), receipt: None };
-    let (schedules, records) = ([(db(), schedule)].into(), [(db(), record)].into());
+    let schedules = [(db(), schedule)].into();
+    let records = [(db(), record)].into();
     let leases = Leases::from([(db(), lease)]);
     core.pump = FencePump::new(Deadman::recover(leases::now(), 1, schedules, records, &leases));
     (core, ends)
@@ -64,7 +65,8 @@ async fn what_was_on_its_way_in_when_a_fence_began_is_killed_by_it_and_refused()
     // The move is under way, and its result reaches the loop only after the fence has killed.
     fixture::fence(&mut core, &db(), Token(5));
     fixture::publish(&mut core, &mut writers).await;
-    let (mut killed, mut moved) = (None, None);
+    let mut killed = None;
+    let mut moved = None;
     while killed.is_none() || moved.is_none() {
         match ends.recv().await.unwrap() {
             Completion::Run { end: End::Kill(result), .. } => killed = Some(result),

@@ -67,7 +67,8 @@ impl Site<'_> {
         if let Some(preferred) = self.would_hold(now, ticket, local) {
             self.step_candidate(now, ticket, local, preferred, soonest);
         } else {
-            (local.eligible, local.delay) = (None, Delay::None);
+            local.eligible = None;
+            local.delay = Delay::None;
             self.withdraw(ticket);
         }
         State::Idle
@@ -330,8 +331,8 @@ impl Site<'_> {
     /// The extra head start of another site to which a command or this site has just given the ticket. The
     /// network may be slower than expected.
     fn courtesy(&self, ticket: &TicketName, local: &Local) -> Span {
-        let (me, last) =
-            (self.cx.me(), local.last_tenure(self.cx.ownership(ticket).token()).unwrap_or_default());
+        let me = self.cx.me();
+        let last = local.last_tenure(self.cx.ownership(ticket).token()).unwrap_or_default();
         let given = |intent: &Intent| {
             intent.wanted.preferred().flatten().is_some_and(|to| to != me && intent.gives(to, last))
         };
@@ -392,7 +393,8 @@ impl Site<'_> {
         let is_listed = self.cx.settings.tickets.contains_key(ticket);
         // Until the ticket is free for this site, only the asker knows whether a command overrides
         // prerequisites.
-        let (intent, ownership) = (self.cx.intent(ticket), self.cx.ownership(ticket));
+        let intent = self.cx.intent(ticket);
+        let ownership = self.cx.ownership(ticket);
         let is_awaited = ownership.held().is_none()
             && intent.is_some_and(|it| it.wanted.preferred() == Some(Some(self.cx.me())));
         let occasion =

@@ -101,7 +101,8 @@ impl Site<'_> {
         ticket: &TicketName,
         tenure: &Tenure,
     ) -> Option<(GiveUp, Option<Key>)> {
-        let (me, state) = (self.cx.me(), self.cx.own_state(ticket, self.fence_up));
+        let me = self.cx.me();
+        let state = self.cx.own_state(ticket, self.fence_up);
         let why = self.cx.rules(now).reason_to_leave(ticket, me, tenure.terms.token, state)?;
         let is_ordered = !self.cx.departs() && self.cx.settings.status(me) != MemberStatus::Leaving;
         let key = match why {

@@ -71,8 +71,8 @@ impl Site<'_> {
                     .last_tenure(found.token())
                     .filter(|_| !planted!(GrantUsedUp))
                     .unwrap_or(found.token());
-                let (occasion, today) =
-                    (self.occasion(ticket, local, Some(&desired), last), self.cx.rules(now).today);
+                let occasion = self.occasion(ticket, local, Some(&desired), last);
+                let today = self.cx.rules(now).today;
                 if self
                     .cx
                     .settings
@@ -186,7 +186,8 @@ impl Site<'_> {
         found: &Ownership,
         version: u64,
     ) -> Option<Takeovers> {
-        let (me, before) = (self.cx.me(), found.takeovers());
+        let me = self.cx.me();
+        let before = found.takeovers();
         let takeovers = match found.held() {
             Some(tenancy) if tenancy.site != me => before.another(version),
             Some(tenancy) if local.never_armed != Some(tenancy.token) => {

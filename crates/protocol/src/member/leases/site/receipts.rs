@@ -42,7 +42,8 @@ impl Site<'_> {
                 None => self.fence_now(ticket, token, receipt, FenceReason::Unknown),
             },
             State::Arming(tenure) if armed.is_none() && receipt < Some(tenure.terms.token) => {
-                let (token, deadline) = (tenure.terms.token, tenure.countdown.ordered());
+                let token = tenure.terms.token;
+                let deadline = tenure.countdown.ordered();
                 self.cx.arm(Arming { resource: ticket.clone(), token, deadline });
                 State::Arming(tenure)
             }

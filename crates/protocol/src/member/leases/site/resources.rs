@@ -37,7 +37,9 @@ impl Site<'_> {
         local.state = match (state, ownership) {
             (State::Idle, Ownership::Held(terms)) if aim == Aim::Acquire && terms.token == ballot.token() => {
                 local.readiness = Readiness::Unknown;
-                (local.eligible, local.delay, local.lapsed) = (None, Delay::None, false);
+                local.eligible = None;
+                local.delay = Delay::None;
+                local.lapsed = false;
                 rest::end(self.cx, ticket, local);
                 self.cx.note(Note::Acquired(ticket.clone(), terms.token));
                 self.arm(now, ticket, local, terms.clone(), ballot, votes)
@@ -145,7 +147,8 @@ impl Site<'_> {
             return;
         }
         if well {
-            (tenure.progress, tenure.restart_at) = (Progress::Running, Boot(0));
+            tenure.progress = Progress::Running;
+            tenure.restart_at = Boot(0);
             self.cx.drive_soon(now, ticket);
         } else {
             self.on_unhealthy(now, ticket, local, token, true);

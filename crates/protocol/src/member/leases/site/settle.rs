@@ -202,7 +202,8 @@ impl Site<'_> {
         }
         for waiter in answered {
             let intent = self.cx.shared_intent(ticket);
-            let (ticket, ownership) = (ticket.clone(), ownership.clone());
+            let ticket = ticket.clone();
+            let ownership = ownership.clone();
             let body = Body::Settled { ticket, id: waiter.id, ownership, intent };
             self.cx.reply(waiter.to, waiter.nonce, body);
         }

@@ -78,7 +78,8 @@ impl Request {
             tickets.drain(..*count);
             self.given = now;
         }
-        (*batch, *count) = (Vec::new(), 0);
+        *batch = Vec::new();
+        *count = 0;
         for values in tickets.iter().map(|ticket| purge::final_values(cx, ticket).unwrap_or_default()) {
             if batch.len() + values.len() > PURGED_MAX {
                 break;
