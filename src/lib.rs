@@ -1,4 +1,5 @@
-//! The command line `sitegate`, also under the names of the fence agent and of booth's programs. The daemons in `src/bin` do not link this library.
+//! The command line `sitegate`, also under the names of the fence agent and of booth's programs. The daemons
+//! in `src/bin` do not link this library.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,6 @@
-//! The files that each release stored open with this version, whole. `tests/stored/RELEASE` holds what that release's own programs
-//! wrote, with their last answers as `status.json` and `fence-status.json`. See docs/dev/testing.md, "The release check".
+//! The files that each release stored open with this version, whole. `tests/stored/RELEASE` holds what that
+//! release's own programs wrote, with their last answers as `status.json` and `fence-status.json`. See
+//! docs/dev/testing.md, "The release check".
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -23,7 +23,8 @@ use sitegate_terminal::connection::{not_connected, not_connected_tls};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-/// How long a member may take to accept a connection. Looking up its name takes as long as the host's resolver allows.
+/// How long a member may take to accept a connection. Looking up its name takes as long as the host's
+/// resolver allows.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// How long one of several addresses is tried before the next joins in.
@@ -99,7 +100,8 @@ impl Connect for OwnSite {
     }
 }
 
-/// Any member, over TLS. Unlike [`Client::tls`], this tries the addresses of a name side by side, as the daemons do.
+/// Any member, over TLS. Unlike [`Client::tls`], this tries the addresses of a name side by side, as the
+/// daemons do.
 #[derive(Debug)]
 struct Remote {
     /// Never empty.
@@ -145,7 +147,8 @@ impl Remote {
             .expect("there is an address"))
     }
 
-    /// The addresses to try through ssh, each with its delay. Once ssh has worked, the port gets no head start any more.
+    /// The addresses to try through ssh, each with its delay. Once ssh has worked, the port gets no head
+    /// start any more.
     fn tunnels(&self) -> impl Iterator<Item = (Duration, Address)> {
         let last = LAST_TUNNEL.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut addresses = self.addresses.clone();

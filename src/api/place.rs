@@ -26,11 +26,13 @@ use sitegate_terminal::failure::Failure;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct PlaceArgs {
-    /// The Unix socket of the member on this host [default: as in /etc/sitegate/member.toml] [env: SITEGATE_SOCKET]
+    /// The Unix socket of the member on this host [default: as in /etc/sitegate/member.toml] [env:
+    /// SITEGATE_SOCKET]
     // Not clap's `env`: it would conflict with --member, which is to win over the environment.
     #[arg(long, value_name = "PATH", conflicts_with = "member")]
     socket: Option<PathBuf>,
-    /// Connect to this member over TLS, with an operator's or viewer's certificate [default on a workstation: any member]
+    /// Connect to this member over TLS, with an operator's or viewer's certificate [default on a workstation:
+    /// any member]
     #[arg(long, value_name = "HOST[:PORT]")]
     member: Option<Address>,
     /// Your certificate, for --member [default: the one in ~/.config/sitegate] [env: SITEGATE_CERT]
@@ -45,7 +47,8 @@ pub(crate) struct PlaceArgs {
     ca: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) ssh: SshArgs,
-    /// The configuration directory of an instance that was chosen explicitly; the environment does not override it.
+    /// The configuration directory of an instance that was chosen explicitly; the environment does not
+    /// override it.
     #[arg(skip)]
     instance: Option<PathBuf>,
     /// The directory from `create` that the command line names.

@@ -50,7 +50,8 @@ impl Instance {
         Layout::of_host().select(conf)
     }
 
-    /// The instance to send a command to. pcs passes `-s` but not `-c`, so a site that only one other instance has selects that one.
+    /// The instance to send a command to. pcs passes `-s` but not `-c`, so a site that only one other
+    /// instance has selects that one.
     pub(super) fn for_command(conf: Option<&str>, site: Option<&str>) -> Result<Self, Failure> {
         let instance = Layout::of_host().select_by_site(conf, site)?;
         if instance.is_named && !instance.directory.exists() {

@@ -216,7 +216,8 @@ pub(crate) struct GrantArgs {
     /// The site to grant the ticket to; with two sites, `other` means the other one
     #[arg(long)]
     pub(crate) site: MemberName,
-    /// For a manual ticket: do not ask the other sites. Use only if you know that the ticket is not running there
+    /// For a manual ticket: do not ask the other sites. Use only if you know that the ticket is not running
+    /// there
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]

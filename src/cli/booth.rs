@@ -70,7 +70,8 @@ pub(crate) struct ImportArgs {
     /// Give the member at this address a name [default: site1, site2, arbitrator1, …]
     #[arg(long = "name", value_name = "ADDRESS=NAME", value_parser = parse_name)]
     names: Vec<(Host, MemberName)>,
-    /// The longest time that Pacemaker may take to stop a ticket's resources; after that, the host is rebooted
+    /// The longest time that Pacemaker may take to stop a ticket's resources; after that, the host is
+    /// rebooted
     #[arg(long, value_name = "TIME", default_value = "20s")]
     stop_within: Period,
 }

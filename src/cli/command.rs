@@ -137,7 +137,8 @@ async fn submit(request: CommandRequest, args: &WaitArgs) -> Result<Outcome, Fai
     );
     let mut request = if needs_ticket { with_ticket(request, &args.place).await? } else { request };
     if request.command == Command::Revoke && request.site.is_some() {
-        // Members ignore `site` when they revoke a single leased `ticket`. With `tickets`, they refuse a misplaced `--site`.
+        // Members ignore `site` when they revoke a single leased `ticket`. With `tickets`, they refuse a
+        // misplaced `--site`.
         request.tickets.extend(request.ticket.take());
     }
     Change::Command(request).obtain(args).await
@@ -154,7 +155,8 @@ pub(crate) enum Change {
 #[derive(Clone)]
 pub(crate) struct NewHost {
     pub(crate) recorded: mpsc::Sender<()>,
-    /// Whether the caller writes a bundle, so that the member's instructions for a set-up by hand do not apply.
+    /// Whether the caller writes a bundle, so that the member's instructions for a set-up by hand do not
+    /// apply.
     pub(crate) has_bundle: bool,
 }
 
@@ -175,7 +177,8 @@ impl Change {
         args.print(&outcome.text)
     }
 
-    /// Like [`give`](Self::give), for a change that needs a new host. Notifies `recorded` once the host can be set up.
+    /// Like [`give`](Self::give), for a change that needs a new host. Notifies `recorded` once the host can
+    /// be set up.
     pub(crate) async fn give_for_host(self, args: &WaitArgs, host: NewHost) -> Result<(), Failure> {
         let outcome = self.follow(args, Some(host.clone())).await.map_err(too_old)?;
         // A change that was complete already is not recorded again.

@@ -1,4 +1,5 @@
-//! Waits for services to start by asking their holders directly. This also works with members that lack `GET /v1/starts`.
+//! Waits for services to start by asking their holders directly. This also works with members that lack
+//! `GET /v1/starts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -16,7 +16,8 @@ pub(super) fn run(shell: Shell) -> Result<(), Failure> {
     print(&String::from_utf8_lossy(&script))
 }
 
-/// Copies a command without its internal subcommands, which clap would offer for completion although they are hidden.
+/// Copies a command without its internal subcommands, which clap would offer for completion although they are
+/// hidden.
 fn without_hidden(command: &'static Command) -> Command {
     let visible = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
     Command::new(command.get_name())

@@ -35,20 +35,20 @@ pub(crate) enum FenceCommand {
     History(FenceHistoryArgs),
     /// Check every level of the fence plans, without fencing anything
     ///
-    /// Runs each level's own check: the program that `check` names, a fence agent's `monitor` or `status`, a query to
-    /// systemd. Shows how long the plans would take. Changes nothing, and may be run in production.
+    /// Runs each level's own check: the program that `check` names, a fence agent's `monitor` or `status`, a
+    /// query to systemd. Shows how long the plans would take. Changes nothing, and may be run in production.
     #[command(after_long_help = "Exit codes: 0 no level would fail, 1 a level would fail.")]
     Test(FenceTestArgs),
     /// Keep the gated systemd units from starting without their ticket
     ///
-    /// Writes a drop-in for each unit that fenced.toml starts, and removes those of units that it no longer has. `join`, `ticket add`
-    /// and `ticket remove` do that too. Running units are not affected.
+    /// Writes a drop-in for each unit that fenced.toml starts, and removes those of units that it no longer
+    /// has. `join`, `ticket add` and `ticket remove` do that too. Running units are not affected.
     #[command(after_long_help = "Exit codes: 0 the drop-ins are in place, otherwise as in docs/cli.md.")]
     DropIns,
     /// At a seat: declare silent nodes dead
     ///
-    /// Only do this after you have made sure that the nodes are off, or run nothing of any ticket. Otherwise two sites may run a
-    /// ticket at once. A node that returns enrols again by itself.
+    /// Only do this after you have made sure that the nodes are off, or run nothing of any ticket. Otherwise
+    /// two sites may run a ticket at once. A node that returns enrols again by itself.
     #[command(after_long_help = "Exit codes: 0 attested, 1 refused, 3 the fence daemon does not answer.")]
     AttestNodes(AttestNodesArgs),
 }

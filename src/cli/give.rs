@@ -98,7 +98,8 @@ pub(super) async fn until_started(
     Start { client, query }.wait(true, patience).await
 }
 
-/// Prints how long `ticket` was down if its last change of holder was a move: the best estimate for the next one.
+/// Prints how long `ticket` was down if its last change of holder was a move: the best estimate for the next
+/// one.
 async fn show_last_move(client: &Client, ticket: &str) -> Result<(), Failure> {
     let last = last_transfer(client, ticket).await.filter(|event| event.kind == EventKind::Moved);
     match last.and_then(|event| event.transfer?.down_ms) {
@@ -175,7 +176,8 @@ impl Start {
         })
     }
 
-    /// A site's published state can lag behind the vote that gave it a ticket, so only a second answer proves that it has given up.
+    /// A site's published state can lag behind the vote that gave it a ticket, so only a second answer proves
+    /// that it has given up.
     async fn poll(&self) -> Result<Starts, sitegate_api::Error> {
         let starts = self.client.starts(&self.query).await?;
         if starts.given_up == 0 {

@@ -1,4 +1,5 @@
-//! `sitegate health`: a check for Nagios, Icinga and the like, by the Monitoring Plugins development guidelines.
+//! `sitegate health`: a check for Nagios, Icinga and the like, by the Monitoring Plugins development
+//! guidelines.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -20,7 +21,8 @@ use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
 use sitegate_terminal::timeout::parse_timeout;
 
-/// The longest text before the performance data, in characters: the whole line fits the 1024 bytes of NRPE version 2.
+/// The longest text before the performance data, in characters: the whole line fits the 1024 bytes of NRPE
+/// version 2.
 const TEXT_CHARS_MAX: usize = 500;
 /// The longest problem text, in characters, which leaves room for the rest of the line.
 const PROBLEM_CHARS_MAX: usize = 300;

@@ -42,7 +42,8 @@ const LIMIT_MAX: usize = 5000;
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// The longest pause between requests of `--follow`, for journals that are slow to read.
 const FOLLOW_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// How far before the newest event `--follow` looks for events that arrive late, as from a member whose clock is behind.
+/// How far before the newest event `--follow` looks for events that arrive late, as from a member whose clock
+/// is behind.
 const FOLLOW_OVERLAP: SignedDuration = SignedDuration::from_mins(5);
 
 /// `sitegate history`.

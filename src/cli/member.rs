@@ -44,7 +44,8 @@ pub(crate) struct HostArgs {
     /// The address of the new host; repeat the option for several
     #[arg(long, value_name = "HOST[:PORT]", required = true)]
     address: Vec<Address>,
-    /// Write the new host's bundle in this directory from `sitegate create` [default: the current or the remembered one]
+    /// Write the new host's bundle in this directory from `sitegate create` [default: the current or the
+    /// remembered one]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     #[command(flatten)]
@@ -143,7 +144,8 @@ impl HostArgs {
         }
     }
 
-    /// Tries a bundle on the new host before the formation changes. A dry run issues no certificate, so it only logs in and tries the ports.
+    /// Tries a bundle on the new host before the formation changes. A dry run issues no certificate, so it
+    /// only logs in and tries the ports.
     async fn check_host(
         &self,
         directory: &SetupDirectory,

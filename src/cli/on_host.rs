@@ -1,4 +1,5 @@
-//! `sitegate on-host`: a host's part in the commands that a workstation runs over ssh. Each reads its arguments from standard input.
+//! `sitegate on-host`: a host's part in the commands that a workstation runs over ssh. Each reads its
+//! arguments from standard input.
 
 use std::io::{self, BufRead, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream, ToSocketAddrs};

@@ -1,7 +1,9 @@
-//! `sitegate reload`: reloads all daemons of a host, in an order that keeps every fence plan within `acquire-after`.
+//! `sitegate reload`: reloads all daemons of a host, in an order that keeps every fence plan within
+//! `acquire-after`.
 //!
-//! The fence daemon goes first. It takes shorter plans at once and defers longer ones. Then the member takes its new timers, and the
-//! deferred plans follow as soon as the running leases carry an `acquire-after` that covers them.
+//! The fence daemon goes first. It takes shorter plans at once and defers longer ones. Then the member takes
+//! its new timers, and the deferred plans follow as soon as the running leases carry an `acquire-after` that
+//! covers them.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -46,7 +48,8 @@ pub(crate) struct ReloadArgs {
     /// How long to wait for running leases to cover a longer fence plan
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = parse_timeout)]
     timeout: Period,
-    /// Put this ticket's new hooks and plan in force while it runs. Only if the new plan stops all that the old hooks have started
+    /// Put this ticket's new hooks and plan in force while it runs. Only if the new plan stops all that the
+    /// old hooks have started
     #[arg(long, value_name = "TICKET", value_parser = parse_ticket)]
     replace_plan: Vec<TicketName>,
     #[command(flatten)]

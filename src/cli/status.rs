@@ -27,7 +27,8 @@ use sitegate_terminal::style::Style;
 /// `sitegate status`.
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// Show only these tickets; `*` and `?` are wildcards [default: all, or a summary if there are more than 50]
+    /// Show only these tickets; `*` and `?` are wildcards [default: all, or a summary if there are more than
+    /// 50]
     #[arg(value_name = "TICKET", value_parser = parse_pattern)]
     tickets: Vec<String>,
     /// Show only the tickets that this site holds; `none` selects those without a holder

@@ -1,7 +1,7 @@
 //! `sitegate ticket add` and `remove`.
 //!
-//! The formation's configuration names no program, so each site needs its own tables. They come first when a ticket is added, and go
-//! last when it is removed: every site can always fence every ticket.
+//! The formation's configuration names no program, so each site needs its own tables. They come first when a
+//! ticket is added, and go last when it is removed: every site can always fence every ticket.
 
 use std::path::PathBuf;
 
@@ -54,7 +54,8 @@ pub(crate) struct ChangeArgs {
     /// The ticket's name
     #[arg(value_parser = parse_ticket)]
     ticket: TicketName,
-    /// Also edit the files in this directory from `sitegate create` [default: the current or the remembered one]
+    /// Also edit the files in this directory from `sitegate create` [default: the current or the remembered
+    /// one]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Check the sites and show the result, but change nothing

@@ -25,7 +25,8 @@ pub(crate) struct VerifyArgs {
     /// Only this ticket
     #[arg(long, value_parser = parse_ticket)]
     ticket: Option<TicketName>,
-    /// The largest error of a member's clock, used for entries that messages do not order; 0s ignores the clocks
+    /// The largest error of a member's clock, used for entries that messages do not order; 0s ignores the
+    /// clocks
     #[arg(long, value_name = "TIME", default_value_t = UNCERTAINTY_DEFAULT)]
     clock_uncertainty: Period,
     /// Print one JSON object

@@ -33,8 +33,9 @@ Exit codes: 0 success, 1 failure, 2 only for `status`: the node is off.";
 
 /// Fence a cluster node by revoking its sitegate ticket
 ///
-/// Each node is a site, and runs its cluster software only while it holds the ticket node/NAME. A node whose ticket is revoked, or
-/// which cannot renew it, resets itself. The agent succeeds once that is certain. Of two nodes that fence each other, one survives.
+/// Each node is a site, and runs its cluster software only while it holds the ticket node/NAME. A node whose
+/// ticket is revoked, or which cannot renew it, resets itself. The agent succeeds once that is certain. Of
+/// two nodes that fence each other, one survives.
 #[derive(Debug, Parser)]
 #[command(name = NAME, args_override_self = true, after_long_help = AFTER_HELP)]
 pub(super) struct Args {

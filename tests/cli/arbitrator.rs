@@ -47,7 +47,8 @@ fn wrong_usage_exits_with_2() {
 /// A UID that is not in /etc/passwd, so its group is that of the runtime directory.
 const USER: u32 = 61_234;
 
-/// The files of an arbitrator as root leaves them, and the runtime directory that systemd has made for `USER`.
+/// The files of an arbitrator as root leaves them, and the runtime directory that systemd has made for
+/// `USER`.
 struct Host(tempfile::TempDir);
 
 impl Host {

@@ -1,4 +1,5 @@
-//! The program `sitegate`, as its users run it. `-- --skip slow::` leaves out the tests that take more than two seconds.
+//! The program `sitegate`, as its users run it. `-- --skip slow::` leaves out the tests that take more than
+//! two seconds.
 
 mod arbitrator;
 mod boothd;

@@ -1,4 +1,5 @@
-//! `sitegate run` with a real fence daemon, as an ordinary user (docs/clients.md, "Run a command under a ticket").
+//! `sitegate run` with a real fence daemon, as an ordinary user
+//! (docs/clients.md, "Run a command under a ticket").
 
 use std::fs::{self, File};
 use std::process::{Child, Command, Stdio};

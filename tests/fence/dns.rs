@@ -1,4 +1,5 @@
-//! Announcements: the DNS back end (docs/clients.md, "DNS"), against BIND on loopback, and the back end `announce`.
+//! Announcements: the DNS back end (docs/clients.md, "DNS"), against BIND on loopback, and the back end
+//! `announce`.
 
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Write};

@@ -49,7 +49,8 @@ impl Findings {
     }
 }
 
-/// A service that runs while the file `running` exists. Its `stop` and `start` each leave it down for several checks.
+/// A service that runs while the file `running` exists. Its `stop` and `start` each leave it down for several
+/// checks.
 fn configure(site: &Site, status_within: &str, keys: &str) {
     let start =
         site.script("start", "[ ! -e $D/broken ] || { echo no disk; exit 1; }; sleep 0.4; touch $D/running");

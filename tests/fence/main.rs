@@ -1,5 +1,5 @@
-//! The real daemon, as an ordinary user, in temporary directories. Every test that kills or keeps processes runs twice: with
-//! process trees, and, as root with `--include-ignored`, with control groups.
+//! The real daemon, as an ordinary user, in temporary directories. Every test that kills or keeps processes
+//! runs twice: with process trees, and, as root with `--include-ignored`, with control groups.
 
 mod adoption;
 mod agents;

@@ -12,7 +12,8 @@ use crate::site::*;
 
 const STEPS: [&str; 3] = ["a", "b", "c"];
 
-/// Each step leaves a process running. The file `VERB-STEP.fails` or `VERB-STEP.hangs` makes that hook fail or hang.
+/// Each step leaves a process running. The file `VERB-STEP.fails` or `VERB-STEP.hangs` makes that hook fail
+/// or hang.
 fn configure(site: &Site) {
     let script = site.script(
         "step",

@@ -1,7 +1,8 @@
-//! A program for the client crates of the last release. The release check compiles it against that release and against this tree.
+//! A program for the client crates of the last release. The release check compiles it against that release
+//! and against this tree.
 //!
-//! Its matches have no wildcard and its patterns no `..`, because a new variant or field breaks such a program too. Change this file
-//! only to add what a new release has added.
+//! Its matches have no wildcard and its patterns no `..`, because a new variant or field breaks such a
+//! program too. Change this file only to add what a new release has added.
 #![allow(dead_code, unused_variables)]
 
 use std::collections::BTreeMap;

@@ -30,7 +30,8 @@ pub(crate) fn output(command: &mut Command) -> Result<Output, Error> {
     command.output().map_err(|error| Error::cannot_run(command, error))
 }
 
-/// The names of the packages that `cargo tree` lists with `options`, leaving out the dependencies of tests and build scripts.
+/// The names of the packages that `cargo tree` lists with `options`, leaving out the dependencies of tests
+/// and build scripts.
 pub(crate) fn tree(options: &[&str]) -> Result<BTreeSet<String>, Error> {
     let mut command = cargo();
     command.args(["tree", "--edges", "normal", "--prefix", "none", "--format", "{p}"]).args(options);

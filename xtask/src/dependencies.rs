@@ -10,7 +10,8 @@ use crate::error::Error;
 const NOT_IN: [(&str, &[&str]); 7] = [
     // The simulator touches no machine, and neither does `assess`, which it links.
     ("sitegate-simulator", &["tokio", "zbus", "roxmltree", "rustix", "sitegate-fence", "sitegate-host"]),
-    // Daemons issue no certificates and contain no test code. Only the fence daemon talks to systemd and Pacemaker.
+    // Daemons issue no certificates and contain no test code. Only the fence daemon talks to systemd and
+    // Pacemaker.
     (
         "sitegate-site",
         &[
@@ -87,7 +88,8 @@ pub(crate) fn tree_check() -> Result<(), Error> {
     let mut found = Vec::new();
     for (package, unwanted) in NOT_IN {
         let mut packages = tree(&["--package", package])?;
-        // clap asks the terminal for its width through rustix, which does not give the simulator access to the machine.
+        // clap asks the terminal for its width through rustix, which does not give the simulator access to
+        // the machine.
         if packages.contains("clap") {
             packages = tree(&["--package", package, "--prune", "clap"])?;
         }

@@ -26,15 +26,18 @@ enum Routine {
     Mutants(mutants::Arguments),
     /// Build all programs in release and inject faults in namespaces, as root: `python3 -m lab ARGS`
     Lab(Forwarded),
-    /// Build all programs as they are shipped and measure what many tickets cost: `python3 -m lab.bench.tickets ARGS`
+    /// Build all programs as they are shipped and measure what many tickets cost:
+    /// `python3 -m lab.bench.tickets ARGS`
     Bench(Forwarded),
-    /// Build the .deb and .rpm packages, the tarball and the arbitrator's OCI image: `packaging/build.py ARGS`
+    /// Build the .deb and .rpm packages, the tarball and the arbitrator's OCI image:
+    /// `packaging/build.py ARGS`
     Package(Forwarded),
     /// Build and run the fuzz targets, and fail if one of them finds a failure
     Fuzz(fuzz::Arguments),
     /// Check that the daemons, the API package and the simulator have no forbidden dependency
     TreeCheck,
-    /// Check that the packages without I/O depend only on serde, maps, hashes, thiserror and the macro of planted bugs
+    /// Check that the packages without I/O depend only on serde, maps, hashes, thiserror and the macro of
+    /// planted bugs
     ProtocolCheck,
 }
 

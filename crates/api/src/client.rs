@@ -50,9 +50,10 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b
 
 /// A client of one member. Every request opens a connection of its own, and needs a tokio runtime.
 ///
-/// A plain reply must arrive within 10 seconds, that of a reload, check, story or test within 40. If the member answers 429, the client waits and
-/// asks again within that time. Streams have no time limit. Every method fails with an [`Error`]; an arbitrator answers the routes of a
-/// site, and an older member the routes that it lacks, with [`Error::is_not_found`].
+/// A plain reply must arrive within 10 seconds, that of a reload, check, story or test within 40. If the
+/// member answers 429, the client waits and asks again within that time. Streams have no time limit. Every
+/// method fails with an [`Error`]; an arbitrator answers the routes of a site, and an older member the routes
+/// that it lacks, with [`Error::is_not_found`].
 #[derive(Clone, Debug)]
 pub struct Client(Transport);
 
@@ -62,8 +63,8 @@ impl Client {
         Self(Transport { keep_alive: false, ..Self::new(Unix(path.into())).0 })
     }
 
-    /// For the member at `address` (`HOST:PORT`), over mutual TLS. `config` must have a client certificate, and must accept a
-    /// certificate of the formation's CA for [`MEMBER_DNS_NAME`](crate::MEMBER_DNS_NAME).
+    /// For the member at `address` (`HOST:PORT`), over mutual TLS. `config` must have a client certificate,
+    /// and must accept a certificate of the formation's CA for [`MEMBER_DNS_NAME`](crate::MEMBER_DNS_NAME).
     pub fn tls(address: impl Into<String>, config: Arc<ClientConfig>) -> Self {
         Self::new(Tls { address: address.into(), config })
     }
@@ -219,7 +220,8 @@ impl Client {
         self.call(Request::post("/v1/commands/check", request).within(SLOW_REPLY_WITHIN))
     }
 
-    /// `POST /v1/site/stand-down`, which members send each other. The reply is why the site has no receipts, if it has none.
+    /// `POST /v1/site/stand-down`, which members send each other. The reply is why the site has no receipts,
+    /// if it has none.
     #[doc(hidden)]
     pub fn stand_down(&self) -> Call<'_, Option<String>> {
         self.call(Request::post("/v1/site/stand-down", &()).within(SLOW_REPLY_WITHIN))
@@ -308,7 +310,8 @@ impl Client {
         self.reloading("/v1/fence/reload")
     }
 
-    /// `POST /v1/fence/replace-plans`: reloads, and does not defer the new steps of `tickets` until their next fence.
+    /// `POST /v1/fence/replace-plans`: reloads, and does not defer the new steps of `tickets` until their
+    /// next fence.
     pub fn replace_fence_plans(&self, tickets: &[String]) -> Call<'_, reload::Outcome> {
         self.call(Request::post("/v1/fence/replace-plans", &tickets).within(SLOW_REPLY_WITHIN))
     }
@@ -338,12 +341,14 @@ impl Client {
         self.call(Request::get("/v1/site/identity"))
     }
 
-    /// `GET /v1/site/committed`: null if nothing has changed since `tag`. Only for the site's own hosts; the format belongs to the store.
+    /// `GET /v1/site/committed`: null if nothing has changed since `tag`. Only for the site's own hosts; the
+    /// format belongs to the store.
     pub fn site_committed(&self, tag: &str) -> Call<'_, Value> {
         self.call(Request::get("/v1/site/committed").query(&[("tag", tag)]))
     }
 
-    /// `GET /v1/site/store`: empty unless the store is handed over to `node` within five seconds. Only for the site's other nodes.
+    /// `GET /v1/site/store`: empty unless the store is handed over to `node` within five seconds. Only for
+    /// the site's other nodes.
     pub async fn site_store(&self, node: &str) -> Result<Bytes, Error> {
         self.0.bytes(&Request::get("/v1/site/store").query(&[("node", node)])).await
     }

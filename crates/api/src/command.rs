@@ -8,7 +8,8 @@ use crate::formation::Outcome;
 use crate::open_enum::open_enum;
 use crate::status::FreeReason;
 
-/// The body of `POST /v1/commands`. Unset fields are not sent, because an older member refuses the fields that it does not know.
+/// The body of `POST /v1/commands`. Unset fields are not sent, because an older member refuses the fields
+/// that it does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CommandRequest {
@@ -17,10 +18,12 @@ pub struct CommandRequest {
     /// For `grant`, `revoke`, `move`, `pause`, `resume`; for `attest-dead` if only this ticket is meant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ticket: Option<String>,
-    /// In place of `ticket`: names, in which `*` and `?` stand for any characters. The command is given for each.
+    /// In place of `ticket`: names, in which `*` and `?` stand for any characters. The command is given for
+    /// each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tickets: Vec<String>,
-    /// For `grant`, `move`, `standby`, `online`, `attest-dead`; for `revoke` of a manual ticket that several sites hold; for attributes if not the site that is asked.
+    /// For `grant`, `move`, `standby`, `online`, `attest-dead`; for `revoke` of a manual ticket that several
+    /// sites hold; for attributes if not the site that is asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     /// For `readmit`.
@@ -29,8 +32,8 @@ pub struct CommandRequest {
     /// For `standby`: keep the tickets that the site holds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep: bool,
-    /// For `grant` of a manual ticket: do not ask the other sites whether they hold the ticket. For `move`: go ahead even if a ticket
-    /// would not start again.
+    /// For `grant` of a manual ticket: do not ask the other sites whether they hold the ticket. For `move`:
+    /// go ahead even if a ticket would not start again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     /// For `revoke`: the holder fences without its `stop` hook. An older member refuses the request.
@@ -39,7 +42,8 @@ pub struct CommandRequest {
     /// With `pause`: the holder neither restarts the service nor acts on failed checks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unmanaged: bool,
-    /// For `grant` and `move`: report what would happen, and change nothing. An older member refuses the request.
+    /// For `grant` and `move`: report what would happen, and change nothing. An older member refuses the
+    /// request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
     /// The name of an attribute.
@@ -48,10 +52,12 @@ pub struct CommandRequest {
     /// The value of that attribute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// For attributes, `revoke` and `attest-dead`: only if this is the ticket's newest token. An older member refuses the request.
+    /// For attributes, `revoke` and `attest-dead`: only if this is the ticket's newest token. An older member
+    /// refuses the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<u64>,
-    /// For attributes: write only if the ticket's attributes at the site have this version. An older member refuses the request.
+    /// For attributes: write only if the ticket's attributes at the site have this version. An older member
+    /// refuses the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
     /// The reason, for the history. Required for `attest-dead`.
@@ -218,7 +224,8 @@ impl Progress {
         Self::Done { text, holder: None, token: None, formation: None, version: None, proof: None }
     }
 
-    /// Turns [`Refused`](Self::Refused) into the refusal of one `ticket` of several. Other lines stay as they are.
+    /// Turns [`Refused`](Self::Refused) into the refusal of one `ticket` of several. Other lines stay as they
+    /// are.
     #[must_use]
     pub fn of_ticket(self, ticket: &impl ToString) -> Self {
         match self {
@@ -254,7 +261,8 @@ pub struct StartsQuery {
     pub ticket: Option<String>,
 }
 
-/// `GET /v1/starts`: the selected tickets whose services have not started at the site. All counts are 0 once all have.
+/// `GET /v1/starts`: the selected tickets whose services have not started at the site. All counts are 0 once
+/// all have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Starts {
     /// How many are still starting.

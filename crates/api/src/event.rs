@@ -26,7 +26,8 @@ pub struct Event {
     /// Set if a problem began or ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Problem>,
-    /// Set if the event stands for the same event about many tickets. `ticket` is null then, and `transfer` or `problem` is an example.
+    /// Set if the event stands for the same event about many tickets. `ticket` is null then, and `transfer`
+    /// or `problem` is an example.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folded: Option<Folded>,
 }
@@ -61,7 +62,8 @@ pub struct Transfer {
     pub cause: String,
     /// How long the ticket was not running; null if not known.
     pub down_ms: Option<u64>,
-    /// The previous holder's last renewal, if its lease expired. `cause` and the event's `text` give this time as `21:30:41 UTC`.
+    /// The previous holder's last renewal, if its lease expired. `cause` and the event's `text` give this
+    /// time as `21:30:41 UTC`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_since: Option<String>,
 }
@@ -85,7 +87,8 @@ pub struct StoryQuery {
     pub since: Option<String>,
     /// How many of the newest events; 200 by default, at most 5000.
     pub limit: Option<usize>,
-    /// Whether the same event about many tickets becomes one event. By default it does, unless `ticket` is set.
+    /// Whether the same event about many tickets becomes one event. By default it does, unless `ticket` is
+    /// set.
     pub fold: Option<bool>,
     /// True selects only changes of holders.
     pub transfers: Option<bool>,
@@ -105,7 +108,8 @@ impl StoryQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventsQuery {
-    /// The `cursor` of the last line that was read from this member. By default, the stream begins with the next event.
+    /// The `cursor` of the last line that was read from this member. By default, the stream begins with the
+    /// next event.
     pub cursor: Option<String>,
 }
 

@@ -3,7 +3,8 @@
 use crate::problem::{Problem, ProblemId};
 
 impl Problem {
-    /// The problem without its causes and advice, made from its fields. The whole text if those do not suffice.
+    /// The problem without its causes and advice, made from its fields. The whole text if those do not
+    /// suffice.
     #[must_use]
     pub fn headline(&self) -> String {
         let fill = |words: &str| {

@@ -1,7 +1,9 @@
-//! The HTTP API of a sitegate member: its requests and replies as types, and a [`Client`]. `docs/api.md` is the reference.
+//! The HTTP API of a sitegate member: its requests and replies as types, and a [`Client`]. `docs/api.md` is
+//! the reference.
 //!
-//! Members are identified by name, durations are milliseconds, and times are RFC 3339. Members of different releases answer, so
-//! replies may have fields that these types lack, and every enum keeps a value that it does not know as `Other`.
+//! Members are identified by name, durations are milliseconds, and times are RFC 3339. Members of different
+//! releases answer, so replies may have fields that these types lack, and every enum keeps a value that it
+//! does not know as `Other`.
 
 mod attributes;
 #[cfg(feature = "client")]

@@ -1,5 +1,5 @@
-//! A primary and its standby under a ticket: the attributes that their agents keep, and the state that follows from them
-//! (docs/postgresql.md, docs/recipes.md).
+//! A primary and its standby under a ticket: the attributes that their agents keep, and the state that
+//! follows from them (docs/postgresql.md, docs/recipes.md).
 
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,8 @@ pub const READABLE: &str = "pg-readable";
 /// The attribute with an operator's last [`Request`] to a site's agent, followed by a space and a unique
 /// word.
 pub const REQUEST: &str = "pg-request";
-/// The attribute in which the agent repeats the request that it has dealt with. If it has failed, a colon, a space and the reason follow.
+/// The attribute in which the agent repeats the request that it has dealt with. If it has failed, a colon, a
+/// space and the reason follow.
 pub const REPLY: &str = "pg-reply";
 /// The attribute with a site's problem that needs an operator.
 pub const PROBLEM: &str = "pg-problem";
@@ -43,7 +44,8 @@ pub struct Names {
     pub role: &'static str,
     /// See [`MODE`].
     pub mode: &'static str,
-    /// The attribute with the lag limit in asynchronous mode: in bytes for PostgreSQL, and in milliseconds for a recipe.
+    /// The attribute with the lag limit in asynchronous mode: in bytes for PostgreSQL, and in milliseconds
+    /// for a recipe.
     pub max_lag: &'static str,
     /// See [`REQUEST`].
     pub request: &'static str,

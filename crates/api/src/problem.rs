@@ -21,7 +21,8 @@ pub struct Problem {
     pub text: String,
     /// The page and section of the manual with the remedy.
     pub runbook: String,
-    /// Identifies this occurrence. It is the same on all members that see it, and stays the same while the problem lasts.
+    /// Identifies this occurrence. It is the same on all members that see it, and stays the same while the
+    /// problem lasts.
     pub occurrence: String,
     /// For a service that is down: about when its site hands the ticket over, or else restarts the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]

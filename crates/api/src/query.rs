@@ -81,7 +81,8 @@ pub struct ConfigQuery {
 /// The query of `GET /metrics`. Scrapers may add parameters of their own, so unknown ones are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetricsQuery {
-    /// False leaves out the series of single tickets. The page then costs the same however many tickets there are.
+    /// False leaves out the series of single tickets. The page then costs the same however many tickets there
+    /// are.
     pub tickets: Option<bool>,
 }
 

@@ -136,7 +136,8 @@ pub struct MemberStatus {
     pub standby: Option<Standby>,
     /// Why connecting to it fails; null if it does not.
     pub problem: Option<String>,
-    /// The version of its program; null if not known, or if it speaks only version 1 of the members' protocol.
+    /// The version of its program; null if not known, or if it speaks only version 1 of the members'
+    /// protocol.
     #[serde(default)]
     pub version: Option<String>,
     /// The version of the members' protocol that it speaks with the one that answers; null if not known.
@@ -227,7 +228,8 @@ pub struct TicketStatus {
     pub intent_reason: String,
     /// The holder. If several sites hold a manual ticket, the one that acquired it last.
     pub holder: Option<String>,
-    /// The last holder, if a recovery has removed it and no site has taken the ticket since. `holder` is null then.
+    /// The last holder, if a recovery has removed it and no site has taken the ticket since. `holder` is null
+    /// then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_holder: Option<String>,
     /// All that hold a manual ticket.
@@ -241,7 +243,8 @@ pub struct TicketStatus {
     pub takeovers: u32,
     /// When another site may take the ticket over.
     pub takeover: Takeover,
-    /// Whether the holder may keep running without a quorum, however long it is silent: no lease ends that by expiring.
+    /// Whether the holder may keep running without a quorum, however long it is silent: no lease ends that by
+    /// expiring.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_deadline: bool,
     /// The length of the lease.
@@ -270,7 +273,8 @@ pub struct TicketStatus {
     /// The state of the gated service at the holder; null if the ticket is free or the state is not known.
     #[serde(default)]
     pub service: Option<ServiceState>,
-    /// What would happen if the holder failed, or what happens now that it has. Null unless a site holds a leased ticket.
+    /// What would happen if the holder failed, or what happens now that it has. Null unless a site holds a
+    /// leased ticket.
     #[serde(default)]
     pub forecast: Option<Forecast>,
 }

@@ -1,4 +1,5 @@
-//! The client and the types against a stand-in for a member of another release. The root package tests them against real members.
+//! The client and the types against a stand-in for a member of another release. The root package tests them
+//! against real members.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

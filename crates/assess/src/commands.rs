@@ -36,7 +36,8 @@ impl From<CommandRefusal> for Objection {
 }
 
 impl Stop {
-    /// The gate before every voluntary stop: whether the holder can give a receipt, and a site can start the ticket.
+    /// The gate before every voluntary stop: whether the holder can give a receipt, and a site can start the
+    /// ticket.
     #[must_use]
     pub const fn is_safe(&self) -> bool {
         matches!(self.then, Outcome::Starts(Start { route: Route::Receipt(_) | Route::Lease(_), .. }))
@@ -130,7 +131,8 @@ impl Facts<'_> {
         Err(CommandRefusal::Unwilling(site, refusal).into())
     }
 
-    /// How `site` gets a ticket whose desired state gives it there. Whether the holder can give a receipt is left to [`Self::stops`].
+    /// How `site` gets a ticket whose desired state gives it there. Whether the holder can give a receipt is
+    /// left to [`Self::stops`].
     fn route_to(&self, ticket: &TicketName, site: MemberId) -> Result<Route, Objection> {
         let outcome = self.settle(ticket);
         if outcome == Outcome::Runs(site) {
@@ -156,7 +158,8 @@ impl Facts<'_> {
         }
     }
 
-    /// The sites settle a command about a manual ticket among themselves, so this follows the order of their messages.
+    /// The sites settle a command about a manual ticket among themselves, so this follows the order of their
+    /// messages.
     fn give_manual(
         &self,
         command: &Command,

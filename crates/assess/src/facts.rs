@@ -87,8 +87,8 @@ impl<'f> Facts<'f> {
         self.rules().hindrance(ticket, site, self.state(site, ticket), occasion)
     }
 
-    /// Why this member would refuse `ticket` if it were asked, its prerequisites and its check aside. Its own state is newer than its
-    /// last report.
+    /// Why this member would refuse `ticket` if it were asked, its prerequisites and its check aside. Its own
+    /// state is newer than its last report.
     #[must_use]
     pub fn own_refusal(&self, ticket: &TicketName) -> Option<TicketRefusal> {
         let view = &self.snapshot.view;
@@ -105,7 +105,8 @@ impl<'f> Facts<'f> {
         refusal.or(local.resting.then_some(TicketRefusal::Resting))
     }
 
-    /// Why this site could not prove that it has stopped `ticket` and its followers. Its own state is newer than its last report.
+    /// Why this site could not prove that it has stopped `ticket` and its followers. Its own state is newer
+    /// than its last report.
     #[must_use]
     pub fn own_lack_of_receipt(&self, ticket: &TicketName) -> Option<NoReceipt> {
         let view = &self.snapshot.view;
@@ -114,8 +115,9 @@ impl<'f> Facts<'f> {
         group.filter_map(|name| SiteState::reviewed(self.settings, &view.reviews, name).no_receipt()).min()
     }
 
-    /// Why a failed stop of `ticket` must not reset this host: the ticket has reset another, or may have. A host that is still
-    /// rebooting cannot report that, so a silent site counts if the ticket has failed over since an operator's last command.
+    /// Why a failed stop of `ticket` must not reset this host: the ticket has reset another, or may have. A
+    /// host that is still rebooting cannot report that, so a silent site counts if the ticket has failed over
+    /// since an operator's last command.
     #[must_use]
     pub fn reason_to_spare_host(&self, ticket: &TicketName) -> Option<String> {
         let version = self.intent(ticket).map_or(0, |intent| intent.version);
@@ -145,7 +147,8 @@ impl<'f> Facts<'f> {
         let Some(member) = self.prospects.member(site).filter(|_| self.lost != Some(site)) else {
             return SiteState { is_unreachable: true, ..SiteState::default() };
         };
-        // A report has nothing about a ticket that the site is excluded from, or that its configuration does not have yet.
+        // A report has nothing about a ticket that the site is excluded from, or that its configuration does
+        // not have yet.
         let in_force = &self.prospects.settings;
         let is_reported = in_force.tickets.contains_key(ticket) && !in_force.excludes(ticket, site);
         let state = if is_reported { member.state_for(ticket) } else { member.state };

@@ -7,7 +7,8 @@ use crate::facts::{Change, Facts};
 use crate::settle::{Obstacle, Outcome};
 
 impl Facts<'_> {
-    /// The holder of `ticket`, and where the ticket runs if that site is lost; `None` unless a current member holds a leased ticket.
+    /// The holder of `ticket`, and where the ticket runs if that site is lost; `None` unless a current member
+    /// holds a leased ticket.
     pub(crate) fn failover(&self, ticket: &TicketName) -> Option<(MemberId, Outcome)> {
         let holder = self.prospects.member(self.ownership(ticket).held()?.site)?.id;
         self.settings.tickets.get(ticket).filter(|terms| terms.manual.is_none())?;

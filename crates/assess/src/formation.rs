@@ -1,4 +1,5 @@
-//! The symptoms of the formation, which every member finds for itself: absent members, the quorum, cut links, and members that differ.
+//! The symptoms of the formation, which every member finds for itself: absent members, the quorum, cut links,
+//! and members that differ.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,7 +14,8 @@ use crate::symptom::Symptom;
 
 /// How long members may differ: they restart, reload and join one after the other.
 const CHANGE_GRACE: Duration = Duration::from_secs(5);
-/// How long members may disagree on who is reachable: they notice a failure at different times, and reports take a moment.
+/// How long members may disagree on who is reachable: they notice a failure at different times, and reports
+/// take a moment.
 const LINK_GRACE: Duration = Duration::from_secs(3);
 /// How far a clock may be off beyond `rtt-max`, in ms.
 const CLOCK_OFF_MS_MAX: u64 = 5000;

@@ -1,7 +1,9 @@
-//! Where each ticket will run, and what is wrong with the formation, from the state of one member and the reports of the others.
+//! Where each ticket will run, and what is wrong with the formation, from the state of one member and the
+//! reports of the others.
 //!
-//! [`Facts::settle`] is the one answer to where a ticket runs. Health settles the facts as they are, a forecast first loses the holder,
-//! a dry run adds its command, and `config apply` its settings. The rules themselves are the protocol's.
+//! [`Facts::settle`] is the one answer to where a ticket runs. Health settles the facts as they are, a
+//! forecast first loses the holder, a dry run adds its command, and `config apply` its settings. The rules
+//! themselves are the protocol's.
 //!
 //! Nothing here does I/O or reads a clock, so the simulator checks the same code that the daemons run.
 

@@ -44,8 +44,8 @@ pub struct ReportedServices {
     pub states: Runs<ServiceState>,
     /// The reasons that the site's report had room for.
     pub reasons: BTreeMap<TicketName, String>,
-    /// The snapshot position at which the site and this member last agreed on what the site holds. The report may be older than
-    /// any lease that began later.
+    /// The snapshot position at which the site and this member last agreed on what the site holds. The report
+    /// may be older than any lease that began later.
     pub agreed_at: u64,
 }
 
@@ -89,7 +89,8 @@ impl Outlook {
         reported.states.get(name).cloned()
     }
 
-    /// Whether the ticket's service runs. A holder of a release without reports gets the benefit of the doubt.
+    /// Whether the ticket's service runs. A holder of a release without reports gets the benefit of the
+    /// doubt.
     pub fn runs(&self, name: &TicketName, ticket: &Ticket) -> bool {
         let holder = ticket.view.ownership.held().and_then(|tenancy| self.prospects.member(tenancy.site));
         holder.is_some_and(|it| {

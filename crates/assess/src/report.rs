@@ -91,13 +91,14 @@ pub struct ReportedProblem {
     pub is_summary: bool,
     /// One sentence.
     pub text: String,
-    /// See [`Symptom::handover_after_ms`](crate::Symptom::handover_after_ms). Since version 6 of the wire, which sends it last.
+    /// See [`Symptom::handover_after_ms`](crate::Symptom::handover_after_ms). Since version 6 of the wire,
+    /// which sends it last.
     #[serde(skip)]
     pub handover_after_ms: Option<u64>,
 }
 
-/// A value for each ticket, as runs of equal values in the order of the names. Ten thousand tickets that are alike take one entry.
-/// Tickets beyond the last run that fits have no value.
+/// A value for each ticket, as runs of equal values in the order of the names. Ten thousand tickets that are
+/// alike take one entry. Tickets beyond the last run that fits have no value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Runs<T>(Vec<(TicketName, Option<T>)>);
 
@@ -126,7 +127,8 @@ impl<T: PartialEq> Runs<T> {
 }
 
 impl PeerReport {
-    /// A report from another member, with its lists cut to their bounds. `None` if an id or a state in it is not a plain word.
+    /// A report from another member, with its lists cut to their bounds. `None` if an id or a state in it is
+    /// not a plain word.
     #[must_use]
     pub fn bounded(mut self) -> Option<Self> {
         self.problems.truncate(REPORTED_MAX);

@@ -61,7 +61,8 @@ impl Seen<'_> {
         Voter { status: self.status, is_reachable: self.is_reachable, standing }
     }
 
-    /// Whether it reports that it has `member` in quarantine. No votes pass between the two, in either direction.
+    /// Whether it reports that it has `member` in quarantine. No votes pass between the two, in either
+    /// direction.
     pub(crate) fn quarantines(&self, member: MemberId) -> bool {
         self.report.as_ref().is_some_and(|it| it.readiness.quarantined.contains(&member))
     }

@@ -10,7 +10,8 @@ use sitegate_protocol::{
 
 use crate::facts::Facts;
 
-/// Through how many tickets one answer follows dependencies, so that long chains cost little. Further tickets are judged by themselves.
+/// Through how many tickets one answer follows dependencies, so that long chains cost little. Further tickets
+/// are judged by themselves.
 const FOLLOWED_MAX: usize = 64;
 
 /// Where a ticket runs.
@@ -134,7 +135,8 @@ impl Facts<'_> {
         outcome.unwrap_or_else(Outcome::Nowhere)
     }
 
-    /// The outcome of a ticket that another depends on; `None` beyond [`FOLLOWED_MAX`], unless it is revoked or paused.
+    /// The outcome of a ticket that another depends on; `None` beyond [`FOLLOWED_MAX`], unless it is revoked
+    /// or paused.
     fn needed(&self, ticket: &TicketName, followed: &mut Followed) -> Option<Outcome> {
         if let Some(known) = followed.get(ticket) {
             return known.clone();

@@ -112,7 +112,8 @@ impl Snapshot {
         ticket.view.ownership.held().map(|tenancy| tenancy.site).filter(|site| !self.is_retired(*site))
     }
 
-    /// The removed member that the register of `ticket` still names. After a recovery it does so until another site takes the ticket.
+    /// The removed member that the register of `ticket` still names. After a recovery it does so until
+    /// another site takes the ticket.
     #[must_use]
     pub fn lost_holder(&self, ticket: &Ticket) -> Option<MemberId> {
         ticket.view.ownership.held().map(|tenancy| tenancy.site).filter(|site| self.is_retired(*site))
@@ -124,7 +125,8 @@ impl Snapshot {
         self.view.membership.as_ref().is_some_and(|membership| membership.retired.contains_key(&member))
     }
 
-    /// How many tickets should be held, and are not. Visits single tickets only while some have a lost holder.
+    /// How many tickets should be held, and are not. Visits single tickets only while some have a lost
+    /// holder.
     #[must_use]
     pub fn not_running(&self) -> usize {
         let is_lost = |(site, count): (&Option<MemberId>, &usize)| {

@@ -23,9 +23,11 @@ use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 
 /// How long a granted ticket may be free without a problem. It is briefly free during every grant and move.
 const FREE_GRACE: Duration = Duration::from_secs(5);
-/// How long a granted ticket may be free if no site can start it. The service may have been down long before this member saw that.
+/// How long a granted ticket may be free if no site can start it. The service may have been down long before
+/// this member saw that.
 const STRANDED_GRACE: Duration = Duration::from_secs(1);
-/// How long a ticket may lack a failover target: a site that restarts, or a new configuration, takes a moment.
+/// How long a ticket may lack a failover target: a site that restarts, or a new configuration, takes a
+/// moment.
 const TARGET_GRACE: Duration = Duration::from_secs(3);
 /// How long two claims may overlap: when a manual ticket moves, they reach a third member in any order.
 const TWICE_GRACE: Duration = Duration::from_secs(1);

@@ -23,9 +23,11 @@ pub struct Attempt {
     pub run: u64,
     /// The role of its program, if it runs only one.
     pub role: Role,
-    /// The name or id of the user that its program runs as; `None` for the daemon's own. A back end sets this.
+    /// The name or id of the user that its program runs as; `None` for the daemon's own. A back end sets
+    /// this.
     pub user: Option<String>,
-    /// Whether the same operation goes on with another hook or level of this back end, which cleans up for the whole resource.
+    /// Whether the same operation goes on with another hook or level of this back end, which cleans up for
+    /// the whole resource.
     pub more_follow: bool,
     /// How long it may take.
     pub within: Duration,
@@ -42,8 +44,8 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// In `start`: hands a running process tree to the containment, as [`Runner::adopt`] describes. Call it before the tree is allowed
-    /// to do what the ticket gates.
+    /// In `start`: hands a running process tree to the containment, as [`Runner::adopt`] describes. Call it
+    /// before the tree is allowed to do what the ticket gates.
     pub fn adopt(&self, pid_file: &Path) -> BoxFuture<Result<usize, AdoptError>> {
         let adopting = self.programs.adopt(self.resource.clone(), self.token, pid_file.to_path_buf());
         let within = self.within;

@@ -18,8 +18,9 @@ use crate::verb::{NOT_RUNNING, Verb};
 
 /// Starts, stops, watches and fences what a ticket gates.
 ///
-/// The methods that return a future run on the thread that enforces deadlines, and neither they nor their futures may block. A future
-/// is run to its end, which must come within [`Attempt::within`] and soon after [`Attempt::cancel`].
+/// The methods that return a future run on the thread that enforces deadlines, and neither they nor their
+/// futures may block. A future is run to its end, which must come within [`Attempt::within`] and soon after
+/// [`Attempt::cancel`].
 ///
 /// Every operation must be idempotent, and `fence` must be harmless when nothing runs.
 pub trait Backend: Send + Sync + 'static {
@@ -62,26 +63,27 @@ pub trait Backend: Send + Sync + 'static {
         })
     }
 
-    /// The PID file of the service's main process, if nothing restarts that process. Its end then brings the next
-    /// [`monitor`](Self::monitor) forward. `hook` is the `status` hook.
+    /// The PID file of the service's main process, if nothing restarts that process. Its end then brings the
+    /// next [`monitor`](Self::monitor) forward. `hook` is the `status` hook.
     fn pid_file(&self, _hook: &Self::Settings) -> Option<PathBuf> {
         None
     }
 
-    /// Makes certain that the resource does not run, and returns the proof as a sentence for the receipt. Another site starts the
-    /// resource on the strength of this success.
+    /// Makes certain that the resource does not run, and returns the proof as a sentence for the receipt.
+    /// Another site starts the resource on the strength of this success.
     fn fence(&self, level: &Self::Settings, attempt: Attempt, machine: &mut dyn Machine) -> Outcome<String>;
 
     /// Finds out whether [`fence`](Self::fence) would work, and fences nothing: `sitegate fence test`.
     fn test(&self, level: &Self::Settings, attempt: Attempt) -> BoxFuture<Found>;
 
-    /// Checks its levels against this host. An error refuses a reload. May block for some seconds; never runs in the daemon's loop.
+    /// Checks its levels against this host. An error refuses a reload. May block for some seconds; never runs
+    /// in the daemon's loop.
     fn check(&self, _levels: &[(&LevelSpans, &Self::Settings)], _context: CheckContext<'_>) -> Findings {
         Findings::default()
     }
 
-    /// Warnings about the service that it drives, for `sitegate check` and `sitegate-fenced --check`. May block for some seconds.
-    /// Called even if nothing uses the back end.
+    /// Warnings about the service that it drives, for `sitegate check` and `sitegate-fenced --check`. May
+    /// block for some seconds. Called even if nothing uses the back end.
     fn warnings(&self, _usages: &[Usage<'_, Self::Settings>], _context: CheckContext<'_>) -> Vec<String> {
         Vec::new()
     }
@@ -89,8 +91,9 @@ pub trait Backend: Send + Sync + 'static {
     /// Prepares this host when the daemon starts, if the configuration uses the back end.
     fn prepare(&self) {}
 
-    /// Starts the tasks that follow its cluster, if it has one. Called once, in the daemon's runtime, before any hook or level.
-    /// A reload may add the first ticket later, so the tasks must idle while they have none.
+    /// Starts the tasks that follow its cluster, if it has one. Called once, in the daemon's runtime, before
+    /// any hook or level. A reload may add the first ticket later, so the tasks must idle while they have
+    /// none.
     fn join_cluster(&self, _setup: &ClusterSetup) -> Option<Arc<dyn Cluster>> {
         None
     }

@@ -41,7 +41,8 @@ pub struct LevelSpans {
     pub number: usize,
     /// The whole level.
     pub whole: Range<usize>,
-    /// The values of its keys, except `driver` and `within`; and the names in tables below it, as in `options.ip`.
+    /// The values of its keys, except `driver` and `within`; and the names in tables below it, as in
+    /// `options.ip`.
     pub keys: BTreeMap<String, Range<usize>>,
 }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use sitegate_fence_client::wire::{Name, Token};
 
-/// The daemon's link to a cluster manager. The daemon reports what it knows, and the link revokes grants in the cluster that are
-/// not armed here. Every method is called in the daemon's loop and must not block.
+/// The daemon's link to a cluster manager. The daemon reports what it knows, and the link revokes grants in
+/// the cluster that are not armed here. Every method is called in the daemon's loop and must not block.
 pub trait Cluster: fmt::Debug + Send + Sync {
     /// Sets the resources of this cluster, each with its ticket's name there.
     fn set_tickets(&self, tickets: BTreeMap<Name, Name>);
@@ -27,17 +27,20 @@ pub trait Cluster: fmt::Debug + Send + Sync {
 pub struct ClusterSetup {
     /// The path of `fenced.toml`.
     pub config_file: PathBuf,
-    /// The file with the published [leases](crate::leases). Nothing may be granted in the cluster without a lease there.
+    /// The file with the published [leases](crate::leases). Nothing may be granted in the cluster without a
+    /// lease there.
     pub leases: PathBuf,
     /// The nodes that keep deadlines.
     pub roster: Roster,
-    /// Whether `sitegated` runs on this node. Then a receipt must hold for the whole cluster, otherwise for this node alone.
+    /// Whether `sitegated` runs on this node. Then a receipt must hold for the whole cluster, otherwise for
+    /// this node alone.
     pub is_seat: bool,
     /// The callback for events.
     pub notify: Notify,
 }
 
-/// Passes an event to the daemon without blocking. A busy daemon drops the event, so repeat it while it holds.
+/// Passes an event to the daemon without blocking. A busy daemon drops the event, so repeat it while it
+/// holds.
 pub type Notify = Arc<dyn Fn(ClusterEvent) + Send + Sync>;
 
 /// An observation in the cluster.
@@ -49,7 +52,8 @@ pub enum ClusterEvent {
     Granted(Name),
 }
 
-/// The nodes of a cluster whose fence daemons each keep the deadlines; empty if only this node has a fence daemon.
+/// The nodes of a cluster whose fence daemons each keep the deadlines; empty if only this node has a fence
+/// daemon.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
     /// All nodes, by their names in the cluster; the same on every node.

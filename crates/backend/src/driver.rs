@@ -174,8 +174,8 @@ impl<B: Backend> AnyDriver for Bound<B> {
     }
 }
 
-/// A registered back end. Each method is documented under the same name in [`Settings`] or [`Backend`]. `check` and `warnings` take
-/// the drivers of all back ends, and pass on the back end's own.
+/// A registered back end. Each method is documented under the same name in [`Settings`] or [`Backend`].
+/// `check` and `warnings` take the drivers of all back ends, and pass on the back end's own.
 #[allow(missing_docs, reason = "they only forward")]
 pub trait Entry: Send + Sync {
     fn descriptor(&self) -> Descriptor;

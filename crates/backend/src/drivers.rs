@@ -1,7 +1,8 @@
 //! The registry of sitegate's back ends, and the keys that each has in `fenced.toml`.
 //!
-//! `sitegated` links this module to validate the file, so it must stay free of large libraries. A back end that needs none is one
-//! module here and one line in [`registry`]. Any other keeps only its settings here, and `sitegate_fence::backends` adds the rest.
+//! `sitegated` links this module to validate the file, so it must stay free of large libraries. A back end
+//! that needs none is one module here and one line in [`registry`]. Any other keeps only its settings here,
+//! and `sitegate_fence::backends` adds the rest.
 
 use crate::Registry;
 

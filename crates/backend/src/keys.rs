@@ -12,8 +12,8 @@ use crate::machine::WatchdogConfig;
 use crate::value::{Table, Value};
 use crate::verb::Verb;
 
-/// The keys of one hook or level. Report every problem and go on where possible, so that the user sees them all at once: a file
-/// with any problem is refused.
+/// The keys of one hook or level. Report every problem and go on where possible, so that the user sees them
+/// all at once: a file with any problem is refused.
 pub struct Keys<'a> {
     table: &'a Spanned<Table>,
     source: &'a Source,
@@ -54,7 +54,8 @@ impl<'a> Keys<'a> {
         self.verb
     }
 
-    /// The value of `key`, if it is written. `T` must not contain a [`Spanned`]; see [`list`](Self::list) and [`table`](Self::table).
+    /// The value of `key`, if it is written. `T` must not contain a [`Spanned`]; see [`list`](Self::list) and
+    /// [`table`](Self::table).
     pub fn get<T: DeserializeOwned>(&mut self, key: &str) -> Result<Option<Spanned<T>>, Reported> {
         self.table.get_ref().get(key).map(|value| self.typed(value)).transpose()
     }
@@ -158,7 +159,8 @@ impl<'a> Keys<'a> {
         if let Ok(typed) = value.get_ref().plain().try_into() {
             return Ok(Spanned::new(value.span(), typed));
         }
-        // Parsing the value as a file of its own words the error like that of any other key, and keeps text out of the cause.
+        // Parsing the value as a file of its own words the error like that of any other key, and keeps text
+        // out of the cause.
         let alone = Source::new(self.source.file(), format!("value = {}", value.get_ref().plain()));
         let error = alone.parse::<BTreeMap<String, T>>().err();
         let first = error.as_ref().and_then(|error| error.diagnostics().first());

@@ -11,8 +11,9 @@
 //! leases.d/XX    RESOURCE TOKEN INCARNATION BOOT_NS RAW_NS ACTIVITY [COHORT]
 //! ```
 //!
-//! A cohort's deadline stands for that of each resource in it; where there is none yet, the resource's own is good, and no later. So
-//! files are replaced one by one, those in `leases.d` first, and read the other way round; without `leases` nothing is armed.
+//! A cohort's deadline stands for that of each resource in it; where there is none yet, the resource's own is
+//! good, and no later. So files are replaced one by one, those in `leases.d` first, and read the other way
+//! round; without `leases` nothing is armed.
 //!
 //! Format 1 has no `leases.d` and no cohorts: the lines of the resources follow the header.
 

@@ -11,7 +11,8 @@ use crate::program::BoxFuture;
 
 /// The daemon's services for a level that resets this machine.
 pub trait Machine {
-    /// Reboots as soon as the fence of `resource` is in the journal, or after `record_within`. The future ends only if that fails.
+    /// Reboots as soon as the fence of `resource` is in the journal, or after `record_within`. The future
+    /// ends only if that fails.
     fn reboot(
         &self,
         resource: &Name,
@@ -29,10 +30,11 @@ pub trait Machine {
 pub enum RebootMethod {
     /// `Sysrq`, and `Syscall` if that fails. In a container, only `Syscall`. Needs `CAP_SYS_BOOT`.
     Auto,
-    /// `reboot(2)`, which stops most watchdogs and then waits for every device driver to shut down. In a PID namespace it ends only
-    /// that namespace. Needs `CAP_SYS_BOOT`.
+    /// `reboot(2)`, which stops most watchdogs and then waits for every device driver to shut down. In a PID
+    /// namespace it ends only that namespace. Needs `CAP_SYS_BOOT`.
     Syscall,
-    /// `b` to `/proc/sysrq-trigger`, which waits for nothing. It resets the host even from inside a container.
+    /// `b` to `/proc/sysrq-trigger`, which waits for nothing. It resets the host even from inside a
+    /// container.
     Sysrq,
 }
 

@@ -29,12 +29,14 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Runs programs in the daemon's containment.
 pub trait Runner: fmt::Debug + Send + Sync {
-    /// Runs a program to its end or its limit, or until `cancel` is sent or dropped. Nothing of it is left afterwards, except what a
-    /// successful `start` has started. The future must be run to its end, because it does the killing.
+    /// Runs a program to its end or its limit, or until `cancel` is sent or dropped. Nothing of it is left
+    /// afterwards, except what a successful `start` has started. The future must be run to its end, because
+    /// it does the killing.
     fn run(&self, run: Run, cancel: oneshot::Receiver<()>) -> BoxFuture<Result<Exited, ProgramError>>;
 
-    /// Takes the process that `pid_file` names into the containment of `resource`, with all its descendants, and returns their
-    /// number. After a success, the fence that ends `token` kills them. After an error, a fence may kill some of them.
+    /// Takes the process that `pid_file` names into the containment of `resource`, with all its descendants,
+    /// and returns their number. After a success, the fence that ends `token` kills them. After an error, a
+    /// fence may kill some of them.
     fn adopt(&self, resource: Name, token: Token, pid_file: PathBuf) -> BoxFuture<Result<usize, AdoptError>>;
 
     /// The living processes that programs of `resource` have started, with their keepers.

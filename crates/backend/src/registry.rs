@@ -30,7 +30,8 @@ impl Registry {
         self
     }
 
-    /// Adds a back end's settings alone. That is enough to validate `fenced.toml` and compute its times; every operation fails.
+    /// Adds a back end's settings alone. That is enough to validate `fenced.toml` and compute its times;
+    /// every operation fails.
     #[must_use]
     pub fn with_settings<S: Settings>(self) -> Self {
         self.with(SettingsOnly::<S>(PhantomData))

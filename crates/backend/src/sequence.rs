@@ -19,7 +19,8 @@ use crate::machine::{Machine, RebootMethod};
 use crate::program::{Abort, BoxFuture, ProgramError, Role};
 use crate::settings::{Descriptor, Reach, Settings};
 
-/// The most steps of a resource, and the most parts of a level. Each running step costs a process and three file descriptors.
+/// The most steps of a resource, and the most parts of a level. Each running step costs a process and three
+/// file descriptors.
 pub const STEPS_MAX: usize = 16;
 
 /// A hook or level with its time limit. It may consist of several, which run one after the other.

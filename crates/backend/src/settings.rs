@@ -46,13 +46,14 @@ pub trait Settings: Clone + fmt::Debug + PartialEq + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The user that its programs run as, unless that is the daemon's own. An unknown user is an error of the configuration.
+    /// The user that its programs run as, unless that is the daemon's own. An unknown user is an error of the
+    /// configuration.
     fn user(&self) -> Option<&str> {
         None
     }
 
-    /// The most programs that it runs at once through the daemon, which reserves file descriptors for them. A hook that runs none
-    /// does not queue behind other hooks.
+    /// The most programs that it runs at once through the daemon, which reserves file descriptors for them. A
+    /// hook that runs none does not queue behind other hooks.
     fn programs_at_once(&self) -> usize {
         0
     }
@@ -69,7 +70,8 @@ pub struct Descriptor {
     pub hook: Option<HookSyntax>,
     /// The keys that a hook may have, apart from the one that selects the back end and `within`.
     pub hook_keys: &'static [&'static str],
-    /// The keys of its hooks and levels whose values cannot be secret, with spaces between them. A report hides all others.
+    /// The keys of its hooks and levels whose values cannot be secret, with spaces between them. A report
+    /// hides all others.
     pub public_keys: &'static str,
     /// Where the resource runs.
     pub reach: Reach,
@@ -92,8 +94,8 @@ impl Descriptor {
         }
     }
 
-    /// Whether a level restarts this machine. Such a level counts as one that cannot fail. It has succeeded once the machine has
-    /// restarted, and is not run again then.
+    /// Whether a level restarts this machine. Such a level counts as one that cannot fail. It has succeeded
+    /// once the machine has restarted, and is not run again then.
     #[must_use]
     pub fn restarts_machine(&self) -> bool {
         self.effect != Effect::StopsResource
@@ -114,12 +116,14 @@ pub struct HookSyntax {
 pub enum Reach {
     /// Among the processes that the daemon contains, and kills before any level.
     Contained,
-    /// On this host, outside the containment: the plan must begin with a level that stops it, or only restart the machine.
+    /// On this host, outside the containment: the plan must begin with a level that stops it, or only restart
+    /// the machine.
     Host,
-    /// On any node of a cluster: the plan must begin with a level that stops it, and a restart of this machine proves nothing.
+    /// On any node of a cluster: the plan must begin with a level that stops it, and a restart of this
+    /// machine proves nothing.
     Cluster,
-    /// On the nodes that enrol with this host, each of which has a plan of its own: the plan must begin with a level that waits for their
-    /// receipts, and a restart of this machine proves nothing.
+    /// On the nodes that enrol with this host, each of which has a plan of its own: the plan must begin with
+    /// a level that waits for their receipts, and a restart of this machine proves nothing.
     Nodes,
     /// Nowhere: `start` only directs clients to the resource, so there is nothing to stop or fence. The
     /// daemon repeats it while the resource is started, and its failure is a problem, not a failed start.

@@ -116,7 +116,8 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
         fenced: fenced.clone().filter(|_| member.peer.is_site),
     });
     let imported = Imported { members: members.collect(), formation: formation(&acquire_after), became };
-    // The files are for other hosts, so member.toml is only parsed: the certificates and programs of this host do not matter.
+    // The files are for other hosts, so member.toml is only parsed: the certificates and programs of this
+    // host do not matter.
     let written = Source::new("formation.toml", imported.formation.as_str());
     let parsed = Formation::parse(&written)?;
     for member in &imported.members {

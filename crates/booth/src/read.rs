@@ -6,7 +6,8 @@ use std::path::Path;
 
 use sitegate_host::diagnostic::{ConfigError, FILE_BYTES_MAX, Source};
 
-/// Reads `file`. Bytes that are not UTF-8 become U+FFFD, which [`Conf::parse`](crate::Conf::parse) refuses in values that are kept.
+/// Reads `file`. Bytes that are not UTF-8 become U+FFFD, which [`Conf::parse`](crate::Conf::parse) refuses in
+/// values that are kept.
 ///
 /// # Errors
 /// The file cannot be read, or is too large.

@@ -106,7 +106,8 @@ impl Draft {
                 self.prerequisites.push(words[..4].join(" "));
             }
             "mode" => self.manual = entry.value.eq_ignore_ascii_case("manual"),
-            // Discarded, so any value will do. The example in booth's manual breaks booth's own rule for the first two.
+            // Discarded, so any value will do. The example in booth's manual breaks booth's own rule for the
+            // first two.
             "timeout" | "retries" | "weights" => {}
             _ => return Ok(false),
         }

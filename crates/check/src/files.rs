@@ -21,8 +21,9 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Loads a directory. Given a file, it loads the directory around it, with that file in place of the one of its kind: a draft
-    /// such as `formation.toml.new` is checked against the other two. Only such a draft is taken as written, whatever the quorum has committed.
+    /// Loads a directory. Given a file, it loads the directory around it, with that file in place of the one
+    /// of its kind: a draft such as `formation.toml.new` is checked against the other two. Only such a draft
+    /// is taken as written, whatever the quorum has committed.
     pub(crate) fn load(path: &Path, backends: &Registry) -> Result<Self, ConfigError> {
         let is_draft = directory_of(path) == path && path.exists() && !path.is_dir();
         let draft = is_draft.then(|| Source::read(path)).transpose()?;

@@ -124,8 +124,8 @@ pub fn check_on_host(
     Ok(checked)
 }
 
-/// Whether this is the host that the files are for, and the caller has the daemon's rights. Elsewhere, missing programs and
-/// certificates mean nothing.
+/// Whether this is the host that the files are for, and the caller has the daemon's rights. Elsewhere,
+/// missing programs and certificates mean nothing.
 fn is_installed(Local { tls, .. }: &Local) -> bool {
     [&tls.ca, &tls.cert, &tls.key].into_iter().all(|file| File::open(file).is_ok())
 }
@@ -242,7 +242,8 @@ impl<'a> Host<'a> {
         // As long as every plan has its turn at once, none waits for another.
         let is_queued = fence.resources.len() > fence.concurrency.get();
         let planned = if is_queued { self.all_within } else { plan.within(fence.kill_within) };
-        // The watchdog is petted until the longest plan should be over, unless this one stops the petting itself.
+        // The watchdog is petted until the longest plan should be over, unless this one stops the petting
+        // itself.
         let has_backstop = fence.watchdog.is_some() && !plan.ends_in_watchdog();
         let longest = if has_backstop { self.all_within } else { planned };
         let [planned, budget] = [planned, longest]

@@ -1,4 +1,5 @@
-//! The rules for the tickets that `fence_sitegate` revokes (docs/clusters.md): `node/NAME` with `only = "NAME"`.
+//! The rules for the tickets that `fence_sitegate` revokes (docs/clusters.md): `node/NAME` with
+//! `only = "NAME"`.
 
 use sitegate_backend::config::{Config as FenceConfig, Resource};
 use sitegate_backend::drivers::cluster_node::ClusterNode;

@@ -5,9 +5,9 @@
 //! replicated SOCKET TICKET LISTEN [PEER…]
 //! ```
 //!
-//! The holder counts, copies each value to its peers with its token, and prints `TOKEN VALUE COPIES`. A replica refuses what
-//! comes with a smaller token than the largest that it has seen, so what a holder of yesterday still sends changes nothing. Whoever
-//! connects and writes nothing reads `TOKEN VALUE`.
+//! The holder counts, copies each value to its peers with its token, and prints `TOKEN VALUE COPIES`. A
+//! replica refuses what comes with a smaller token than the largest that it has seen, so what a holder of
+//! yesterday still sends changes nothing. Whoever connects and writes nothing reads `TOKEN VALUE`.
 
 use std::error::Error;
 use std::path::Path;

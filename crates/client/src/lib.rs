@@ -26,9 +26,10 @@
 //! # }
 //! ```
 //!
-//! What this cannot do is stop the application. A process that is frozen after it has entered a section wakes up in it. Only
-//! storage that compares tokens is safe from that, or an application that the fence daemon kills: one that `start` has started,
-//! that runs under `sitegate run`, or that has joined (`docs/clients.md`, "Joining").
+//! What this cannot do is stop the application. A process that is frozen after it has entered a section wakes
+//! up in it. Only storage that compares tokens is safe from that, or an application that the fence daemon
+//! kills: one that `start` has started, that runs under `sitegate run`, or that has joined
+//! (`docs/clients.md`, "Joining").
 
 mod known;
 mod section;

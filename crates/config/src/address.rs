@@ -10,7 +10,8 @@ use sitegate_host::diagnostic::{Rejected, deserialize_text};
 /// The port of members that name none: booth's, so that firewalls that let booth through need no change.
 pub const PORT_DEFAULT: u16 = 9929;
 
-/// A DNS name or IP address with a port. Its [`Display`](fmt::Display) is `host:port`, with an IPv6 address in brackets.
+/// A DNS name or IP address with a port. Its [`Display`](fmt::Display) is `host:port`, with an IPv6 address
+/// in brackets.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     /// The machine.

@@ -8,8 +8,8 @@ use super::address::Address;
 use super::formation::Formation;
 use super::terms::WithoutQuorum;
 
-/// A SHA-256 over the meaning of a formation file: not over its bytes, so comments, order and defaults written out make no
-/// difference.
+/// A SHA-256 over the meaning of a formation file: not over its bytes, so comments, order and defaults
+/// written out make no difference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FormationDigest([u8; 32]);
 
@@ -50,8 +50,8 @@ impl fmt::Display for FormationDigest {
     }
 }
 
-// The canonical texts have one fact a line. No name or address can contain a space or a newline, so two different formations
-// never have the same text. The first line is the version of this scheme.
+// The canonical texts have one fact a line. No name or address can contain a space or a newline, so two
+// different formations never have the same text. The first line is the version of this scheme.
 
 /// The canonical text of the name and the members.
 pub fn id_map(formation: &Formation) -> String {

@@ -187,8 +187,8 @@ impl Configuration {
         &self.me
     }
 
-    /// Where to call `member`: at its addresses in force, and then at those in this host's file. Changing the former takes a quorum,
-    /// which wrong addresses prevent. A certificate proves who answers.
+    /// Where to call `member`: at its addresses in force, and then at those in this host's file. Changing the
+    /// former takes a quorum, which wrong addresses prevent. A certificate proves who answers.
     pub fn addresses_of(&self, member: &Member) -> Vec<Address> {
         let written = self.written.iter().filter(|written| written.name == member.name);
         let more = written.flat_map(|written| &written.addresses).filter(|it| !member.addresses.contains(it));
@@ -220,7 +220,8 @@ impl Configuration {
         self.outdated
     }
 
-    /// Whether somebody has changed formation.toml since `earlier`, although a committed text overrides the change.
+    /// Whether somebody has changed formation.toml since `earlier`, although a committed text overrides the
+    /// change.
     pub fn is_edited_in_vain(&self, earlier: &Self) -> bool {
         matches!(self.outdated, Some(Outdated::Text(_))) && self.file.is_some() && self.file != earlier.file
     }

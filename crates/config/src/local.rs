@@ -128,7 +128,8 @@ impl Local {
         file.resolve(source, me, formation, diagnostics)
     }
 
-    /// Reads and checks the file of a member that knows who it is. Its hooks are checked against the tickets of `formation`.
+    /// Reads and checks the file of a member that knows who it is. Its hooks are checked against the tickets
+    /// of `formation`.
     pub(super) fn parse_as(
         source: &Source,
         me: &Member,

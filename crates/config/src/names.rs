@@ -58,7 +58,8 @@ name!(
     MemberName, "a member", "-_."
 );
 name!(
-    /// The name of a person or program that gives commands or watches: 1 to 63 letters, digits, `-`, `_` and `.`.
+    /// The name of a person or program that gives commands or watches: 1 to 63 letters, digits, `-`, `_` and
+    /// `.`.
     PersonName, "a person", "-_."
 );
 

@@ -198,8 +198,8 @@ impl TermsEntry {
         })
     }
 
-    /// The terms of ticket `name`, which follows `leader`. Its fencing must end within the leader's lease, and the leader decides where
-    /// it goes, so it has the leader's lease and order.
+    /// The terms of ticket `name`, which follows `leader`. Its fencing must end within the leader's lease,
+    /// and the leader decides where it goes, so it has the leader's lease and order.
     pub(super) fn resolve_follower(
         &self,
         name: &TicketName,

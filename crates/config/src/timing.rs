@@ -31,7 +31,8 @@ pub struct RenewalBudget {
 }
 
 impl RenewalBudget {
-    /// The budget of a ticket with this `expire`, under the formation's heartbeat, worst round trip and drift.
+    /// The budget of a ticket with this `expire`, under the formation's heartbeat, worst round trip and
+    /// drift.
     pub fn new(expire: Duration, heartbeat: Duration, rtt_max: Duration, drift: ClockDrift) -> Self {
         let available = drift.shortened(expire);
         let fixed = 2 * rtt_max + WAKE_LATENESS_MAX;
@@ -54,8 +55,8 @@ impl RenewalBudget {
     }
 }
 
-/// Inequality 2: `worst case of the fence plan + margin ≤ A(1−ρ)`, so that a site that lost a ticket has fenced before
-/// another may acquire it.
+/// Inequality 2: `worst case of the fence plan + margin ≤ A(1−ρ)`, so that a site that lost a ticket has
+/// fenced before another may acquire it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FencingBudget {
     /// Worst case of the plan, with the margin.
@@ -69,9 +70,10 @@ pub struct FencingBudget {
 impl FencingBudget {
     /// The budget of a ticket with this `acquire-after`.
     ///
-    /// `plan_worst_case` is the longest that the site's fence plan can take until its last level is done, from the moment
-    /// that the deadline passes: the levels' limits, queueing behind other tickets, killing and reaping, the lateness of the
-    /// wake-up and the watchdog's time-out. The fence daemon's configuration knows it.
+    /// `plan_worst_case` is the longest that the site's fence plan can take until its last level is done,
+    /// from the moment that the deadline passes: the levels' limits, queueing behind other tickets, killing
+    /// and reaping, the lateness of the wake-up and the watchdog's time-out. The fence daemon's configuration
+    /// knows it.
     pub fn new(acquire_after: Duration, plan_worst_case: Duration, drift: ClockDrift) -> Self {
         let needed = plan_worst_case + FENCE_MARGIN;
         Self {

@@ -1,4 +1,5 @@
-//! Who may use the dashboard: a browser on loopback that has the token, on behalf of the dashboard's own page.
+//! Who may use the dashboard: a browser on loopback that has the token, on behalf of the dashboard's own
+//! page.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
-/// 128 random bits in hexadecimal, the first segment of every path. A cookie would also go to every other server on loopback.
-/// There is no `Debug`, so that no log can show it.
+/// 128 random bits in hexadecimal, the first segment of every path. A cookie would also go to every other
+/// server on loopback. There is no `Debug`, so that no log can show it.
 pub(crate) struct Token(String);
 
 impl Token {

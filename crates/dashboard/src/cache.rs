@@ -15,7 +15,8 @@ const SPACING: Duration = Duration::from_millis(40);
 
 type Entry<V> = Arc<OnceCell<(Instant, V)>>;
 
-/// Replies by request. It holds those that are pending, at most one per connection of a browser, and those that are still fresh.
+/// Replies by request. It holds those that are pending, at most one per connection of a browser, and those
+/// that are still fresh.
 pub(crate) struct Cache<K, V> {
     fresh_for: Duration,
     entries: Mutex<HashMap<K, Entry<V>>>,

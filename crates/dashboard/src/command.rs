@@ -55,7 +55,8 @@ impl Allowed {
         }))
     }
 
-    /// Sends the command once, and returns its progress as JSON lines. Only the user repeats a command, with the same key.
+    /// Sends the command once, and returns its progress as JSON lines. Only the user repeats a command, with
+    /// the same key.
     pub(crate) async fn send(
         &self,
         client: &Client,

@@ -14,9 +14,11 @@ use crate::refusal::describe;
 
 /// The pause between two polls. With the page's own pause, a change shows within a second.
 const POLL_EVERY: Duration = Duration::from_millis(400);
-/// How long a member may take before the others are asked as well. The first reply wins, so a slow link still works.
+/// How long a member may take before the others are asked as well. The first reply wins, so a slow link still
+/// works.
 const ASK_OTHERS_AFTER: Duration = Duration::from_millis(1500);
-/// Replies in a row after which the chosen member is used again. A member that has just started reaches nobody yet.
+/// Replies in a row after which the chosen member is used again. A member that has just started reaches
+/// nobody yet.
 const REPLIES_TO_RETURN: usize = 5;
 /// Tickets of an unreachable holder that get a countdown at the top of the page.
 const COUNTDOWNS_MAX: usize = 3;

@@ -160,7 +160,8 @@ async fn command(State(shared): App, body: Bytes) -> Result<Response, RequestErr
 }
 
 impl Shared {
-    /// Answers from `cache`, or with `request` to the current member. If another member takes over meanwhile, that one is asked.
+    /// Answers from `cache`, or with `request` to the current member. If another member takes over meanwhile,
+    /// that one is asked.
     async fn relay<F: Future<Output = Result<Value, Error>>>(
         &self,
         cache: &Replies,

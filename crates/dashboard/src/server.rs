@@ -46,7 +46,8 @@ pub enum StartError {
     Member(sitegate_api::Error),
 }
 
-/// A dashboard that listens, and has had a first reply from a member. It answers browsers while [`serve`](Self::serve) runs.
+/// A dashboard that listens, and has had a first reply from a member. It answers browsers while
+/// [`serve`](Self::serve) runs.
 pub struct Dashboard {
     listener: TcpListener,
     address: SocketAddr,

@@ -1,4 +1,5 @@
-//! The deadman against a shell of a few lines: a disk that can be told to wait or to fail, and a list of orders.
+//! The deadman against a shell of a few lines: a disk that can be told to wait or to fail, and a list of
+//! orders.
 
 mod arming;
 mod bounds;

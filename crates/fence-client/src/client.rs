@@ -30,8 +30,8 @@ pub struct Client {
     waiting: Arc<Waiting>,
 }
 
-/// The events pushed by the daemon, in order. The stream ends with the connection. It must be read: while it is full,
-/// replies wait as well.
+/// The events pushed by the daemon, in order. The stream ends with the connection. It must be read: while it
+/// is full, replies wait as well.
 #[derive(Debug)]
 pub struct Events(mpsc::Receiver<Event>);
 

@@ -13,10 +13,12 @@ use crate::client::ClientError;
 use crate::request::REPLY_BYTES_MAX;
 use crate::wire::{Name, Token};
 
-/// The longest time between two lines to a subscriber. A line without changes shows that the daemon does not hang.
+/// The longest time between two lines to a subscriber. A line without changes shows that the daemon does not
+/// hang.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// The request that subscribes a connection. The daemon answers with all findings, and then sends each change.
+/// The request that subscribes a connection. The daemon answers with all findings, and then sends each
+/// change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 #[non_exhaustive]
@@ -52,7 +54,8 @@ pub enum Kind {
     NodeSilent,
     /// The roll of the site's nodes is lost or cannot be written, so the site can give no receipt.
     RollLost,
-    /// A stop has failed and ended in a reset of the host. The resource cannot be armed until its plan has passed a test.
+    /// A stop has failed and ended in a reset of the host. The resource cannot be armed until its plan has
+    /// passed a test.
     ResetHost,
     /// The leases cannot be written to the runtime directory, so nothing can be armed or extended.
     CannotPublish,
@@ -152,8 +155,8 @@ impl Subscription {
         Ok(Self(BufReader::new(stream)))
     }
 
-    /// All current findings on the first call, and the next changes, if any, on each later one. `None` if the daemon is of a release that
-    /// reports no findings. Not safe to cancel.
+    /// All current findings on the first call, and the next changes, if any, on each later one. `None` if the
+    /// daemon is of a release that reports no findings. Not safe to cancel.
     ///
     /// # Errors
     /// [`ClientError`]; the subscription is over then.

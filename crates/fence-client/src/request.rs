@@ -1,5 +1,5 @@
-//! Requests, replies and events: one JSON object a line, in each direction. `docs/api.md` shows them as a shell
-//! script would write them.
+//! Requests, replies and events: one JSON object a line, in each direction. `docs/api.md` shows them as a
+//! shell script would write them.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,16 @@ use serde_json::Value;
 use crate::status::{Deadlines, Extended, HistoryEntry, Joined, Status, TestedResource, Watched};
 use crate::wire::{Deadline, Extension, Incarnation, Name, Notice, Reason, Receipt, Refusal, Token};
 
-/// The version of this protocol, sent in the answer to `hello`. It grows with every change, and the daemon goes on serving
-/// the clients of earlier versions. Version 2 added `reload`, `allow`, `findings`, and the requests of a seat and its deputies.
-/// Version 3 added `replace-plans`.
+/// The version of this protocol, sent in the answer to `hello`. It grows with every change, and the daemon
+/// goes on serving the clients of earlier versions. Version 2 added `reload`, `allow`, `findings`, and the
+/// requests of a seat and its deputies. Version 3 added `replace-plans`.
 pub const PROTOCOL_VERSION: u32 = 3;
 
-/// The longest line the daemon accepts, in bytes: an `extend` of ten thousand resources with the longest names fits.
+/// The longest line the daemon accepts, in bytes: an `extend` of ten thousand resources with the longest
+/// names fits.
 pub const LINE_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The longest line a client accepts, in bytes: the `status` of ten thousand resources with the longest names, each with a
-/// receipt, fits.
+/// The longest line a client accepts, in bytes: the `status` of ten thousand resources with the longest
+/// names, each with a receipt, fits.
 pub const REPLY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A request from a client.

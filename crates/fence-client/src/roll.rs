@@ -1,5 +1,5 @@
-//! The requests for a site of several nodes without a cluster manager. [`Request`](crate::request::Request) cannot grow, because
-//! programs match all of its variants.
+//! The requests for a site of several nodes without a cluster manager. [`Request`](crate::request::Request)
+//! cannot grow, because programs match all of its variants.
 
 use std::path::Path;
 
@@ -79,8 +79,8 @@ pub async fn ask(path: &Path, request: &Request) -> Result<Reply, ClientError> {
 }
 
 impl Client {
-    /// Like [`send`](Self::send) with `arm`, but also under the token of the last receipt, which is void from then on. Only
-    /// for a node that its seat has just enrolled.
+    /// Like [`send`](Self::send) with `arm`, but also under the token of the last receipt, which is void from
+    /// then on. Only for a node that its seat has just enrolled.
     pub fn send_arm_again(
         &self,
         (resource, token, deadline): (Name, Token, Deadline),

@@ -7,19 +7,22 @@ use crate::client::{Client, ClientError};
 use crate::request::Reply;
 use crate::wire::{Name, Reason, Token};
 
-/// A request. Each is answered with [`Reply::Stopped`] once its programs have ended, and with why they have failed.
+/// A request. Each is answered with [`Reply::Stopped`] once its programs have ended, and with why they have
+/// failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Request {
-    /// Runs a hook of `member.toml`. The answer is an error unless the file beside `fenced.toml` has that hook.
+    /// Runs a hook of `member.toml`. The answer is an error unless the file beside `fenced.toml` has that
+    /// hook.
     RunCheck(Check),
     /// Kills the check with this number, if it still runs.
     CancelCheck {
         /// See [`Check::number`].
         number: u64,
     },
-    /// Runs the plan of a stopped resource, short of the level that resets the host. The resource stays armed.
+    /// Runs the plan of a stopped resource, short of the level that resets the host. The resource stays
+    /// armed.
     TryPlan {
         /// The resource.
         resource: Name,

@@ -58,7 +58,8 @@ pub struct Deadlines {
 }
 
 impl Status {
-    /// The longest that fencing `resource` takes. As long as every plan has its turn at once, none waits for another.
+    /// The longest that fencing `resource` takes. As long as every plan has its turn at once, none waits for
+    /// another.
     #[must_use]
     pub fn worst_case(&self, resource: &ResourceStatus) -> std::time::Duration {
         let alone = self.resources.len() <= self.concurrency;
@@ -160,7 +161,8 @@ pub enum Resetting {
 }
 
 impl Resetting {
-    /// For a plan of so many `levels`, and with its [`certain`](PlanStatus::certain); `None` if it never resets the host.
+    /// For a plan of so many `levels`, and with its [`certain`](PlanStatus::certain); `None` if it never
+    /// resets the host.
     #[must_use]
     pub const fn of(levels: usize, certain: bool) -> Option<Self> {
         match (levels, certain) {

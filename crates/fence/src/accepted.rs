@@ -71,7 +71,8 @@ struct Named {
     runtime_dir: PathBuf,
 }
 
-/// The directories that the daemon of a file has used last. They are kept beside that file, the one place that no edit can move.
+/// The directories that the daemon of a file has used last. They are kept beside that file, the one place
+/// that no edit can move.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct LastUsed {
     /// The configuration file's path. A copy of its directory belongs to another daemon.
@@ -114,7 +115,8 @@ pub(crate) fn left_behind(config: &Config, path: &Path) -> Option<Config> {
     if_needed(path, text, &config.backends).filter(|before| places(before) != places(config))
 }
 
-/// The runtime directory that was used last, or else the one that the file names. The file may be wrong, so only that line counts.
+/// The runtime directory that was used last, or else the one that the file names. The file may be wrong, so
+/// only that line counts.
 pub(crate) fn runtime_dir(path: &Path) -> PathBuf {
     if let Some(last) = LastUsed::read(path).filter(|last| last.runtime_dir.join(FILE_NAME).exists()) {
         return last.runtime_dir;

@@ -47,7 +47,8 @@ struct Arguments {
     /// Validate the configuration and the fence agents' options, print the worst-case fencing times, and exit
     #[arg(long, conflicts_with = "guard")]
     check: bool,
-    /// Keep running, and start a stand-in daemon whenever a ticket is armed and no fence daemon runs (sitegate-guard.service)
+    /// Keep running, and start a stand-in daemon whenever a ticket is armed and no fence daemon runs
+    /// (sitegate-guard.service)
     #[arg(long)]
     guard: bool,
     #[command(subcommand)]

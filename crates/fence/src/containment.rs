@@ -54,7 +54,8 @@ const STRIKING: &str = "the kill at the deadline has not returned from the kerne
 const JOIN_ROLE: &str = "join";
 /// The role of adopted processes.
 const ADOPTED_ROLE: &str = "adopted";
-/// How often an adopted tree is searched for processes that were forked while others were moved. Two searches are usual.
+/// How often an adopted tree is searched for processes that were forked while others were moved. Two searches
+/// are usual.
 const ADOPTION_ROUNDS_MAX: usize = 100;
 
 /// Runs programs under keepers and kills them.
@@ -250,7 +251,8 @@ impl Containment {
         Ok(swept)
     }
 
-    /// Kills all of a resource that stays armed. Unlike [`kill`](Self::kill), it leaves the strike at the deadline in place.
+    /// Kills all of a resource that stays armed. Unlike [`kill`](Self::kill), it leaves the strike at the
+    /// deadline in place.
     pub(crate) async fn kill_while_armed(
         &self,
         resource: &Name,
@@ -410,7 +412,8 @@ impl Containment {
 /// The components that name the group and the mark of a resource, or of one of its roles.
 fn path(resource: &Name, role: Option<&str>) -> impl Iterator<Item = String> {
     let (first, second) = match role {
-        // Outside their resources: a routine run that is stuck in the kernel must not fail a fence. No resource has such a file name.
+        // Outside their resources: a routine run that is stuck in the kernel must not fail a fence. No
+        // resource has such a file name.
         Some(role @ (MONITOR | ANNOUNCE)) => (format!("%{role}"), Some(resource.file_name())),
         Some(role) if role.starts_with(CHECK_PREFIX) => ("%checks".to_owned(), Some(role.to_owned())),
         role => (resource.file_name(), role.map(str::to_owned)),

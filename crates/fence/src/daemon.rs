@@ -152,8 +152,8 @@ fn watchdog_period(manager: &ServiceManager) -> Duration {
     manager.watchdog().map_or(WATCHDOG_PERIOD, |limit| limit / 3).max(Duration::from_millis(1))
 }
 
-/// How many requests one turn takes at most: enough to share one sync and one file of leases, few enough that nothing else
-/// waits for long.
+/// How many requests one turn takes at most: enough to share one sync and one file of leases, few enough that
+/// nothing else waits for long.
 const TURN_MAX: usize = 256;
 
 /// How long requests are served before completions are checked, in ns. It is far below any time limit, and

@@ -35,7 +35,8 @@ pub(crate) struct Definition {
     /// The last accepted file.
     pub(crate) text: String,
     pub(crate) deferred: Deferred,
-    /// The boots whose armings it covers. After a rollback, an earlier release arms without updating this file.
+    /// The boots whose armings it covers. After a rollback, an earlier release arms without updating this
+    /// file.
     pub(crate) boots: BTreeSet<String>,
 }
 

@@ -1,8 +1,9 @@
 //! `sitegate-fenced --guard`: keeps deadlines enforced while the fence daemon's unit is stopped.
 //!
-//! The guard has a unit of its own, because a masked or removed unit loses its `ExecStopPost=` and `KillMode=`. It fences nothing
-//! itself. When something is armed and no fence daemon holds the lock, it starts one: the *stand-in*. That is an ordinary fence daemon
-//! with the configuration that was last in force. It ends when the regular daemon starts, or when nothing is armed any more.
+//! The guard has a unit of its own, because a masked or removed unit loses its `ExecStopPost=` and
+//! `KillMode=`. It fences nothing itself. When something is armed and no fence daemon holds the lock, it
+//! starts one: the *stand-in*. That is an ordinary fence daemon with the configuration that was last in
+//! force. It ends when the regular daemon starts, or when nothing is armed any more.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -77,7 +78,8 @@ fn start(program: &Path, config: &Path) -> io::Result<Child> {
         .spawn()
 }
 
-/// Waits for the stand-in. Ends it after two checks that find nothing armed, so that its last receipts reach `sitegated`.
+/// Waits for the stand-in. Ends it after two checks that find nothing armed, so that its last receipts reach
+/// `sitegated`.
 fn supervise(mut stand_in: Child, config: &Path, backends: &Registry) -> io::Result<()> {
     let mut read = Instant::now();
     let mut was_idle = false;
@@ -117,7 +119,8 @@ fn stand_in_lock(runtime_dir: &Path) -> PathBuf {
     runtime_dir.join(STAND_IN_LOCK)
 }
 
-/// If this process is a stand-in: the configuration that was last in force, and the lock by which the regular daemon finds the process.
+/// If this process is a stand-in: the configuration that was last in force, and the lock by which the regular
+/// daemon finds the process.
 #[must_use]
 pub fn as_stand_in(config: &Path, backends: &Registry) -> Option<(Config, Option<LockFile>)> {
     let kept = is_stand_in().then(|| accepted::in_force(config, backends))??;

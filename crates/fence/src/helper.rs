@@ -1,6 +1,7 @@
 //! Passes arguments to the daemon's own helper processes in their environment.
 //!
-//! The arguments name tickets, units and programs. On a command line they would match a hook's `pgrep -f` for the service.
+//! The arguments name tickets, units and programs. On a command line they would match a hook's `pgrep -f` for
+//! the service.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt;

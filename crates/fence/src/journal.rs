@@ -1,9 +1,10 @@
-//! The durable state: one append-only file, because arming thousands of tickets at once must cost one sync and not
-//! thousands.
+//! The durable state: one append-only file, because arming thousands of tickets at once must cost one sync
+//! and not thousands.
 //!
-//! Each line is a batch of records that were synced together: the CRC-32 of the rest in hexadecimal, a space, JSON. A
-//! last line that is incomplete or damaged was never acknowledged (a crash hit its write) and is cut off; damage anywhere
-//! else is [`Loaded::corrupt`]. The newest record of a resource counts. When the file has grown, it is rewritten as a whole.
+//! Each line is a batch of records that were synced together: the CRC-32 of the rest in hexadecimal, a space,
+//! JSON. A last line that is incomplete or damaged was never acknowledged (a crash hit its write) and is cut
+//! off; damage anywhere else is [`Loaded::corrupt`]. The newest record of a resource counts. When the file
+//! has grown, it is rewritten as a whole.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;

@@ -1,10 +1,11 @@
 //! The keeper: a small process between the daemon and each program it runs, `sitegate-fenced keeper`.
 //!
-//! It adopts whatever the program leaves running (it is a subreaper, see prctl(2)), and reads the program's output, so that no pipe
-//! breaks, however often the daemon is restarted.
+//! It adopts whatever the program leaves running (it is a subreaper, see prctl(2)), and reads the program's
+//! output, so that no pipe breaks, however often the daemon is restarted.
 //!
-//! It never enters the program's control group. `su -` moves a service into a login session's group and clears its environment, and
-//! then only its descent from the keeper shows whose it is. So the keeper has to survive the kill of the group.
+//! It never enters the program's control group. `su -` moves a service into a login session's group and
+//! clears its environment, and then only its descent from the keeper shows whose it is. So the keeper has to
+//! survive the kill of the group.
 
 use std::ffi::{CStr, OsString};
 use std::io::{self, PipeReader, Read, Write};
@@ -42,10 +43,11 @@ pub const SUBCOMMAND: &str = "keeper";
 
 /// The keepers' name in process lists.
 pub(crate) const PROCESS_NAME: &CStr = c"fenced-keeper";
-/// The control group of the keepers that stay, beside those of the resources. No resource has such a file name.
+/// The control group of the keepers that stay, beside those of the resources. No resource has such a file
+/// name.
 const GROUP: &str = "%keepers";
-/// How long the daemon may leave a full pipe unread before output is dropped. A program must not stall because
-/// somebody froze the daemon.
+/// How long the daemon may leave a full pipe unread before output is dropped. A program must not stall
+/// because somebody froze the daemon.
 const UNREAD_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 /// How long the last output may take to be read after all processes have ended.
 const LAST_OUTPUT: Duration = Duration::from_millis(200);
@@ -70,7 +72,8 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     })
 }
 
-/// Becomes the program of the invocation that the arguments after [`LAUNCH`] give. Returns only if that fails.
+/// Becomes the program of the invocation that the arguments after [`LAUNCH`] give. Returns only if that
+/// fails.
 #[must_use]
 pub fn launch(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     with_invocation(arguments, launch::launch)

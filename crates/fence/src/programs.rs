@@ -133,7 +133,8 @@ impl Programs {
         outcome
     }
 
-    /// The account of the program's user, for its keeper. Only a start asks the name service about a user that is known.
+    /// The account of the program's user, for its keeper. Only a start asks the name service about a user
+    /// that is known.
     async fn account(&self, run: &Run) -> Result<Option<String>, Box<dyn Error + Send + Sync>> {
         let Some(name) = &run.user else { return Ok(None) };
         let patience = if run.role.stays() { FRESH_ACCOUNT.min(run.within / 4) } else { Duration::ZERO };
@@ -210,7 +211,8 @@ async fn read_report(from: pipe::Receiver) -> Ending {
     Fate::parse(&String::from_utf8_lossy(&line)).map_or(Ending::Died, Ending::Reported)
 }
 
-/// Whether `run` is a level that another site may be counting on to end in time, or one of the daemon's own helpers for a level.
+/// Whether `run` is a level that another site may be counting on to end in time, or one of the daemon's own
+/// helpers for a level.
 fn is_urgent(run: &Run) -> bool {
     run.role.of_plan() && (run.command[0] == OWN_PROGRAM || !run.environment.reason.is_voluntary())
 }

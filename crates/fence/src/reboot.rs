@@ -62,7 +62,8 @@ fn serve(queue: &Receiver<Attempt>, restart: impl Fn(RebootMethod) -> String) {
 #[must_use]
 pub fn restart_machine(method: RebootMethod) -> String {
     match method {
-        // The trigger ignores namespaces and capabilities, so use it only where reboot(2) would restart the same machine.
+        // The trigger ignores namespaces and capabilities, so use it only where reboot(2) would restart the
+        // same machine.
         RebootMethod::Auto if is_host() && may_reboot() => {
             let sysrq = restart_machine(RebootMethod::Sysrq);
             format!("{sysrq}; {}", restart_machine(RebootMethod::Syscall))

@@ -1,8 +1,9 @@
-//! The daemon's use of the hardware watchdog: it runs while anything is armed or being fenced, and is petted until the *cutoff*, the
-//! last moment from which its reset still comes in time (docs/fencing.md, "The watchdog").
+//! The daemon's use of the hardware watchdog: it runs while anything is armed or being fenced, and is petted
+//! until the *cutoff*, the last moment from which its reset still comes in time
+//! (docs/fencing.md, "The watchdog").
 //!
-//! The kernel pets the device on open and on close too. So the cutoff survives restarts of the daemon, the device is closed at the
-//! cutoff, and no daemon opens it again until the fence has succeeded.
+//! The kernel pets the device on open and on close too. So the cutoff survives restarts of the daemon, the
+//! device is closed at the cutoff, and no daemon opens it again until the fence has succeeded.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -42,7 +43,8 @@ pub struct WatchdogControl {
     running: bool,
     /// Whether the cutoff has passed.
     abandoned: bool,
-    /// The cutoff of the earliest deadline at the last review. A fence that is noticed late gets no later one.
+    /// The cutoff of the earliest deadline at the last review. A fence that is noticed late gets no later
+    /// one.
     armed: u64,
     /// The cutoff of each unfinished fence.
     fences: BTreeMap<Name, u64>,
@@ -83,7 +85,8 @@ impl WatchdogControl {
         }
     }
 
-    /// Checks that the device can be used, by starting and stopping it. One that may not stop is checked at the first arming.
+    /// Checks that the device can be used, by starting and stopping it. One that may not stop is checked at
+    /// the first arming.
     ///
     /// # Errors
     /// Why it cannot be used.
@@ -158,7 +161,8 @@ impl WatchdogControl {
         self.fences.remove(resource);
     }
 
-    /// Pets the device until the earliest cutoff, of `armed` resources and of `fences`; stops it when nothing `needs` it.
+    /// Pets the device until the earliest cutoff, of `armed` resources and of `fences`; stops it when nothing
+    /// `needs` it.
     pub fn keep(&mut self, needs: bool, armed: u64, mut fences: BTreeMap<Name, u64>) {
         for (name, cutoff) in &mut fences {
             *cutoff = self.fences.get(name).copied().unwrap_or(self.armed.min(*cutoff));
@@ -243,7 +247,8 @@ impl WatchdogControl {
                 }
             }
         } else if let Some(held) = &mut self.device {
-            // If the daemon hangs now and is killed just before the timeout, the close pets the device again: leave room for two.
+            // If the daemon hangs now and is killed just before the timeout, the close pets the device again:
+            // leave room for two.
             held.limit(until_reset / 2);
             held.pet();
         }

@@ -1,7 +1,8 @@
-//! A whole back end in one file: its resource "runs" while a file exists. This is the example to copy for a new one.
+//! A whole back end in one file: its resource "runs" while a file exists. This is the example to copy for a
+//! new one.
 //!
-//! The daemon runs inside the test, with the test's registry. It takes over the signals and the log of its process, so the test has a
-//! program to itself.
+//! The daemon runs inside the test, with the test's registry. It takes over the signals and the log of its
+//! process, so the test has a program to itself.
 
 use std::io;
 use std::path::{Path, PathBuf};

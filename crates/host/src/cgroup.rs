@@ -1,4 +1,5 @@
-//! Control groups (version 2) which a process cannot leave by forking, and whose processes can all be killed at once.
+//! Control groups (version 2) which a process cannot leave by forking, and whose processes can all be killed
+//! at once.
 
 use std::ffi::{CString, OsStr};
 use std::fs;
@@ -23,8 +24,8 @@ impl Cgroup {
         Self { path: path.into() }
     }
 
-    /// The group with this path below the root of the hierarchy, as systemd and `/proc/PID/cgroup` give it; if a version 2
-    /// hierarchy is mounted.
+    /// The group with this path below the root of the hierarchy, as systemd and `/proc/PID/cgroup` give it;
+    /// if a version 2 hierarchy is mounted.
     #[must_use]
     pub fn of(path: &Path) -> Option<Self> {
         let mount = mount_point(&fs::read("/proc/self/mountinfo").ok()?)?;
@@ -49,7 +50,8 @@ impl Cgroup {
         Self { path: self.path.join(name) }
     }
 
-    /// Checks that this process can create groups here, move its children into them and kill them, by creating one.
+    /// Checks that this process can create groups here, move its children into them and kill them, by
+    /// creating one.
     ///
     /// # Errors
     /// The first requirement that is not met.
@@ -128,7 +130,8 @@ impl Cgroup {
         absent_is(false, events.map(|events| !events.lines().any(|line| line == "populated 0")))
     }
 
-    /// The processes in it and below, as far as they can be read. Only [`populated`](Self::populated) proves that there are none.
+    /// The processes in it and below, as far as they can be read. Only [`populated`](Self::populated) proves
+    /// that there are none.
     #[must_use]
     pub fn pids(&self) -> Vec<i32> {
         let own = fs::read_to_string(self.path.join("cgroup.procs")).unwrap_or_default();

@@ -66,8 +66,8 @@ pub fn duration_ns(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// A moment on `CLOCK_BOOTTIME` as it is passed to programs: seconds with milliseconds, comparable with the first number in
-/// `/proc/uptime`.
+/// A moment on `CLOCK_BOOTTIME` as it is passed to programs: seconds with milliseconds, comparable with the
+/// first number in `/proc/uptime`.
 #[must_use]
 pub fn uptime_seconds(boot_ns: u64) -> String {
     format!("{}.{:03}", boot_ns / NS_PER_S, boot_ns % NS_PER_S / 1_000_000)
@@ -105,8 +105,8 @@ impl Alarm {
         Ok(Self { timer: watch(timer(TimerfdFlags::NONBLOCK)?)? })
     }
 
-    /// Sets it to the earlier of a moment on `CLOCK_BOOTTIME` and one on `CLOCK_MONOTONIC_RAW` (ns both); `None`
-    /// turns it off. Replaces what was set before.
+    /// Sets it to the earlier of a moment on `CLOCK_BOOTTIME` and one on `CLOCK_MONOTONIC_RAW` (ns both);
+    /// `None` turns it off. Replaces what was set before.
     ///
     /// # Errors
     /// Those of `timerfd_settime(2)`.

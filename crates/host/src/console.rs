@@ -1,5 +1,5 @@
-//! Lines for people on standard output and standard error. Unlike `println!`, these do not panic when the reader has gone
-//! (`… | head`), which would replace the program's exit code.
+//! Lines for people on standard output and standard error. Unlike `println!`, these do not panic when the
+//! reader has gone (`… | head`), which would replace the program's exit code.
 
 use std::fmt::Arguments;
 use std::io::Write;
@@ -13,7 +13,8 @@ macro_rules! outln {
     ($($text:tt)*) => { $crate::console::write_line(std::io::stdout(), format_args!($($text)*)) };
 }
 
-/// Prints a line on standard error, with control characters escaped. In the journal, `error:` and `warning:` set the priority.
+/// Prints a line on standard error, with control characters escaped. In the journal, `error:` and `warning:`
+/// set the priority.
 #[macro_export]
 macro_rules! errln {
     ($($text:tt)*) => { $crate::console::write_diagnostic(format_args!($($text)*)) };

@@ -40,8 +40,8 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, DurableError> {
     }
 }
 
-/// Replaces a file as a whole, so that after a power failure it is either the old or the new one, and is the new one
-/// once this has returned.
+/// Replaces a file as a whole, so that after a power failure it is either the old or the new one, and is the
+/// new one once this has returned.
 ///
 /// # Errors
 /// If any step fails; then the file may be either one, and the disk should not be trusted.

@@ -17,7 +17,8 @@ impl From<LaterFormat> for io::Error {
     }
 }
 
-/// Checks a file that begins with `prefix` and the number of its format. Any other beginning is left to the file's parser.
+/// Checks a file that begins with `prefix` and the number of its format. Any other beginning is left to the
+/// file's parser.
 ///
 /// # Errors
 /// If the number is above `newest`.

@@ -1,4 +1,5 @@
-//! Named instances, with which one host is a member of several formations (docs/operations.md, "Several formations on one host").
+//! Named instances, with which one host is a member of several formations
+//! (docs/operations.md, "Several formations on one host").
 
 use std::path::{Path, PathBuf};
 
@@ -13,8 +14,8 @@ pub fn name(directory: &Path) -> Option<String> {
     (directory.parent()? == Path::new(DIRECTORY)).then(|| name.to_owned())
 }
 
-/// The default of a path, such as `/run/sitegate`, for the configuration in `directory`. A named instance gets `/run/sitegate@NAME`,
-/// so that it never shares state or sockets with another instance by accident.
+/// The default of a path, such as `/run/sitegate`, for the configuration in `directory`. A named instance
+/// gets `/run/sitegate@NAME`, so that it never shares state or sockets with another instance by accident.
 #[must_use]
 pub fn default_path(default: &str, directory: &Path) -> PathBuf {
     let Some(name) = name(directory) else { return default.into() };

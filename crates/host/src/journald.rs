@@ -37,7 +37,8 @@ pub(crate) fn is_stderr() -> bool {
     std::env::var("JOURNAL_STREAM").is_ok_and(|stream| is_stream(io::stderr(), &stream))
 }
 
-/// `JOURNAL_STREAM` is `DEVICE:INODE` (systemd.exec(5)). That it is set proves nothing: a redirected child inherits it.
+/// `JOURNAL_STREAM` is `DEVICE:INODE` (systemd.exec(5)). That it is set proves nothing: a redirected child
+/// inherits it.
 fn is_stream(file: impl AsFd, stream: &str) -> bool {
     rustix::fs::fstat(file).is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
 }
@@ -50,8 +51,8 @@ pub(crate) fn with_priority(level: Level, text: &str) -> String {
     })
 }
 
-/// Gives diagnostics their priorities: a line that begins with `error:` or `warning:` sets the priority of itself and of the
-/// lines after it. Lines before the first of these are left at the unit's default.
+/// Gives diagnostics their priorities: a line that begins with `error:` or `warning:` sets the priority of
+/// itself and of the lines after it. Lines before the first of these are left at the unit's default.
 pub(crate) fn diagnostics_with_priorities(text: &str) -> String {
     let mut level = None;
     let marked = text.lines().map(|line| {

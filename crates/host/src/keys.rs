@@ -1,4 +1,5 @@
-//! Tables of the keys of configuration files. Diffs, redaction and the reference in the manual come from them.
+//! Tables of the keys of configuration files. Diffs, redaction and the reference in the manual come from
+//! them.
 
 use crate::log::Log;
 use crate::reload::Changes;

@@ -1,7 +1,8 @@
 //! A lock file that only its owner can take.
 //!
-//! `flock(2)` needs nothing but an open descriptor, so a lock file must not be readable by other users. Earlier releases created
-//! readable ones. Changing the mode does not close the descriptors that are already open, so such a file is replaced.
+//! `flock(2)` needs nothing but an open descriptor, so a lock file must not be readable by other users.
+//! Earlier releases created readable ones. Changing the mode does not close the descriptors that are already
+//! open, so such a file is replaced.
 
 use std::fs::{self, File, Metadata, TryLockError};
 use std::io;
@@ -24,7 +25,8 @@ pub struct LockFile {
 
 /// A locked file that is unlocked when this value is dropped.
 ///
-/// Closing the file is not enough: a child that another thread is starting shares the lock until it calls exec.
+/// Closing the file is not enough: a child that another thread is starting shares the lock until it calls
+/// exec.
 #[derive(Debug)]
 pub struct Locked(pub File);
 
@@ -55,10 +57,12 @@ pub enum LockError {
 const PID_BYTES_MAX: usize = 20;
 
 impl LockFile {
-    /// Takes the lock `path`, creating it if need be, and writes our pid into it. A full disk does not keep a daemon from its lock.
+    /// Takes the lock `path`, creating it if need be, and writes our pid into it. A full disk does not keep a
+    /// daemon from its lock.
     ///
     /// # Errors
-    /// [`LockError::Held`] with the holder's pid; [`LockError::Failed`] if the file cannot be opened or locked.
+    /// [`LockError::Held`] with the holder's pid; [`LockError::Failed`] if the file cannot be opened or
+    /// locked.
     pub fn acquire(path: &Path) -> Result<Self, LockError> {
         let file = open(path).map_err(DurableError::on("open", path))?;
         let locked = try_lock(&file).map_err(DurableError::on("lock", path))?;
@@ -129,7 +133,8 @@ fn written_pid(file: &File) -> Option<i32> {
     str::from_utf8(&text[..length]).ok()?.trim().parse().ok()
 }
 
-/// Whether a daemon of an earlier release holds the file: a process of root or of the file's owner that wrote its pid into it.
+/// Whether a daemon of an earlier release holds the file: a process of root or of the file's owner that wrote
+/// its pid into it.
 fn is_held_by_daemon(file: &File, found: &Metadata) -> bool {
     let written = written_pid(file);
     let is_daemon = |pid: i32| {
@@ -141,8 +146,8 @@ fn is_held_by_daemon(file: &File, found: &Metadata) -> bool {
     locks.lines().filter_map(|line| exclusive_holder(line, found.ino())).any(is_daemon)
 }
 
-/// Parses a line of `/proc/locks` such as `3: FLOCK  ADVISORY  WRITE 812 00:19:1170 0 EOF` (proc_locks(5)). The device is not
-/// compared, because overlayfs and btrfs report another one to `stat(2)`.
+/// Parses a line of `/proc/locks` such as `3: FLOCK  ADVISORY  WRITE 812 00:19:1170 0 EOF` (proc_locks(5)).
+/// The device is not compared, because overlayfs and btrfs report another one to `stat(2)`.
 fn exclusive_holder(line: &str, inode: u64) -> Option<i32> {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let [_, "FLOCK", _, "WRITE", pid, file, ..] = words[..] else { return None };

@@ -95,8 +95,8 @@ pub struct UnknownLevel {
     word: String,
 }
 
-/// Reads a filter: a comma-separated list of `LEVEL`, `MODULE=LEVEL` and `MODULE`, which logs everything of that module. Other
-/// modules log at `info` unless a `LEVEL` is given.
+/// Reads a filter: a comma-separated list of `LEVEL`, `MODULE=LEVEL` and `MODULE`, which logs everything of
+/// that module. Other modules log at `info` unless a `LEVEL` is given.
 ///
 /// # Errors
 /// A word that is neither a level nor a module, or that looks like a misspelt level.
@@ -143,8 +143,8 @@ pub fn start(log: &Log) -> io::Result<Logging> {
     Ok(Logging { lines, filter: LogFilter(handle) })
 }
 
-/// Whether a write to this process's log has been blocked for three seconds. Lines queue up meanwhile, and are dropped once
-/// 8192 are waiting. Costs one clock reading at most, so callers may poll.
+/// Whether a write to this process's log has been blocked for three seconds. Lines queue up meanwhile, and
+/// are dropped once 8192 are waiting. Costs one clock reading at most, so callers may poll.
 #[must_use]
 pub fn is_blocked() -> bool {
     PROGRESS.get().is_some_and(|progress| progress.is_writing_for(BLOCKED_AFTER))

@@ -1,4 +1,5 @@
-//! The modes of the files, directories and sockets that sitegate creates. They are set explicitly and never depend on the umask.
+//! The modes of the files, directories and sockets that sitegate creates. They are set explicitly and never
+//! depend on the umask.
 //!
 //! The umask itself is left alone, because hooks and gated programs inherit it.
 
@@ -25,8 +26,8 @@ const STICKY: u32 = 0o1000;
 /// Connections that may wait to be accepted. The kernel caps this at `net.core.somaxconn`.
 const BACKLOG: u32 = 4096;
 
-/// Creates an empty file with exactly `mode`, open for reading and writing. An existing file is removed first, so a descriptor that
-/// somebody still holds does not reach the new one.
+/// Creates an empty file with exactly `mode`, open for reading and writing. An existing file is removed
+/// first, so a descriptor that somebody still holds does not reach the new one.
 ///
 /// # Errors
 /// Those of `open(2)` and `unlink(2)`.
@@ -52,7 +53,8 @@ pub fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
     unless_unsupported(fs::set_permissions(path, Permissions::from_mode(mode)))
 }
 
-/// Creates a directory with `mode`, and its missing parents as public directories. An existing directory is left as it is.
+/// Creates a directory with `mode`, and its missing parents as public directories. An existing directory is
+/// left as it is.
 ///
 /// # Errors
 /// Those of `mkdir(2)`.
@@ -67,8 +69,9 @@ pub fn ensure_directory(path: &Path, mode: u32) -> io::Result<()> {
     create_directory(path, mode).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
 }
 
-/// Like [`ensure_directory`], for a directory that the configuration names. If it exists, other users lose the right to write to it.
-/// Its other rights are the administrator's choice, and a shared directory such as /tmp is not touched.
+/// Like [`ensure_directory`], for a directory that the configuration names. If it exists, other users lose
+/// the right to write to it. Its other rights are the administrator's choice, and a shared directory such as
+/// /tmp is not touched.
 ///
 /// # Errors
 /// Those of `mkdir(2)`.
@@ -81,8 +84,8 @@ pub fn prepare_directory(path: &Path, mode: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives `mode` to a file or directory that an earlier release created under some umask. Does nothing if `path` is missing, is a
-/// symbolic link, or belongs to another user.
+/// Gives `mode` to a file or directory that an earlier release created under some umask. Does nothing if
+/// `path` is missing, is a symbolic link, or belongs to another user.
 pub fn correct(path: &Path, mode: u32) {
     if let Ok(found) = fs::symlink_metadata(path)
         && (found.is_file() || found.is_dir())
@@ -124,7 +127,8 @@ fn change(path: &Path, found: &fs::Metadata, mode: u32) {
     }
 }
 
-/// File systems without modes, such as FAT on a removable drive, refuse `chmod(2)`. The mode given at creation is never too wide.
+/// File systems without modes, such as FAT on a removable drive, refuse `chmod(2)`. The mode given at
+/// creation is never too wide.
 fn unless_unsupported(changed: io::Result<()>) -> io::Result<()> {
     match changed {
         Err(error)

@@ -8,7 +8,8 @@ use tracing::{info, warn};
 
 use crate::text;
 
-/// How much of one program run goes to the log, in bytes. A hook that prints more is broken; the log must not suffer.
+/// How much of one program run goes to the log, in bytes. A hook that prints more is broken; the log must not
+/// suffer.
 pub const LOGGED_BYTES_MAX: u64 = 64 * 1024;
 /// The cost of a line beyond its text, in bytes: about what the log adds (time, level, ticket, program).
 /// Without it, one-byte lines would multiply the size of the log.
@@ -61,7 +62,8 @@ impl Collector {
         }
     }
 
-    /// Logs the output of a program that keeps running, until it ends. The limit applies to each minute instead of the whole run.
+    /// Logs the output of a program that keeps running, until it ends. The limit applies to each minute
+    /// instead of the whole run.
     pub async fn follow(mut self, from: &mut (impl AsyncRead + Unpin)) {
         self.begin_period();
         self.drain(from).await;

@@ -33,7 +33,8 @@ pub struct Stat {
 }
 
 impl Stat {
-    /// Whether it can still run code: neither dead nor a zombie. A zombie whose other threads run on counts as alive.
+    /// Whether it can still run code: neither dead nor a zombie. A zombie whose other threads run on counts
+    /// as alive.
     #[must_use]
     pub fn alive(&self) -> bool {
         match self.state {
@@ -53,7 +54,8 @@ impl Stat {
 /// All processes that this one may see.
 ///
 /// # Errors
-/// Those of reading `/proc`. A process that cannot be read, for lack of descriptors or memory, is an error and not left out.
+/// Those of reading `/proc`. A process that cannot be read, for lack of descriptors or memory, is an error
+/// and not left out.
 pub fn all() -> io::Result<Vec<Stat>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")? {
@@ -131,8 +133,8 @@ pub fn environment(pid: i32, variable: &str) -> Environment {
     values.next().map_or(Environment::Lacks, |value| Environment::Has(value.to_vec()))
 }
 
-/// Whether a process whose environment we may read, and which shows none, has not been given its own yet: fields 9 (`flags`) and
-/// 51 (`env_end`) of proc(5). Threads of the kernel never have one.
+/// Whether a process whose environment we may read, and which shows none, has not been given its own yet:
+/// fields 9 (`flags`) and 51 (`env_end`) of proc(5). Threads of the kernel never have one.
 fn is_in_exec(pid: i32) -> bool {
     /// `PF_KTHREAD` of the kernel's sched.h.
     const KERNEL_THREAD: u64 = 0x0020_0000;
@@ -195,7 +197,8 @@ pub fn signal(held: &OwnedFd, signal: Signal) -> io::Result<()> {
     }
 }
 
-/// Asks a process to end (SIGTERM), with its process group where it leads one. One that has ended is no error.
+/// Asks a process to end (SIGTERM), with its process group where it leads one. One that has ended is no
+/// error.
 ///
 /// # Errors
 /// Those of `kill(2)`: it is not ours.

@@ -122,8 +122,9 @@ pub const KILL_WITHIN: Duration = Duration::from_secs(2);
 const OUTPUT_AFTER_END: Duration = Duration::from_millis(100);
 
 impl Runner {
-    /// A runner. `mark` names the caller on this machine, for instance by its state directory: processes left over by an
-    /// earlier runner of the same mark are found by it, see [`kill_left_over`](Self::kill_left_over).
+    /// A runner. `mark` names the caller on this machine, for instance by its state directory: processes left
+    /// over by an earlier runner of the same mark are found by it, see
+    /// [`kill_left_over`](Self::kill_left_over).
     ///
     /// # Errors
     /// If the thread that kills cannot be started.

@@ -16,7 +16,8 @@ pub use changes::{Change, Changes, list, period};
 
 /// The deputy's socket in the member's runtime directory.
 pub const DEPUTY_SOCKET: &str = "deputy.sock";
-/// How long a daemon may take to read and check its files. Fence agents are asked for their metadata meanwhile.
+/// How long a daemon may take to read and check its files. Fence agents are asked for their metadata
+/// meanwhile.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// The longest answer, in bytes. Reports are bounded far below this.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -33,7 +34,8 @@ pub enum Request {
         /// Their names.
         tickets: Vec<String>,
     },
-    /// Put the deferred fence plans in force that fit these leases. The deputy ignores `leases` and fetches them from the active node.
+    /// Put the deferred fence plans in force that fit these leases. The deputy ignores `leases` and fetches
+    /// them from the active node.
     Allow {
         /// The leases that the site holds.
         leases: Vec<Allowance>,

@@ -90,7 +90,8 @@ pub fn check_kernel() -> Result<(), KernelError> {
 /// Checks a program's file for faults that would keep it from starting.
 ///
 /// # Errors
-/// [`SpawnError::Missing`], [`SpawnError::NotExecutable`], [`SpawnError::Script`], or [`SpawnError::NoInterpreter`] for an empty file.
+/// [`SpawnError::Missing`], [`SpawnError::NotExecutable`], [`SpawnError::Script`], or
+/// [`SpawnError::NoInterpreter`] for an empty file.
 pub fn inspect(program: &Path) -> Result<(), SpawnError> {
     let Ok(metadata) = std::fs::metadata(program) else {
         return Err(SpawnError::Missing(program.to_path_buf()));
@@ -132,7 +133,8 @@ pub struct Running {
 }
 
 impl Running {
-    /// Starts `program` with exactly the environment `env`; `argv` begins with the name it is to see itself under.
+    /// Starts `program` with exactly the environment `env`; `argv` begins with the name it is to see itself
+    /// under.
     ///
     /// # Errors
     /// [`SpawnError`] with the cause.
@@ -250,7 +252,8 @@ fn abandon(mut child: Child) {
     let _ = child.wait();
 }
 
-/// Gives up the priority and the protection from the OOM killer that `pid` has inherited from a daemon; `None` is this process.
+/// Gives up the priority and the protection from the OOM killer that `pid` has inherited from a daemon;
+/// `None` is this process.
 pub fn drop_priority(pid: Option<Pid>) {
     let score = pid.map_or_else(
         || "/proc/self/oom_score_adj".to_owned(),

@@ -94,11 +94,11 @@ impl Sweeper {
         self.kill_before(None, target, within).await
     }
 
-    /// Like [`kill`](Self::kill), for a caller that starts new programs inside `target` once `within` has passed. The names of
-    /// their control groups, and the next part of their marks, begin with `successors`.
+    /// Like [`kill`](Self::kill), for a caller that starts new programs inside `target` once `within` has
+    /// passed. The names of their control groups, and the next part of their marks, begin with `successors`.
     ///
-    /// On a busy machine the kill can outlast its limit. It then spares those programs and removes no control group, but still
-    /// kills the rest, and succeeds only if nothing at all is left.
+    /// On a busy machine the kill can outlast its limit. It then spares those programs and removes no control
+    /// group, but still kills the rest, and succeeds only if nothing at all is left.
     ///
     /// # Errors
     /// [`NotSwept`] with what is left and why.

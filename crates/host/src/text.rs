@@ -21,8 +21,8 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     escape(text, |c| is_control(c) && !matches!(c, '\n' | '\t'))
 }
 
-/// `text` with its middle replaced by `…` if it has more than `chars_max` characters. A sentence that quotes a long value keeps its
-/// beginning and its end.
+/// `text` with its middle replaced by `…` if it has more than `chars_max` characters. A sentence that quotes
+/// a long value keeps its beginning and its end.
 #[must_use]
 pub fn shortened(text: &str, chars_max: usize) -> Cow<'_, str> {
     if text.chars().nth(chars_max).is_none() {

@@ -81,7 +81,8 @@ impl User {
         if self.is_own() || geteuid().is_root() { Ok(self) } else { Err(UserError::NotRoot(self.name)) }
     }
 
-    /// Gives the user a pipe, so that a script can open it again as `/dev/stderr`. Writing to it works either way.
+    /// Gives the user a pipe, so that a script can open it again as `/dev/stderr`. Writing to it works either
+    /// way.
     pub fn share(&self, pipe: impl AsFd) {
         let _ = std::os::unix::fs::fchown(pipe, Some(self.uid), None);
     }
@@ -95,8 +96,9 @@ impl User {
         if self.is_own() {
             return command.spawn();
         }
-        // `Command` cannot set supplementary groups. Linux keeps credentials per thread, so the child inherits them from a thread
-        // that is made for it. That thread keeps its user id, or the user could signal this process through it.
+        // `Command` cannot set supplementary groups. Linux keeps credentials per thread, so the child
+        // inherits them from a thread that is made for it. That thread keeps its user id, or the user could
+        // signal this process through it.
         thread::scope(|scope| {
             let spawning = thread::Builder::new().name("spawn".to_owned()).spawn_scoped(scope, || {
                 self.take_groups()?;
@@ -106,7 +108,8 @@ impl User {
         })
     }
 
-    /// Becomes the user for good, and gives `command` the user's variables. For a process without other threads that is about to exec.
+    /// Becomes the user for good, and gives `command` the user's variables. For a process without other
+    /// threads that is about to exec.
     ///
     /// # Errors
     /// Those of changing the ids.

@@ -1,4 +1,5 @@
-//! A process that cannot be read is not taken for dead. In a test program of its own, because it uses up all descriptors.
+//! A process that cannot be read is not taken for dead. In a test program of its own, because it uses up all
+//! descriptors.
 
 use std::fs::File;
 use std::iter;

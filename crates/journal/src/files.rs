@@ -16,7 +16,8 @@ use crate::entry::{Draft, Entry, Moment};
 pub const FILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// About how many bytes are gathered for one write.
 const WRITE_BYTES: usize = 60 * 1024;
-/// How many files are kept: with the size of each, some hundred thousand entries, or years of an orderly formation.
+/// How many files are kept: with the size of each, some hundred thousand entries, or years of an orderly
+/// formation.
 pub const FILES_MAX: usize = 16;
 /// The longest line that is read; ours are far shorter.
 const LINE_BYTES_MAX: u64 = 256 * 1024;
@@ -174,7 +175,8 @@ fn find_end(file: &mut File, next: u64) -> std::io::Result<Option<End>> {
     Ok(None)
 }
 
-/// A whole line without its newline, and how many bytes it took; `None` at the end or where a line was cut short.
+/// A whole line without its newline, and how many bytes it took; `None` at the end or where a line was cut
+/// short.
 fn read_line(reader: &mut impl BufRead) -> std::io::Result<Option<(String, u64)>> {
     let mut line = Vec::new();
     let bytes = reader.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? as u64;
@@ -236,7 +238,8 @@ pub fn read_all(directory: &Path, take: impl FnMut(String) -> bool) -> Result<()
     read_since(directory, SystemTime::UNIX_EPOCH, take)
 }
 
-/// Like [`read_all`], but begins with the first file that was written to at `since` or later, or else with the newest file.
+/// Like [`read_all`], but begins with the first file that was written to at `since` or later, or else with
+/// the newest file.
 ///
 /// # Errors
 /// If a file cannot be read.

@@ -5,9 +5,11 @@ use serde_json::Value;
 use crate::chain::{Chain, ChainHash, hash_of, heading, link, read_heading};
 use crate::entry::Entry;
 
-/// The `lines` of a whole journal, with `redact` applied to every string of their texts and details, and whether that changed any.
+/// The `lines` of a whole journal, with `redact` applied to every string of their texts and details, and
+/// whether that changed any.
 ///
-/// From the first changed entry on, the copy has a hash chain of its own. A journal that was broken stays broken.
+/// From the first changed entry on, the copy has a hash chain of its own. A journal that was broken stays
+/// broken.
 pub fn redacted<'l>(
     lines: impl IntoIterator<Item = &'l str>,
     redact: impl Fn(&str) -> String,

@@ -1,5 +1,5 @@
-//! The API: HTTP/1.1 with JSON, on a local Unix socket and, for those with a certificate, on the members' port.
-//! `docs/api.md` is its manual.
+//! The API: HTTP/1.1 with JSON, on a local Unix socket and, for those with a certificate, on the members'
+//! port. `docs/api.md` is its manual.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -123,7 +123,8 @@ impl EventLoop {
         let stored = parts.durable.membership.clone();
         let (mut pump, first) = MemberPump::start(Arc::clone(&settings), parts.durable, parts.start, now());
         pump.add(first, now());
-        // The store is older than the copy of the membership beside it. The queues are empty, so there is room.
+        // The store is older than the copy of the membership beside it. The queues are empty, so there is
+        // room.
         if let Some(newer) = settings.membership.clone().filter(|known| Some(known) != stored.as_ref()) {
             let _ = pump.offer(Event::Membership(newer));
         }
@@ -323,7 +324,8 @@ impl EventLoop {
         let votes = votes.collect();
         self.disk.commit(turn)?;
         self.send(proposals);
-        // Connections are served by this thread. Disk and peers get their work first, readers their snapshot meanwhile.
+        // Connections are served by this thread. Disk and peers get their work first, readers their snapshot
+        // meanwhile.
         yield_now().await;
         self.publisher.freeze(self.pump.member());
         self.committing = Some(Running { since, votes });

@@ -1,8 +1,9 @@
 //! Events: what happened in the formation, as people want to read it.
 //!
-//! The *story* is derived from the journals on request. Each member condenses its own journal into an [`Account`] with a [`Reader`],
-//! and the member that was asked merges the accounts in a [`Merger`]. *Live* events come from the snapshots and the list of problems,
-//! and are kept in [`Events`]. Both use the same ids and sentences.
+//! The *story* is derived from the journals on request. Each member condenses its own journal into an
+//! [`Account`] with a [`Reader`], and the member that was asked merges the accounts in a [`Merger`]. *Live*
+//! events come from the snapshots and the list of problems, and are kept in [`Events`]. Both use the same ids
+//! and sentences.
 
 use std::sync::Arc;
 
@@ -64,7 +65,8 @@ impl Events {
         }
     }
 
-    /// Takes the current problems, and returns the events of those that began or ended. The caller publishes them.
+    /// Takes the current problems, and returns the events of those that began or ended. The caller publishes
+    /// them.
     pub(crate) fn set_problems(&self, current: &[Problem]) -> Vec<Event> {
         let mut events = Vec::new();
         self.log.send_if_modified(|log| {

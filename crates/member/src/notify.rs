@@ -1,7 +1,8 @@
 //! Notifications: this member's live events, sent to a command and a webhook.
 //!
-//! Each receiver has a task that reads the events at its own pace, so one that hangs holds up nothing else. The queue of a receiver
-//! is the part of the member's [`EVENTS_MAX`](crate::events::EVENTS_MAX) events that follows its cursor.
+//! Each receiver has a task that reads the events at its own pace, so one that hangs holds up nothing else.
+//! The queue of a receiver is the part of the member's [`EVENTS_MAX`](crate::events::EVENTS_MAX) events that
+//! follows its cursor.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -104,7 +105,8 @@ pub(crate) async fn test(shared: &Shared, who: &str) -> Option<Vec<Delivery>> {
     Some(command.into_iter().chain(webhook).collect())
 }
 
-/// The configuration was reloaded. Forgets the failures of receivers that have changed since `old`, and retries at once.
+/// The configuration was reloaded. Forgets the failures of receivers that have changed since `old`, and
+/// retries at once.
 pub(crate) fn reloaded(shared: &Shared, old: &Notify) {
     for slot in
         [Slot::Command, Slot::Webhook].into_iter().filter(|slot| slot.of(old) != slot.receiver(shared))
@@ -159,7 +161,8 @@ impl Slot {
                     warn!("dropped the {count} oldest notifications for the {name}: its queue is full");
                     oldest
                 }
-                // The events of the last process are lost, so it is not known which of the remaining ones were sent.
+                // The events of the last process are lost, so it is not known which of the remaining ones
+                // were sent.
                 Next::Missed(..) => start,
             };
         }

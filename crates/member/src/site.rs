@@ -29,7 +29,8 @@ const RELOAD_WITHIN: Duration = Duration::from_secs(5);
 pub enum SiteTask {
     /// An order for the fence daemon.
     Order(Order),
-    /// The ticket's next lease at this site follows the lease with this token, which has ended with this proof.
+    /// The ticket's next lease at this site follows the lease with this token, which has ended with this
+    /// proof.
     Predecessor(TicketName, Token, FreeReason),
     /// Run the check before acquiring.
     Check(TicketName, CheckId),

@@ -1,8 +1,9 @@
-//! A member's durable state: one redb database with one entry for each [`Slot`](sitegate_protocol::Slot) of the protocol. Each commit
-//! is one transaction.
+//! A member's durable state: one redb database with one entry for each [`Slot`](sitegate_protocol::Slot) of
+//! the protocol. Each commit is one transaction.
 //!
-//! `init` creates the store, once; daemons only open it. `Missing` and `Corrupt` are different errors and neither is ever a
-//! "first boot": a member that begins with nothing could vote twice. A failed commit is final.
+//! `init` creates the store, once; daemons only open it. `Missing` and `Corrupt` are different errors and
+//! neither is ever a "first boot": a member that begins with nothing could vote twice. A failed commit is
+//! final.
 //!
 //! | Format | File | Opening it |
 //! |---|---|---|
@@ -11,8 +12,8 @@
 //! | 3 | a write-ahead log, then a database of another format | merges log and backlog into a new file, and renames that file |
 //! | 4 | the database, with records that only a change of members or `config apply` writes | |
 //!
-//! A store is written in format 1 for as long as its records allow, because every release reads that format: a rollback needs no
-//! conversion.
+//! A store is written in format 1 for as long as its records allow, because every release reads that format:
+//! a rollback needs no conversion.
 
 mod commit_proof;
 mod contents;

@@ -45,7 +45,8 @@ pub struct Packet {
     pub frame: Frame,
 }
 
-/// `frame` as messages with their lengths: one, or as many as it takes to keep each within [`PACKET_BYTES_MAX`].
+/// `frame` as messages with their lengths: one, or as many as it takes to keep each within
+/// [`PACKET_BYTES_MAX`].
 #[must_use]
 pub fn packets(sent: Boot, frame: Frame) -> Vec<Vec<u8>> {
     let packet = Packet { sent, frame };

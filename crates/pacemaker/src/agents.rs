@@ -1,4 +1,5 @@
-//! How each configured resource can be probed on this node. `crm_resource --force-check` runs OCF and LSB agents only, and none in a bundle.
+//! How each configured resource can be probed on this node. `crm_resource --force-check` runs OCF and LSB
+//! agents only, and none in a bundle.
 
 use std::collections::BTreeMap;
 

@@ -23,7 +23,8 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// How often the CIB is read without a change here: a cluster that was completely down has lost all
 /// attributes.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
-/// About the most bytes in one write, so that it stays below the 128 KiB that Pacemaker's daemons send uncompressed.
+/// About the most bytes in one write, so that it stays below the 128 KiB that Pacemaker's daemons send
+/// uncompressed.
 const BYTES_MAX: usize = 100 * 1024;
 /// How many attribute names a ticket may have had.
 const NAMES_MAX: usize = 64;
@@ -109,7 +110,8 @@ fn state(ticket: &Name, wanted: &Attributes, there: &Attributes) -> Option<Strin
     Some(state + "/>")
 }
 
-/// Whether the CIB stores the attribute as it is. Members refuse all others, but an earlier release may have accepted them.
+/// Whether the CIB stores the attribute as it is. Members refuse all others, but an earlier release may have
+/// accepted them.
 fn survives(name: &str, value: &str) -> bool {
     let is_increment =
         value.strip_prefix(name).is_some_and(|rest| matches!(rest.get(..2), Some("++" | "+=")));

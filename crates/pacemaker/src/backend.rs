@@ -83,7 +83,8 @@ impl Backend for PacemakerBackend {
 }
 
 impl PacemakerBackend {
-    /// Runs `work` until it ends or the attempt is cancelled. Dropping the work kills the tools that it waits for.
+    /// Runs `work` until it ends or the attempt is cancelled. Dropping the work kills the tools that it waits
+    /// for.
     fn operation<T, F>(
         &self,
         settings: &Pacemaker,

@@ -14,7 +14,8 @@ struct Formation {
     formation: Name,
 }
 
-/// The name of the formation whose file is beside `fenced_toml`. `sitegate import booth` names a formation after booth's instance.
+/// The name of the formation whose file is beside `fenced_toml`. `sitegate import booth` names a formation
+/// after booth's instance.
 pub(crate) fn cfg_name(fenced_toml: &Path) -> String {
     let file = Source::read(&fenced_toml.with_file_name("formation.toml"));
     // Only its own line is parsed: that is quick, and a mistake elsewhere in the file does not matter.

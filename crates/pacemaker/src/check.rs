@@ -22,7 +22,8 @@ const UNCHECKED: &str = "Pacemaker tickets were not checked";
 const UNENFORCED: &str = "no fence daemon is known to enforce deadlines";
 const UNGATED: &str = "gates nothing: no constraint in the cluster names it";
 
-/// Whether a warning of the check means that a new site should not start: its fence would reset the node, or miss other nodes.
+/// Whether a warning of the check means that a new site should not start: its fence would reset the node, or
+/// miss other nodes.
 #[must_use]
 pub fn forbids_start(warning: &str) -> bool {
     [UNCHECKED, UNENFORCED, UNGATED].iter().any(|phrase| warning.contains(phrase))

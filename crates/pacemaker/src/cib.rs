@@ -14,7 +14,8 @@ use crate::xml;
 /// The most elements, attributes and texts: some ten thousand resources on a hundred nodes.
 const NODES_MAX: u32 = 20_000_000;
 
-/// The property that enables node fencing: its name since Pacemaker 3.0.2, and the older name that still works.
+/// The property that enables node fencing: its name since Pacemaker 3.0.2, and the older name that still
+/// works.
 const FENCING: [&str; 2] = ["fencing-enabled", "stonith-enabled"];
 
 #[derive(Clone, Debug, Default)]
@@ -35,7 +36,8 @@ pub(crate) struct Cib {
     pub(crate) nodes: Vec<NodeState>,
     /// All configured primitives.
     pub(crate) agents: BTreeMap<String, Agent>,
-    /// `enable-startup-probes` is off: Pacemaker shows a resource without history as stopped, and never checks.
+    /// `enable-startup-probes` is off: Pacemaker shows a resource without history as stopped, and never
+    /// checks.
     pub(crate) skips_probes: bool,
 }
 
@@ -152,7 +154,8 @@ impl Cib {
             .flat_map(|status| status.children())
             .filter(|node| node.has_tag_name("node_state"))
             .filter_map(|node| {
-                // Pacemaker ignores the history of a node without a name, so its resources would look stopped.
+                // Pacemaker ignores the history of a node without a name, so its resources would look
+                // stopped.
                 let id = node
                     .attribute("id")
                     .filter(|_| node.descendants().any(|n| n.has_tag_name("lrm_resource")));

@@ -1,4 +1,5 @@
-//! The constraints that name a ticket (`rsc_ticket`), expanded as Pacemaker does it (`pcmk_sched_tickets.c`). `crm_ticket -c` expands nothing.
+//! The constraints that name a ticket (`rsc_ticket`), expanded as Pacemaker does it (`pcmk_sched_tickets.c`).
+//! `crm_ticket -c` expands nothing.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +74,8 @@ fn constraint(index: &Index<'_, '_>, element: Node<'_, '_>, gates: &mut Gates) -
 
 /// The resource sets of a constraint, with `id-ref` resolved.
 ///
-/// After a reference, Pacemaker 2.1.5 to 3.0 continue with the sets that follow its target instead of the constraint's own. Both count here.
+/// After a reference, Pacemaker 2.1.5 to 3.0 continue with the sets that follow its target instead of the
+/// constraint's own. Both count here.
 fn sets<'a, 'input>(
     index: &Index<'a, 'input>,
     element: Node<'a, 'input>,

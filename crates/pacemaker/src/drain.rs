@@ -1,4 +1,5 @@
-//! A node that is about to stop its Pacemaker: whether the site goes down with it, and proof that nothing gated runs on it any more.
+//! A node that is about to stop its Pacemaker: whether the site goes down with it, and proof that nothing
+//! gated runs on it any more.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Why Pacemaker cannot be read or written, and why there is no proof. The texts go into the log and into replies as they are.
+//! Why Pacemaker cannot be read or written, and why there is no proof. The texts go into the log and into
+//! replies as they are.
 
 #![allow(missing_docs, reason = "the message of a variant documents it")]
 

@@ -25,7 +25,8 @@ const BUNDLE: &str = "bundle:";
 const PROMOTED: &str = ":promoted";
 
 impl Gates {
-    /// Whether a resource is gated, by its id in the history or in status: those of clones may have `:N` at their end.
+    /// Whether a resource is gated, by its id in the history or in status: those of clones may have `:N` at
+    /// their end.
     pub(crate) fn of(&self, id: &str) -> Option<Gate> {
         let id = primitive_of(id);
         let contains = |bundle: &String| id.strip_prefix(bundle.as_str()).is_some_and(is_of_bundle);

@@ -42,7 +42,8 @@ impl<'a, 'input> Index<'a, 'input> {
         children(self.configuration, "constraints").flat_map(move |all| children(all, element))
     }
 
-    /// The element that `node` refers to with `id-ref`, or `node` itself. `None` if the target does not exist.
+    /// The element that `node` refers to with `id-ref`, or `node` itself. `None` if the target does not
+    /// exist.
     pub(crate) fn resolve(&self, node: Node<'a, 'input>) -> Option<Node<'a, 'input>> {
         node.attribute("id-ref").map_or(Some(node), |id| self.get(node.tag_name().name(), id))
     }

@@ -87,7 +87,8 @@ enum Part<'v> {
     Address(&'v str),
 }
 
-/// The containers and addresses of bundles that must not run here. A resource inside a bundle is down only if all of the containers are.
+/// The containers and addresses of bundles that must not run here. A resource inside a bundle is down only if
+/// all of the containers are.
 fn bundle_parts<'v>(view: &'v View, gates: &Gates) -> Result<Vec<(&'v str, Part<'v>)>, ProbeError> {
     let around = gates.primitives.keys().filter_map(|id| match view.cib.agents.get(id) {
         Some(Agent::Bundled(bundle)) => Some(bundle),

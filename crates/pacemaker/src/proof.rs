@@ -26,7 +26,8 @@ pub(crate) fn is_proven(view: &View, ticket: &Name, gates: &Gates, scope: Scope)
     nothing_runs(view, gates, scope)
 }
 
-/// An empty set proves nothing: a constraint may be missing or misspelt, and its resource runs without the ticket.
+/// An empty set proves nothing: a constraint may be missing or misspelt, and its resource runs without the
+/// ticket.
 pub(crate) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -> Result<(), Unproven> {
     if gates.is_empty() && !allow_empty {
         return Err(Unproven::GatesNothing(ticket.clone()));
@@ -65,7 +66,8 @@ fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), Unproven
     view.resources.iter().try_for_each(|resource| is_stopped(resource, gates, &in_scope))
 }
 
-/// The status leaves out resources that Pacemaker rejects as invalid, and some deleted ones. Only their history can show that they are stopped.
+/// The status leaves out resources that Pacemaker rejects as invalid, and some deleted ones. Only their
+/// history can show that they are stopped.
 fn omitted(view: &View, gates: &Gates, in_scope: &dyn Fn(&str) -> bool) -> Result<(), Unproven> {
     let is_shown = |id: &str| view.resources.iter().any(|resource| primitive_of(&resource.id) == id);
     for id in gates.primitives.keys().filter(|id| !is_shown(id)) {

@@ -1,4 +1,5 @@
-//! How long Pacemaker may take to stop a resource, by the timeouts in the CIB. Where the configuration is ambiguous, the longest one counts.
+//! How long Pacemaker may take to stop a resource, by the timeouts in the CIB. Where the configuration is
+//! ambiguous, the longest one counts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,7 +55,8 @@ impl Stops {
     }
 }
 
-/// Pairs of resources of which the second has to stop before the first: by groups, bundles and order constraints.
+/// Pairs of resources of which the second has to stop before the first: by groups, bundles and order
+/// constraints.
 fn order<'a>(index: &Index<'a, '_>) -> Vec<(&'a str, &'a str)> {
     let members = |id: &'a str| -> Vec<&'a str> {
         let bundle = index.get("bundle", id).map(|_| id);
@@ -90,7 +92,8 @@ fn order<'a>(index: &Index<'a, '_>) -> Vec<(&'a str, &'a str)> {
     pairs
 }
 
-/// Adds to each time the longest chain that has to stop first. A cycle, which Pacemaker cannot execute either, adds nothing.
+/// Adds to each time the longest chain that has to stop first. A cycle, which Pacemaker cannot execute
+/// either, adds nothing.
 fn chained(own: &BTreeMap<&str, Duration>, order: &[(&str, &str)]) -> BTreeMap<String, Duration> {
     let mut waits_for = BTreeMap::<&str, usize>::new();
     let mut holds_up = BTreeMap::<&str, Vec<&str>>::new();
@@ -113,8 +116,8 @@ fn chained(own: &BTreeMap<&str, Duration>, order: &[(&str, &str)]) -> BTreeMap<S
     total.into_iter().map(|(id, time)| (id.to_owned(), time)).collect()
 }
 
-/// The precedence is that of `pcmk__unpack_action_meta`: the operation, its meta attributes, then `op_defaults`. A primitive's operation
-/// replaces its template's.
+/// The precedence is that of `pcmk__unpack_action_meta`: the operation, its meta attributes, then
+/// `op_defaults`. A primitive's operation replaces its template's.
 fn timeout<'a, 'input>(index: &Index<'a, 'input>, primitive: Node<'a, 'input>, action: &str) -> Duration {
     let operations = |resource| -> Vec<Node<'a, 'input>> {
         let all = index.resolved(resource, "operations").flat_map(|all| children(all, "op"));
@@ -139,7 +142,8 @@ fn default_timeout(index: &Index<'_, '_>, action: &str) -> Duration {
         .map_or(DEFAULT, |defaults| longest(index, defaults, action, DEFAULT))
 }
 
-/// The longest `timeout` among the meta attributes of `parent` that may apply to `action`. `fallback` counts unless one applies for certain.
+/// The longest `timeout` among the meta attributes of `parent` that may apply to `action`. `fallback` counts
+/// unless one applies for certain.
 fn longest<'a, 'input>(
     index: &Index<'a, 'input>,
     parent: Node<'a, 'input>,
@@ -174,7 +178,8 @@ fn applies(rule: Node<'_, '_>, action: &str) -> Option<bool> {
 
 /// A timeout as `crm_get_msec` reads it: a whole number, and a unit of which only the beginning matters.
 ///
-/// pcs also accepts ISO 8601, for which Pacemaker 2.1.5 and 3.0.0 use the default. The longer of the two readings counts.
+/// pcs also accepts ISO 8601, for which Pacemaker 2.1.5 and 3.0.0 use the default. The longer of the two
+/// readings counts.
 fn duration(text: &str) -> Duration {
     let text = text.trim().trim_start_matches('+').to_ascii_lowercase();
     if let Some(span) = text.starts_with('p').then(|| text.parse::<Span>().ok()).flatten() {

@@ -1,12 +1,13 @@
 //! The supported versions of Pacemaker (docs/guarantees.md, "Supported versions").
 //!
-//! Any other version causes only a warning: distributions backport features, and output that a driver does not understand is never
-//! a proof. The kernel is tested by its system calls instead, in `sitegate_host::spawn::check_kernel`.
+//! Any other version causes only a warning: distributions backport features, and output that a driver does
+//! not understand is never a proof. The kernel is tested by its system calls instead, in
+//! `sitegate_host::spawn::check_kernel`.
 
 use std::ops::RangeInclusive;
 
-/// Major and minor version. 2.1 introduced the promoted role and the XML output of `crm_simulate`. A series after 3.0 may remove
-/// `cibadmin --node`, which every grant and proof needs.
+/// Major and minor version. 2.1 introduced the promoted role and the XML output of `crm_simulate`. A series
+/// after 3.0 may remove `cibadmin --node`, which every grant and proof needs.
 const PACEMAKER: RangeInclusive<(u32, u32)> = (2, 1)..=(3, 0);
 
 /// A warning unless `output`, of `cibadmin --version`, names a supported version.

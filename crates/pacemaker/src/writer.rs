@@ -100,7 +100,8 @@ impl Writer {
         Self { wanted }
     }
 
-    /// Writes `change` on its condition, and only while `armed`, if that is given, is armed under its token. A grant is read back.
+    /// Writes `change` on its condition, and only while `armed`, if that is given, is armed under its token.
+    /// A grant is read back.
     pub(crate) async fn write(&self, change: Change, armed: Option<&Name>) -> Result<Written, Unwritten> {
         let (answer, written) = oneshot::channel();
         let gone = || Unwritten::Failed(ToolError::Bug("the task that writes to Pacemaker has ended").into());

@@ -1,4 +1,5 @@
-//! `sitegate recipe test`: a recipe's primary and standby under real daemons, taken through failures while clients write.
+//! `sitegate recipe test`: a recipe's primary and standby under real daemons, taken through failures while
+//! clients write.
 
 use std::collections::BTreeMap;
 use std::path::Path;

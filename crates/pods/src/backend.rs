@@ -23,7 +23,8 @@ use crate::volumes::{Volumes, pod_of};
 /// The polling interval of `stop` while pods are ending.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Opens and shuts ticket volumes in the daemon's loop, so that no late `start` can overtake a fence. They are in memory.
+/// Opens and shuts ticket volumes in the daemon's loop, so that no late `start` can overtake a fence. They
+/// are in memory.
 #[derive(Debug)]
 pub struct KubernetesBackend;
 

@@ -12,7 +12,8 @@ use crate::volumes::{Volumes, pod_of};
 
 const KILL_AGAIN_AFTER: Duration = Duration::from_millis(2);
 
-/// Shuts the volumes, kills every pod that has one, and waits until it has seen each empty or gone. Returns how many there were.
+/// Shuts the volumes, kills every pod that has one, and waits until it has seen each empty or gone. Returns
+/// how many there were.
 ///
 /// Once is enough: kubelet may create a pod's sandbox again, but none of its containers.
 pub fn fence(

@@ -7,8 +7,9 @@
 //!
 //! A guaranteed pod is directly in `kubepods`, and kubelet's `cgroupRoot` can put all of that further down.
 //!
-//! A runtime handler whose driver is not kubelet's takes the slice's name for a path. Its containers then stray to groups such as
-//! `system.slice/containerd.service/kubepods-podUID.slice:cri-containerd:ID`, and the pod's own group stays empty.
+//! A runtime handler whose driver is not kubelet's takes the slice's name for a path. Its containers then
+//! stray to groups such as `system.slice/containerd.service/kubepods-podUID.slice:cri-containerd:ID`, and the
+//! pod's own group stays empty.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,8 @@ const CLASSES: [Option<&str>; 3] = [None, Some("burstable"), Some("besteffort")]
 /// How far below the root `kubepods` is looked for.
 const DEPTH_MAX: usize = 3;
 
-/// Kubelet's group for all pods. It exists only if this pod's own group was found there, so a pod that is not found is gone.
+/// Kubelet's group for all pods. It exists only if this pod's own group was found there, so a pod that is not
+/// found is gone.
 #[derive(Clone, Debug)]
 pub struct Groups {
     top: PathBuf,

@@ -1,4 +1,5 @@
-//! The proof that a node has let go of its volumes. While a file system is mounted, the kernel writes to it without any pod.
+//! The proof that a node has let go of its volumes. While a file system is mounted, the kernel writes to it
+//! without any pod.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -7,8 +7,9 @@
 //! wanted/TICKET/POD        a pod has asked for the volume
 //! ```
 //!
-//! Kubelet's mount point is a link to the first. The volume is therefore also the note that the pod exists: no container can start
-//! without being noted. One rename shuts all of them, and also stops a container for which the runtime has resolved the link already.
+//! Kubelet's mount point is a link to the first. The volume is therefore also the note that the pod exists:
+//! no container can start without being noted. One rename shuts all of them, and also stops a container for
+//! which the runtime has resolved the link already.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -41,7 +42,8 @@ impl Volumes {
         self.0.join(state).join(ticket.as_str())
     }
 
-    /// Lets containers start. The pods of the same token, if the node has had it before, get their volumes back.
+    /// Lets containers start. The pods of the same token, if the node has had it before, get their volumes
+    /// back.
     pub fn open(&self, ticket: &Name, token: Token) -> Result<(), Error> {
         let open = self.open_path(ticket, token);
         let shut = self.path("shut", ticket).join(token.to_string());
@@ -66,8 +68,9 @@ impl Volumes {
         Ok(())
     }
 
-    /// Replaces each shut volume with a copy, and deletes the original. crun opens the mounts of a container with a user namespace
-    /// before it joins the pod's control group, and no rename stops it then. But the kernel attaches no directory that is deleted.
+    /// Replaces each shut volume with a copy, and deletes the original. crun opens the mounts of a container
+    /// with a user namespace before it joins the pod's control group, and no rename stops it then. But the
+    /// kernel attaches no directory that is deleted.
     pub(crate) fn void(&self, ticket: &Name) -> Result<(), Error> {
         let shut = self.path("shut", ticket);
         let spare = self.path("spare", ticket);

@@ -1,6 +1,7 @@
 //! The agent: `sitegate-postgres.service`, with a thread for each database.
 //!
-//! It keeps nothing in memory that safety depends on, so it may be killed at any time. Its servers outlive it.
+//! It keeps nothing in memory that safety depends on, so it may be killed at any time. Its servers outlive
+//! it.
 
 use std::path::Path;
 use std::thread::JoinHandle;

@@ -1,7 +1,8 @@
 //! Gets a standby past a `restore_command` that hangs, as it does when the archive's host is lost.
 //!
-//! Recovery waits for that command without a limit, and fails if it is killed. So the server is restarted with a command that finds
-//! nothing. The line is added to postgresql.auto.conf, where it overrides the operator's and a reload undoes it.
+//! Recovery waits for that command without a limit, and fails if it is killed. So the server is restarted
+//! with a command that finds nothing. The line is added to postgresql.auto.conf, where it overrides the
+//! operator's and a reload undoes it.
 
 use std::fs;
 use std::time::Duration;

@@ -225,7 +225,8 @@ async fn program_output(
     owner.output(program, command, QUICK_PROGRAM_WITHIN).await
 }
 
-/// The distribution's unit, if it would start this server. After a crash, it would start it as a second primary.
+/// The distribution's unit, if it would start this server. After a crash, it would start it as a second
+/// primary.
 fn competing_unit(data_dir: &Path) -> Option<String> {
     const WHY: &str = "would start the server without its ticket";
     if let Some((version, name)) = debian_cluster(data_dir) {

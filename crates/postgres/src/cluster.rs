@@ -14,12 +14,14 @@ const COMMENT: &str = "sitegate replicates the cluster ";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cluster {
     pub(crate) system: u64,
-    /// The identifier that it had when it was last a primary under sitegate. `pg_upgrade` changes `system`, and keeps this.
+    /// The identifier that it had when it was last a primary under sitegate. `pg_upgrade` changes `system`,
+    /// and keeps this.
     pub(crate) former: Option<u64>,
 }
 
 impl Cluster {
-    /// Whether a mark that was stored with the identifier `marked` is about this cluster. An earlier release has stored none.
+    /// Whether a mark that was stored with the identifier `marked` is about this cluster. An earlier release
+    /// has stored none.
     pub(crate) fn owns_mark(self, marked: Option<u64>) -> bool {
         marked.is_none_or(|marked| marked == self.system || Some(marked) == self.former)
     }

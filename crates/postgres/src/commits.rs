@@ -1,7 +1,7 @@
 //! Whether a primary that answers can also commit.
 //!
-//! A server that flushes WAL, or has nothing to write, is left alone: a test commit at each check would keep an idle server
-//! checkpointing and archiving.
+//! A server that flushes WAL, or has nothing to write, is left alone: a test commit at each check would keep
+//! an idle server checkpointing and archiving.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use crate::wal::Lsn;
 const FLUSHED: &str = "flushed";
 const TEST_COMMIT: &str = "SELECT pg_logical_emit_message(true, 'sitegate', '')";
 
-/// Whether an earlier test commit has been waiting for `seconds`. Nothing can cancel one that waits for the disk.
+/// Whether an earlier test commit has been waiting for `seconds`. Nothing can cancel one that waits for the
+/// disk.
 fn is_waiting_sql(seconds: u64) -> String {
     format!(
         "EXISTS (SELECT FROM pg_stat_activity WHERE state = 'active' AND query = $${TEST_COMMIT}$$
@@ -24,7 +25,8 @@ fn is_waiting_sql(seconds: u64) -> String {
     )
 }
 
-/// Whether no WAL was flushed since the last call, although the server is trying, and a commit does not end `within` that time.
+/// Whether no WAL was flushed since the last call, although the server is trying, and a commit does not end
+/// `within` that time.
 pub(crate) async fn are_stalled(server: &Server, session: &Session, within: Duration) -> Result<bool> {
     let sql = format!(
         "SELECT pg_current_wal_flush_lsn(), {}, pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn()

@@ -5,7 +5,8 @@ use std::str::FromStr;
 use crate::error::{Error, Result};
 use crate::wal::Lsn;
 
-/// The settings that a standby must have at least as high as its last primary, each with its name in the control file.
+/// The settings that a standby must have at least as high as its last primary, each with its name in the
+/// control file.
 pub(crate) const INHERITED_LIMITS: [(&str, &str); 5] = [
     ("max_connections", "max_connections setting"),
     ("max_worker_processes", "max_worker_processes setting"),
@@ -23,7 +24,8 @@ pub(crate) const RECOVERY_TARGETS: [&str; 5] = [
     "recovery_target_xid",
 ];
 
-/// An SQL expression: the options with which the server was started to raise these limits, sorted and with spaces between them.
+/// An SQL expression: the options with which the server was started to raise these limits, sorted and with
+/// spaces between them.
 pub(crate) fn raised_limits_sql() -> String {
     let names = INHERITED_LIMITS.map(|(setting, _)| format!("'{setting}'")).join(", ");
     format!(

@@ -26,7 +26,8 @@ mod stop;
 pub(crate) use start::{claim, promote};
 pub(crate) use stop::stop;
 
-/// How long `ready` waits for a standby to start and to stream: a ticket may come straight back to the site that has stopped it.
+/// How long `ready` waits for a standby to start and to stream: a ticket may come straight back to the site
+/// that has stopped it.
 const READY_WITHIN: Duration = Duration::from_secs(3);
 /// The longest replay for which a working primary is stopped.
 const REPLAY_WITHIN: Duration = Duration::from_secs(10);
@@ -46,7 +47,8 @@ pub(crate) fn status(data_dir: &Path) -> Result<Answer> {
     })
 }
 
-/// Whether the primary works. One that has no connection left, or is overloaded, is alive, so its state is unknown.
+/// Whether the primary works. One that has no connection left, or is overloaded, is alive, so its state is
+/// unknown.
 pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer> {
     let server = Server::published(data_dir)?;
     let ask = async {
@@ -111,7 +113,8 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
     })
 }
 
-/// Whether this site could be promoted, if need be after a hand-over. Refusing here costs the clients no pause.
+/// Whether this site could be promoted, if need be after a hand-over. Refusing here costs the clients no
+/// pause.
 pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     let server = Server::published(data_dir)?;
     start::refuse_unusable(&server)?;

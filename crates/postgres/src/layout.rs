@@ -69,7 +69,8 @@ impl Layout {
         command
     }
 
-    /// The variables that Debian's `pg_ctlcluster` would give the server. Archive commands often get their credentials from them.
+    /// The variables that Debian's `pg_ctlcluster` would give the server. Archive commands often get their
+    /// credentials from them.
     pub(crate) fn environment(&self, owner: &Owner) -> Vec<(String, String)> {
         let file = self.config_file.with_file_name("environment");
         variables(&owner.act(|| fs::read_to_string(file)).unwrap_or_default())

@@ -1,8 +1,9 @@
 //! Fails PostgreSQL over with a ticket: the program `sitegate-postgres` (docs/postgresql.md).
 //!
-//! The ticket gates being *primary*. The fence daemon runs the `hooks`, which promote, stop and fence. The `agent` is a service of its
-//! own: it runs the standby, and at the primary decides whether commits wait for it. The rules that keep acknowledged
-//! commits are those of `sitegate_replica`. The data set of a mark is a cluster, named by its system identifier.
+//! The ticket gates being *primary*. The fence daemon runs the `hooks`, which promote, stop and fence. The
+//! `agent` is a service of its own: it runs the standby, and at the primary decides whether commits wait for
+//! it. The rules that keep acknowledged commits are those of `sitegate_replica`. The data set of a mark is a
+//! cluster, named by its system identifier.
 
 mod agent;
 mod bypass;

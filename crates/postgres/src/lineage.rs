@@ -21,8 +21,9 @@ pub(crate) enum Relation {
     Follows,
     /// The standby has WAL beyond a fork, which `pg_rewind` can undo.
     Diverged,
-    /// Both have used one timeline number for different WAL, or the standby was promoted by hand to a timeline that the primary does
-    /// not know. `pg_rewind` can report success for these without undoing anything.
+    /// Both have used one timeline number for different WAL, or the standby was promoted by hand to a
+    /// timeline that the primary does not know. `pg_rewind` can report success for these without undoing
+    /// anything.
     Conflicts,
 }
 
@@ -68,7 +69,8 @@ impl Lineage {
         Self { forks, timeline, history: String::new(), end }
     }
 
-    /// The names of the WAL files, `from` that position on, that earlier timelines have filled before the next one forked off.
+    /// The names of the WAL files, `from` that position on, that earlier timelines have filled before the
+    /// next one forked off.
     pub(crate) fn finished_files(&self, from: Lsn, segment_bytes: u64) -> Vec<String> {
         let mut next = from.0 / segment_bytes;
         let mut names = Vec::new();

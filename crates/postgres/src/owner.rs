@@ -1,6 +1,7 @@
 //! Work as the server's system user.
 //!
-//! That user can put anything into the data directory, such as a link to a file of root's, so root does not open files there.
+//! That user can put anything into the data directory, such as a link to a file of root's, so root does not
+//! open files there.
 
 use std::io;
 use std::path::Path;
@@ -23,7 +24,8 @@ impl Owner {
         User::find(name).map(Self).map_err(|error| Error::Blocked(error.to_string()))
     }
 
-    /// Runs `work` on a thread that has only the owner's rights. A Unix socket that it connects passes peer authentication.
+    /// Runs `work` on a thread that has only the owner's rights. A Unix socket that it connects passes peer
+    /// authentication.
     pub(crate) fn act<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         let uid = Uid::from_raw(self.0.uid);
         let gid = Gid::from_raw(self.0.gid);
@@ -43,7 +45,8 @@ impl Owner {
         })
     }
 
-    /// A command in a process group of its own, without any variable that would redirect a PostgreSQL program.
+    /// A command in a process group of its own, without any variable that would redirect a PostgreSQL
+    /// program.
     pub(crate) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.env_clear().envs(base_environment());

@@ -1,7 +1,8 @@
 //! The server at the other site.
 //!
-//! It is reached only through PostgreSQL's own programs. Replication, base backups, rewinds and queries therefore all give the
-//! `connection` setting the same meaning, with every option that libpq has for TLS and authentication.
+//! It is reached only through PostgreSQL's own programs. Replication, base backups, rewinds and queries
+//! therefore all give the `connection` setting the same meaning, with every option that libpq has for TLS and
+//! authentication.
 
 use std::os::unix::fs::chown;
 use std::path::PathBuf;
@@ -54,7 +55,8 @@ impl Peer<'_> {
         chown(&path, Some(self.0.owner.0.uid), None).map_err(Error::file("change the owner of", &path))
     }
 
-    /// Notes the port that the other site has reported. Before the first base backup, this site may have no configuration to guess from.
+    /// Notes the port that the other site has reported. Before the first base backup, this site may have no
+    /// configuration to guess from.
     pub(crate) fn learn_port(self, view: &View) -> Result<()> {
         match value(&view.ticket, &self.0.instance.pair.peer, PORT).and_then(|port| port.parse::<u16>().ok())
         {
@@ -129,7 +131,8 @@ impl Peer<'_> {
         let text = self.ask(&sql).await?;
         let mut fields = text.trim().split('|');
         let first = fields.next().and_then(|slot| slot.parse().ok()).or_else(|| {
-            // A segment is marked for the archiver only some time after its end, and the first one has the number 1.
+            // A segment is marked for the archiver only some time after its end, and the first one has the
+            // number 1.
             let Lsn(flushed) = fields.next()?.parse().ok()?;
             let finished = Lsn(flushed.saturating_sub(segment_bytes).max(segment_bytes));
             Some(
@@ -146,7 +149,8 @@ impl Peer<'_> {
         Ok(text.lines().map(PathBuf::from).filter(|path| path.is_absolute()).collect())
     }
 
-    /// Until its first checkpoint, a new primary has its old timeline in the control file, which is where `pg_rewind` looks.
+    /// Until its first checkpoint, a new primary has its old timeline in the control file, which is where
+    /// `pg_rewind` looks.
     pub(crate) async fn checkpoint(self) -> Result<()> {
         self.query("", "CHECKPOINT", CHECKPOINT_WITHIN).await.map(drop)
     }
@@ -156,7 +160,8 @@ impl Peer<'_> {
         self.query("", PRIMARY_QUERY, QUERY_WITHIN).await.is_ok()
     }
 
-    /// Runs a quick query. Applications may have taken every ordinary connection, so after a refusal it tries one for replication.
+    /// Runs a quick query. Applications may have taken every ordinary connection, so after a refusal it tries
+    /// one for replication.
     pub(crate) async fn ask(self, sql: &str) -> Result<String> {
         let began = Instant::now();
         match self.query("", sql, QUERY_WITHIN).await {

@@ -1,7 +1,7 @@
 //! The processes of a data directory.
 //!
-//! The pid file names only the postmaster, and a backend outlives a postmaster that is killed. But every process of a server has the
-//! data directory as its working directory.
+//! The pid file names only the postmaster, and a backend outlives a postmaster that is killed. But every
+//! process of a server has the data directory as its working directory.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -7,8 +7,8 @@ use crate::error::Result;
 use crate::sql::{NAME, Session};
 use crate::wal::Lsn;
 
-/// The slots that a standby has from its time as primary. They would keep WAL for ever, and PostgreSQL cannot copy a logical slot over one
-/// of its name. The columns for that exist since version 17.
+/// The slots that a standby has from its time as primary. They would keep WAL for ever, and PostgreSQL cannot
+/// copy a logical slot over one of its name. The columns for that exist since version 17.
 pub(crate) fn leftover_slots_sql() -> String {
     format!(
         "FROM pg_replication_slots slot WHERE NOT active
@@ -76,7 +76,8 @@ pub(crate) struct Receiving {
     pub(crate) has_slot: bool,
     /// Whether it was started with a recovery target.
     pub(crate) has_target: bool,
-    /// Whether replay is paused: by an operator, by a limit that the primary has raised, or at the recovery target.
+    /// Whether replay is paused: by an operator, by a limit that the primary has raised, or at the recovery
+    /// target.
     pub(crate) is_paused: bool,
     /// Whether it has replayed all WAL that it can find, and waits for more.
     pub(crate) is_starved: bool,

@@ -175,7 +175,8 @@ impl Server {
         let timeline = if let Some(pinned) = self.pinned_timeline()? {
             timeline.max(pinned)
         } else {
-            // An earlier release has let it follow the latest timeline. How far a stopped standby has received is not known.
+            // An earlier release has let it follow the latest timeline. How far a stopped standby has
+            // received is not known.
             let segment =
                 replayed.map(|end| control.segment_bytes().map(|bytes| end.segment(bytes))).transpose()?;
             let begun = self
@@ -187,7 +188,8 @@ impl Server {
         Lineage::new(timeline, &self.read(&history_file(timeline))?, end)
     }
 
-    /// The only timeline that the server was last started to follow. With `latest`, it would follow whatever is in the WAL archive.
+    /// The only timeline that the server was last started to follow. With `latest`, it would follow whatever
+    /// is in the WAL archive.
     ///
     /// It is an option on the command line, because backups and replicas would inherit a setting in a file.
     pub(crate) fn pinned_timeline(&self) -> Result<Option<u32>> {
@@ -225,8 +227,9 @@ impl Server {
 
     /// Waits for a server that is starting, and for `absent_for` also for one that has not been started yet.
     ///
-    /// `None` for a standby that works but gives no session. It may have no connection left. Or it stays closed until a transaction with
-    /// more than 64 savepoints has ended, which never happens if its primary is gone.
+    /// `None` for a standby that works but gives no session. It may have no connection left. Or it stays
+    /// closed until a transaction with more than 64 savepoints has ended, which never happens if its primary
+    /// is gone.
     pub(crate) async fn connect_when_up(&self, absent_for: Duration) -> Result<Option<Session>> {
         let began = Instant::now();
         let mut pause = POLL_EVERY;
@@ -259,7 +262,8 @@ impl Server {
         self.has_file(STANDBY_SIGNAL)
     }
 
-    /// Promotes the standby as `pg_ctl promote` does, with these settings, and waits for the end of its recovery.
+    /// Promotes the standby as `pg_ctl promote` does, with these settings, and waits for the end of its
+    /// recovery.
     pub(crate) async fn promote_by_signal(&self, settings: &[(&str, &str)]) -> Result<()> {
         let postmaster = self.postmaster()?.ok_or(Error::NotRunning)?;
         self.edit(&[], settings)?;
@@ -275,7 +279,8 @@ impl Server {
         Ok(())
     }
 
-    /// Whether a server that does not answer is overloaded rather than stuck: it runs, or has written WAL `within` that time.
+    /// Whether a server that does not answer is overloaded rather than stuck: it runs, or has written WAL
+    /// `within` that time.
     pub(crate) fn is_busy(&self, within: Duration) -> Result<bool> {
         let state = |process: Process| process::stat(process.pid).map(|stat| stat.state);
         if self.postmaster()?.and_then(state).is_none_or(|state| matches!(state, b'T' | b't')) {
@@ -289,7 +294,8 @@ impl Server {
             })?)
     }
 
-    /// Starts the server as a standby that would be synchronous if it were promoted. It streams from `upstream`, if that is not empty.
+    /// Starts the server as a standby that would be synchronous if it were promoted. It streams from
+    /// `upstream`, if that is not empty.
     ///
     /// It follows the timeline of `primary`, which must descend from its own, or else stays on its own.
     pub(crate) async fn start_standby(
@@ -349,7 +355,8 @@ impl Server {
         self.owner.detach(&mut relay).map(|()| writer)
     }
 
-    /// The options without which a standby refuses to start, because its configuration has lower limits than its last primary had.
+    /// The options without which a standby refuses to start, because its configuration has lower limits than
+    /// its last primary had.
     pub(crate) async fn inherited_limits(&self) -> Result<Vec<String>> {
         let control = self.control().await?;
         let mut options = Vec::new();
@@ -421,7 +428,8 @@ impl Server {
         Ok(processes::of(self.data_dir())?.contains(&stat.process).then_some(stat.process))
     }
 
-    /// A fast shutdown. Kills what is left after `within`, or when only a standby that does not answer delays the end.
+    /// A fast shutdown. Kills what is left after `within`, or when only a standby that does not answer delays
+    /// the end.
     pub(crate) async fn shut_down(&self, within: Duration) -> Result<()> {
         if let Some(postmaster) = self.postmaster()? {
             processes::signal(postmaster, Signal::INT)?;
@@ -451,7 +459,8 @@ pub(crate) fn history_file(timeline: u32) -> String {
     format!("pg_wal/{timeline:08X}.history")
 }
 
-/// The text of a configuration file without the `removed` settings, and in which `settings` have these values.
+/// The text of a configuration file without the `removed` settings, and in which `settings` have these
+/// values.
 fn with_settings(text: &str, removed: &[&str], settings: &[(&str, &str)]) -> String {
     let is_ours = |line: &str| {
         let name = line.trim_start().split(['=', ' ', '\t']).next().unwrap_or_default();

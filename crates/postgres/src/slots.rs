@@ -7,8 +7,8 @@ use crate::peer::Peer;
 use crate::server::Server;
 use crate::sql::{ARCHIVE_SLOT, NAME, Session};
 
-/// Names a slot without a client that keeps more WAL than the server would otherwise have, such as one from its time as primary. It is
-/// not dropped, because its replica may return.
+/// Names a slot without a client that keeps more WAL than the server would otherwise have, such as one from
+/// its time as primary. It is not dropped, because its replica may return.
 pub(crate) async fn abandoned(session: &Session) -> Result<Option<String>> {
     let sql = format!(
         "SELECT slot_name, pg_last_wal_replay_lsn() - restart_lsn FROM pg_replication_slots slot

@@ -81,7 +81,8 @@ impl Session {
 
     /// Sets whether commits wait for the standby. The server's processes follow a moment later.
     ///
-    /// If the standby copies logical slots, their consumers wait too: they must not get changes that a failover would undo.
+    /// If the standby copies logical slots, their consumers wait too: they must not get changes that a
+    /// failover would undo.
     pub(crate) async fn set_synchronous(&self, is_synchronous: bool) -> Result<()> {
         let names = if is_synchronous { NAME } else { "" };
         self.run(&format!("ALTER SYSTEM SET synchronous_standby_names = '{names}'")).await?;

@@ -21,8 +21,8 @@ const FATAL_AT_START: &str = "
         (SELECT format('%s is missing', setting) FROM pg_settings WHERE name IN ('ssl_cert_file', 'ssl_key_file')
             AND current_setting('ssl') = 'on' AND pg_stat_file(setting, true) IS NULL LIMIT 1))";
 
-/// Fails if a start would. The server reads its files and loads its libraries in a scratch directory with this `name`, because it
-/// locks the directory for that.
+/// Fails if a start would. The server reads its files and loads its libraries in a scratch directory with
+/// this `name`, because it locks the directory for that.
 pub(crate) async fn test(server: &Server, session: Option<&Session>, name: &str) -> Result<()> {
     let owner = &server.owner;
     let scratch = server.state.runtime_file(name);

@@ -19,7 +19,8 @@ const GATE: &str = "gate";
 
 /// Makes a server start in recovery. A promotion deletes it.
 pub(crate) const STANDBY_SIGNAL: &str = "standby.signal";
-/// An operator has restored a backup. The server keeps its recovery target until it is promoted, or follows a primary.
+/// An operator has restored a backup. The server keeps its recovery target until it is promoted, or follows a
+/// primary.
 pub(crate) const RECOVERY_SIGNAL: &str = "recovery.signal";
 
 /// Permits the server to be primary. It exists from before the promotion until no process is left.
@@ -101,7 +102,8 @@ impl State {
         )
     }
 
-    /// Whether a server runs that is no standby, although the gate is closed: somebody else has started or promoted it.
+    /// Whether a server runs that is no standby, although the gate is closed: somebody else has started or
+    /// promoted it.
     ///
     /// During maintenance, one that no other host can reach does not count. `pg_upgrade` starts such servers.
     pub(crate) fn has_stray_primary(&self) -> Result<bool> {
@@ -114,7 +116,8 @@ impl State {
             && self.gate()?.is_none())
     }
 
-    /// Kills a server that is or may become primary, and closes the gate. A standby survives. Returns whether anything was killed.
+    /// Kills a server that is or may become primary, and closes the gate. A standby survives. Returns whether
+    /// anything was killed.
     pub(crate) async fn fence(&self) -> Result<bool> {
         if let Some(gate) = self.gate()? {
             let was_running = gate.directory.kill_all().await?;

@@ -1,7 +1,7 @@
 //! Gives the other site its `yes` back after a promotion that has failed.
 //!
-//! A server writes the history file of its new timeline before it accepts a write. While there is no such file, nothing was committed
-//! here, so the other site still has every commit.
+//! A server writes the history file of its new timeline before it accepts a write. While there is no such
+//! file, nothing was committed here, so the other site still has every commit.
 
 use serde::{Deserialize, Serialize};
 use sitegate_host::durable;

@@ -12,7 +12,8 @@ use sitegate_mutant::planted;
 use crate::ids::{MemberId, Token};
 use sitegate_types::Span;
 
-/// The attribute that `pause --unmanaged` sets at the holder. Its value is the holder's token, so it ends with the lease.
+/// The attribute that `pause --unmanaged` sets at the holder. Its value is the holder's token, so it ends
+/// with the lease.
 pub const UNMANAGED: &str = "sitegate-unmanaged";
 
 /// Whether the holder of `token` leaves the service to the operator, given the holder's `attributes`.
@@ -22,7 +23,8 @@ pub fn is_unmanaged(is_paused: bool, token: Token, attributes: Option<&Attribute
         && attributes.and_then(|it| it.of.get(UNMANAGED)).is_some_and(|it| it.value.parse() == Ok(token.0))
 }
 
-/// The attribute with which an agent or a job reports that a site could not run the ticket's service. Its value has no meaning.
+/// The attribute with which an agent or a job reports that a site could not run the ticket's service. Its
+/// value has no meaning.
 pub const UNREADY: &str = "sitegate-unready";
 
 /// Wall-clock time in ms since 1970. Only the age of attributes depends on it.
@@ -93,7 +95,8 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// How many earlier requests are kept: enough for the writes that overtake one retry, and small beside the attributes.
+    /// How many earlier requests are kept: enough for the writes that overtake one retry, and small beside
+    /// the attributes.
     pub const EARLIER_MAX: usize = 15;
 
     /// The writers after a write with `token` has replaced `replaced`.

@@ -48,7 +48,8 @@ pub enum Command {
     GrantUnasked(TicketName, MemberId),
     /// Revokes a manual ticket at one site.
     RevokeAt(TicketName, MemberId),
-    /// Revokes a ticket, and clears its pause and its attributes: a new ticket of the same name inherits only its tokens.
+    /// Revokes a ticket, and clears its pause and its attributes: a new ticket of the same name inherits only
+    /// its tokens.
     Forget(TicketName),
     /// Changes the members.
     Members(Box<MemberRequest>),
@@ -231,7 +232,8 @@ pub enum CommandRefusal {
     UnknownToken,
     /// The attributes have this version, and not the one that the write names. Never sent to another member.
     VersionMismatch(u64),
-    /// The conditional write was proposed, and this member cannot find out whether it took effect. Never sent to another member.
+    /// The conditional write was proposed, and this member cannot find out whether it took effect. Never sent
+    /// to another member.
     OutcomeUnknown,
     /// The ticket follows this leader, which this other site holds. Never sent to another member.
     Follows(TicketName, MemberId),

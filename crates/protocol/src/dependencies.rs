@@ -1,4 +1,5 @@
-//! Which tickets depend on which: `with` and `after` of the configuration (docs/dev/protocol.md, "Dependencies").
+//! Which tickets depend on which: `with` and `after` of the configuration
+//! (docs/dev/protocol.md, "Dependencies").
 
 use alloc::vec::Vec;
 

@@ -83,8 +83,9 @@ impl Durable {
         }
     }
 
-    /// Whether the formation was bootstrapped with exactly these members, or is not bootstrapped yet. A member must not start with
-    /// any other list: majorities of two lists need not intersect. Any list will do once the store has a membership, which overrides it.
+    /// Whether the formation was bootstrapped with exactly these members, or is not bootstrapped yet. A
+    /// member must not start with any other list: majorities of two lists need not intersect. Any list will
+    /// do once the store has a membership, which overrides it.
     #[must_use]
     pub fn has_members(&self, members: impl Iterator<Item = MemberId>) -> bool {
         let formation =

@@ -103,7 +103,8 @@ impl ValidFrame {
         if claimed != authenticated {
             return Err(Misbehaved::WrongSender { authenticated, claimed });
         }
-        // After a change of members, frames name retired members, and new ones that the receiver may not know yet.
+        // After a change of members, frames name retired members, and new ones that the receiver may not know
+        // yet.
         let settings = Some(settings).filter(|s| s.membership.is_none() && frame.header.epoch == Epoch(0));
         let known = frame.header.known.iter().map(|(member, _)| *member);
         for member in known.chain([claimed]) {

@@ -126,7 +126,8 @@ impl Ballot {
         Self::new(self.round() + 1, member.get())
     }
 
-    /// Whether an acceptor that has promised nothing yet follows a proposer to the rounds just above this one.
+    /// Whether an acceptor that has promised nothing yet follows a proposer to the rounds just above this
+    /// one.
     #[must_use]
     pub const fn is_within_reach(self) -> bool {
         self.round() < Self::ROUND_LEAP - Self::ROUND_LEAP / 1024

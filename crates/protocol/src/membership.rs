@@ -47,7 +47,8 @@ pub struct Membership {
     pub phase: MembershipPhase,
     /// New ballots have rounds above this one. It covers every promise from before the last settled change.
     pub floor: u64,
-    /// The registers of the last purge, each with the ballot of its final value. Every member deletes them on entering that epoch.
+    /// The registers of the last purge, each with the ballot of its final value. Every member deletes them on
+    /// entering that epoch.
     pub purged: Vec<(Key, Ballot)>,
     /// How often survivors have continued without a majority. A higher count outranks any epoch.
     pub recoveries: u32,
@@ -79,7 +80,8 @@ pub struct Profile {
     pub addresses: Vec<String>,
 }
 
-/// Whether a member's votes count. Learners promise, vote and ack like voters, but belong to no quorum and acquire nothing.
+/// Whether a member's votes count. Learners promise, vote and ack like voters, but belong to no quorum and
+/// acquire nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MemberStatus {
     /// A learner that becomes a voter once it has caught up.
@@ -118,7 +120,8 @@ pub struct MemberRequest {
 /// One change of the members. Repeating it waits for the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// Adds a member, under this id or the next unused one. Corrects the addresses of one that is still joining.
+    /// Adds a member, under this id or the next unused one. Corrects the addresses of one that is still
+    /// joining.
     Add(Profile, Option<MemberId>),
     /// Retires a member.
     Remove(MemberId),

@@ -47,8 +47,8 @@ pub enum Note {
     CheckFailed(TicketName),
     /// This site tries to acquire the ticket.
     Candidate(TicketName, Ballot),
-    /// This site proposes a lease that follows the lease with this token, and has this proof that it has ended. The note is for the
-    /// `start` hook, and is not journalled.
+    /// This site proposes a lease that follows the lease with this token, and has this proof that it has
+    /// ended. The note is for the `start` hook, and is not journalled.
     Follows(TicketName, Token, FreeReason),
     /// The check has passed, and a majority has voted for this site.
     Acquired(TicketName, Token),

@@ -77,8 +77,8 @@ pub struct Tenancy {
     pub acquire_after: Span,
     /// When other sites may take the ticket over.
     pub takeover: Takeover,
-    /// Whether the holder stops when it gets no renewals. If not, it may run for any length of time without a quorum. A `Timed` lease
-    /// always has a deadline, and a manual ticket never has one.
+    /// Whether the holder stops when it gets no renewals. If not, it may run for any length of time without a
+    /// quorum. A `Timed` lease always has a deadline, and a manual ticket never has one.
     pub has_deadline: bool,
     /// Takeovers so far.
     pub takeovers: Takeovers,
@@ -96,9 +96,10 @@ const DEADLINE_MARK_NS: u64 = 1;
 
 /// A tenancy on the wire and in the store (docs/dev/protocol.md, "Holders without a deadline").
 ///
-/// The layout has no field for `has_deadline`, and members of 0.2.0 must carry the fact along. Every configured E is a whole number of
-/// milliseconds, so a `Confirmed` lease with a deadline is written with an E that is 1 ns longer. A `Confirmed` lease without this mark
-/// has no deadline, or comes from 0.2.0, whose holders do not record that.
+/// The layout has no field for `has_deadline`, and members of 0.2.0 must carry the fact along. Every
+/// configured E is a whole number of milliseconds, so a `Confirmed` lease with a deadline is written with an
+/// E that is 1 ns longer. A `Confirmed` lease without this mark has no deadline, or comes from 0.2.0, whose
+/// holders do not record that.
 #[derive(Serialize, Deserialize)]
 struct EncodedTenancy {
     site: MemberId,

@@ -49,7 +49,8 @@ impl Revision {
 /// A command that commits a new formation.toml.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Draft {
-    /// The version that the text replaces, or 0 for the first. The command is overruled if another version is in force by then.
+    /// The version that the text replaces, or 0 for the first. The command is overruled if another version is
+    /// in force by then.
     pub replaces: u64,
     /// The new text.
     pub text: String,

@@ -1,6 +1,7 @@
 //! The rules that decide where a ticket runs (docs/dev/protocol.md, "Who acquires" and "Desired state").
 //!
-//! A member acts on them with its own registers. Forecasts, dry runs and problems call the same functions with a snapshot of those.
+//! A member acts on them with its own registers. Forecasts, dry runs and problems call the same functions
+//! with a snapshot of those.
 
 use sitegate_mutant::planted;
 
@@ -61,8 +62,8 @@ pub struct SiteState {
     pub plan_fault: Option<NoReceipt>,
 }
 
-/// Why a site could not start a ticket. A new reason needs a variant here, a line in [`Rules::hindrance`], and its sentence in the
-/// package `assess`.
+/// Why a site could not start a ticket. A new reason needs a variant here, a line in [`Rules::hindrance`],
+/// and its sentence in the package `assess`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hindrance {
     /// The member is an arbitrator, or is still joining.
@@ -259,9 +260,9 @@ impl<'r> Rules<'r> {
         self.unmet(ticket, site, Occasion::Held).map(|_| GiveUp::Unmet)
     }
 
-    /// Whether a passed check would end the rest of `site`. The check may test something other than what has failed, so it counts only
-    /// where the ticket cannot bounce: once another site has taken it, not for a failback, and while one takeover remains for the loss
-    /// of a site.
+    /// Whether a passed check would end the rest of `site`. The check may test something other than what has
+    /// failed, so it counts only where the ticket cannot bounce: once another site has taken it, not for a
+    /// failback, and while one takeover remains for the loss of a site.
     #[must_use]
     pub fn may_end_rest(self, ticket: &TicketName, site: MemberId) -> bool {
         let (Some(terms), Some(intent)) =
@@ -320,7 +321,8 @@ impl<'r> Rules<'r> {
         }
         let held = ownership.held();
         let is_ending = held.is_some_and(|it| is_revoked || current.vacate >= Some(it.token));
-        // A site that has the ticket already needs no head start when that lease ends, unless the command overrides a prerequisite.
+        // A site that has the ticket already needs no head start when that lease ends, unless the command
+        // overrides a prerequisite.
         let has_it = held.is_some_and(|it| it.site == site) && !is_ending && !planted!(HolderGetsHeadStart);
         let wanted = if has_it && self.unmet(ticket, site, Occasion::Takeover).is_none() {
             Wanted::Managed { preferred: Some(site) }
@@ -337,7 +339,8 @@ impl<'r> Rules<'r> {
             None if is_move => Err(CommandRefusal::NotHeld),
             None => Ok(given),
             Some(lease) if is_move && lease.site == site => Ok(given),
-            // A lease that is ending may not go on, and its holder may be stopping already. So a grant to that site takes a new token too.
+            // A lease that is ending may not go on, and its holder may be stopping already. So a grant to
+            // that site takes a new token too.
             Some(lease)
                 if is_move || (is_ending && (lease.site != site || !planted!(StoppingLeaseReported))) =>
             {

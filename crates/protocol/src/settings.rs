@@ -27,7 +27,8 @@ pub struct Settings {
     pub me: MemberId,
     /// All members, this one included.
     pub members: BTreeMap<MemberId, Role>,
-    /// The stored membership that `members` comes from, if there is one. A member always replaces both with what its store has.
+    /// The stored membership that `members` comes from, if there is one. A member always replaces both with
+    /// what its store has.
     pub membership: Option<Arc<Membership>>,
     /// The version of the committed configuration that these settings come from; 0 if they come from a file.
     pub version: u64,
@@ -65,15 +66,17 @@ impl Timing {
         self.rtt_max.times(3).divided(2).plus(self.commit_max.times(2))
     }
 
-    /// The delay between two ranks of candidates in a formation with this many tickets. It exceeds the time that the better
-    /// candidate needs by half a round trip, plus one commit for each full slice of tickets that may fail over together.
+    /// The delay between two ranks of candidates in a formation with this many tickets. It exceeds the time
+    /// that the better candidate needs by half a round trip, plus one commit for each full slice of tickets
+    /// that may fail over together.
     fn step(&self, tickets: usize) -> Span {
         let slices = self.commit_max.times((tickets / SLICE) as u64);
         self.acquisition().plus(self.rtt_max.divided(2)).plus(slices)
     }
 
-    /// The worst-case failover (docs/dev/protocol.md, "Inequalities"): from the loss of the holder until the candidate of
-    /// `rank`, counted from 0, holds the ticket. A holder that `still_sends` but receives nothing renews for half of `expire` more.
+    /// The worst-case failover (docs/dev/protocol.md, "Inequalities"): from the loss of the holder until the
+    /// candidate of `rank`, counted from 0, holds the ticket. A holder that `still_sends` but receives
+    /// nothing renews for half of `expire` more.
     #[must_use]
     pub fn failover_max(
         &self,
@@ -170,7 +173,8 @@ pub struct LocalTicket {
 pub struct Plans {
     /// The least `acquire-after` that covers the plans; zero if the configured one does.
     pub need: Span,
-    /// Whether some node of the site may still use a longer plan. A running lease then keeps its `acquire-after`.
+    /// Whether some node of the site may still use a longer plan. A running lease then keeps its
+    /// `acquire-after`.
     pub unconfirmed: bool,
     /// Whether the plans concern only this host, so that no other node of the site can give a receipt.
     pub is_local: bool,
@@ -348,8 +352,8 @@ impl Settings {
         terms.map_or(WithoutQuorum::Stop, |terms| terms.without_quorum)
     }
 
-    /// The `acquire-after` and `takeover` that this site proposes for `ticket`, given its `running` lease: the configured ones, as far
-    /// as the fence plans in force allow them.
+    /// The `acquire-after` and `takeover` that this site proposes for `ticket`, given its `running` lease:
+    /// the configured ones, as far as the fence plans in force allow them.
     pub(crate) fn takeover_terms(
         &self,
         ticket: &TicketName,

@@ -190,8 +190,8 @@ impl Tenancy {
         self.takeover == Takeover::Confirmed && !intent.is_some_and(|intent| intent.attests(self.token))
     }
 
-    /// Whether the holder's host may run the ticket however long it has been silent. Only that host's receipt or an attestation ends
-    /// this: no wait does, and no receipt of another installation.
+    /// Whether the holder's host may run the ticket however long it has been silent. Only that host's receipt
+    /// or an attestation ends this: no wait does, and no receipt of another installation.
     #[must_use]
     pub fn may_outlast_silence(&self, intent: Option<&Intent>) -> bool {
         !self.has_deadline && !intent.is_some_and(|intent| intent.attests(self.token))
@@ -243,7 +243,8 @@ impl Intent {
         self.vacated() == Some(last) && Ballot::of(last).is_of(site)
     }
 
-    /// This desired state after a revoke. A plain one does not bring back the `stop` hook that an earlier one has skipped.
+    /// This desired state after a revoke. A plain one does not bring back the `stop` hook that an earlier one
+    /// has skipped.
     pub(crate) fn revoked(&self, skips_stop: bool) -> Self {
         let kept = if planted!(StopSkippedAgain) { self.vacate } else { self.vacated() };
         let vacate = if skips_stop || self.skips_stop() { Self::NO_STOP } else { kept };

@@ -52,8 +52,8 @@ pub struct View {
     pub membership: Option<Arc<Membership>>,
     /// What a change of members waits for.
     pub obstacle: Option<Obstacle>,
-    /// The committed versions of the configuration that this member has, oldest first. The newest is missing while this member
-    /// does not know that it is chosen.
+    /// The committed versions of the configuration that this member has, oldest first. The newest is missing
+    /// while this member does not know that it is chosen.
     pub revisions: Vec<Arc<Revision>>,
 }
 
@@ -81,7 +81,8 @@ pub enum StandingView {
     Bootstrapping {
         /// The peers whose identities it has recorded so far.
         met: Vec<MemberId>,
-        /// Tickets of an earlier formation that may still run at this site. Bootstrapping waits until they are fenced.
+        /// Tickets of an earlier formation that may still run at this site. Bootstrapping waits until they
+        /// are fenced.
         left_over: Vec<TicketName>,
     },
     /// The member is recovering its state from peers.

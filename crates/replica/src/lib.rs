@@ -3,14 +3,16 @@
 //! The attribute `in-sync` of a site is its *mark*. Five rules keep acknowledged writes:
 //!
 //! 1. A site whose mark is `yes` has every acknowledged write. Only such a site is promoted.
-//! 2. A primary acknowledges a write that the standby lacks only after a quorum has stored `no` for the standby. Every such mark
-//!    carries the token and the version, so neither a former primary nor a delayed `yes` can undo it.
-//! 3. Every server starts as a standby. It is primary only while the *gate file* exists, which no reboot survives.
+//! 2. A primary acknowledges a write that the standby lacks only after a quorum has stored `no` for the
+//!    standby. Every such mark carries the token and the version, so neither a former primary nor a delayed
+//!    `yes` can undo it.
+//! 3. Every server starts as a standby. It is primary only while the *gate file* exists, which no reboot
+//!    survives.
 //! 4. The data of a site that is `yes` is never overwritten.
 //! 5. A mark is about one data set, whose identifier is stored with it. No other data set is promoted.
 //!
-//! [`rules`] and [`primary`] decide, and [`marks`] stores. [`recipe`] is the program `sitegate-replica`, which applies the rules to any
-//! product that a recipe describes.
+//! [`rules`] and [`primary`] decide, and [`marks`] stores. [`recipe`] is the program `sitegate-replica`,
+//! which applies the rules to any product that a recipe describes.
 
 pub mod error;
 pub mod files;

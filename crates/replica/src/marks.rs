@@ -23,7 +23,8 @@ pub const REPLY_BYTES_MAX: usize = 200;
 const WRITE_WITHIN: Duration = Duration::from_secs(4);
 /// How often a mark is read and written again, because another attribute of its site has changed in between.
 const ATTEMPTS_MAX: usize = 8;
-/// The file with the token under which the quorum has stored `no` for the other site. It is removed before any `yes` is sent.
+/// The file with the token under which the quorum has stored `no` for the other site. It is removed before
+/// any `yes` is sent.
 const PROVEN_NO: &str = "proven-no";
 
 /// Reads and writes the attributes of one ticket through the local member.
@@ -159,14 +160,15 @@ impl Marks {
         Ok(mark)
     }
 
-    /// Whether the quorum has stored `no` for the other site under this lease, and no `yes` has been sent since. Needs no quorum.
+    /// Whether the quorum has stored `no` for the other site under this lease, and no `yes` has been sent
+    /// since. Needs no quorum.
     #[must_use]
     pub fn is_proven_no(&self, token: u64) -> bool {
         files::read(&self.proven_no).is_ok_and(|stored| stored == Some(token))
     }
 
-    /// Undoes [`disqualify_peer`](Self::disqualify_peer), and returns whether the other site is in sync now. The write has no token,
-    /// because that site may have tried to start under a newer one.
+    /// Undoes [`disqualify_peer`](Self::disqualify_peer), and returns whether the other site is in sync now.
+    /// The write has no token, because that site may have tried to start under a newer one.
     pub async fn give_back(&self) -> Result<bool> {
         let (own, peer) = self.read().await?;
         files::remove(&self.proven_no)?;
@@ -185,7 +187,8 @@ impl Marks {
         if side == Side::Own { &self.site } else { &self.peer }
     }
 
-    /// Records that the other site may take over. With `known`, it fails if that site has changed an attribute since.
+    /// Records that the other site may take over. With `known`, it fails if that site has changed an
+    /// attribute since.
     pub async fn qualify_peer(&self, token: u64, known: Option<Versioned>) -> Result<InSync> {
         let may_try = Cell::new(true);
         let may_repeat = known.is_none();
@@ -201,9 +204,11 @@ impl Marks {
         self.change(Side::Peer, Some(token), known, current).await
     }
 
-    /// Stores this site's mark for a promotion, and the identifier of its data set. Returns the mark, which is `yes` or `forced`.
+    /// Stores this site's mark for a promotion, and the identifier of its data set. Returns the mark, which
+    /// is `yes` or `forced`.
     ///
-    /// A move or a grant does not test the prerequisite. And the token makes the quorum refuse a former primary's writes from here on.
+    /// A move or a grant does not test the prerequisite. And the token makes the quorum refuse a former
+    /// primary's writes from here on.
     pub async fn claim(
         &self,
         token: u64,

@@ -1,12 +1,14 @@
 //! When a primary waits for its standby, and when it stores the standby's mark. No I/O.
 //!
-//! A *position* is a number that grows with the primary's writes. The unit of a lag is the caller's, such as bytes or milliseconds.
+//! A *position* is a number that grows with the primary's writes. The unit of a lag is the caller's, such as
+//! bytes or milliseconds.
 
 use sitegate_api::postgres::InSync;
 
 use crate::rules::may_take_over;
 
-/// The most bytes that a standby may lack when commits begin to wait for it: they stall until it has caught up.
+/// The most bytes that a standby may lack when commits begin to wait for it: they stall until it has caught
+/// up.
 const JOIN_LAG_MAX: u64 = 4 << 20;
 
 /// The agent's progress with the standby since it started, or since the promotion.

@@ -8,7 +8,8 @@ pub fn may_take_over(mark: Option<&InSync>) -> bool {
     matches!(mark, Some(InSync::Yes | InSync::Forced))
 }
 
-/// The mark under which a site is promoted; `None` if it must not be. The first grant decides whose data counts.
+/// The mark under which a site is promoted; `None` if it must not be. The first grant decides whose data
+/// counts.
 #[must_use]
 pub fn claimed(own: Option<&InSync>, is_first: bool) -> Option<InSync> {
     match own {
@@ -17,7 +18,8 @@ pub fn claimed(own: Option<&InSync>, is_first: bool) -> Option<InSync> {
     }
 }
 
-/// The mark that a site stores before it overwrites its data; `None` if it may have commits that the other site lacks.
+/// The mark that a site stores before it overwrites its data; `None` if it may have commits that the other
+/// site lacks.
 ///
 /// A strict primary leaves a lost standby its `yes`, so that standby gives it up here.
 #[must_use]

@@ -1,4 +1,5 @@
-//! The life of an agent as a systemd service: a thread for each pair, until SIGTERM or a change of the configuration.
+//! The life of an agent as a systemd service: a thread for each pair, until SIGTERM or a change of the
+//! configuration.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -57,7 +58,8 @@ impl<T: Tended> Loaded<T> {
         });
         match files.map_err(ConfigError::without_text) {
             Ok((member, fenced)) => {
-                // The daemons write these when they have accepted a change, so a file that is being edited has no effect.
+                // The daemons write these when they have accepted a change, so a file that is being edited
+                // has no effect.
                 loaded.watched = vec![
                     fenced.runtime_dir.join("accepted.toml"),
                     member.local.state_dir.join("committed.json"),

@@ -104,7 +104,8 @@ impl Monitor {
         self.schedule.due()
     }
 
-    /// The check to run now. Each must be followed by one call of [`end`](Self::end) or [`abandon`](Self::abandon).
+    /// The check to run now. Each must be followed by one call of [`end`](Self::end) or
+    /// [`abandon`](Self::abandon).
     pub fn begin(&mut self, now: Boot) -> Option<Check> {
         let resource = self.schedule.pop(now)?;
         let service = self.services.get_mut(&resource)?;

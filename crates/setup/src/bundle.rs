@@ -1,6 +1,7 @@
 //! A bundle: everything that one member's host needs, in one file.
 //!
-//! It is a tar.gz laid out like `/etc/sitegate`, so it can be read and unpacked without sitegate. gzip's checksum detects damage.
+//! It is a tar.gz laid out like `/etc/sitegate`, so it can be read and unpacked without sitegate. gzip's
+//! checksum detects damage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Permissions};
@@ -39,7 +40,8 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// The time of every entry, so that the same files give the same bundle. GNU tar warns of 0.
 const MTIME: u64 = 1_000_000_000;
 
-/// The files for one member. Without configuration files, it only renews the certificate of a host that is set up.
+/// The files for one member. Without configuration files, it only renews the certificate of a host that is
+/// set up.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Bundle {
     /// The formation's name.
@@ -190,7 +192,8 @@ impl Bundle {
         ]
     }
 
-    /// Checks that the key, the certificates and the configuration all belong to this member of this formation.
+    /// Checks that the key, the certificates and the configuration all belong to this member of this
+    /// formation.
     pub(crate) fn verify(&self) -> Result<(), BundleError> {
         let unusable = BundleError::Unusable;
         let first_of = |error: ConfigError| {

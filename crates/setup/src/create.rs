@@ -44,7 +44,8 @@ const PORT_BESIDE_BOOTH: u16 = 9930;
 /// Writes the missing files of the formation that `args` describe.
 ///
 /// # Errors
-/// The arguments are incomplete or contradict each other, the directory holds other files, or it cannot be written.
+/// The arguments are incomplete or contradict each other, the directory holds other files, or it cannot be
+/// written.
 pub fn run(args: &CreateArgs) -> Result<(), Failure> {
     let args = &completed(args.clone())?;
     let new = args.tickets.iter().zip(&args.workloads.0).collect();

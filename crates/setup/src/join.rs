@@ -1,7 +1,7 @@
 //! `sitegate join`: sets a member's host up from a bundle.
 //!
-//! Everything that can be refused is refused before the first file is written. Each later step runs only if it is needed, so an
-//! interrupted `join` can be repeated.
+//! Everything that can be refused is refused before the first file is written. Each later step runs only if
+//! it is needed, so an interrupted `join` can be repeated.
 
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
@@ -45,7 +45,8 @@ pub(crate) use write::Write;
 /// Sets this host up, and prints the progress and the result.
 ///
 /// # Errors
-/// The bundle is damaged or does not belong here, the host is not ready, a daemon fails, or the member does not vote in time.
+/// The bundle is damaged or does not belong here, the host is not ready, a daemon fails, or the member does
+/// not vote in time.
 pub async fn run(args: &JoinArgs) -> Result<(), Failure> {
     let bundle = Bundle::read(&args.bundle)?;
     let mut join = Join::prepare(args, &bundle).await?;

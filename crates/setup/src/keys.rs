@@ -30,7 +30,8 @@ pub fn tables() -> [(&'static str, Vec<Row>); 14] {
     ]
 }
 
-/// The keys whose values cannot be secret. Paths of secret files are not secret. A name that is secret in one table is so in all.
+/// The keys whose values cannot be secret. Paths of secret files are not secret. A name that is secret in one
+/// table is so in all.
 pub(crate) fn public() -> BTreeSet<&'static str> {
     let rows: Vec<Row> = tables().into_iter().flat_map(|(_, rows)| rows).collect();
     let mut all: BTreeSet<_> = rows.iter().map(|row| row.name).chain(FURTHER).collect();

@@ -1,11 +1,13 @@
-//! A CA for one formation, without openssl: it issues, renews, shows and revokes the certificates of members, operators
-//! and viewers.
+//! A CA for one formation, without openssl: it issues, renews, shows and revokes the certificates of members,
+//! operators and viewers.
 //!
-//! Everything is in one directory: `ca/` with the CA's key, which belongs on no member, and one certificate directory (a
-//! [`Pack`]) for each certificate, with what its owner needs: `ca.pem`, `NAME.pem` and `NAME.key`.
+//! Everything is in one directory: `ca/` with the CA's key, which belongs on no member, and one certificate
+//! directory (a [`Pack`]) for each certificate, with what its owner needs: `ca.pem`, `NAME.pem` and
+//! `NAME.key`.
 //!
-//! Keys are ECDSA on P-256 with SHA-256 rather than Ed25519: TLS libraries, browsers, smart cards and FIPS-bound hosts all
-//! take them, so an operator's certificate works wherever it is carried, and a CA outlives many of those.
+//! Keys are ECDSA on P-256 with SHA-256 rather than Ed25519: TLS libraries, browsers, smart cards and
+//! FIPS-bound hosts all take them, so an operator's certificate works wherever it is carried, and a CA
+//! outlives many of those.
 
 mod authfile;
 mod authority;

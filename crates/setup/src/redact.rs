@@ -1,7 +1,7 @@
 //! Keeps secrets out of reports and diffs.
 //!
-//! Configuration files are rewritten from an allow-list. Programs may also have printed a secret into a journal or log, so the
-//! secrets that the configuration refers to are removed from every file.
+//! Configuration files are rewritten from an allow-list. Programs may also have printed a secret into a
+//! journal or log, so the secrets that the configuration refers to are removed from every file.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -29,8 +29,8 @@ impl Default for Secrets {
 }
 
 impl Secrets {
-    /// The TOML file `text` without comments, and with only the values of known keys. Remembers its secrets. Relative paths start at
-    /// `directory`. `None` if it is not TOML.
+    /// The TOML file `text` without comments, and with only the values of known keys. Remembers its secrets.
+    /// Relative paths start at `directory`. `None` if it is not TOML.
     pub fn configuration(&mut self, text: &str, directory: &Path) -> Option<String> {
         let Ok(mut table) = text.parse::<Table>() else {
             text.lines()
@@ -219,7 +219,8 @@ pub fn log(text: &str) -> String {
 pub fn without_postgres(text: &str) -> String {
     let mut is_dropped = false;
     let is_kept = |line: &&str| {
-        // journalctl indents the further lines of an entry. The first has the time, the host, and PROGRAM[PID].
+        // journalctl indents the further lines of an entry. The first has the time, the host, and
+        // PROGRAM[PID].
         if !line.starts_with(char::is_whitespace) {
             let program = line.split(' ').nth(2).and_then(|word| word.split(['[', ':']).next());
             is_dropped = matches!(program, Some("sitegate-postgres" | "postgres"));

@@ -25,7 +25,8 @@ pub fn create_for_new_member(path: &Path, member: &Configuration) -> Result<(), 
         return Ok(());
     }
     let is_manual = |name| member.formation.tickets.get(name).is_some_and(|terms| terms.manual.is_some());
-    // This may be a reinstalled seat. Leases on its nodes expire while it doubts its new roll, but a manual ticket does not.
+    // This may be a reinstalled seat. Leases on its nodes expire while it doubts its new roll, but a manual
+    // ticket does not.
     if let Some((name, _)) = on_nodes.into_iter().find(|(name, _)| is_manual(*name)) {
         errln!(
             "warning: a node may still run the manual ticket {name} from an earlier installation, so this site gives no receipts yet\n\

@@ -1,6 +1,7 @@
 //! Brings the directory from `create` and the members' hosts into line, over ssh.
 //!
-//! The hosts are the truth for their files. Every command first merges their edits into the directory, and only then sends its own.
+//! The hosts are the truth for their files. Every command first merges their edits into the directory, and
+//! only then sends its own.
 
 pub mod bundles;
 pub mod certificates;

@@ -1,7 +1,7 @@
 //! The kinds of workload that `sitegate create` can put under a ticket.
 //!
-//! To add a kind, write a module with a [`Kind`] and list it in [`KINDS`]. The flag, its help, the question on a terminal, the timers
-//! and the checks of `join` all follow from that.
+//! To add a kind, write a module with a [`Kind`] and list it in [`KINDS`]. The flag, its help, the question
+//! on a terminal, the timers and the checks of `join` all follow from that.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -2,8 +2,8 @@
 //! process, every commit and every frame. It reads disks and registers itself, and takes from a member only
 //! the state that the member is about to act on.
 //!
-//! Its records are kept here and in `ballots`, `renewals`, `standing` and `desired_states`, none of which knows the
-//! world. The invariants are methods of the world, in the other files of this module.
+//! Its records are kept here and in `ballots`, `renewals`, `standing` and `desired_states`, none of which
+//! knows the world. The invariants are methods of the world, in the other files of this module.
 
 pub(crate) mod backing;
 pub(crate) mod ballots;
@@ -149,7 +149,8 @@ impl Checks {
         }
     }
 
-    /// The formation is set up again: ballots and commands begin afresh, while tokens and rights to run go on.
+    /// The formation is set up again: ballots and commands begin afresh, while tokens and rights to run go
+    /// on.
     pub(crate) fn begin_formation(&mut self, plan: &Plan) {
         let old = std::mem::replace(self, Self::new(plan));
         self.violation = old.violation;

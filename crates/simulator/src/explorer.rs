@@ -15,7 +15,8 @@ const AFTER_HELP: &str = "\
 A violation is printed with the steps that led to it. Exit code 0: no violation, and as many states as expected; \
 1: otherwise; 2: bad usage.";
 
-/// Visits every state of small worlds with the real protocol and the real deadman in them, and checks the invariants in each.
+/// Visits every state of small worlds with the real protocol and the real deadman in them, and checks the
+/// invariants in each.
 #[derive(Parser)]
 #[command(name = "sitegate-explorer", args_override_self = true, after_help = AFTER_HELP)]
 struct Arguments {
@@ -35,7 +36,8 @@ struct Arguments {
     /// How many worlds at a time
     #[arg(long, value_name = "N", default_value_t = 1)]
     threads: usize,
-    /// Print one object with the worlds, each with states, transitions, tenures, wall_seconds, complete and violation
+    /// Print one object with the worlds, each with states, transitions, tenures, wall_seconds, complete and
+    /// violation
     #[arg(long)]
     json: bool,
     /// List the worlds, and what is in them

@@ -2,9 +2,9 @@
 //! ([`sitegate_deadman::Deadman`]) of every member in one thread, with a network, disks, clocks and processes
 //! that fail as real ones do, and an observer that sees true time and everything that runs.
 //!
-//! A run is a seed: it draws the formation, the clocks, the faults and the commands. It ends with a calm phase, in
-//! which faults stop and progress must follow. Every violation names its invariant (docs/dev/protocol.md, "Invariants")
-//! and the one command that replays the run.
+//! A run is a seed: it draws the formation, the clocks, the faults and the commands. It ends with a calm
+//! phase, in which faults stop and progress must follow. Every violation names its invariant
+//! (docs/dev/protocol.md, "Invariants") and the one command that replays the run.
 
 mod checks;
 mod clock;

@@ -42,8 +42,8 @@ struct Arguments {
     /// Fail unless every fault, refusal and rare message was met N times in all
     #[arg(long, value_name = "N", default_value_t = 0)]
     least: u64,
-    /// Print one object with events, events_per_second_per_core, simulated_seconds, wall_seconds, runs, tenures, losses,
-    /// commands_done, messages, violations and coverage
+    /// Print one object with events, events_per_second_per_core, simulated_seconds, wall_seconds, runs,
+    /// tenures, losses, commands_done, messages, violations and coverage
     #[arg(long)]
     json: bool,
     /// Print every event; with one thread only

@@ -9,7 +9,8 @@ use crate::node::Node;
 use crate::world::World;
 
 impl World {
-    /// Every member gets a heartbeat period that is longer than any lease was, with leases to match, and then its old timers again.
+    /// Every member gets a heartbeat period that is longer than any lease was, with leases to match, and then
+    /// its old timers again.
     pub(crate) fn change_timers(&mut self) {
         let before: Vec<Settings> = self.nodes.iter().map(|node| node.settings.clone()).collect();
         let longest = before.iter().flat_map(|settings| settings.tickets.values()).map(|t| t.expire).max();
@@ -33,7 +34,8 @@ impl World {
         self.reload_with(i, settings);
     }
 
-    /// `init` everywhere while the tickets are held, and new grants as soon as all members vote, or a little later.
+    /// `init` everywhere while the tickets are held, and new grants as soon as all members vote, or a little
+    /// later.
     pub(crate) fn set_up_again(&mut self) {
         let within = self.aftermath_within();
         self.init_everywhere();

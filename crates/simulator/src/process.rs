@@ -1,4 +1,5 @@
-//! A member's process: the pumps that the daemons run (`crates/sans-io`), with a disk, a network and clocks that are simulated.
+//! A member's process: the pumps that the daemons run (`crates/sans-io`), with a disk, a network and clocks
+//! that are simulated.
 
 use sitegate_protocol::{
     CheckId, CheckResult, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Note, Now, Start,

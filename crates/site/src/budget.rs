@@ -1,5 +1,5 @@
-//! The errors that `sitegate check` finds in a site's files. A reload refuses them. A start only reports them, because the formation
-//! needs this member's vote, and the site keeps what it holds.
+//! The errors that `sitegate check` finds in a site's files. A reload refuses them. A start only reports
+//! them, because the formation needs this member's vote, and the site keeps what it holds.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -41,7 +41,8 @@ fn unreadable(directory: &Path) -> Option<String> {
 /// The errors that a site runs with.
 #[derive(Debug, Default)]
 pub(crate) struct Errors {
-    /// The tickets for which it gives no proof, each with the error. A leader is freed only after its followers, so it is among them.
+    /// The tickets for which it gives no proof, each with the error. A leader is freed only after its
+    /// followers, so it is among them.
     pub(crate) void: BTreeMap<TicketName, String>,
     others: Vec<String>,
 }

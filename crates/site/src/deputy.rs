@@ -69,7 +69,8 @@ struct Arguments {
     /// With deputy.toml: this node's name [default: `node` in the file, or the host name]
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// With deputy.toml: fence everything on this node, hand in the receipts, and exit. Stop the running deputy first
+    /// With deputy.toml: fence everything on this node, hand in the receipts, and exit. Stop the running
+    /// deputy first
     #[arg(long)]
     leave: bool,
 }

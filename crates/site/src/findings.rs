@@ -77,7 +77,8 @@ impl FenceFindings {
         });
     }
 
-    /// The fence daemon is gone, and nothing monitors the services. The results of tests, and past resets, remain true.
+    /// The fence daemon is gone, and nothing monitors the services. The results of tests, and past resets,
+    /// remain true.
     pub(super) fn unfollow(&mut self) {
         self.following = JoinSet::new();
         self.current.send_modify(|current| {

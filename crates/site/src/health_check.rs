@@ -1,6 +1,7 @@
 //! The health check for load balancers, in plain HTTP (docs/clients.md).
 //!
-//! Anybody may connect, so it has a thread of its own, reads only what the member's loop has published, and changes nothing.
+//! Anybody may connect, so it has a thread of its own, reads only what the member's loop has published, and
+//! changes nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -30,7 +31,8 @@ use tokio::task::{AbortHandle, JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
-/// The most open connections of one listener. A new one closes the oldest, so that idle clients cannot lock a load balancer out.
+/// The most open connections of one listener. A new one closes the oldest, so that idle clients cannot lock a
+/// load balancer out.
 const CONNECTIONS_MAX: usize = 256;
 /// How long a connection may last. Each carries one request.
 const CONNECTION_WITHIN: Duration = Duration::from_secs(5);
@@ -87,7 +89,8 @@ impl Listeners {
         listeners
     }
 
-    /// Serves the configured addresses, and no others. A failure is only reported: the site's tickets matter more.
+    /// Serves the configured addresses, and no others. A failure is only reported: the site's tickets matter
+    /// more.
     pub(super) fn follow_configuration(&mut self) {
         let addresses = &self.shared.configuration.get().local.health_listen;
         self.tasks
@@ -212,7 +215,8 @@ async fn answer(stream: TcpStream, router: Router) {
     let _ = timeout(CONNECTION_WITHIN, connection).await;
 }
 
-/// Skips the header of the PROXY protocol, which a load balancer that uses it also sends with its checks. Its addresses do not matter.
+/// Skips the header of the PROXY protocol, which a load balancer that uses it also sends with its checks. Its
+/// addresses do not matter.
 async fn after_proxy_header(mut stream: BufReader<TcpStream>) -> io::Result<BufReader<TcpStream>> {
     const SIGNATURE_2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
     const LINE_BYTES_MAX: u64 = 107;

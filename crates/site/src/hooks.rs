@@ -1,4 +1,5 @@
-//! Runs the hooks of `member.toml`. The fence daemon launches them, like its own, because this daemon's sandbox would break them.
+//! Runs the hooks of `member.toml`. The fence daemon launches them, like its own, because this daemon's
+//! sandbox would break them.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -41,7 +42,8 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// Runs the hook to its end or its limit, and returns why it has failed. The programs of a directory run in turn, until one fails.
+    /// Runs the hook to its end or its limit, and returns why it has failed. The programs of a directory run
+    /// in turn, until one fails.
     pub(super) async fn run(&self, launchers: &Launchers) -> Option<String> {
         let path = self.hook.command.first().map(PathBuf::from).unwrap_or_default();
         let began = Instant::now();

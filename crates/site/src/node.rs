@@ -1,4 +1,5 @@
-//! `sitegate-deputy` on a node of a site without a cluster manager (docs/nodes.md): the task around [`Deputy`].
+//! `sitegate-deputy` on a node of a site without a cluster manager (docs/nodes.md): the task around
+//! [`Deputy`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -154,7 +155,8 @@ impl Task {
         }
     }
 
-    /// Takes the new deputy.toml and certificates, unless they are wrong. The node keeps its name and identity.
+    /// Takes the new deputy.toml and certificates, unless they are wrong. The node keeps its name and
+    /// identity.
     fn reload(&mut self) {
         match NodeConfig::load(self.line.directory())
             .and_then(|config| self.line.follow(&config).map(|()| config))

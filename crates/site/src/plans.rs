@@ -1,5 +1,5 @@
-//! The fence plans in force at all nodes of a site. A node may have missed a reload, so each deputy compares its plans with those of the
-//! active node, and sends the result with its requests.
+//! The fence plans in force at all nodes of a site. A node may have missed a reload, so each deputy compares
+//! its plans with those of the active node, and sends the result with its requests.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

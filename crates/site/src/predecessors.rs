@@ -7,7 +7,8 @@ use sitegate_fence_client::site::{Predecessor, Request};
 use sitegate_member::state::settings::Names;
 use sitegate_protocol::{Ballot, FreeReason, MemberId, TicketName, Token};
 
-/// For each ticket that this site has proposed to acquire and has not started: the token of the previous lease, and how it ended.
+/// For each ticket that this site has proposed to acquire and has not started: the token of the previous
+/// lease, and how it ended.
 #[derive(Debug, Default)]
 pub(crate) struct Predecessors(BTreeMap<TicketName, (Token, FreeReason)>);
 
@@ -16,7 +17,8 @@ impl Predecessors {
         self.0.insert(ticket, (token, proof));
     }
 
-    /// Call it before the start is requested. A fence daemon of 0.2.0 answers with an error, which changes nothing.
+    /// Call it before the start is requested. A fence daemon of 0.2.0 answers with an error, which changes
+    /// nothing.
     pub(crate) fn send(&mut self, client: &Client, ticket: &TicketName, token: Token, names: &Names) {
         let Some((previous, proof)) = self.0.remove(ticket) else { return };
         let site = MemberId::new(Ballot::of(previous).member()).map(|id| names.name(id)).unwrap_or_default();

@@ -66,8 +66,8 @@ async fn reload_fence_daemon(State(host): State<Host>, request: Request) -> Json
 }
 
 async fn allow(State(host): State<Host>) -> Json<Outcome> {
-    // No reload may shorten acquire-after until the member knows the plans that were allowed. A task of its own holds the lock even
-    // if the caller goes away.
+    // No reload may shorten acquire-after until the member knows the plans that were allowed. A task of its
+    // own holds the lock even if the caller goes away.
     let allowing = tokio::spawn(async move {
         let _alone = host.shared.reloading.lock().await;
         host.ask_fence_daemon(&Request::Allow { leases: host.allowances().await }).await
@@ -98,8 +98,8 @@ impl Host {
             .collect()
     }
 
-    /// The time that both the lease and this member's configuration leave for fencing. `None` unless this site holds the ticket and a
-    /// majority has agreed on the lease's terms.
+    /// The time that both the lease and this member's configuration leave for fencing. `None` unless this
+    /// site holds the ticket and a majority has agreed on the lease's terms.
     fn allowance(&self, name: &TicketName, view: &TicketView) -> Option<Allowance> {
         let token = view.local.as_ref().filter(|local| local.state == LocalState::Held)?.token?;
         let settings = self.shared.settings.get();

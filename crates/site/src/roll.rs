@@ -1,4 +1,5 @@
-//! The route for the deputies of a site without a cluster manager. The fence daemon keeps the roll; this only passes reports on.
+//! The route for the deputies of a site without a cluster manager. The fence daemon keeps the roll; this only
+//! passes reports on.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};

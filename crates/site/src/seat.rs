@@ -15,7 +15,8 @@ use tokio_rustls::client::TlsStream;
 
 /// The file in a deputy's state directory with the last known addresses of the seat.
 pub(crate) const ADDRESSES_FILE: &str = "deputy-addresses.json";
-/// How long a node may take to accept a connection: two round trips around the world, and a packet that is lost.
+/// How long a node may take to accept a connection: two round trips around the world, and a packet that is
+/// lost.
 const ACCEPT_WITHIN: Duration = Duration::from_millis(1500);
 
 /// The seat's possible addresses, and the TLS settings for it. No cluster software is involved, so it works

@@ -1,5 +1,5 @@
-//! The task around [`SitePump`]: it carries the pump's actions to the fence daemon, to hooks and to the member's loop, and feeds the
-//! results back. It waits for none of them.
+//! The task around [`SitePump`]: it carries the pump's actions to the fence daemon, to hooks and to the
+//! member's loop, and feeds the results back. It waits for none of them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -94,7 +94,8 @@ pub(super) struct SiteLoop {
     /// The tickets whose stop has reset this host, as of the last status.
     blocked: Vec<TicketName>,
     findings: FenceFindings,
-    /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for it.
+    /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for
+    /// it.
     fencing: BTreeSet<TicketName>,
     predecessors: Predecessors,
     /// The tickets' attributes at this site.
@@ -599,8 +600,8 @@ impl SiteLoop {
         Run { ticket: ticket.clone(), token, site, reason, hook }
     }
 
-    /// The check before acquiring, which returns why it has failed. A ticket without one passes. One that could not be fenced in time,
-    /// or with proof, does not.
+    /// The check before acquiring, which returns why it has failed. A ticket without one passes. One that
+    /// could not be fenced in time, or with proof, does not.
     fn before_acquire(&self, ticket: &TicketName) -> impl Future<Output = Option<String>> + use<> {
         let late = self.late.get(ticket).or(self.errors.void.get(ticket)).cloned();
         let launchers = self.launchers.clone();

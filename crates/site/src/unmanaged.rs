@@ -1,4 +1,5 @@
-//! Services that an operator has taken over with `pause --unmanaged`. Their failures are reported, and not acted on.
+//! Services that an operator has taken over with `pause --unmanaged`. Their failures are reported, and not
+//! acted on.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

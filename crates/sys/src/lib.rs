@@ -25,11 +25,11 @@ const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 /// Those of `ioctl(2)`.
 pub fn set_watchdog_timeout(device: impl AsFd, seconds: c_int) -> io::Result<c_int> {
     let mut seconds = seconds;
-    // SAFETY: the opcode is that of linux/watchdog.h, whose argument is one int that the kernel reads and writes. It is
-    // borrowed for the call alone.
+    // SAFETY: the opcode is that of linux/watchdog.h, whose argument is one int that the kernel reads and
+    // writes. It is borrowed for the call alone.
     let request = unsafe { Updater::<{ SET_TIMEOUT }, c_int>::new(&mut seconds) };
-    // SAFETY: the request is sound for every descriptor: one that is no watchdog answers ENOTTY, or takes the int for its own
-    // request of that number, which is an int as well wherever 'W' is used.
+    // SAFETY: the request is sound for every descriptor: one that is no watchdog answers ENOTTY, or takes the
+    // int for its own request of that number, which is an int as well wherever 'W' is used.
     unsafe { ioctl(device, request) }?;
     Ok(seconds)
 }
@@ -48,8 +48,8 @@ struct WatchdogInfo {
 /// Those of `ioctl(2)`.
 pub fn watchdog_support(device: impl AsFd) -> io::Result<(u32, String)> {
     const GET_SUPPORT: Opcode = opcode::read::<WatchdogInfo>(b'W', 0);
-    // SAFETY: the opcode encodes the size and direction of `WatchdogInfo`, which has the kernel's layout and is valid for any
-    // bytes. A watchdog fills all of it; other devices fail with ENOTTY.
+    // SAFETY: the opcode encodes the size and direction of `WatchdogInfo`, which has the kernel's layout and
+    // is valid for any bytes. A watchdog fills all of it; other devices fail with ENOTTY.
     let info = unsafe { ioctl(device, Getter::<GET_SUPPORT, WatchdogInfo>::new()) }?;
     let name = info.identity.split(|byte| *byte == 0).next().unwrap_or_default();
     Ok((info.options, String::from_utf8_lossy(name).into_owned()))
@@ -75,8 +75,9 @@ pub fn repeat_early_hangup() {
     }
 }
 
-/// Gives the pages that the allocator has free back to the kernel (malloc_trim(3)); by itself glibc does that only at the end of its
-/// heap. Other threads' allocations wait meanwhile. With other C libraries it does nothing.
+/// Gives the pages that the allocator has free back to the kernel (malloc_trim(3)); by itself glibc does that
+/// only at the end of its heap. Other threads' allocations wait meanwhile. With other C libraries it does
+/// nothing.
 pub fn trim_heap() {
     #[cfg(target_env = "gnu")]
     // SAFETY: it takes no pointer, touches nothing that is allocated, and is thread-safe.
@@ -85,7 +86,8 @@ pub fn trim_heap() {
     }
 }
 
-/// Replaces this process by the program of `command`, with its arguments and variables, and with stdout on stderr.
+/// Replaces this process by the program of `command`, with its arguments and variables, and with stdout on
+/// stderr.
 ///
 /// `CommandExt::exec` hands a file that the kernel cannot run to the shell, where an empty one would succeed.
 ///
@@ -109,8 +111,8 @@ pub fn exec(command: &Command) -> std::io::Result<Infallible> {
     };
     let argv = list(&words);
     let envp = list(&variables);
-    // SAFETY: both lists end with a null pointer, and their strings outlive the call. Descriptor 1 stays open, and SIGPIPE, which Rust
-    // ignores, gets no handler.
+    // SAFETY: both lists end with a null pointer, and their strings outlive the call. Descriptor 1 stays
+    // open, and SIGPIPE, which Rust ignores, gets no handler.
     unsafe {
         libc::signal(libc::SIGPIPE, libc::SIG_DFL);
         if libc::dup2(libc::STDERR_FILENO, libc::STDOUT_FILENO) >= 0 {

@@ -21,7 +21,8 @@ impl From<Error> for Failure {
         let text = with_causes(&error);
         match error {
             Error::Invalid(_) => Self::new(Exit::Usage, text),
-            // The command line's connectors fail with a `Failure`, and a plain socket fails with an `io::Error`.
+            // The command line's connectors fail with a `Failure`, and a plain socket fails with an
+            // `io::Error`.
             Error::Connect { member, source } => match (source.downcast_ref::<Self>(), source.downcast_ref())
             {
                 (Some(failure), _) => failure.clone(),

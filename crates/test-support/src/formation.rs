@@ -32,8 +32,8 @@ const FENCED: &str = "state-dir = \"fence-state\"\nruntime-dir = \"fence-run\"\n
 const RESOURCES: &str =
     "[resource.db]\nfence = []\nunfenced = true\n[resource.web]\nfence = []\nunfenced = true\n";
 
-/// The parts of the configuration that a test may choose. In all but `tickets`, `{host}` stands for the host's directory and
-/// `{name}` for its member's name.
+/// The parts of the configuration that a test may choose. In all but `tickets`, `{host}` stands for the
+/// host's directory and `{name}` for its member's name.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The end of formation.toml. It must define `db`.
@@ -194,7 +194,8 @@ impl Formation {
         prlimit(Some(member), Resource::Fsize, Rlimit { current: Some(0), maximum: None }).unwrap();
     }
 
-    /// Kills the member at `host`, and starts it again once `meanwhile` has returned. Its fence daemon goes on.
+    /// Kills the member at `host`, and starts it again once `meanwhile` has returned. Its fence daemon goes
+    /// on.
     pub fn restart_member(&mut self, host: &str, meanwhile: impl FnOnce(&Self)) {
         self.daemons.get_mut(host).unwrap().pop();
         meanwhile(self);

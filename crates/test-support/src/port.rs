@@ -27,8 +27,8 @@ pub fn free_port() -> u16 {
     ports.find(|port| is_free(*port)).expect("a free port on 127.0.0.1")
 }
 
-/// Binds without listening. A child that another test is starting keeps the socket open until it calls exec, and a listening one
-/// would keep the daemon from the port meanwhile.
+/// Binds without listening. A child that another test is starting keeps the socket open until it calls exec,
+/// and a listening one would keep the daemon from the port meanwhile.
 fn is_free(port: u16) -> bool {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.set_reuse_address(true).expect("SO_REUSEADDR");

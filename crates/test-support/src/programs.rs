@@ -4,8 +4,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The program `name`. It lies in the directory of the other programs, as in an installation; cargo builds it there if it does
-/// not.
+/// The program `name`. It lies in the directory of the other programs, as in an installation; cargo builds it
+/// there if it does not.
 ///
 /// # Panics
 /// If it cannot be built.

@@ -145,8 +145,8 @@ impl fmt::Display for Name {
     }
 }
 
-/// Why a resource is fenced: one line of 1 to 200 bytes without control characters. Programs of the plan find it in
-/// `SITEGATE_REASON`.
+/// Why a resource is fenced: one line of 1 to 200 bytes without control characters. Programs of the plan find
+/// it in `SITEGATE_REASON`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Reason(Arc<str>);

@@ -81,7 +81,8 @@ pub struct Drift {
 impl Drift {
     const MILLION: u128 = 1_000_000;
 
-    /// A bound of `ppm` parts per million; `None` for a bound of 50 % or more, with which no lease makes sense.
+    /// A bound of `ppm` parts per million; `None` for a bound of 50 % or more, with which no lease makes
+    /// sense.
     #[must_use]
     pub const fn from_ppm(ppm: u32) -> Option<Self> {
         if ppm < 500_000 { Some(Self { ppm }) } else { None }

@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 
 use crate::fact::Stamp;
 
-/// How often all rules are applied at most. Mostly a few rounds suffice. But a message that came too late to have been one of
-/// enough lowers a bound only by its lateness in each round, until another message takes over.
+/// How often all rules are applied at most. Mostly a few rounds suffice. But a message that came too late to
+/// have been one of enough lowers a bound only by its lateness in each round, until another message takes
+/// over.
 const ROUNDS_MAX: usize = 10_000;
 const MILLION: i128 = 1_000_000;
 

@@ -67,8 +67,8 @@ pub(crate) enum What {
 pub(crate) struct Vote {
     pub(crate) ownership: bool,
     pub(crate) promised: Ballot,
-    /// Whether this entry is certainly the one that committed the promise. A vote repeats a promise whose own entry may have been
-    /// rotated away or lost.
+    /// Whether this entry is certainly the one that committed the promise. A vote repeats a promise whose own
+    /// entry may have been rotated away or lost.
     pub(crate) is_promise: bool,
     /// A vote at that ballot.
     pub(crate) accepted: Option<(Ballot, Chosen)>,
@@ -222,7 +222,8 @@ impl Read {
         self.id = crate::source::id_of(&start).or(self.id);
         self.max_clock_drift_ppm = start.max_clock_drift_ppm.max(self.max_clock_drift_ppm);
         if !start.members.is_empty() {
-            // With a membership, the list of a start has learners too, and the membership follows in the next entry.
+            // With a membership, the list of a start has learners too, and the membership follows in the next
+            // entry.
             if self.listed.is_empty() {
                 self.epochs.push(Epoch::original(seq, start.members.values().copied()));
             }
@@ -231,7 +232,8 @@ impl Read {
     }
 
     fn changed(&mut self, seq: u64, list: content::MemberList) {
-        // A member that has not voted by then was not bootstrapped with the members of its file, or has that behind it.
+        // A member that has not voted by then was not bootstrapped with the members of its file, or has that
+        // behind it.
         let last_vote = self.commits.last().map(|(seq, _)| *seq);
         self.epochs.retain(|epoch| epoch.rank.is_some() || Some(epoch.seq) < last_vote);
         self.epochs.push(Epoch::of(seq, &list));

@@ -1,4 +1,5 @@
-//! Where each token occurs in one member's facts about a ticket, so that judging a succession does not read all of them.
+//! Where each token occurs in one member's facts about a ticket, so that judging a succession does not read
+//! all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
@@ -17,7 +18,8 @@ pub(crate) struct Index {
     pub(crate) terms: BTreeMap<Token, (i128, i128)>,
     /// The latest lease whose end an operator attested.
     pub(crate) attested: Option<Token>,
-    /// For each ballot, of ownership or of the intent: the epochs in which the member may have promised it or voted in it.
+    /// For each ballot, of ownership or of the intent: the epochs in which the member may have promised it or
+    /// voted in it.
     pub(crate) epochs: BTreeMap<(bool, Ballot), Range<usize>>,
 }
 

@@ -116,7 +116,8 @@ pub fn read(arguments: &[String]) -> Result<Vec<Journal>, SourceError> {
     Ok(named.into_iter().flat_map(|(name, pieces)| namesakes(&name, pieces)).collect())
 }
 
-/// The journals of all members that have had one name. A successor may have a host of its own, or go on in the same files.
+/// The journals of all members that have had one name. A successor may have a host of its own, or go on in
+/// the same files.
 fn namesakes(name: &str, pieces: Vec<Piece>) -> Vec<Journal> {
     let first = pieces.iter().find_map(|piece| piece.id);
     let mut hosts: BTreeMap<Option<u8>, Vec<Piece>> = BTreeMap::new();
@@ -204,7 +205,8 @@ fn lines_of(file: &Path) -> Result<Vec<Line>, SourceError> {
     parse(file, BufReader::new(open))
 }
 
-/// Reads line by line, so that a file that is no journal is refused at once. Pipes and devices have no length to check beforehand.
+/// Reads line by line, so that a file that is no journal is refused at once. Pipes and devices have no length
+/// to check beforehand.
 fn parse(file: &Path, from: impl BufRead) -> Result<Vec<Line>, SourceError> {
     let mut from = from.take(FILE_BYTES_MAX + 1);
     let mut lines = Vec::new();

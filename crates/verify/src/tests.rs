@@ -137,7 +137,8 @@ impl Deployment {
         self.write(member, ms, "intent", Some("db"), detail);
     }
 
-    /// `member` votes on the members, and then lives in a settled epoch with these voters. Of the first three, all others are retired.
+    /// `member` votes on the members, and then lives in a settled epoch with these voters. Of the first
+    /// three, all others are retired.
     fn change(&mut self, member: usize, ms: u64, (recoveries, epoch): (u32, u64), voters: &[u8]) {
         self.write(member, ms, "vote", None, json!({ "register": "identities", "promised": "1.1" }));
         let listed = |id: u8| {

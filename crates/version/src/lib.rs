@@ -1,7 +1,7 @@
 //! The version that `--version` prints, with the commit.
 //!
-//! This is a macro because a build script would rebuild its whole package, and all that depend on it, after every commit. A macro
-//! rebuilds only the files in `src/bin` that call it.
+//! This is a macro because a build script would rebuild its whole package, and all that depend on it, after
+//! every commit. A macro rebuilds only the files in `src/bin` that call it.
 
 use std::env;
 use std::path::PathBuf;

@@ -59,7 +59,8 @@ impl Lock {
         let mut line = String::new();
         file.read_to_string(&mut line).ok()?;
         let pid = line.strip_prefix("booth_pid=")?.split(' ').next()?.parse().ok()?;
-        // Any user can lock the file that a dead daemon left. With `hidepid`, only root and the owner see the process.
+        // Any user can lock the file that a dead daemon left. With `hidepid`, only root and the owner see the
+        // process.
         let owner = file.metadata().ok()?.uid();
         let us = rustix::process::geteuid().as_raw();
         if (us == 0 || us == owner) && process::user(i32::try_from(pid).ok()?) != Some(owner) {

@@ -1,6 +1,7 @@
 //! `sitegate fence test --kubernetes`: shows on each node that kubelet cannot restart a fenced pod.
 //!
-//! It runs kubectl with the operator's own rights, because no part of sitegate in the cluster may create pods.
+//! It runs kubectl with the operator's own rights, because no part of sitegate in the cluster may create
+//! pods.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

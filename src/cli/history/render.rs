@@ -9,7 +9,8 @@ use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 use sitegate_member::events::time;
 
-/// `2027-01-15 21:32:11 db failed over paris → lyon: …`, without a line feed. With `is_exact`, the time has milliseconds.
+/// `2027-01-15 21:32:11 db failed over paris → lyon: …`, without a line feed. With `is_exact`, the time has
+/// milliseconds.
 pub(crate) fn line_in(event: &Event, zone: &TimeZone, is_exact: bool) -> String {
     let local = |at: &str, format: &str| match at.parse::<Timestamp>() {
         Ok(at) => at.to_zoned(zone.clone()).strftime(format).to_string(),

@@ -120,7 +120,8 @@ impl Summary {
         self.add(daemon);
     }
 
-    /// Prints the results. The reasons for failures go to standard error, and a refusal decides the exit code.
+    /// Prints the results. The reasons for failures go to standard error, and a refusal decides the exit
+    /// code.
     pub(super) fn finish(self, json: bool) -> Result<(), Failure> {
         if json { print_json(&self) } else { print(&self.text()) }?;
         let mut failed: Vec<&Daemon> = self.daemons.iter().filter(|daemon| daemon.exit.is_some()).collect();

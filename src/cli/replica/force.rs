@@ -82,7 +82,8 @@ pub(crate) async fn run(args: &ForceArgs) -> Result<(), Failure> {
     give::run(request, &GiveArgs::until_started(), &args.how.wait).await
 }
 
-/// Replaces the mark that the operator has been shown, and no later one. The agent's other attributes may change while the question is open.
+/// Replaces the mark that the operator has been shown, and no later one. The agent's other attributes may
+/// change while the question is open.
 async fn mark_forced(client: &Client, shown: &SiteAttributes, args: &ForceArgs) -> Result<(), Failure> {
     let ticket = args.ticket.as_str();
     let site = args.to.as_str();

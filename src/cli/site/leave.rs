@@ -22,7 +22,8 @@ use host::{Host, POLL};
 
 /// How long a release may take after the resources have stopped. Without quorum it never happens.
 const RELEASED_WITHIN: Duration = Duration::from_secs(5);
-/// How long `sitegated` may refuse to hand over before that counts as final. It also refuses while it stops, which takes seconds.
+/// How long `sitegated` may refuse to hand over before that counts as final. It also refuses while it stops,
+/// which takes seconds.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
 /// How long Pacemaker may take to show which nodes are leaving.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(30);
@@ -147,7 +148,8 @@ async fn leave_seat(host: &Host, directory: &Path, until: Instant) -> Result<(),
     print("this node runs nothing, and is off the roll until it returns\n")
 }
 
-/// The last node hands the tickets over. Every node is drained, so that it needs no Pacemaker to prove later that nothing runs on it.
+/// The last node hands the tickets over. Every node is drained, so that it needs no Pacemaker to prove later
+/// that nothing runs on it.
 async fn leave_cluster(host: &Host, node: &Node<'_>, until: Instant) -> Result<(), Failure> {
     if node.is_stopped().await {
         return print("Pacemaker is not running on this node: nothing to hand over\n");

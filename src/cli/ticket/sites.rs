@@ -1,4 +1,5 @@
-//! The places at which one command can edit a site's files: this host, the directory from `create`, and hosts over ssh.
+//! The places at which one command can edit a site's files: this host, the directory from `create`, and hosts
+//! over ssh.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! `fence_sitegate` against real daemons. Their plans fence nothing: the lab's suite `clusters` resets real machines.
+//! `fence_sitegate` against real daemons. Their plans fence nothing: the lab's suite `clusters` resets real
+//! machines.
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;

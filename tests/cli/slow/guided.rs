@@ -1,4 +1,5 @@
-//! A formation that `create` and `join` set up, with real daemons. The tests start the daemons in place of systemd.
+//! A formation that `create` and `join` set up, with real daemons. The tests start the daemons in place of
+//! systemd.
 
 use std::fs;
 use std::net::TcpStream;
@@ -157,8 +158,8 @@ fn a_workstation_asks_any_member_and_its_files_follow() {
     assert!(code == Some(3) && printed.contains("no member answers"), "{printed}");
 }
 
-/// Gives the site a plan for guided/jobs, as `--ssh` does. The plan that `ticket add` writes would reset this machine, so only the lab
-/// lets daemons load it.
+/// Gives the site a plan for guided/jobs, as `--ssh` does. The plan that `ticket add` writes would reset this
+/// machine, so only the lab lets daemons load it.
 fn set_up_harmlessly(formation: &Formation, site: &str) {
     let resource = "start = { command = [\"/bin/true\", \"/bin/worker\"], within = \"5s\" }\nfence = []\nunfenced = true\n";
     let edit = json!({ "ticket": "guided/jobs", "tables": { "subject": "/bin/worker", "resource": resource, "checks": "" } });

@@ -22,7 +22,8 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 
 /// Opens connections to one member. Implement it to try several addresses, or to use another resolver.
 pub trait Connect: Debug + Send + Sync + 'static {
-    /// Opens a connection, within a time limit of its own. The error becomes the source of [`Error::Connect`](crate::Error::Connect).
+    /// Opens a connection, within a time limit of its own. The error becomes the source of
+    /// [`Error::Connect`](crate::Error::Connect).
     fn connect(&self) -> Connecting<'_>;
 
     /// Where the member is, for messages.

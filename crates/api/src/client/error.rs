@@ -7,7 +7,8 @@ use hyper::StatusCode;
 /// The error of a [`Connect`](crate::Connect), or of a body.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Why a request failed. After any error but `Invalid`, `Connect` and `Refused`, the member may have carried it out.
+/// Why a request failed. After any error but `Invalid`, `Connect` and `Refused`, the member may have carried
+/// it out.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The caller's values do not make an HTTP request.
@@ -21,7 +22,8 @@ pub enum Error {
         /// An [`io::Error`](std::io::Error), unless the connector is the caller's.
         source: BoxError,
     },
-    /// The connection ended before the reply began. In TLS 1.3, this is also how a refused client certificate shows.
+    /// The connection ended before the reply began. In TLS 1.3, this is also how a refused client certificate
+    /// shows.
     #[error("the member at {member} closed the connection")]
     Closed {
         /// Where the member is.

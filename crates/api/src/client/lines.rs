@@ -14,7 +14,8 @@ use super::error::{BoxError, Error};
 /// How long a member that sends keep-alive lines may be silent: five of those lines.
 const SILENT_MAX: Duration = Duration::from_secs(10);
 
-/// The lines of a streamed reply, each a `T`. The methods return `None` at the end of the reply, and are safe to cancel.
+/// The lines of a streamed reply, each a `T`. The methods return `None` at the end of the reply, and are safe
+/// to cancel.
 #[derive(Debug)]
 pub struct Lines<T> {
     member: String,

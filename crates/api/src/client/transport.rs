@@ -68,7 +68,8 @@ impl Transport {
         self.connector.connect().await.map_err(|source| Error::Connect { member: self.name(), source })
     }
 
-    /// The body of a successful reply. The time for the first connection does not count towards the request's limit.
+    /// The body of a successful reply. The time for the first connection does not count towards the request's
+    /// limit.
     pub(super) async fn bytes(&self, request: &Request) -> Result<Bytes, Error> {
         let connection = self.connect().await?;
         let reply = async {

@@ -25,8 +25,8 @@ pub(crate) const SOCKET_NAME: &str = "fenced.sock";
 /// The longest path of a Unix socket, in bytes: `sun_path` of unix(7) without its terminator.
 pub(crate) const SOCKET_PATH_BYTES_MAX: usize = 107;
 pub(crate) const DEFAULT_LOG_FILTER: &str = "info";
-/// How many plans run their levels at once: enough for most sites to fence everything in one go, few enough not to starve
-/// a small machine of processes.
+/// How many plans run their levels at once: enough for most sites to fence everything in one go, few enough
+/// not to starve a small machine of processes.
 pub(crate) const DEFAULT_CONCURRENCY: NonZeroUsize = NonZeroUsize::new(32).unwrap();
 /// The default of `status-every`: often enough that nothing runs twice for long, and rare enough to cause no
 /// visible load.
@@ -135,7 +135,8 @@ impl Config {
         self.watchdog = limits.watchdog.map(|(device, timeout)| WatchdogConfig { device, timeout });
     }
 
-    /// The longest that fencing `resource` takes if nothing else is fenced meanwhile; `None` if there is none of that name.
+    /// The longest that fencing `resource` takes if nothing else is fenced meanwhile; `None` if there is none
+    /// of that name.
     #[must_use]
     pub fn fenced_within(&self, resource: &Name) -> Option<Duration> {
         Some(self.plan_within(&self.resources.get(resource)?.plan))

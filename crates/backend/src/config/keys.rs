@@ -1,4 +1,5 @@
-//! The keys of `fenced.toml`. Those of hooks and levels are in each back end's [`Descriptor`](crate::Descriptor).
+//! The keys of `fenced.toml`. Those of hooks and levels are in each back end's
+//! [`Descriptor`](crate::Descriptor).
 
 use sitegate_host::key;
 use sitegate_host::keys::Table;

@@ -474,7 +474,8 @@ impl Check<'_> {
         Join { uid, within: within.map_or(DEFAULT_JOIN_WITHIN, |within| self.limit(&within)) }
     }
 
-    /// Resources and a cluster's tickets pair one to one. Otherwise a lost resource would stop what another one still holds.
+    /// Resources and a cluster's tickets pair one to one. Otherwise a lost resource would stop what another
+    /// one still holds.
     fn tickets(&mut self, resources: &BTreeMap<Name, Resource>) {
         let mut owners = BTreeMap::new();
         let mut problem = |cause: String, hint: &str| {

@@ -7,20 +7,21 @@ use sitegate_host::clock::duration_ns;
 
 use crate::{Driver, Effect, Reach, Step};
 
-/// The levels of a resource's fence, in the order in which they are tried. None if the resource is `unfenced`: then its
-/// processes are killed, and that is all.
+/// The levels of a resource's fence, in the order in which they are tried. None if the resource is
+/// `unfenced`: then its processes are killed, and that is all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The levels.
     pub levels: Vec<Level>,
 }
 
-/// One level of a plan, with the time that it may take before the next level has its turn. If it is written as a list, it consists
-/// of several parts, which must all succeed.
+/// One level of a plan, with the time that it may take before the next level has its turn. If it is written
+/// as a list, it consists of several parts, which must all succeed.
 pub type Level = Step;
 
 impl Plan {
-    /// The first cause, if every level that does not reset the host lacks a program. Blocks as long as their file systems do.
+    /// The first cause, if every level that does not reset the host lacks a program. Blocks as long as their
+    /// file systems do.
     #[must_use]
     pub fn missing_programs(&self) -> Option<String> {
         let cause = |level: &Level| {

@@ -27,7 +27,8 @@ pub struct Resource {
     pub stop: Option<Box<Hook>>,
     /// The hook that reports whether the resource runs here: it exits with 0 if so, and with 3 if not.
     pub status: Option<Box<Hook>>,
-    /// How long `status` may report the started service as down before the site gives the ticket up; `None` to keep the ticket.
+    /// How long `status` may report the started service as down before the site gives the ticket up; `None`
+    /// to keep the ticket.
     pub failover_after: Option<Duration>,
     /// The users who may join the resource.
     pub join: Option<Join>,
@@ -63,7 +64,8 @@ impl Resource {
             == (start, announcements, stop, status, plan)
     }
 
-    /// Exchanges hooks and plans. They only ever change together, because a plan is written for what the hooks start.
+    /// Exchanges hooks and plans. They only ever change together, because a plan is written for what the
+    /// hooks start.
     pub fn swap_steps(&mut self, other: &mut Self) {
         mem::swap(self, other);
         mem::swap(&mut self.failover_after, &mut other.failover_after);
@@ -98,7 +100,8 @@ impl Resource {
         self.orphaned_by(new).is_some() || self.would_fail_status_of(new) || self.binds_nodes(new)
     }
 
-    /// Whether `new` is too short for the site's nodes: one that misses it keeps a deadline that assumes this plan.
+    /// Whether `new` is too short for the site's nodes: one that misses it keeps a deadline that assumes this
+    /// plan.
     #[must_use]
     pub fn binds_nodes(&self, new: &Self) -> bool {
         let within = |resource: &Self| resource.plan.levels_within(Duration::ZERO);
@@ -111,8 +114,8 @@ impl Resource {
         steps.filter(|step| !step.is_announcement()).map(|step| &step.driver)
     }
 
-    /// Its programs that cannot be run, and its users that do not exist. `users` keeps the lookups. Blocks as long as file systems and
-    /// the name service do.
+    /// Its programs that cannot be run, and its users that do not exist. `users` keeps the lookups. Blocks as
+    /// long as file systems and the name service do.
     pub(crate) fn unusable_programs<'r>(
         &'r self,
         users: &mut BTreeMap<&'r str, Option<UserError>>,
@@ -120,8 +123,8 @@ impl Resource {
         unusable(&Vec::from_iter(self.drivers()), users)
     }
 
-    /// Why this host could not run its hooks. A broken level or announcement does not count: it is a configuration error, but the service would run.
-    /// May block.
+    /// Why this host could not run its hooks. A broken level or announcement does not count: it is a
+    /// configuration error, but the service would run. May block.
     #[must_use]
     pub fn why_unready(&self) -> Option<String> {
         let mut starts =
@@ -139,7 +142,8 @@ impl Resource {
         self.hooks().map(|hook| &hook.driver).chain(self.plan.drivers())
     }
 
-    /// The tickets in a cluster that its hooks and levels name, each with the back end's name. In a valid file all are the same.
+    /// The tickets in a cluster that its hooks and levels name, each with the back end's name. In a valid
+    /// file all are the same.
     pub(crate) fn cluster_tickets(&self) -> impl Iterator<Item = (&'static str, &Name)> {
         self.drivers().filter_map(|driver| Some((driver.descriptor().name, driver.cluster_ticket()?)))
     }

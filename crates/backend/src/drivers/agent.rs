@@ -13,7 +13,8 @@ mod option;
 use option::WrittenOption;
 pub use option::{OptionError, credential, secret, usable_name, usable_value};
 
-/// How long to wait after a failure: long enough for a management controller that is busy, short enough for several tries.
+/// How long to wait after a failure: long enough for a management controller that is busy, short enough for
+/// several tries.
 const DEFAULT_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The shortest such pause. Without one, an agent that fails at once would be run thousands of times.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);

@@ -23,7 +23,8 @@ pub struct Command {
     pub check: Option<Vec<String>>,
     /// The user that both run as, unless that is the daemon's own.
     pub user: Option<String>,
-    /// The PID file of a running process tree that `start` hands to the containment before it runs the program.
+    /// The PID file of a running process tree that `start` hands to the containment before it runs the
+    /// program.
     pub adopt: Option<PathBuf>,
 }
 

@@ -13,7 +13,8 @@ pub const DOMAIN: &str = "sitegate.internal";
 pub const TICKET_KEY: &str = "sitegate.internal/ticket";
 /// The CSI driver of the ticket volume.
 pub const CSI_DRIVER: &str = "ticket.sitegate.internal";
-/// The resource in a node's fenced.toml under which `sitegate fence test` runs its pod. It is no ticket of the formation.
+/// The resource in a node's fenced.toml under which `sitegate fence test` runs its pod. It is no ticket of
+/// the formation.
 pub const CANARY: &str = "sitegate-canary";
 /// Where the ticket volumes are. The node pod mounts it under the same path.
 pub const DIRECTORY_DEFAULT: &str = "/run/sitegate-node";

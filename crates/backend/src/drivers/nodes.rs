@@ -1,4 +1,5 @@
-//! The keys of the back end `nodes`: the resource runs on the nodes that enrol with this host (docs/nodes.md).
+//! The keys of the back end `nodes`: the resource runs on the nodes that enrol with this host
+//! (docs/nodes.md).
 
 use std::time::Duration;
 

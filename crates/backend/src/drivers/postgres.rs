@@ -44,7 +44,8 @@ pub struct Postgres {
 pub struct Options {
     /// The file with the password of the replication role.
     pub password_file: PathBuf,
-    /// In asynchronous mode, how many bytes of WAL a standby may lack and still take over. `None` in synchronous mode.
+    /// In asynchronous mode, how many bytes of WAL a standby may lack and still take over. `None` in
+    /// synchronous mode.
     pub max_lag: Option<u64>,
     /// Whether commits wait for the standby however long it is away.
     pub is_strict: bool,
@@ -52,7 +53,8 @@ pub struct Options {
     pub standby_timeout: Duration,
     /// Whether a diverged data directory may be overwritten without keeping a copy.
     pub discard_diverged: bool,
-    /// A program that fills the empty data directory in place of a base backup, with its arguments; empty for none.
+    /// A program that fills the empty data directory in place of a base backup, with its arguments; empty for
+    /// none.
     pub clone_command: Vec<String>,
     /// How many bytes a base backup may copy in a second.
     pub max_rate: Option<u64>,
@@ -271,8 +273,8 @@ pub struct PostgresBackend;
 impl Backend for PostgresBackend {
     type Settings = Postgres;
 
-    /// The server is handed to the containment between the two halves, so that the kill at the deadline covers it from the moment that
-    /// it is primary, and a refused start leaves the standby running.
+    /// The server is handed to the containment between the two halves, so that the kill at the deadline
+    /// covers it from the moment that it is primary, and a refused start leaves the standby running.
     fn start(&self, hook: &Postgres, mut attempt: Attempt) -> Outcome<()> {
         let hook = hook.clone();
         Box::pin(async move {

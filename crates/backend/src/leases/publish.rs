@@ -41,8 +41,8 @@ impl Published {
     /// Publishes the leases with these changes.
     ///
     /// # Errors
-    /// If a file cannot be written. Each lease is published as it was before, or as it is now; the next publication makes up for the
-    /// rest.
+    /// If a file cannot be written. Each lease is published as it was before, or as it is now; the next
+    /// publication makes up for the rest.
     pub fn publish(&mut self, changes: &Changes) -> Result<(), DurableError> {
         for (name, lease) in changes.resources() {
             let bucket = bucket_of(name);

@@ -22,7 +22,8 @@ impl fmt::Display for Exited {
     }
 }
 
-/// Why a program has no exit code that counts. The text continues a sentence that begins with the program's name.
+/// Why a program has no exit code that counts. The text continues a sentence that begins with the program's
+/// name.
 #[derive(Debug, thiserror::Error)]
 pub enum ProgramError {
     /// Processes of an earlier run would not die.

@@ -91,7 +91,8 @@ impl Committed {
         }
     }
 
-    /// Whether the formation has changed its members or committed a text. Earlier releases can take no part in it then.
+    /// Whether the formation has changed its members or committed a text. Earlier releases can take no part
+    /// in it then.
     pub const fn is_changed(&self) -> bool {
         self.membership.is_some() || self.revision.is_some()
     }

@@ -22,7 +22,8 @@ pub struct Effective {
     pub outdated: Option<Outdated>,
 }
 
-/// How this host's formation.toml differs from the formation in force. It displays as a warning with its remedy.
+/// How this host's formation.toml differs from the formation in force. It displays as a warning with its
+/// remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outdated {
     /// The file lists other members or addresses. The rest of it is in force.

@@ -7,8 +7,8 @@ use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table, TableLike, Value
 
 use crate::address::Address;
 
-/// `text` with the members of `membership`, and without former sites in `order` and `never`. A text that needs no change, or is not
-/// TOML, is returned as it is.
+/// `text` with the members of `membership`, and without former sites in `order` and `never`. A text that
+/// needs no change, or is not TOML, is returned as it is.
 pub fn with_members(text: &str, membership: &Membership) -> String {
     let Ok(mut document) = text.parse::<DocumentMut>() else { return text.to_owned() };
     let written = document.get("member").cloned().and_then(|item| item.into_array_of_tables().ok());
@@ -28,7 +28,8 @@ fn name_of(entry: &Table) -> Option<&str> {
     entry.get("name")?.as_str()
 }
 
-/// The names that the text or the membership knows, and that no site has now. Any other unknown name is a mistake, and is left for the parser.
+/// The names that the text or the membership knows, and that no site has now. Any other unknown name is a
+/// mistake, and is left for the parser.
 fn former_sites(written: &ArrayOfTables, membership: &Membership) -> BTreeSet<String> {
     let retired = membership.retired.values().map(|profile| profile.name.as_str());
     let is_site = |name: &str| sites(membership).any(|site| site == name);
@@ -120,10 +121,12 @@ fn drop_sites(document: &mut DocumentMut, former: &BTreeSet<String>, membership:
             let mut kept: Array = texts(written).filter(|site| !former.contains(*site)).collect();
             is_edited = true;
             if kept.is_empty() && key == "order" {
-                // An empty order is refused, and without the key the ticket would get the order of the defaults.
+                // An empty order is refused, and without the key the ticket would get the order of the
+                // defaults.
                 kept.extend(sites(membership));
                 if kept.is_empty() {
-                    // No site is left, as after a recovery on an arbitrator, so the defaults have no order either.
+                    // No site is left, as after a recovery on an arbitrator, so the defaults have no order
+                    // either.
                     terms.remove(key);
                     continue;
                 }

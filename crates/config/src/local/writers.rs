@@ -68,7 +68,8 @@ fn users() -> String {
     String::from_utf8_lossy(&fs::read("/etc/passwd").unwrap_or_default()).into_owned()
 }
 
-/// The number of `name` in `database`, which is in the format of passwd(5) or group(5); or else `name` as a number.
+/// The number of `name` in `database`, which is in the format of passwd(5) or group(5); or else `name` as a
+/// number.
 pub(super) fn id_in(database: &str, name: &str) -> Option<u32> {
     let line = database.lines().find(|line| line.split(':').next() == Some(name));
     line.and_then(|line| line.split(':').nth(2)).unwrap_or(name).parse().ok()

@@ -12,7 +12,8 @@ impl Chance {
     }
 }
 
-/// Whatever is asked for, in whatever order: three records of a resource at most wait for a disk that hangs (`store.rs`).
+/// Whatever is asked for, in whatever order: three records of a resource at most wait for a disk that hangs
+/// (`store.rs`).
 #[test]
 fn at_most_three_records_of_a_resource_wait_for_the_disk() {
     let mut most = 0;

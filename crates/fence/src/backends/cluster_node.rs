@@ -1,7 +1,9 @@
-//! The back end `cluster-node`: the cluster software of a node that runs under its own ticket (docs/clusters.md).
+//! The back end `cluster-node`: the cluster software of a node that runs under its own ticket
+//! (docs/clusters.md).
 //!
-//! Killing that software proves nothing, because its resources and its locks in the kernel live on. So only a clean stop spares the host
-//! a reset. A marker exists from before the start until `stop` has seen the node leave.
+//! Killing that software proves nothing, because its resources and its locks in the kernel live on. So only a
+//! clean stop spares the host a reset. A marker exists from before the start until `stop` has seen the node
+//! leave.
 
 use std::ffi::OsString;
 use std::path::Path;

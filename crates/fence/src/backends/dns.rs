@@ -1,7 +1,7 @@
 //! A DNS name that follows the ticket, by RFC 2136 updates with TSIG (docs/clients.md, "DNS").
 //!
-//! Each update runs in a process of its own, `sitegate-fenced dns …`, so that neither a silent server nor its replies come near the
-//! loop that fences.
+//! Each update runs in a process of its own, `sitegate-fenced dns …`, so that neither a silent server nor its
+//! replies come near the loop that fences.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -132,7 +132,8 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Gives up on `work` at `until`. One limit covers the key file, the resolver and a server that sends its reply slowly.
+/// Gives up on `work` at `until`. One limit covers the key file, the resolver and a server that sends its
+/// reply slowly.
 fn by<T: Send + 'static>(
     until: Instant,
     work: impl FnOnce() -> Result<T, DnsError> + Send + 'static,

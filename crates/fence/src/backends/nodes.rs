@@ -1,4 +1,5 @@
-//! The back end `nodes`, at the seat. The deputies do the work, so each hook and the level only wait for the roll to show it.
+//! The back end `nodes`, at the seat. The deputies do the work, so each hook and the level only wait for the
+//! roll to show it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,8 @@ const NO_NODE: &str = "no node is in contact with the seat";
 pub(crate) const LOST: &str = "the roll of enrolled nodes is missing or older than it was; once every node is either in contact or \
                                known to be off, run `sitegate fence attest-nodes --all`";
 
-/// Shares the roll with the daemon's loop, which changes it. Until the daemon has opened it, it counts as lost.
+/// Shares the roll with the daemon's loop, which changes it. Until the daemon has opened it, it counts as
+/// lost.
 #[derive(Debug)]
 pub struct NodesBackend(pub(crate) Arc<watch::Sender<Roll>>);
 
@@ -87,7 +89,8 @@ impl Backend for NodesBackend {
         })
     }
 
-    /// Nothing runs on the seat. What runs on a node without being armed is found by that node's own `status`.
+    /// Nothing runs on the seat. What runs on a node without being armed is found by that node's own
+    /// `status`.
     fn status(&self, _hook: &Nodes, _attempt: Attempt) -> Outcome<Presence> {
         Box::pin(async { Ok(Presence::Stopped) })
     }

@@ -1,7 +1,7 @@
 //! The back end `process`: a shell command that runs in the foreground (docs/fencing.md, "Commands").
 //!
-//! A small process, the watcher, is the command's parent and ends with it. So the process table shows whether the command runs, also
-//! to a daemon that has restarted, and no file has to.
+//! A small process, the watcher, is the command's parent and ends with it. So the process table shows whether
+//! the command runs, also to a daemon that has restarted, and no file has to.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -105,7 +105,8 @@ impl Backend for ProcessBackend {
         })
     }
 
-    /// The daemon kills the resource's processes before and after each level, and gives no receipt while one is left.
+    /// The daemon kills the resource's processes before and after each level, and gives no receipt while one
+    /// is left.
     fn fence(&self, _level: &Settings, _attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
         Box::pin(async { Ok("the command's processes were killed".to_owned()) })
     }

@@ -130,7 +130,8 @@ impl Joined {
         Ok(joined.insert(process))
     }
 
-    /// Adds the first of `tree`, and as many of the others as fit. They are still found by descent from the first.
+    /// Adds the first of `tree`, and as many of the others as fit. They are still found by descent from the
+    /// first.
     pub(super) fn add_tree(&self, resource: &Name, tree: &[Process]) -> Result<(), JoinError> {
         // Not under the lock, which the loop takes for every kill.
         let mut dead = self.of(resource);

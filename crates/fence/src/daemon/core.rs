@@ -477,7 +477,8 @@ impl Core {
         self.announcer.begin(&self.runs.launcher(self.site.get()), &self.runs.done);
     }
 
-    /// Brings the monitor, the announcer and the findings in line with the configuration. In a cluster, only the active node monitors.
+    /// Brings the monitor, the announcer and the findings in line with the configuration. In a cluster, only
+    /// the active node monitors.
     pub(super) fn reconcile_findings(&mut self) {
         self.findings
             .end_where(|kind, name| kind == Kind::PlanBroken && !self.plans.deferred.contains_key(name));
@@ -850,8 +851,8 @@ impl Core {
     }
 }
 
-/// Queries for status and history. The loop takes one snapshot for several, and a thread of its own serializes the answers, so that no
-/// deadline waits for more than one snapshot.
+/// Queries for status and history. The loop takes one snapshot for several, and a thread of its own
+/// serializes the answers, so that no deadline waits for more than one snapshot.
 impl Core {
     /// Queues a query of `requester`.
     pub(super) fn read(&mut self, requester: Requester, question: Question, room: OwnedSemaphorePermit) {
@@ -910,8 +911,9 @@ impl Core {
     }
 }
 
-/// Joining (docs/clients.md, "Joining"). A process is registered, then moved, and then the lease is checked again. A fence that began
-/// in between finds the process registered, because the loop that begins fences is the one that registers.
+/// Joining (docs/clients.md, "Joining"). A process is registered, then moved, and then the lease is checked
+/// again. A fence that began in between finds the process registered, because the loop that begins fences is
+/// the one that registers.
 impl Core {
     pub(super) fn join(&mut self, requester: Requester, resource: Name) {
         let joining = match self.register(requester, resource) {

@@ -21,7 +21,8 @@ pub struct Invocation {
     pub is_urgent: bool,
     /// Whether the program gets the keeper's stdin. Otherwise its stdin is empty.
     pub input: bool,
-    /// The user that the program runs as, unless that is the keeper's own: the account as JSON. Keepers of 0.2.0 have a name here.
+    /// The user that the program runs as, unless that is the keeper's own: the account as JSON. Keepers of
+    /// 0.2.0 have a name here.
     pub user: Option<String>,
     /// The program and its arguments; never empty.
     pub argv: Vec<OsString>,

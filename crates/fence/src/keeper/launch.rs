@@ -24,7 +24,8 @@ use crate::helper;
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "launch";
 
-/// Returns only if the program was not started, after reporting why on stdout. The program's output goes to stderr.
+/// Returns only if the program was not started, after reporting why on stdout. The program's output goes to
+/// stderr.
 pub(super) fn launch(invocation: &Invocation) -> ExitCode {
     // This copy is closed by a successful exec, and outlives a failed one.
     if let Ok(report) = io::stdout().as_fd().try_clone_to_owned() {

@@ -1,7 +1,7 @@
 //! The accounts that programs run as, looked up ahead of time.
 //!
-//! The outage that costs a site its lease may also hide its directory server, so a plan must not ask the name service. The accounts
-//! are stored too, because the daemon may be restarted during that outage.
+//! The outage that costs a site its lease may also hide its directory server, so a plan must not ask the name
+//! service. The accounts are stored too, because the daemon may be restarted during that outage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -64,7 +64,8 @@ impl Accounts {
         self.want(names);
     }
 
-    /// The account `name`. Waits up to `patience` for a fresh answer if an earlier one is known, and else up to `within`.
+    /// The account `name`. Waits up to `patience` for a fresh answer if an earlier one is known, and else up
+    /// to `within`.
     pub(super) async fn get(
         &self,
         name: &str,

@@ -1,7 +1,7 @@
 //! Hands a process tree that already runs to the containment (docs/fencing.md, "Adopt a running process").
 //!
-//! The tree is registered and moved between two checks of the lease. If the second check passes, the fence has not begun, and will find
-//! the tree.
+//! The tree is registered and moved between two checks of the lease. If the second check passes, the fence
+//! has not begun, and will find the tree.
 
 use std::error::Error;
 use std::fs::File;
@@ -94,8 +94,9 @@ pub(crate) fn named_process(file: &Path) -> Result<Process, AdoptError> {
     Ok(process)
 }
 
-/// The earliest time of day that the clock may have shown when `process` started. The clock is often stepped forward after a boot, and
-/// a file from before that step looks older than it is. The date of /proc is that of the boot, by the clock of that time.
+/// The earliest time of day that the clock may have shown when `process` started. The clock is often stepped
+/// forward after a boot, and a file from before that step looks older than it is. The date of /proc is that
+/// of the boot, by the clock of that time.
 fn earliest_start(process: Process) -> SystemTime {
     let booted = SystemTime::now() - Duration::from_nanos(boot_ns());
     let mounted = std::fs::metadata("/proc").and_then(|it| it.modified()).unwrap_or(booted);

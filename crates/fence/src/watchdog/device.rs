@@ -1,8 +1,8 @@
-//! A hardware watchdog: a device that resets the machine unless something is written to it in time, even if the
-//! programs or the kernel on it hang.
+//! A hardware watchdog: a device that resets the machine unless something is written to it in time, even if
+//! the programs or the kernel on it hang.
 //!
-//! [`describe`] inspects a device without starting it. [`Watchdog::open`] starts it, and from then on it must be
-//! [petted](Watchdog::pet). The kernel also pets it when its timeout is set, and when it is closed without
+//! [`describe`] inspects a device without starting it. [`Watchdog::open`] starts it, and from then on it must
+//! be [petted](Watchdog::pet). The kernel also pets it when its timeout is set, and when it is closed without
 //! [`allow_stop`](Watchdog::allow_stop), even by a crash (Linux, drivers/watchdog/watchdog_dev.c).
 
 use std::fs::{self, File, OpenOptions};
@@ -152,7 +152,8 @@ impl Watchdog {
         why.map_or(Ok(()), |why| Err(WatchdogError::Unfit { path: self.path.clone(), why }))
     }
 
-    /// Sets the timeout, in whole seconds, which also pets the device. Returns the timeout in force, which may be shorter.
+    /// Sets the timeout, in whole seconds, which also pets the device. Returns the timeout in force, which
+    /// may be shorter.
     ///
     /// # Errors
     /// If the device rejects the timeout, or chooses a longer one.

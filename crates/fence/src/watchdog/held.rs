@@ -53,7 +53,8 @@ impl Held {
         }
     }
 
-    /// Stops the device if it is known to stop. Otherwise pets it, so that any close stops it if it can, and returns it.
+    /// Stops the device if it is known to stop. Otherwise pets it, so that any close stops it if it can, and
+    /// returns it.
     pub(super) fn stop(mut self) -> Option<Self> {
         self.limit(Duration::MAX);
         self.guarding = false;

@@ -10,7 +10,8 @@ use crate::text::is_control;
 /// How many characters of a long line are shown before the marked place, and how many from there on.
 const CONTEXT_CHARS_MAX: usize = 160;
 
-/// A place in a file. Its line and column are worked out only when it is shown, which most of a flood of errors never are.
+/// A place in a file. Its line and column are worked out only when it is shown, which most of a flood of
+/// errors never are.
 #[derive(Debug, Clone)]
 pub(super) struct Excerpt {
     source: Source,
@@ -54,8 +55,8 @@ impl PartialEq for Excerpt {
 
 impl Eq for Excerpt {}
 
-/// The first of `chars`, safe to print. The renderer bounds only columns, which combining marks do not take, and it passes some
-/// control characters on to the terminal.
+/// The first of `chars`, safe to print. The renderer bounds only columns, which combining marks do not take,
+/// and it passes some control characters on to the terminal.
 fn context(mut chars: impl Iterator<Item = char>) -> String {
     let printable = |c| if is_control(c) && c != '\t' { char::REPLACEMENT_CHARACTER } else { c };
     let mut shown: String = chars.by_ref().take(CONTEXT_CHARS_MAX).map(printable).collect();

@@ -1,4 +1,5 @@
-//! Characters that come from pasting out of a web page or word processor, and that look like ASCII or like nothing.
+//! Characters that come from pasting out of a web page or word processor, and that look like ASCII or like
+//! nothing.
 
 use std::ops::Range;
 

@@ -3,8 +3,8 @@
 /// Up to this many wrong letters are a typing error. More suggest that another word was remembered.
 const TYPO_EDITS_MAX: usize = 2;
 
-/// The one of `known` that `word` was probably meant to be: at most a third of its letters wrong, or its first part, as `expire` is of
-/// `expire-after`.
+/// The one of `known` that `word` was probably meant to be: at most a third of its letters wrong, or its
+/// first part, as `expire` is of `expire-after`.
 ///
 /// Ties go to the earlier one.
 pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {

@@ -31,7 +31,8 @@ impl Source {
         self.parse_reporting_all()
     }
 
-    /// The slow path, after a failed parse: parses again, taking out one bad entry at a time, to report every error at once.
+    /// The slow path, after a failed parse: parses again, taking out one bad entry at a time, to report every
+    /// error at once.
     fn parse_reporting_all<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
         let (mut document, syntax) = DeTable::parse_recoverable(self.text());
         let mut diagnostics = Diagnostics::new();

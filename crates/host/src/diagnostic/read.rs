@@ -12,7 +12,8 @@ use crate::input::read_at_most;
 pub const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 impl Source {
-    /// Reads `file`. It must be UTF-8, with or without a byte order mark, and at most [`FILE_BYTES_MAX`] long.
+    /// Reads `file`. It must be UTF-8, with or without a byte order mark, and at most [`FILE_BYTES_MAX`]
+    /// long.
     pub fn read(file: &Path) -> Result<Self, ConfigError> {
         let mut bytes = read_at_most(file, FILE_BYTES_MAX).map_err(|error| cannot_read(file, &error))?;
         match bytes[..] {

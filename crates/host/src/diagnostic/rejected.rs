@@ -71,8 +71,8 @@ impl std::error::Error for Rejected {}
 
 /// The body of `Deserialize` for a value that is written as text and has rules of its own.
 ///
-/// It checks where the text is, so that also in a list the diagnostic points at the very value; serde's `try_from` loses
-/// the place there.
+/// It checks where the text is, so that also in a list the diagnostic points at the very value; serde's
+/// `try_from` loses the place there.
 pub fn deserialize_text<'de, T, D>(deserializer: D) -> Result<T, D::Error>
 where
     T: FromStr<Err = Rejected>,

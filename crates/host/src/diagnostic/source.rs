@@ -32,7 +32,8 @@ impl Source {
         &self.0.text
     }
 
-    /// This file with Unix line ends. A script in a multi-line string would otherwise keep its carriage returns.
+    /// This file with Unix line ends. A script in a multi-line string would otherwise keep its carriage
+    /// returns.
     #[must_use]
     pub fn with_line_feeds(&self) -> Self {
         if self.text().contains("\r\n") {

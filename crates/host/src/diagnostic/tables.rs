@@ -1,7 +1,8 @@
-//! Mistakes in the layout of tables: the wrong number of brackets, a dot in an unquoted name, a key below the wrong heading.
+//! Mistakes in the layout of tables: the wrong number of brackets, a dot in an unquoted name, a key below the
+//! wrong heading.
 //!
-//! serde reports these by their consequences, some levels further in. To find the cause, this module asks the target type what it
-//! expects at a path, by deserializing a document that contains only that path.
+//! serde reports these by their consequences, some levels further in. To find the cause, this module asks the
+//! target type what it expects at a path, by deserializing a document that contains only that path.
 
 use std::ops::Range;
 
@@ -54,7 +55,8 @@ pub(super) fn wrong_brackets<T: DeserializeOwned>(
     })
 }
 
-/// Explains a heading that is repeated because it was meant to have two brackets. `line` is the span of its line.
+/// Explains a heading that is repeated because it was meant to have two brackets. `line` is the span of its
+/// line.
 pub(super) fn repeated_heading<T: DeserializeOwned>(
     source: &Source,
     line: Range<usize>,
@@ -76,7 +78,8 @@ fn needs_two_brackets(source: &Source, heading: Range<usize>) -> Diagnostic {
         .hint(hint)
 }
 
-/// A hint for the unknown key at `span`, if it is the rest of a dotted name or belongs at the top of the file.
+/// A hint for the unknown key at `span`, if it is the rest of a dotted name or belongs at the top of the
+/// file.
 pub(super) fn misplaced_key<T: DeserializeOwned>(
     document: &DeTable<'_>,
     span: &Range<usize>,

@@ -1,4 +1,5 @@
-//! The message and fields of an event, written so that quoted text cannot pass for another event or control a terminal.
+//! The message and fields of an event, written so that quoted text cannot pass for another event or control a
+//! terminal.
 
 use std::fmt;
 

@@ -39,8 +39,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Records a change if `old` and `new` differ. `key` is the table's kind, its name and the field; any may be empty. `show` must
-    /// leave out whatever may be secret.
+    /// Records a change if `old` and `new` differ. `key` is the table's kind, its name and the field; any may
+    /// be empty. `show` must leave out whatever may be secret.
     pub fn compare<T: PartialEq + ?Sized>(
         &mut self,
         key: [&str; 3],

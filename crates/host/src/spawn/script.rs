@@ -45,7 +45,8 @@ fn judge(head: &[u8], is_executable: impl Fn(&Path) -> bool) -> Result<(), Scrip
     let Some(line) = text.split('\n').next().and_then(|line| line.strip_prefix("#!")) else {
         return if head.contains(&0) { Ok(()) } else { Err(ScriptError::NoShebang) };
     };
-    // The daemon's PATH may be longer than the caller's, so `env` is only known to fail if the usual one has nothing either.
+    // The daemon's PATH may be longer than the caller's, so `env` is only known to fail if the usual one has
+    // nothing either.
     let search = format!("{}:{}", DEFAULT_PATH, std::env::var("PATH").unwrap_or_default());
     let is_on_path =
         |name: &str| search.split(':').any(|directory| is_executable(&Path::new(directory).join(name)));

@@ -93,8 +93,8 @@ impl Look {
             .copied()
     }
 
-    /// The living processes that bear the target's mark, are among its own or were known before, and their descendants; never this
-    /// process.
+    /// The living processes that bear the target's mark, are among its own or were known before, and their
+    /// descendants; never this process.
     pub(super) fn belonging(&self, target: &Target, known: &BTreeSet<Process>) -> Vec<Stat> {
         let bears = |m: &str| {
             m.strip_prefix(target.mark.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

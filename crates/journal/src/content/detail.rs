@@ -200,7 +200,8 @@ pub struct GivingUp {
     /// The reason; none in journals of old versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<GiveUp>,
-    /// Whether it only follows the ticket that it is held with. `why` is then `Vacate`, which earlier versions can read.
+    /// Whether it only follows the ticket that it is held with. `why` is then `Vacate`, which earlier
+    /// versions can read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
     /// Whether the host is about to be reset. `why` is then `Standby`, which earlier versions can read.

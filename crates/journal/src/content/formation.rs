@@ -1,4 +1,5 @@
-//! Changes of the members and of the committed configuration. Fields keep their names, in the order of the alphabet.
+//! Changes of the members and of the committed configuration. Fields keep their names, in the order of the
+//! alphabet.
 
 use std::collections::BTreeSet;
 

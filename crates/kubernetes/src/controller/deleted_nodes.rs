@@ -1,4 +1,5 @@
-//! Takes the deletion of a Node for an attestation that its machine is off, as it is where only a cloud's controller deletes them.
+//! Takes the deletion of a Node for an attestation that its machine is off, as it is where only a cloud's
+//! controller deletes them.
 
 use std::path::PathBuf;
 use std::pin::pin;

@@ -100,7 +100,8 @@ impl Mirror {
         object["status"] = serde_json::to_value(&shown)?;
         object["status"]["lastSeen"] = json!(now);
         object["status"]["validUntil"] = json!((Timestamp::now() + VALID_FOR).strftime("%FT%TZ").to_string());
-        // Helm never upgrades a definition. Unlike an apply, a merge drops the fields that an older one lacks.
+        // Helm never upgrades a definition. Unlike an apply, a merge drops the fields that an older one
+        // lacks.
         request(self.objects.patch_status(&name, &PatchParams::default(), &Patch::Merge(&object))).await?;
         let (reason, message) = match &*shown.holder {
             "" => ("Released", format!("no site is known to hold {}", shown.ticket)),

@@ -34,7 +34,8 @@ const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(500);
 const NEWEST_FIRST_FOR: Duration = Duration::from_secs(60);
 /// How long the pods of a lease may take to reach the scheduler, and to be replaced after the lease.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
-/// For so long after an outage of the API server, the kubelets and the control plane may still be backing off.
+/// For so long after an outage of the API server, the kubelets and the control plane may still be backing
+/// off.
 const CATCH_UP_FOR: Duration = Duration::from_secs(60);
 const REQUESTS_AT_ONCE: usize = 16;
 

@@ -1,4 +1,5 @@
-//! Which waiting pods have an old version. A rollout goes on only as pods become ready, which gated ones never do.
+//! Which waiting pods have an old version. A rollout goes on only as pods become ready, which gated ones
+//! never do.
 
 use std::collections::{BTreeMap, BTreeSet};
 

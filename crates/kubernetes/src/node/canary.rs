@@ -1,4 +1,5 @@
-//! The node's part of `sitegate fence test --kubernetes`. The canary is armed on this node alone, and no seat knows of it.
+//! The node's part of `sitegate fence test --kubernetes`. The canary is armed on this node alone, and no seat
+//! knows of it.
 
 use std::path::Path;
 

@@ -1,7 +1,8 @@
-//! The gRPC calls that kubelet makes for an inline volume, and CSI's Identity service, on one socket in its plugin directory.
+//! The gRPC calls that kubelet makes for an inline volume, and CSI's Identity service, on one socket in its
+//! plugin directory.
 //!
-//! The messages have only the fields that are used. Their numbers are from the CSI specification 1.x, and from kubelet's
-//! `pluginregistration/v1`.
+//! The messages have only the fields that are used. Their numbers are from the CSI specification 1.x, and
+//! from kubelet's `pluginregistration/v1`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -79,7 +80,8 @@ struct UnpublishRequest {
     target_path: String,
 }
 
-/// Serves until SIGTERM. Kubelet registers the plugin when the socket appears, and forgets it when that is deleted.
+/// Serves until SIGTERM. Kubelet registers the plugin when the socket appears, and forgets it when that is
+/// deleted.
 pub(super) async fn serve(settings: Settings, kubelet_dir: PathBuf) -> Result<(), Fatal> {
     let mut terminated = termination()?;
     let socket = kubelet_dir.join(SOCKET);

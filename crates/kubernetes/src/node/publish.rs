@@ -1,4 +1,5 @@
-//! Gives pods their ticket volumes, and forgets the pods that are gone. See [`sitegate_pods::volumes`] for the files.
+//! Gives pods their ticket volumes, and forgets the pods that are gone. See [`sitegate_pods::volumes`] for
+//! the files.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -17,7 +18,8 @@ use tonic::Status;
 use super::settings::Settings;
 use crate::program::Fatal;
 
-/// How long kubelet is kept waiting while the node enrols. After a refusal it waits ever longer before it asks again.
+/// How long kubelet is kept waiting while the node enrols. After a refusal it waits ever longer before it
+/// asks again.
 const OPEN_WITHIN: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 

@@ -1,7 +1,9 @@
-//! The node pod's life. While something is armed, some fence daemon must run on the node, and kubelet cannot be relied on for that.
+//! The node pod's life. While something is armed, some fence daemon must run on the node, and kubelet cannot
+//! be relied on for that.
 //!
-//! In a rollout two pods share a node. The one at work holds `active.lock`. Its successor holds `successor.lock` while it waits for that,
-//! and counts as ready, so that Kubernetes goes on to end the first.
+//! In a rollout two pods share a node. The one at work holds `active.lock`. Its successor holds
+//! `successor.lock` while it waits for that, and counts as ready, so that Kubernetes goes on to end the
+//! first.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
@@ -22,7 +24,8 @@ const READY_FILE: &str = "/tmp/ready";
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// How long the successor's fence daemon may take to answer.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);
-/// How long the fences and their receipts may take when the pod is removed. The chart's grace period is longer.
+/// How long the fences and their receipts may take when the pod is removed. The chart's grace period is
+/// longer.
 const LEAVE_WITHIN: Duration = Duration::from_secs(20);
 const LAST_FENCE_WITHIN: Duration = Duration::from_secs(3);
 

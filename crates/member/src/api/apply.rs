@@ -1,4 +1,5 @@
-//! `POST /v1/config`: checks a text on every reachable member, changes the members to those that it lists, and commits it.
+//! `POST /v1/config`: checks a text on every reachable member, changes the members to those that it lists,
+//! and commits it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -190,8 +191,9 @@ impl Candidate {
         Err(overruled(self.replaces))
     }
 
-    /// Commits the text. The first apply commits the file before it, to roll back to, unless a holder has another file:
-    /// this member's file is in force everywhere for a moment, and could cost that holder its tickets.
+    /// Commits the text. The first apply commits the file before it, to roll back to, unless a holder has
+    /// another file: this member's file is in force everywhere for a moment, and could cost that holder its
+    /// tickets.
     async fn commit(&self, series: &Series) -> Result<u64, Stop> {
         let mut replaces = self.base(series)?;
         let configuration = series.api.shared.configuration.get();
@@ -220,8 +222,9 @@ impl Candidate {
     }
 }
 
-/// A site that holds tickets and runs with another formation.toml than this member. After a change of members, digests differ until
-/// both sides have followed it and reconnected, so a difference counts only if it lasts.
+/// A site that holds tickets and runs with another formation.toml than this member. After a change of
+/// members, digests differ until both sides have followed it and reconnected, so a difference counts only if
+/// it lasts.
 async fn holder_with_other_file(series: &Series) -> Result<Option<String>, Stop> {
     let api = &series.api;
     let members_changed = api.shared.configuration.get().committed().membership.is_some();

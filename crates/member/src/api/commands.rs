@@ -297,8 +297,9 @@ impl Api {
         Ok(conditions::by_most_clocks(Date(unix_ms()), ahead_ms.collect()))
     }
 
-    /// Whether `asked` revokes a single `ticket` that is not manual. Its `site` is ignored then, as it was before manual tickets
-    /// existed. With `tickets` it is not: a pattern that is meant for one site's manual tickets must not revoke every lease.
+    /// Whether `asked` revokes a single `ticket` that is not manual. Its `site` is ignored then, as it was
+    /// before manual tickets existed. With `tickets` it is not: a pattern that is meant for one site's manual
+    /// tickets must not revoke every lease.
     fn revokes_one_lease(&self, asked: &CommandRequest) -> bool {
         let configuration = self.shared.configuration.get();
         let ticket = asked.ticket.as_deref().and_then(|name| TicketName::new(name).ok());
@@ -393,7 +394,8 @@ impl Api {
     }
 }
 
-/// Abandons a command when it is dropped, so that callers who hang up cannot fill the member's queue of commands.
+/// Abandons a command when it is dropped, so that callers who hang up cannot fill the member's queue of
+/// commands.
 struct Unanswered(Option<(Handle, CommandId)>);
 
 impl Drop for Unanswered {

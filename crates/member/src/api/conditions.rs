@@ -30,7 +30,8 @@ pub(super) fn attributes_at(site: &str, attributes: &Attributes) -> Vec<Attribut
     attributes.of.iter().map(status).collect()
 }
 
-/// `own`, unless the median of the members' clocks is clearly behind it. `ahead_ms` is how far each of them is ahead of this member's.
+/// `own`, unless the median of the members' clocks is clearly behind it. `ahead_ms` is how far each of them
+/// is ahead of this member's.
 pub(super) fn by_most_clocks(own: Date, mut ahead_ms: Vec<i64>) -> Date {
     /// Less than this may be the delay of the measurement.
     const NOISE_MS: i64 = 2000;

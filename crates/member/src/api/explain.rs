@@ -548,7 +548,8 @@ impl Explainer {
     }
 }
 
-/// The failover that is under way, or the one that a failure of `holder` would cause. Only the former has a time.
+/// The failover that is under way, or the one that a failure of `holder` would cause. Only the former has a
+/// time.
 fn failover(forecast: &Forecast, holder: &str) -> NextStep {
     let mut what = format!("{}.", forecast.describe(holder).trim_end_matches('.'));
     if forecast.holder_unreachable_ms.is_none() {

@@ -1,4 +1,5 @@
-//! The one gate before a voluntary stop: which running tickets a change would stop, and whether each would start again.
+//! The one gate before a voluntary stop: which running tickets a change would stop, and whether each would
+//! start again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +12,8 @@ use sitegate_protocol::{MemberId, NoReceipt, TicketName};
 use super::state::Api;
 use super::verdict::verdict_of;
 
-/// For how long a refusal is reconsidered. Reports trail a repair or an attestation, after which the command usually comes at once.
+/// For how long a refusal is reconsidered. Reports trail a repair or an attestation, after which the command
+/// usually comes at once.
 pub(super) const REPORTS_TRAIL: Duration = Duration::from_secs(2);
 /// How many tickets one site is asked about. It would not run more checks anyway.
 const ASKED_MAX: usize = 64;

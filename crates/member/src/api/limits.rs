@@ -76,7 +76,8 @@ impl Limits {
         self.requests.check_key(who).map_err(|not_until| not_until.wait_time_from(MonotonicClock.now()))
     }
 
-    /// `response`, or a refusal if it is large and `who` has too many such replies unread. Scripts on the local socket expect to queue.
+    /// `response`, or a refusal if it is large and `who` has too many such replies unread. Scripts on the
+    /// local socket expect to queue.
     pub(super) async fn bound(&self, who: &Who, response: Response) -> Response {
         if matches!(who, Who::Local { .. })
             || response.body().size_hint().exact().is_none_or(|size| size <= LARGE_BYTES)

@@ -1,7 +1,7 @@
 //! `GET /metrics`, in Prometheus's text format 0.0.4.
 //!
-//! Every scrape encodes a snapshot through a collector. A registry of live series would keep one for each ticket between scrapes, and
-//! those of forgotten tickets for ever.
+//! Every scrape encodes a snapshot through a collector. A registry of live series would keep one for each
+//! ticket between scrapes, and those of forgotten tickets for ever.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -90,8 +90,8 @@ fn encode(collector: impl Collector) -> String {
     page
 }
 
-/// Writes the bounds of buckets with six decimals, as every release has. To Prometheus 2, `le="0.05"` and `le="0.050000"` are different
-/// series, and the encoder has no option for the format.
+/// Writes the bounds of buckets with six decimals, as every release has. To Prometheus 2, `le="0.05"` and
+/// `le="0.050000"` are different series, and the encoder has no option for the format.
 fn with_padded_bounds(page: &str) -> String {
     let padded = |line: &str| {
         let (name, rest) = line.split_once("_bucket{le=\"")?;
@@ -423,7 +423,8 @@ impl Page<'_> {
         count(&mut self.counter_encoder(name, help)?, counter)
     }
 
-    /// `name` ends in `_total`, so that a search for a metric finds it here. The encoder appends that suffix itself.
+    /// `name` ends in `_total`, so that a search for a metric finds it here. The encoder appends that suffix
+    /// itself.
     fn counter_encoder<'s>(&'s mut self, name: &'s str, help: &str) -> Result<MetricEncoder<'s>, fmt::Error> {
         self.0.encode_descriptor(name.trim_end_matches("_total"), help, None, MetricType::Counter)
     }

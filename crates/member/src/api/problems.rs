@@ -17,7 +17,8 @@ use crate::problems::{ASSESS_EVERY, Host, Inputs, Sighting};
 
 /// How old an assessment may be when a request shows it.
 const AGE_MAX: Duration = Duration::from_millis(20);
-/// How long a failed `before-acquire` check counts against this site. The hook runs only when the site is asked to take the ticket.
+/// How long a failed `before-acquire` check counts against this site. The hook runs only when the site is
+/// asked to take the ticket.
 const CHECK_COUNTS_FOR: Duration = Duration::from_secs(60);
 
 /// Assesses the formation until the process ends.

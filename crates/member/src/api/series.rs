@@ -61,7 +61,8 @@ struct Reported {
 }
 
 impl Series {
-    /// Runs `work` until it ends, the time is up, or the client disconnects. Steps that are recorded by then still finish.
+    /// Runs `work` until it ends, the time is up, or the client disconnects. Steps that are recorded by then
+    /// still finish.
     pub(super) fn start<F>(
         api: Arc<Api>,
         headers: &HeaderMap,
@@ -168,7 +169,8 @@ impl Series {
         Stop::refused(code, text, "run the command on a member that votes")
     }
 
-    /// Waits briefly until this member shows a change that it has committed, so that the client's next request sees it.
+    /// Waits briefly until this member shows a change that it has committed, so that the client's next
+    /// request sees it.
     pub(super) async fn until_applied(
         &self,
         is_applied: impl Fn(&Observed) -> bool,

@@ -68,7 +68,8 @@ impl AttributeSocket {
         Self { router, thread, serving: Mutex::new(None) }
     }
 
-    /// Opens or closes the socket as `local` requires. A failure is only logged: the member's tickets matter more.
+    /// Opens or closes the socket as `local` requires. A failure is only logged: the member's tickets matter
+    /// more.
     pub fn follow(&self, local: &Local) {
         if local.attribute_writers.is_empty() {
             return self.close(&local.socket);

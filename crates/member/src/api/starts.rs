@@ -30,7 +30,8 @@ pub(super) async fn starts(
     if site == names.me() {
         return api.own_starts(&query).await.map(Json);
     }
-    // A request is forwarded only once, so that members with different configurations cannot pass it in a circle.
+    // A request is forwarded only once, so that members with different configurations cannot pass it in a
+    // circle.
     let peer = api.peer(site).filter(|_| !who.is_member()).ok_or_else(unknown)?;
     peer.starts(&query).await.map(Json).map_err(|error| {
         let text = format!("cannot ask {} whether its services have started: {error}", query.site);

@@ -147,7 +147,8 @@ impl Api {
         Quorum::count(self.shared.settings.get().majority(), members.iter().map(Voter::of)).why_lost()
     }
 
-    /// The members, without any standing that may be out of date. Reports trail a bootstrap or a short recovery.
+    /// The members, without any standing that may be out of date. Reports trail a bootstrap or a short
+    /// recovery.
     pub(super) fn members_as_believed(&self, observed: &Observed) -> Vec<MemberStatus> {
         let mut members = self.members(observed);
         let view = &observed.snapshot.view;

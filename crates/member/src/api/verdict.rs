@@ -1,4 +1,5 @@
-//! A site's own part of a dry run or a voluntary stop: which of the tickets it would decline, and how it would fence those that it holds.
+//! A site's own part of a dry run or a voluntary stop: which of the tickets it would decline, and how it
+//! would fence those that it holds.
 
 use std::time::Duration;
 

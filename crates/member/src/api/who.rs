@@ -19,7 +19,8 @@ pub enum Who {
         /// Its user.
         uid: u32,
     },
-    /// A process of this host at the socket for attribute writers. It may do only what `[[attribute-writer]]` allows its user.
+    /// A process of this host at the socket for attribute writers. It may do only what `[[attribute-writer]]`
+    /// allows its user.
     AttributeWriter {
         /// Its user.
         uid: u32,

@@ -34,7 +34,8 @@ pub enum Action {
     Init,
     /// Check the configuration, and exit
     Check,
-    /// As root, give the unit's user access to the configuration and the state; the arbitrator's unit runs this
+    /// As root, give the unit's user access to the configuration and the state; the arbitrator's unit runs
+    /// this
     Prepare,
     /// Print help
     Help,

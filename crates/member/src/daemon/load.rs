@@ -27,7 +27,8 @@ pub(super) fn load_checked(
     Ok((configuration, warnings))
 }
 
-/// Loads the configuration, and checks that this is the program for it. A running daemon knows what is `committed`.
+/// Loads the configuration, and checks that this is the program for it. A running daemon knows what is
+/// `committed`.
 pub(super) fn load(
     program: &Program,
     arguments: &Arguments,

@@ -1,4 +1,5 @@
-//! Puts a new configuration in force, all of it or none: after a reload, and after the quorum has committed a change.
+//! Puts a new configuration in force, all of it or none: after a reload, and after the quorum has committed a
+//! change.
 
 use std::sync::Arc;
 
@@ -128,7 +129,8 @@ impl Reloader {
         let next =
             tokio::task::spawn_blocking(move || follow::next(&before, &committed, &arguments.directory));
         if let Ok(Some(new)) = next.await {
-            // Most steps of a change of members only change who votes. They need not restart a site's health checks.
+            // Most steps of a change of members only change who votes. They need not restart a site's health
+            // checks.
             let site = self.site.as_ref().filter(|_| old.digest() != new.digest());
             let is_new_text = old.version() != new.version();
             if self.put_in_force(new, site).await.is_ok() && is_new_text {

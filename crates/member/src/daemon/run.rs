@@ -349,7 +349,8 @@ impl Alive {
             member: Some(self.shared.names.name(self.shared.names.me())),
             formation: Some(formation.name.to_string()),
             members: formation.members.iter().map(|m| (m.name.to_string(), m.id.get())).collect(),
-            // Without it nobody can compare this member's clocks with another's; the rest of the entry is still valid.
+            // Without it nobody can compare this member's clocks with another's; the rest of the entry is
+            // still valid.
             clock: clock_id().ok(),
             max_clock_drift_ppm: Some(formation.max_clock_drift.ppm().into()),
         };

@@ -1,7 +1,8 @@
 //! `prepare`: gives an arbitrator that runs as its own user access to the files that root has written.
 //!
-//! Root installs keys, runs `init` and `recover`, and ran the arbitrator itself in earlier releases. The unit therefore runs this as root
-//! before each start and reload. The configuration stays root's, so the daemon cannot choose what it is given.
+//! Root installs keys, runs `init` and `recover`, and ran the arbitrator itself in earlier releases. The unit
+//! therefore runs this as root before each start and reload. The configuration stays root's, so the daemon
+//! cannot choose what it is given.
 
 use std::ffi::CStr;
 use std::fs::{self, Permissions};
@@ -27,13 +28,14 @@ const SEARCH: u32 = 0o1;
 #[derive(Clone, Copy, Debug)]
 pub struct ServiceUser {
     uid: u32,
-    /// The user's own group. The unit's `Group=` may be a wider one, for the socket, which must not read the key.
+    /// The user's own group. The unit's `Group=` may be a wider one, for the socket, which must not read the
+    /// key.
     gid: u32,
 }
 
 impl ServiceUser {
-    /// The user of the unit that runs this process: systemd makes that user the owner of the unit's runtime directory. Outside a
-    /// unit, it is [`Self::of_daemon`].
+    /// The user of the unit that runs this process: systemd makes that user the owner of the unit's runtime
+    /// directory. Outside a unit, it is [`Self::of_daemon`].
     pub(crate) fn of_unit(directory: &Path) -> Option<Self> {
         match env::var_os("RUNTIME_DIRECTORY") {
             Some(list) => Self::owner_of(&env::split_paths(&list).next()?),
@@ -41,8 +43,8 @@ impl ServiceUser {
         }
     }
 
-    /// The user who has run the daemon for the configuration in `directory` since the boot. `None` if that is root or nobody, or if this
-    /// process is not root and so cannot grant anything.
+    /// The user who has run the daemon for the configuration in `directory` since the boot. `None` if that is
+    /// root or nobody, or if this process is not root and so cannot grant anything.
     #[must_use]
     pub fn of_daemon(directory: &Path) -> Option<Self> {
         Self::owner_of(&local_of(directory)?.runtime_dir)
@@ -55,8 +57,8 @@ impl ServiceUser {
         (user.uid != 0 && rustix::process::geteuid().is_root()).then_some(user)
     }
 
-    /// Lets the user read the configuration in `directory` and the files that it names. Returns the failures. Missing files and
-    /// mistakes in the configuration are left for the daemon to report.
+    /// Lets the user read the configuration in `directory` and the files that it names. Returns the failures.
+    /// Missing files and mistakes in the configuration are left for the daemon to report.
     #[must_use]
     pub fn share_configuration(self, directory: &Path) -> Vec<DurableError> {
         let mut files = vec![directory.join(FORMATION_FILE), directory.join(MEMBER_FILE)];
@@ -112,7 +114,8 @@ impl ServiceUser {
         fs::set_permissions(path, Permissions::from_mode(found.mode() & !GROUP_BITS | right << 3))
     }
 
-    /// The user can write to these directories, so this works on descriptors, and follows neither symbolic nor hard links.
+    /// The user can write to these directories, so this works on descriptors, and follows neither symbolic
+    /// nor hard links.
     fn take(self, file: BorrowedFd<'_>, depth: usize) -> io::Result<()> {
         let found = fstat(file)?;
         let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;

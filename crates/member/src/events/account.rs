@@ -135,7 +135,8 @@ pub(super) enum Cause {
     Restarted,
     Drill,
     Reset,
-    /// The lease ended for no reason that the holder has recorded, or for one that this release does not know.
+    /// The lease ended for no reason that the holder has recorded, or for one that this release does not
+    /// know.
     #[serde(other)]
     Lost,
 }

@@ -55,7 +55,8 @@ pub(crate) fn example(event: &Event) -> Option<&str> {
     event.ticket.as_deref().or_else(|| Some(event.folded.as_ref()?.tickets.first()?))
 }
 
-/// Replaces the kind, cause and downtime of `event` by those in `story`, if that has the same change of holder.
+/// Replaces the kind, cause and downtime of `event` by those in `story`, if that has the same change of
+/// holder.
 pub(crate) fn retell(event: &mut Event, story: &[Event]) {
     let ticket = example(event).unwrap_or_default().to_owned();
     let is_same = |told: &&Event| match event.folded {

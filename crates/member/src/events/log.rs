@@ -116,8 +116,8 @@ fn read_events<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Queue, D::E
     Ok(events.into_iter().map(|(cursor, event)| (cursor, Arc::new(event))).collect())
 }
 
-/// A JSON file in `events/` of the state directory. It is never synced, so that it cannot slow down the store's commits; a file that
-/// is lost or damaged only makes readers miss events.
+/// A JSON file in `events/` of the state directory. It is never synced, so that it cannot slow down the
+/// store's commits; a file that is lost or damaged only makes readers miss events.
 #[derive(Clone, Debug)]
 pub(crate) struct Saved(PathBuf);
 

@@ -116,7 +116,8 @@ impl Merger {
         Story { events: self.tell(selection, 1, &name), missing }
     }
 
-    /// The selected events, oldest first. A lease is believed if its holder recorded it, or `votes_min` other members voted for it.
+    /// The selected events, oldest first. A lease is believed if its holder recorded it, or `votes_min` other
+    /// members voted for it.
     pub(crate) fn tell(
         self,
         selection: &Selection,
@@ -156,7 +157,8 @@ impl Merger {
     }
 }
 
-/// A member that missed the lease which fulfilled a grant credits the grant to the takeover that followed. This moves it back.
+/// A member that missed the lease which fulfilled a grant credits the grant to the takeover that followed.
+/// This moves it back.
 fn return_grants(leases: &mut [Lease]) {
     for index in (1..leases.len()).rev() {
         let [previous, lease] = &mut leases[index - 1..=index] else { continue };

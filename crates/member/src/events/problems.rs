@@ -15,7 +15,8 @@ fn key(problem: &Problem) -> String {
     format!("{id}:{ticket}:{member}:{occurrence}")
 }
 
-/// The events that lead from `before` to `now`. A problem whose severity changes begins again, without an end.
+/// The events that lead from `before` to `now`. A problem whose severity changes begins again, without an
+/// end.
 pub(super) fn changes(before: &[Problem], now: &[Problem], at: &str) -> Vec<Event> {
     let mut ended: BTreeMap<String, &Problem> =
         before.iter().map(|problem| (key(problem), problem)).collect();

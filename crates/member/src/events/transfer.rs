@@ -6,7 +6,8 @@ use sitegate_protocol::Token;
 use super::account::{Begin, Cause, Gap, Lease};
 use super::time;
 
-/// A ticket that is free for less than this, in ms, is on its way to another site: its release is not an event of its own.
+/// A ticket that is free for less than this, in ms, is on its way to another site: its release is not an
+/// event of its own.
 pub(super) const HANDOVER_MS_MAX: u64 = 5000;
 
 /// The name of the site that a token belongs to.
@@ -88,8 +89,8 @@ pub(super) fn is_grant(previous: &Lease, begin: &Begin) -> bool {
     begin.grant.is_some() || is_revoked(previous) && was_released(previous, begin)
 }
 
-/// Whether the holder of `previous` released it before `begin`. A member may have no entry for the release, but a takeover is counted,
-/// and waits for the lease to expire or for an attestation.
+/// Whether the holder of `previous` released it before `begin`. A member may have no entry for the release,
+/// but a takeover is counted, and waits for the lease to expire or for an attestation.
 pub(super) fn was_released(previous: &Lease, begin: &Begin) -> bool {
     let end = &previous.end;
     let is_early = match (begin.silent.filter(|gap| gap.after == previous.token), end.expire_ms) {

@@ -17,7 +17,8 @@ pub(crate) struct AttributeWrites {
 }
 
 impl AttributeWrites {
-    /// Whether `command` gets an entry. Every other command does, and so does a write that comes with a reason.
+    /// Whether `command` gets an entry. Every other command does, and so does a write that comes with a
+    /// reason.
     pub(crate) fn is_recorded(&mut self, command: &Command, caller: &Caller, now: Instant) -> bool {
         let Command::Attribute(ticket, site, change) = command else { return true };
         if self.began.is_none_or(|began| now >= began + WINDOW) {

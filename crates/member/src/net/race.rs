@@ -35,8 +35,8 @@ pub async fn first_success<T: Send + 'static, E: Send + 'static>(
     }
 }
 
-/// Runs `attempt`, and another copy of it after each `again_after` until one has ended: before TCP has measured a round trip, it
-/// repeats a lost packet only after a second or more.
+/// Runs `attempt`, and another copy of it after each `again_after` until one has ended: before TCP has
+/// measured a round trip, it repeats a lost packet only after a second or more.
 ///
 /// # Errors
 /// That of the last copy, if all fail.

@@ -1,7 +1,7 @@
 //! Looks names up with `getaddrinfo(3)`, and remembers their last good addresses.
 //!
-//! A lookup takes as long as the host's configuration says, and cannot be cancelled. It therefore runs on a thread of its own, at most
-//! one for each name, and callers that stop waiting find its result the next time.
+//! A lookup takes as long as the host's configuration says, and cannot be cancelled. It therefore runs on a
+//! thread of its own, at most one for each name, and callers that stop waiting find its result the next time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -85,14 +85,15 @@ impl Resolver {
         Self::with_look_up(None, system)
     }
 
-    /// For a program that tries again and again: it does not wait for slow lookups, and keeps addresses in `file`.
+    /// For a program that tries again and again: it does not wait for slow lookups, and keeps addresses in
+    /// `file`.
     #[must_use]
     pub fn for_daemon(file: PathBuf) -> Self {
         Self::with_look_up(Some(file), system)
     }
 
-    /// As [`for_daemon`](Self::for_daemon) with a `file`, and else as [`for_command`](Self::for_command), but with `look_up` in place
-    /// of the host's resolver.
+    /// As [`for_daemon`](Self::for_daemon) with a `file`, and else as [`for_command`](Self::for_command), but
+    /// with `look_up` in place of the host's resolver.
     pub fn with_look_up(
         file: Option<PathBuf>,
         look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
@@ -109,7 +110,8 @@ impl Resolver {
         }))
     }
 
-    /// Looks up all `addresses` in the background, so that those which are not needed yet are known when DNS fails. Forgets all others.
+    /// Looks up all `addresses` in the background, so that those which are not needed yet are known when DNS
+    /// fails. Forgets all others.
     pub fn track<'a>(&self, addresses: impl Iterator<Item = &'a Address>) {
         let wanted: BTreeSet<String> = addresses.filter_map(query).collect();
         self.names().retain(|name, _| wanted.contains(name));

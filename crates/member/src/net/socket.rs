@@ -7,7 +7,8 @@ use socket2::SockRef;
 use tokio::net::{TcpSocket, TcpStream};
 use tracing::debug;
 
-/// The largest IP packet with [`Packets::Small`]. IPv6 guarantees 1280 bytes, and this leaves room for a tunnel below that.
+/// The largest IP packet with [`Packets::Small`]. IPv6 guarantees 1280 bytes, and this leaves room for a
+/// tunnel below that.
 pub const PACKET_BYTES_SMALL: u32 = 1200;
 /// The IPv6 and TCP headers, which the segment size does not include.
 const HEADER_BYTES: u32 = 60;
@@ -15,7 +16,8 @@ const HEADER_BYTES: u32 = 60;
 /// How large the packets of a connection may be, in both directions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Packets {
-    /// At most [`PACKET_BYTES_SMALL`]. These pass a path that drops larger packets without sending an ICMP error.
+    /// At most [`PACKET_BYTES_SMALL`]. These pass a path that drops larger packets without sending an ICMP
+    /// error.
     Small,
     /// As large as the interfaces allow.
     Full,

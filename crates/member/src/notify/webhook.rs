@@ -148,7 +148,8 @@ pub(super) async fn post(webhook: &Webhook, json: Vec<u8>, within: Duration) -> 
         let request = Request::post(&prepared.url.path_and_query).body(Full::new(Bytes::from(json)));
         let mut request = request.expect("the path comes from a valid URL");
         *request.headers_mut() = prepared.headers.clone();
-        // Not a task of its own, which would outlive the time limit. If the connection fails, so does the request.
+        // Not a task of its own, which would outlive the time limit. If the connection fails, so does the
+        // request.
         let drive = async { (connection.await, std::future::pending::<()>().await) };
         let response = tokio::select! {
             response = sender.send_request(request) => response?,

@@ -42,7 +42,8 @@ impl Connection {
         Self { called, unsent: Cursor::default() }
     }
 
-    /// Sends what the lane's outbox holds and keeps `health` current, until the connection ends. Returns why it did.
+    /// Sends what the lane's outbox holds and keeps `health` current, until the connection ends. Returns why
+    /// it did.
     pub(super) async fn carry(
         &mut self,
         peers: &Peers,

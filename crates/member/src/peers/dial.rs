@@ -1,7 +1,7 @@
 //! Keeps a connection to each member open on each lane.
 //!
-//! A connection that is silent or outdated stays in use until its successor is open. A false alarm on a slow link therefore costs
-//! nothing, and neither does a reload while no new connection can be made.
+//! A connection that is silent or outdated stays in use until its successor is open. A false alarm on a slow
+//! link therefore costs nothing, and neither does a reload while no new connection can be made.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -35,8 +35,9 @@ impl Peers {
         self.links.get().values().for_each(|link| self.keep_up(link));
     }
 
-    /// Call after the configuration has changed. New members are called, and connections with former ones are closed. If the
-    /// formation or our certificate has changed, each other connection is replaced once a new one is open.
+    /// Call after the configuration has changed. New members are called, and connections with former ones are
+    /// closed. If the formation or our certificate has changed, each other connection is replaced once a new
+    /// one is open.
     pub fn reloaded(self: &Arc<Self>) {
         self.renew_links().iter().for_each(|link| self.keep_up(link));
         self.reloads.send_replace(());
@@ -195,7 +196,8 @@ impl<'a> Dialer<'a> {
         );
     }
 
-    /// Waits for about `backoff`, or until the member connects to this one, or a reload may have removed the cause.
+    /// Waits for about `backoff`, or until the member connects to this one, or a reload may have removed the
+    /// cause.
     async fn rest(&self, backoff: Duration) {
         let now = Instant::now();
         // The jitter keeps members that lost each other from reconnecting in step.

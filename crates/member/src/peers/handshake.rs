@@ -72,8 +72,8 @@ pub(super) enum MembershipMismatch {
     NotAdded(MemberName),
 }
 
-/// After the answer, whatever that was: the side with the newer membership sends it. Returns why a received one was not taken, if that
-/// is a mistake for an operator to correct.
+/// After the answer, whatever that was: the side with the newer membership sends it. Returns why a received
+/// one was not taken, if that is a mistake for an operator to correct.
 pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     ours: &Configuration,

@@ -14,7 +14,8 @@ pub(super) struct Heartbeats {
     is_unanswered: bool,
     /// The peer's latest heartbeat that came on the bulk lane.
     detoured: Option<u64>,
-    /// The heartbeat whose round trip is being measured. One at a time, so that a single stall is a single long round trip.
+    /// The heartbeat whose round trip is being measured. One at a time, so that a single stall is a single
+    /// long round trip.
     timed: Option<(u64, Instant)>,
 }
 

@@ -232,7 +232,8 @@ impl Link {
         });
     }
 
-    /// Records a report, unless a newer connection has brought one: a replaced connection still delivers what it holds.
+    /// Records a report, unless a newer connection has brought one: a replaced connection still delivers what
+    /// it holds.
     pub(super) fn reported(&self, report: PeerReport, connection: u64, boot: u128) {
         self.with_state(|state| {
             if connection >= state.report_source.0 {

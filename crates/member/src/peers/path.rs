@@ -1,7 +1,7 @@
 //! Finds a path that drops large packets without an ICMP error: an MTU black hole.
 //!
-//! Heartbeats are small, so such a path looks healthy until a failover of many tickets needs it. The check sends a large probe over a
-//! connection of its own, where a loss holds nothing up.
+//! Heartbeats are small, so such a path looks healthy until a failover of many tickets needs it. The check
+//! sends a large probe over a connection of its own, where a loss holds nothing up.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use crate::wire::{Extras, Lane, PADDING_BYTES_MAX, probe};
 
 /// How often a good path is checked, on average. A check costs about 7 kB.
 const CHECK_EVERY: Duration = Duration::from_secs(600);
-/// The first and the longest pause until a path is checked again that has a black hole, or whose check was inconclusive. It doubles.
+/// The first and the longest pause until a path is checked again that has a black hole, or whose check was
+/// inconclusive. It doubles.
 const CHECK_AGAIN: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 /// The shortest pause between checks. Each new connection on the bulk lane causes one.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -29,7 +30,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(10);
 const TRIAL_WITHIN_MIN: Duration = Duration::from_secs(2);
 /// How many times longer than the control a large probe may take, on a line that it shares with another.
 const CONTROL_FACTOR: u32 = 8;
-/// The least padding of a large probe: more than an Ethernet frame, also if a proxy sends it on in segments of its own.
+/// The least padding of a large probe: more than an Ethernet frame, also if a proxy sends it on in segments
+/// of its own.
 const PADDING_BYTES_MIN: u16 = 2048;
 
 /// Checks the path to `link`'s member, for ever.
@@ -99,8 +101,8 @@ impl Check {
         if self.trial(packets, Probe::Large, TRIAL_WITHIN_MIN).await?.is_some() {
             return Ok(false);
         }
-        // Ordinary loss hits the controls as often as the confirmations. Both confirmations run at once, so that a black hole is
-        // reported within ten seconds.
+        // Ordinary loss hits the controls as often as the confirmations. Both confirmations run at once, so
+        // that a black hole is reported within ten seconds.
         let control = self.trial(Packets::Small, Probe::Empty, least).await?.ok_or(Inconclusive)?;
         let confirm = || self.trial(packets, Probe::Large, least.max(control * CONTROL_FACTOR));
         if tokio::try_join!(confirm(), confirm())? != (None, None) {

@@ -60,7 +60,8 @@ pub struct ListenError {
     source: io::Error,
 }
 
-/// Why a client did not get through the TLS handshake. The text is for the log: the client gets nothing but TLS's own alerts.
+/// Why a client did not get through the TLS handshake. The text is for the log: the client gets nothing but
+/// TLS's own alerts.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The connection failed, or the client does not speak TLS 1.3.
@@ -227,15 +228,16 @@ impl Port {
         }
     }
 
-    /// Whether `principal` has the certificate of a member that the formation does not have. The other nodes of a retired site still
-    /// have to learn what to fence.
+    /// Whether `principal` has the certificate of a member that the formation does not have. The other nodes
+    /// of a retired site still have to learn what to fence.
     fn is_outsider(&self, principal: &Principal) -> bool {
         let ours = self.shared.configuration.get();
         matches!(principal, Principal::Member(name) if *name != ours.local.name && ours.formation.member(name).is_none())
     }
 
     async fn serve_api(&self, stream: TlsStream<TcpStream>, address: SocketAddr, peer: Peer) {
-        // Deputies have a certificate under their site's name, and so have the viewers on the hosts of a Patroni cluster.
+        // Deputies have a certificate under their site's name, and so have the viewers on the hosts of a
+        // Patroni cluster.
         let is_node = matches!(peer.principal, Principal::Deputy(_) | Principal::Viewer(_))
             && peer.principal.name() == self.shared.configuration.get().local.name.as_str();
         let _open = is_node.then(|| {

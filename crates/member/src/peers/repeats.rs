@@ -9,7 +9,8 @@ const SUMMARY_MAX: Duration = Duration::from_secs(3600);
 /// How many different reasons are logged at once. Further ones only appear in summaries.
 const REASONS_MAX: usize = 8;
 
-/// A run of failures of one operation. Each reason is logged once; after that, summaries follow at growing intervals.
+/// A run of failures of one operation. Each reason is logged once; after that, summaries follow at growing
+/// intervals.
 #[derive(Debug, Default)]
 pub struct Repeats {
     /// Failures that stop within this time are not logged at all.

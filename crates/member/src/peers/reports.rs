@@ -1,4 +1,5 @@
-//! When one connection carries this member's report: at its start, and after each change, but never so often that it fills a slow line.
+//! When one connection carries this member's report: at its start, and after each change, but never so often
+//! that it fills a slow line.
 
 use std::future::pending;
 use std::sync::Arc;

@@ -11,7 +11,8 @@ const SLOW_FOR: Duration = Duration::from_secs(3);
 const SAMPLES_MIN: usize = 3;
 /// The most round trips that are kept: the window at the shortest heartbeat.
 const SAMPLES_MAX: usize = 160;
-/// A round trip that is this much longer than the fastest has probably waited for a retransmission, which takes Linux 200 ms.
+/// A round trip that is this much longer than the fastest has probably waited for a retransmission, which
+/// takes Linux 200 ms.
 const RETRANSMISSION: Duration = Duration::from_millis(150);
 
 /// The latest round trips, oldest first, each with the time at which it ended.
@@ -43,7 +44,8 @@ impl RoundTrips {
         if self.0.len() >= SAMPLES_MIN && self.within(now, SLOW_FOR).all(|took| took > rtt_max) {
             return Some(Slowness::Always);
         }
-        // One retransmission fits into the default `rtt-max`. Raising that still silences a link with much jitter.
+        // One retransmission fits into the default `rtt-max`. Raising that still silences a link with much
+        // jitter.
         let limit = (rtt_max / 2).max(self.fastest()? + RETRANSMISSION);
         let late = self.within(now, WINDOW).filter(|took| *took > limit).count();
         (late >= SAMPLES_MIN && late * 3 >= self.within(now, WINDOW).count()).then_some(Slowness::Often)

@@ -205,7 +205,8 @@ async fn answer_check(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Res
     Ok(())
 }
 
-/// A failure is ignored: frames that have arrived are still good, and reading finds the end of the connection.
+/// A failure is ignored: frames that have arrived are still good, and reading finds the end of the
+/// connection.
 async fn echo(stream: &mut (impl AsyncWrite + Unpin)) {
     let sent = async {
         stream.write_all(&ECHO).await?;

@@ -76,7 +76,8 @@ impl Probes {
         }
     }
 
-    /// Counts `bytes` of messages that are about to be sent. Returns whether a probe must go in front of them.
+    /// Counts `bytes` of messages that are about to be sent. Returns whether a probe must go in front of
+    /// them.
     pub(super) fn sending(&mut self, bytes: usize, now: Instant) -> bool {
         let is_due =
             matches!(self.state, State::Answered) && now >= self.last_probe + self.with_messages_after;

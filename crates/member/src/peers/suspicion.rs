@@ -123,8 +123,8 @@ impl Clock {
         let furthest = |age_ns: u64| {
             self.ahead.iter().filter(|(at, _)| ours.abs_diff(*at) >= age_ns).map(|(_, ahead)| *ahead).max()
         };
-        // Messages that were queued during a pause arrive in a burst, each only a little ahead of the one before. So compare
-        // with readings from before any such burst, once there are some.
+        // Messages that were queued during a pause arrive in a burst, each only a little ahead of the one
+        // before. So compare with readings from before any such burst, once there are some.
         let before = furthest(2 * SLICE_NS).or_else(|| furthest(0));
         if let Some(leap) = before.and_then(|before| u64::try_from(ahead - before).ok())
             && leap >= leap_min_ns

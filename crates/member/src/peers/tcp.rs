@@ -52,14 +52,15 @@ impl Pace {
         }
     }
 
-    /// How long after the last write a connection is idle: by then that was acknowledged, or the connection has ended. The kernel counts
-    /// `unanswered_max` only from its first retransmission.
+    /// How long after the last write a connection is idle: by then that was acknowledged, or the connection
+    /// has ended. The kernel counts `unanswered_max` only from its first retransmission.
     pub(super) fn idle_after(self) -> Duration {
         Duration::from_secs((2 * self.unanswered_max).as_secs()) + PROBE_EVERY
     }
 }
 
-/// A time limit for setting a connection up: `usual`, or more if the links of `formation` may be slower than that allows.
+/// A time limit for setting a connection up: `usual`, or more if the links of `formation` may be slower than
+/// that allows.
 pub(crate) fn for_slow_links(usual: Duration, formation: &Formation) -> Duration {
     usual.max(formation.rtt_max * ROUND_TRIPS_OF_CALL)
 }

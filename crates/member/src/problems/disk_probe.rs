@@ -1,7 +1,8 @@
-//! The file `running` in the state directory. A daemon removes it when it stops cleanly, so the next one knows whether it did.
+//! The file `running` in the state directory. A daemon removes it when it stops cleanly, so the next one
+//! knows whether it did.
 //!
-//! An idle member commits nothing, and would find a broken disk only when a failover needs its vote. So it rewrites the file every few
-//! seconds, on a thread that may hang with the disk.
+//! An idle member commits nothing, and would find a broken disk only when a failover needs its vote. So it
+//! rewrites the file every few seconds, on a thread that may hang with the disk.
 
 use std::fs::{self, File};
 use std::io;
@@ -42,7 +43,8 @@ struct State {
 }
 
 impl DiskProbe {
-    /// Starts probing `state_dir`. No probe is made while the count of `commits` grows: they test the disk, and must not wait for it.
+    /// Starts probing `state_dir`. No probe is made while the count of `commits` grows: they test the disk,
+    /// and must not wait for it.
     ///
     /// # Errors
     /// If the machine gives no thread.

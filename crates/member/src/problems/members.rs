@@ -1,5 +1,5 @@
-//! The members as an assessment sees them. One late heartbeat does not make a member absent, and the report of a member that has just
-//! returned is not believed yet, because it still describes the outage.
+//! The members as an assessment sees them. One late heartbeat does not make a member absent, and the report
+//! of a member that has just returned is not believed yet, because it still describes the outage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use super::tracker::Moment;
 use crate::peers::LinkState;
 use crate::tls::Validity;
 
-/// How long a member is unreachable until it counts as absent. By then the other members have reported whether they reach it.
+/// How long a member is unreachable until it counts as absent. By then the other members have reported
+/// whether they reach it.
 const ABSENT_AFTER: Duration = Duration::from_millis(1500);
 /// How long it takes to count as absent for a member that has not been reachable since this process started.
 const NEVER_SEEN_AFTER: Duration = Duration::from_secs(5);

@@ -25,7 +25,8 @@ use crate::wire::VERSION_NEWEST;
 pub(crate) const ASSESS_EVERY: Duration = Duration::from_millis(500);
 /// A longer pause between two assessments means that the process stood still.
 const STOOD_STILL: Duration = Duration::from_secs(2);
-/// The pause after a survey is so many times its duration, which bounds the cost of many tickets that keep changing.
+/// The pause after a survey is so many times its duration, which bounds the cost of many tickets that keep
+/// changing.
 const SURVEY_PAUSE_FACTOR: u32 = 50;
 /// The longest pause after a survey.
 const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -97,7 +98,8 @@ struct Memory {
     prospects: Option<Arc<Prospects>>,
     survey: Survey,
     surveyed: Option<Surveyed>,
-    /// For each site, the holdings on which it last agreed with this member, and the snapshot position of that moment.
+    /// For each site, the holdings on which it last agreed with this member, and the snapshot position of
+    /// that moment.
     agreed: BTreeMap<MemberId, (u64, u64)>,
     /// Earlier outlooks, each with the time at which it was replaced.
     outlooks: VecDeque<(Instant, Arc<Outlook>)>,
@@ -158,7 +160,8 @@ impl Monitor {
         self.memory().report.clone()
     }
 
-    /// The warnings about member.toml. Finding them visits every ticket that has hooks, so they are kept for each configuration.
+    /// The warnings about member.toml. Finding them visits every ticket that has hooks, so they are kept for
+    /// each configuration.
     pub(crate) fn unused_settings(&self, configuration: &Arc<Configuration>) -> Vec<String> {
         let (of, warnings) = &mut self.memory().unused;
         if !Weak::ptr_eq(of, &Arc::downgrade(configuration)) {
@@ -169,7 +172,8 @@ impl Monitor {
         warnings.clone()
     }
 
-    /// Whether the last assessment is at most `age` old, and has seen the tickets of `snapshot` or cannot do so yet.
+    /// Whether the last assessment is at most `age` old, and has seen the tickets of `snapshot` or cannot do
+    /// so yet.
     pub(crate) fn is_current(&self, snapshot: &Snapshot, age: Duration) -> bool {
         let memory = self.memory();
         let is_surveyed = |it: &Surveyed| it.position >= snapshot.position || Instant::now() < it.not_before;
@@ -285,7 +289,8 @@ impl Memory {
         }
     }
 
-    /// This member's report, with the tickets and problems of the last one. Noise in measurements does not change it.
+    /// This member's report, with the tickets and problems of the last one. Noise in measurements does not
+    /// change it.
     fn report_of_member(&self, inputs: &Inputs<'_>, me: &Sighting, others: &[Seen<'_>]) -> PeerReport {
         let view = &inputs.snapshot.view;
         let before = self.report.as_deref();

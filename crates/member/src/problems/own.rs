@@ -1,5 +1,5 @@
-//! The symptoms that only this member can see: of its daemons, its host and its connections. Their texts name the member, because the
-//! other members show them too.
+//! The symptoms that only this member can see: of its daemons, its host and its connections. Their texts name
+//! the member, because the other members show them too.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -38,7 +38,8 @@ pub(crate) struct Host {
     pub(crate) health_listen_failures: Vec<String>,
     /// When the first of the trusted CAs that are due expires.
     pub(crate) authority_expires: Option<SystemTime>,
-    /// The certificates of this site's nodes that are due, each with its first expiry and the node that has it.
+    /// The certificates of this site's nodes that are due, each with its first expiry and the node that has
+    /// it.
     pub(crate) node_certificates: BTreeMap<Principal, (SystemTime, IpAddr)>,
     /// The daemons that have refused their last reload, each with its error.
     pub(crate) reload_refusals: Vec<(&'static str, String)>,

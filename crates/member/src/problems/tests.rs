@@ -1,4 +1,5 @@
-//! Assessments of a formation in memory: three monitors with the default timers, which exchange their reports.
+//! Assessments of a formation in memory: three monitors with the default timers, which exchange their
+//! reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Turns symptoms into problems: it waits out their grace, and gives each a start time and an occurrence that do not change.
+//! Turns symptoms into problems: it waits out their grace, and gives each a start time and an occurrence that
+//! do not change.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

@@ -21,7 +21,8 @@ pub enum CandidateError {
         /// The name of the running formation.
         expected: String,
     },
-    /// A fence plan in force takes longer than the text's `acquire-after` allows; with the warning that the status would show.
+    /// A fence plan in force takes longer than the text's `acquire-after` allows; with the warning that the
+    /// status would show.
     #[error("error: {0}")]
     PlanTooLong(String),
     /// The check has panicked, or the daemon is stopping.
@@ -29,7 +30,8 @@ pub enum CandidateError {
     Aborted(#[from] JoinError),
 }
 
-/// Checks `text` as a reload would check it as formation.toml, and against the fence plans in force. Returns warnings.
+/// Checks `text` as a reload would check it as formation.toml, and against the fence plans in force. Returns
+/// warnings.
 ///
 /// The members are taken as written. A text that does not list this host only has to be valid.
 ///

@@ -49,7 +49,8 @@ fn usable(old: &Configuration, committed: Committed, directory: &Path) -> Result
     Ok(new)
 }
 
-/// A new ticket must not be acquired without the hooks that member.toml has for it. All else in that file waits for a reload.
+/// A new ticket must not be acquired without the hooks that member.toml has for it. All else in that file
+/// waits for a reload.
 fn add_hooks(old: &Configuration, new: &mut Configuration, directory: &Path) {
     match Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)) {
         Ok(mut written) => {
@@ -62,8 +63,8 @@ fn add_hooks(old: &Configuration, new: &mut Configuration, directory: &Path) {
     }
 }
 
-/// The configuration to start with. The store may be ahead of the copy after a crash or a hand-over, and behind it on a node that was
-/// not the active one.
+/// The configuration to start with. The store may be ahead of the copy after a crash or a hand-over, and
+/// behind it on a node that was not the active one.
 pub(crate) fn at_start(
     loaded: Configuration,
     durable: &Durable,

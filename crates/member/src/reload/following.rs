@@ -1,4 +1,5 @@
-//! How far the configuration lags behind what the protocol has reported. The loop reports; the reloader reads texts and writes files.
+//! How far the configuration lags behind what the protocol has reported. The loop reports; the reloader reads
+//! texts and writes files.
 
 use std::sync::Arc;
 
@@ -44,7 +45,8 @@ impl Following {
         self.followed.borrow().count >= self.reported.borrow().count
     }
 
-    /// The version of the configuration that is in force: commands are judged by it, and the status shows its tickets.
+    /// The version of the configuration that is in force: commands are judged by it, and the status shows its
+    /// tickets.
     pub(crate) fn version(&self) -> u64 {
         self.followed.borrow().version
     }

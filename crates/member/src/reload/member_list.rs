@@ -1,7 +1,8 @@
-//! The member list that a formation was bootstrapped with. Majorities of two lists need not intersect, so a member runs with no other
-//! until the formation has stored a membership.
+//! The member list that a formation was bootstrapped with. Majorities of two lists need not intersect, so a
+//! member runs with no other until the formation has stored a membership.
 //!
-//! The list is a text file beside the database, so that `sitegate check` can read it while a daemon has the store open.
+//! The list is a text file beside the database, so that `sitegate check` can read it while a daemon has the
+//! store open.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,7 +52,8 @@ impl OtherMembers {
     }
 }
 
-/// Compares `formation` with the list in `state_dir`, if there is one that the caller may read and no membership overrides it.
+/// Compares `formation` with the list in `state_dir`, if there is one that the caller may read and no
+/// membership overrides it.
 ///
 /// # Errors
 /// If they differ.
@@ -83,7 +85,8 @@ pub(crate) enum AdmitError {
     File(#[from] DurableError),
 }
 
-/// Whether the member may start with `configuration`. A store from before lists were recorded gets its list now.
+/// Whether the member may start with `configuration`. A store from before lists were recorded gets its list
+/// now.
 pub(crate) fn admit(
     configuration: &Configuration,
     journal: &Path,
@@ -107,7 +110,8 @@ pub(crate) fn admit(
     Ok(record(state_dir, formation)?)
 }
 
-/// Earlier releases let administrators shorten the list. Such a formation goes on, if the last start had this very list.
+/// Earlier releases let administrators shorten the list. Such a formation goes on, if the last start had this
+/// very list.
 fn ran_with(journal: &Path, formation: &Formation) -> bool {
     let mut last = None;
     let read = read_all(journal, |line| {

@@ -35,7 +35,8 @@ pub trait SiteNodes: Debug + Send + Sync {
     /// The state of each node in `facts`. Adds their problems to `findings`.
     fn status(&self, facts: &SiteFacts, findings: &mut Vec<OwnProblem>) -> Vec<NodeStatus>;
 
-    /// Called after the member has stopped cleanly: passes its store to the next active node, if there is one.
+    /// Called after the member has stopped cleanly: passes its store to the next active node, if there is
+    /// one.
     fn hand_over(&self, configuration: Arc<Configuration>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 
     /// Makes the fence daemon fence all armed tickets, bypassing the protocol. Fails with the reason why a

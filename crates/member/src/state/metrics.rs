@@ -1,5 +1,5 @@
-//! Counters, which `api/metrics.rs` exports. They are plain atomics: the histogram of `prometheus-client` has a lock, with which a scrape
-//! could delay the loop.
+//! Counters, which `api/metrics.rs` exports. They are plain atomics: the histogram of `prometheus-client` has
+//! a lock, with which a scrape could delay the loop.
 
 use std::marker::PhantomData;
 use std::ops::Index;

@@ -65,7 +65,8 @@ impl Names {
         self.me
     }
 
-    /// The name of member `id`, also of a retired one; or `member 7` for a number that the formation never had.
+    /// The name of member `id`, also of a retired one; or `member 7` for a number that the formation never
+    /// had.
     #[must_use]
     pub fn name(&self, id: MemberId) -> String {
         self.by_id.get().get(&id).map_or_else(|| format!("member {id}"), |named| named.name.to_string())
@@ -122,8 +123,8 @@ impl Fencing {
     }
 }
 
-/// The tickets that the fence daemon, with the plans `in_force`, might still be fencing here when another site takes them over, each with
-/// a sentence about it.
+/// The tickets that the fence daemon, with the plans `in_force`, might still be fencing here when another
+/// site takes them over, each with a sentence about it.
 #[must_use]
 pub fn late_plans(
     formation: &Formation,

@@ -26,7 +26,8 @@ use crate::tls::{LiveTls, MemberTls, NodeCertificates};
 pub struct Shared {
     /// The members' names and roles.
     pub names: Names,
-    /// The configuration in force: the files as of the last reload, overridden by what the quorum has committed.
+    /// The configuration in force: the files as of the last reload, overridden by what the quorum has
+    /// committed.
     pub configuration: Live<Configuration>,
     /// The committed changes that `configuration` does not reflect yet.
     pub following: Following,
@@ -42,7 +43,8 @@ pub struct Shared {
     pub(crate) node_certificates: NodeCertificates,
     /// Why this daemon has refused its last reload, if it has.
     pub(crate) reload_refusal: Live<Option<String>>,
-    /// Why the fence daemon has refused its last reload, with the count of its lost connections at that time. A restart ends it.
+    /// Why the fence daemon has refused its last reload, with the count of its lost connections at that time.
+    /// A restart ends it.
     pub fence_reload_refusal: Live<Option<(u64, String)>>,
     /// The metrics.
     pub metrics: Metrics,
@@ -56,13 +58,15 @@ pub struct Shared {
     failed_checks: Mutex<BTreeMap<TicketName, (String, Instant)>>,
     /// The token and the error of each ticket whose last start at this site failed.
     failed_starts: Mutex<BTreeMap<TicketName, (Token, String)>>,
-    /// The token of each manual ticket whose start is running. The protocol tracks that only for leased tickets.
+    /// The token of each manual ticket whose start is running. The protocol tracks that only for leased
+    /// tickets.
     manual_starts: Mutex<BTreeMap<TicketName, Token>>,
     /// Runs `before-acquire` checks for dry runs. Set by a site as it starts.
     pub trial_checks: OnceLock<mpsc::Sender<TrialCheck>>,
     /// The site's nodes. Set by a site as it starts.
     pub nodes: OnceLock<Arc<dyn SiteNodes>>,
-    /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current configuration.
+    /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current
+    /// configuration.
     pub reloading: tokio::sync::Mutex<()>,
     /// The current problems; `None` until they have been assessed after the start.
     pub problems: watch::Sender<Option<Arc<[Problem]>>>,
@@ -77,7 +81,8 @@ pub struct Shared {
     site: Live<SiteFacts>,
 }
 
-/// A request to run a ticket's `before-acquire` check without acquiring the ticket. The reply is the error if the check fails.
+/// A request to run a ticket's `before-acquire` check without acquiring the ticket. The reply is the error if
+/// the check fails.
 pub type TrialCheck = (TicketName, oneshot::Sender<Option<String>>);
 
 /// Where this host's configuration lies, and how its daemon checks it.

@@ -26,7 +26,8 @@ pub struct CommitProof {
     identity: Identity,
 }
 
-/// Withdraws the proof that an earlier process left in `runtime_dir`, if any: the member has since run on another host, with another disk.
+/// Withdraws the proof that an earlier process left in `runtime_dir`, if any: the member has since run on
+/// another host, with another disk.
 pub fn withdraw_commit_proof(runtime_dir: &Path) {
     if let Ok(file) = File::options().write(true).open(runtime_dir.join(FILE)) {
         // If this fails, the other members still detect the stale store.

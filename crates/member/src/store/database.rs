@@ -16,8 +16,8 @@ use super::legacy::{self, BACKLOG};
 use super::owner::Owner;
 use super::records::Tally;
 
-/// The limit of redb's page cache, in bytes: about the records of ten thousand tickets, all of which a failover rewrites. redb's default
-/// is 1 GiB.
+/// The limit of redb's page cache, in bytes: about the records of ten thousand tickets, all of which a
+/// failover rewrites. redb's default is 1 GiB.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The name in errors for a store that is not in a file.
@@ -69,7 +69,8 @@ impl Store {
         Self::load(backend, &[], Path::new(NO_FILE), owner)
     }
 
-    /// Copies a store's file of any format into an empty `backend`, and opens the copy. The copy is durable when this returns.
+    /// Copies a store's file of any format into an empty `backend`, and opens the copy. The copy is durable
+    /// when this returns.
     ///
     /// # Errors
     /// As [`Store::open_backend`].
@@ -145,10 +146,11 @@ impl Store {
         Ok(tally)
     }
 
-    /// Whether a daemon last used the store in another file. False if the file system does not report creation times.
+    /// Whether a daemon last used the store in another file. False if the file system does not report
+    /// creation times.
     ///
-    /// The store remembers the creation time of its file (statx(2), `stx_btime`). No tool that copies files keeps that time. Renaming
-    /// does, and so does a block device that is replicated or moved.
+    /// The store remembers the creation time of its file (statx(2), `stx_btime`). No tool that copies files
+    /// keeps that time. Renaming does, and so does a block device that is replicated or moved.
     pub fn is_copy(&self) -> Result<bool, CommitError> {
         self.was_in_other_file().map_err(|source| self.failed(source))
     }
@@ -158,7 +160,8 @@ impl Store {
         self.remember(&self.file).map_err(|source| self.failed(source))
     }
 
-    /// Prepares the store for `new` to replace its file. A copy remains a copy, and an original remains the original.
+    /// Prepares the store for `new` to replace its file. A copy remains a copy, and an original remains the
+    /// original.
     pub(super) fn pass_origin_to(&self, new: &Path) -> Result<(), redb::Error> {
         if self.was_in_other_file()? { Ok(()) } else { self.remember(new) }
     }
@@ -192,7 +195,8 @@ impl Store {
         fs::read(&file).map_err(DurableError::on("read", &file))
     }
 
-    /// Replaces the directory's store with this [received](super::receive) one. No daemon starts before the returned lock is dropped.
+    /// Replaces the directory's store with this [received](super::receive) one. No daemon starts before the
+    /// returned lock is dropped.
     ///
     /// # Errors
     /// If a step fails; then either store may be in place.
@@ -227,7 +231,8 @@ fn builder() -> Builder {
     builder
 }
 
-/// [`Builder::open`] for a backend, which redb lacks: it never starts a new database in an empty file. Verifies every page.
+/// [`Builder::open`] for a backend, which redb lacks: it never starts a new database in an empty file.
+/// Verifies every page.
 fn open_database(backend: impl StorageBackend) -> Result<Database, ReadError> {
     if backend.len()? == 0 {
         return Err(ReadError::truncated());

@@ -30,8 +30,8 @@ pub(crate) fn is_there(directory: &Path) -> bool {
     directory.join(FILE).exists()
 }
 
-/// The identity in `directory`, if an intact store of `owner` is there. Reads a copy, because opening a store writes to it and a
-/// daemon may be using it.
+/// The identity in `directory`, if an intact store of `owner` is there. Reads a copy, because opening a store
+/// writes to it and a daemon may be using it.
 pub(crate) fn identity_in(directory: &Path, owner: &Owner) -> Option<Identity> {
     let bytes = fs::read(directory.join(FILE)).ok()?;
     Some(Store::open_copy(&bytes, InMemoryBackend::new(), owner).ok()?.durable.own.identity)
@@ -57,7 +57,8 @@ pub fn create(directory: &Path, owner: &Owner, identity: Identity) -> Result<(),
     Ok(sync_parent(directory)?)
 }
 
-/// Opens the store of `owner` in `directory` and reads all of it. Migrates a store of format 2 or 3, atomically.
+/// Opens the store of `owner` in `directory` and reads all of it. Migrates a store of format 2 or 3,
+/// atomically.
 ///
 /// # Errors
 /// [`OpenError`]; the store holds what it held before.
@@ -105,8 +106,8 @@ pub fn open_with_faults(
         Store::load(backend, &[], &file, owner)?
     };
     loaded.store.lock = Some(lock);
-    // At every start, because the process that renamed the file may have died before this step. A power cut would then bring back the
-    // old file, without the commits that follow.
+    // At every start, because the process that renamed the file may have died before this step. A power cut
+    // would then bring back the old file, without the commits that follow.
     fault_point()
         .and_then(|()| sync_parent(&target).map_err(|error| error.source))
         .map_err(OpenError::failed(&file))?;
@@ -140,8 +141,9 @@ fn has_log(file: &File) -> io::Result<bool> {
     }
 }
 
-/// Replaces `file`, which is open as `old` and has a write-ahead log, by a plain database with the same contents. The old file is only
-/// read, and the new one is complete and durable before the rename. The caller syncs the directory.
+/// Replaces `file`, which is open as `old` and has a write-ahead log, by a plain database with the same
+/// contents. The old file is only read, and the new one is complete and durable before the rename. The caller
+/// syncs the directory.
 fn migrate(old: File, file: &Path, owner: &Owner, fault_point: FaultPoint) -> Result<Loaded, OpenError> {
     let metadata = old.metadata().map_err(OpenError::failed(file))?;
     let old = StoreFile::new(old, fault_point).map_err(OpenError::failed(file))?;

@@ -7,8 +7,8 @@ use std::ops::Bound;
 use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
 
-/// Runs before each change to a store's files. An error stands for the failure of that change. Tests use it to fill the disk or to
-/// kill the process at every step.
+/// Runs before each change to a store's files. An error stands for the failure of that change. Tests use it
+/// to fill the disk or to kill the process at every step.
 pub type FaultPoint = fn() -> io::Result<()>;
 
 /// The [`FaultPoint`] of the daemons.
@@ -17,8 +17,8 @@ pub(super) const NO_FAULTS: FaultPoint = || Ok(());
 /// Every writer locks this range, among others.
 const FIRST_BYTE: (Bound<u64>, Bound<u64>) = (Bound::Included(0), Bound::Excluded(1));
 
-/// redb's own file backend, except that a reader's lock does not keep the daemon out: earlier releases left the file readable by all,
-/// and a descriptor outlives a change of the mode.
+/// redb's own file backend, except that a reader's lock does not keep the daemon out: earlier releases left
+/// the file readable by all, and a descriptor outlives a change of the mode.
 ///
 /// The locks keep a second daemon out even if somebody has removed the lock file.
 #[derive(Debug)]
@@ -46,7 +46,8 @@ impl StoreFile {
 }
 
 impl Drop for StoreFile {
-    /// redb unlocks only the files that it has opened. See [`sitegate_host::lock::Locked`] for why closing is not enough.
+    /// redb unlocks only the files that it has opened. See [`sitegate_host::lock::Locked`] for why closing is
+    /// not enough.
     fn drop(&mut self) {
         let _ = self.file.close();
     }

@@ -2,8 +2,8 @@
 
 use redb::TableDefinition;
 
-/// The newest format of a store; a daemon opens no later one. A database has this format from the first commit with a record that
-/// needs it, such as a conditional write of an attribute.
+/// The newest format of a store; a daemon opens no later one. A database has this format from the first
+/// commit with a record that needs it, such as a conditional write of an attribute.
 pub const FORMAT_VERSION: u32 = 5;
 /// The format of a database from the first commit with a membership or a committed configuration.
 pub(super) const FORMAT_CHANGES: u32 = 4;
@@ -26,10 +26,11 @@ pub(super) const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta
 pub(super) const META_FORMAT: &str = "format";
 /// Postcard of [`OwnerRecord`](super::owner::OwnerRecord).
 pub(super) const META_OWNER: &str = "owner";
-/// The creation time of the file in which a daemon last used the store: ns since 1970, 128 bits, little endian. Missing before the
-/// first start.
+/// The creation time of the file in which a daemon last used the store: ns since 1970, 128 bits, little
+/// endian. Missing before the first start.
 pub(super) const META_FILE: &str = "file";
 /// The count of commits, 64 bits, little endian.
 pub(super) const META_LSN: &str = "lsn";
-/// The [`Sum`](super::sum::Sum) of all records, the owner, the count of commits and any backlog, 128 bits, little endian.
+/// The [`Sum`](super::sum::Sum) of all records, the owner, the count of commits and any backlog, 128 bits,
+/// little endian.
 pub(super) const META_SUM: &str = "sum";

@@ -1,4 +1,5 @@
-//! Readers for formats 2 and 3, which keep their newest commits outside the table of records. Nothing writes these formats.
+//! Readers for formats 2 and 3, which keep their newest commits outside the table of records. Nothing writes
+//! these formats.
 //!
 //! Such a store holds its records, then its backlog, then the entries of its write-ahead log.
 
@@ -53,9 +54,11 @@ pub(super) fn split(file: &[u8]) -> Result<(&[u8], &[u8]), ReadError> {
     }
 }
 
-/// The records in `log` that follow a database with `lsn` commits and the sum `base`, and the count of commits with them.
+/// The records in `log` that follow a database with `lsn` commits and the sum `base`, and the count of
+/// commits with them.
 ///
-/// Only the newest entry may be missing, as after a power cut while it was written. A gap means that the store is corrupt.
+/// Only the newest entry may be missing, as after a power cut while it was written. A gap means that the
+/// store is corrupt.
 pub(super) fn read_log(log: &[u8], mut lsn: Lsn, base: Sum) -> Result<(Vec<Record>, Lsn), ReadError> {
     let mut later = BTreeMap::new();
     for body in log.chunks(BLOCK_BYTES).filter_map(intact_body) {
@@ -87,7 +90,8 @@ struct LogEntry {
     records: Vec<Record>,
 }
 
-/// A block is `checksum (16 bytes) | length (2 bytes, little endian) | body | zeros`. None if it is unused or torn.
+/// A block is `checksum (16 bytes) | length (2 bytes, little endian) | body | zeros`. None if it is unused or
+/// torn.
 fn intact_body(block: &[u8]) -> Option<&[u8]> {
     let (checksum, rest) = block.split_first_chunk()?;
     let (length, rest) = rest.split_first_chunk()?;

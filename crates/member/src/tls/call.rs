@@ -54,7 +54,8 @@ async fn call_at(
     handshake(tcp, config, accept_within).await
 }
 
-/// Runs the client's TLS handshake on `stream`. It gets `within`, and at least as long as a member waits for it.
+/// Runs the client's TLS handshake on `stream`. It gets `within`, and at least as long as a member waits for
+/// it.
 ///
 /// # Errors
 /// The handshake fails or times out.
@@ -72,7 +73,8 @@ fn late(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, why)
 }
 
-/// The name to pass to rustls' clients. It goes nowhere: certificates are checked by identity, and no SNI is sent.
+/// The name to pass to rustls' clients. It goes nowhere: certificates are checked by identity, and no SNI is
+/// sent.
 pub fn server_name() -> ServerName<'static> {
     ServerName::try_from(MEMBER_DNS_NAME).expect("this is a DNS name")
 }

@@ -1,4 +1,5 @@
-//! The certificates with which a site's nodes call it. The nodes raise no problems themselves, so the site warns before one expires.
+//! The certificates with which a site's nodes call it. The nodes raise no problems themselves, so the site
+//! warns before one expires.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -13,10 +13,11 @@ use x509_parser::time::ASN1Time;
 
 use super::principal::{Subject, is_identity};
 
-/// The longest time before its end for which a certificate counts as expiring: long enough to renew it at leisure.
+/// The longest time before its end for which a certificate counts as expiring: long enough to renew it at
+/// leisure.
 const EXPIRY_WARNING_MAX: Duration = DAY.saturating_mul(60);
-/// A short-lived certificate counts as expiring for this share of its lifetime. Automatic renewal usually happens when a third is left,
-/// and so causes no warning.
+/// A short-lived certificate counts as expiring for this share of its lifetime. Automatic renewal usually
+/// happens when a third is left, and so causes no warning.
 const EXPIRY_WARNING_SHARE: u32 = 4;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -102,8 +103,9 @@ pub fn subject_of(certificate: &CertificateDer<'_>) -> Result<Subject, Rejected>
     }
 }
 
-/// The serial number under which a revocation list revokes a whole name: every certificate of `subject` whose validity begins at the
-/// entry's date or earlier. That covers certificates of which the revoking operator has no copy. Other TLS programs ignore the entry.
+/// The serial number under which a revocation list revokes a whole name: every certificate of `subject` whose
+/// validity begins at the entry's date or earlier. That covers certificates of which the revoking operator
+/// has no copy. Other TLS programs ignore the entry.
 pub fn serial_of_name(subject: &Subject) -> Vec<u8> {
     // A serial number is positive, and has at most 20 bytes (RFC 5280 §4.1.2.2).
     let mut serial = digest(&SHA256, subject.to_string().as_bytes()).as_ref()[..20].to_vec();

@@ -33,8 +33,9 @@ impl LiveTls {
         self.0.send_replace(Arc::new(tls));
     }
 
-    /// Waits until the other side of `connection` is no longer trusted, because its certificate was revoked or has expired, or its
-    /// CA was removed. Run it beside whatever uses the connection, and close that when it returns.
+    /// Waits until the other side of `connection` is no longer trusted, because its certificate was revoked
+    /// or has expired, or its CA was removed. Run it beside whatever uses the connection, and close that when
+    /// it returns.
     pub fn until_refused(
         &self,
         connection: &rustls::CommonState,

@@ -158,8 +158,8 @@ impl Trust {
     ) -> Result<(), webpki::Error> {
         let certificate = EndEntityCert::try_from(certificate)?;
         let verify = |lists: &[&CertRevocationList<'_>]| {
-            // While a CA is replaced, only one of the two may have a list. A list does not go out of date: an old one is better
-            // than none.
+            // While a CA is replaced, only one of the two may have a list. A list does not go out of date: an
+            // old one is better than none.
             let revocation = RevocationOptionsBuilder::new(lists)
                 .ok()
                 .map(|options| options.with_status_policy(UnknownStatusPolicy::Allow).build());

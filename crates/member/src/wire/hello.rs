@@ -101,7 +101,8 @@ impl Extras {
         Self { release: env!("CARGO_PKG_VERSION").into(), is_path_check: false }
     }
 
-    /// Reads them from behind the `T` that `message` begins with, if they are there. The release is made safe to print.
+    /// Reads them from behind the `T` that `message` begins with, if they are there. The release is made safe
+    /// to print.
     #[must_use]
     pub fn of<T: DeserializeOwned>(message: &[u8]) -> Option<Self> {
         let (_, rest) = postcard::take_from_bytes::<T>(message).ok()?;

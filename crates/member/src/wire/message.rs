@@ -33,7 +33,8 @@ const LENGTH_BYTES: usize = 4;
 /// How much is read at a time. A false length must not allocate memory before its bytes arrive.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Reads one message of at most `most` bytes, without its length; `None` at the end of the stream between messages.
+/// Reads one message of at most `most` bytes, without its length; `None` at the end of the stream between
+/// messages.
 ///
 /// # Errors
 /// [`WireError::TooLong`], or [`WireError::Io`] also if the stream ends within a message.

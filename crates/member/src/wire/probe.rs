@@ -1,7 +1,8 @@
 //! Probes and echoes, which show that a connection works from one daemon to the other. Since version 2.
 //!
-//! A probe takes the place of a packet. Its length has the highest bit set, and the bytes that follow are padding. The other side
-//! answers on the same connection with one byte. It may also send that byte unasked, while it is too busy to read.
+//! A probe takes the place of a packet. Its length has the highest bit set, and the bytes that follow are
+//! padding. The other side answers on the same connection with one byte. It may also send that byte unasked,
+//! while it is too busy to read.
 
 /// The first version with probes.
 pub const VERSION_PROBES: u16 = 2;

@@ -1,7 +1,7 @@
 //! A member's [`PeerReport`] on the wire. Since version 4.
 //!
-//! A report takes the place of a packet on the bulk lane, and its length has the second highest bit set. It is sent on each new
-//! connection and whenever it changes.
+//! A report takes the place of a packet on the bulk lane, and its length has the second highest bit set. It
+//! is sent on each new connection and whenever it changes.
 
 use sitegate_assess::PeerReport;
 use sitegate_host::text::{one_line, shortened};

@@ -1,4 +1,5 @@
-//! Configuration files: the shipped examples, and every kind of bad input with the text that a user gets to see.
+//! Configuration files: the shipped examples, and every kind of bad input with the text that a user gets to
+//! see.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

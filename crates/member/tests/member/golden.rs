@@ -1,8 +1,8 @@
-//! The bytes of every released version of the members' protocol, as files. A released file is never changed: if this
-//! test fails for one, members of two releases could not talk to each other.
+//! The bytes of every released version of the members' protocol, as files. A released file is never changed:
+//! if this test fails for one, members of two releases could not talk to each other.
 //!
-//! While a version is not released yet, `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test member golden::` writes its file
-//! again.
+//! While a version is not released yet,
+//! `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test member golden::` writes its file again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

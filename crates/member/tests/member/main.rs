@@ -1,4 +1,5 @@
-//! The integration tests of `sitegate-member`. Tests that take more than about two seconds are in modules named `slow`.
+//! The integration tests of `sitegate-member`. Tests that take more than about two seconds are in modules
+//! named `slow`.
 
 mod config;
 mod disk;

@@ -1,4 +1,5 @@
-//! Members on networks that fail: proxies that stall, paths that drop large packets, reloads while nothing new connects.
+//! Members on networks that fail: proxies that stall, paths that drop large packets, reloads while nothing
+//! new connects.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -10,7 +11,8 @@ use crate::support::formation::{Daemon, Formation, MemberFiles};
 use crate::support::http::{ask, post};
 use crate::support::wait_for;
 
-/// A formation whose members reach each other only through a proxy, and in which paris holds `db` with a lease of 10 s.
+/// A formation whose members reach each other only through a proxy, and in which paris holds `db` with a
+/// lease of 10 s.
 struct Proxied {
     formation: Formation,
     daemons: Vec<Daemon>,

@@ -43,7 +43,8 @@ impl Authority {
         }
     }
 
-    /// Replaces this CA by an intermediate one that is valid for these days from now. `ca.pem` keeps only the root.
+    /// Replaces this CA by an intermediate one that is valid for these days from now. `ca.pem` keeps only the
+    /// root.
     pub fn delegate(&mut self, days: std::ops::Range<i64>) {
         let (mut params, key) = authority("issuing CA");
         params.not_before = in_days(days.start).into();

@@ -236,7 +236,8 @@ impl Daemon {
         answer.lines()
     }
 
-    /// Asks for a change of the formation at `path` until it is done. It is refused while members are still connecting.
+    /// Asks for a change of the formation at `path` until it is done. It is refused while members are still
+    /// connecting.
     pub fn change(&self, path: &str, request: &serde_json::Value) {
         let mut last = String::new();
         let is_done = comes_true(|| {

@@ -1,4 +1,5 @@
-//! `sitegate-runnable`: whether the cluster could run resources, if their tickets were granted. For `before-acquire`.
+//! `sitegate-runnable`: whether the cluster could run resources, if their tickets were granted. For
+//! `before-acquire`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::process::CommandExt;
@@ -97,7 +98,8 @@ async fn ask(wanted: &[String]) -> Result<(), Box<dyn std::error::Error>> {
 
 /// A copy of the CIB in which `tickets` are granted and not on standby, as after a grant by sitegate.
 ///
-/// `crm_simulate --ticket-grant` cannot do this: since Pacemaker 2.1.8, that option drops the result from the XML output.
+/// `crm_simulate --ticket-grant` cannot do this: since Pacemaker 2.1.8, that option drops the result from the
+/// XML output.
 fn with_grants<'t>(cib: &str, tickets: impl Iterator<Item = &'t String>) -> Result<String, String> {
     // The status section comes last and holds no comments, and `<` is escaped in its values.
     let (configuration, status) = cib.rsplit_once("<status>").ok_or("the cluster has no status yet")?;

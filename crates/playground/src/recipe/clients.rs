@@ -61,7 +61,8 @@ pub(super) fn longest_pause(writes: &[Write]) -> Duration {
     writes.windows(2).map(|pair| pair[1].acknowledged - pair[0].acknowledged).max().unwrap_or_default()
 }
 
-/// Whether a site has acknowledged writes both before and after one of the other site. No story moves the primary twice.
+/// Whether a site has acknowledged writes both before and after one of the other site. No story moves the
+/// primary twice.
 pub(super) fn has_two_primaries(writes: &[Write]) -> bool {
     writes.windows(2).filter(|pair| pair[0].site != pair[1].site).count() > 1
 }

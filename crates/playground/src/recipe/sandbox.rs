@@ -1,4 +1,5 @@
-//! The namespaces in which a recipe is tested, so that it reaches neither this machine's services nor its data.
+//! The namespaces in which a recipe is tested, so that it reaches neither this machine's services nor its
+//! data.
 
 use sitegate_host::errln;
 use tokio::process::Command;
@@ -10,7 +11,8 @@ use sitegate_terminal::failure::Failure;
 
 /// The variable that is set when the command runs inside the namespaces.
 const INSIDE: &str = "SITEGATE_RECIPE_SANDBOX";
-/// Process 1 of the namespaces. `$0` lists the members with their addresses, and the other arguments are the command.
+/// Process 1 of the namespaces. `$0` lists the members with their addresses, and the other arguments are the
+/// command.
 const SET_UP: &str = r#"
 set -eu
 trap 'exit 7' EXIT

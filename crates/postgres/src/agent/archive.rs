@@ -1,8 +1,9 @@
 //! Keeps the WAL archive free of gaps when the primary changes.
 //!
-//! Only a primary archives, and a standby recycles WAL as if it were archived. So each server, in either role, holds a slot at the first
-//! segment that the pair has not archived, and stores that position. A new primary looks for each file from there on in the archive. It
-//! gives the missing ones to its archiver, and records those that it lacks too as a gap.
+//! Only a primary archives, and a standby recycles WAL as if it were archived. So each server, in either
+//! role, holds a slot at the first segment that the pair has not archived, and stores that position. A new
+//! primary looks for each file from there on in the archive. It gives the missing ones to its archiver, and
+//! records those that it lacks too as a gap.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use crate::wal::{Lsn, split_name};
 /// Where a file from the archive is put, only to be deleted.
 const PROBE: &str = "pg_wal/sitegate.probe";
 const COMMAND_WITHIN: Duration = Duration::from_secs(300);
-/// The position before which all WAL is archived. Unlike the slot, it outlasts `max_slot_wal_keep_size` and a rewind.
+/// The position before which all WAL is archived. Unlike the slot, it outlasts `max_slot_wal_keep_size` and a
+/// rewind.
 const POSITION: &str = "archived";
 /// The names of the files that neither this server nor the archive has, one to a line.
 const GAP: &str = "archive-gap";
@@ -115,7 +117,8 @@ fn stored_gap(server: &Server) -> Result<Vec<String>> {
 }
 
 impl Archive<'_> {
-    /// The beginning of the first segment that is not archived. A segment is marked for the archiver only a moment after its end.
+    /// The beginning of the first segment that is not archived. A segment is marked for the archiver only a
+    /// moment after its end.
     async fn unarchived_at_primary(&self, stored: Option<Lsn>) -> Result<Lsn> {
         let row = self
             .session
@@ -153,7 +156,8 @@ impl Archive<'_> {
 
     /// The segments that are marked for the archiver, in order, each with its beginning.
     ///
-    /// Those before the `stored` position do not count: PostgreSQL also marks old ones, from before there was an archive.
+    /// Those before the `stored` position do not count: PostgreSQL also marks old ones, from before there was
+    /// an archive.
     fn waiting(&self, stored: Option<Lsn>, current: Lsn) -> Result<Vec<(Lsn, String)>> {
         // A restore leaves the stored position in the future.
         let least = stored.filter(|stored| *stored <= current).unwrap_or_default();

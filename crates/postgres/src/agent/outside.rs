@@ -59,7 +59,8 @@ pub(super) fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found?.into_iter().filter(|path| !path.ends_with(LOST_AND_FOUND)).collect())
 }
 
-/// In a copy that has followed all links: makes the tablespaces links again, as recovery demands, but to places within the copy.
+/// In a copy that has followed all links: makes the tablespaces links again, as recovery demands, but to
+/// places within the copy.
 pub(super) fn relink(copy: &Path) -> io::Result<()> {
     for tablespace in entries(&copy.join(TABLESPACES))? {
         let name = format!("tablespace-{}", tablespace.file_name().unwrap_or_default().display());

@@ -27,7 +27,8 @@ use crate::{bypass, cluster};
 
 /// How often the marks are compared with the local member's copy, to notice what an operator has set.
 const VIEW_EVERY: Duration = Duration::from_secs(1);
-/// How long the other site may fail to confirm that it is the one that streams, before the switch starts again.
+/// How long the other site may fail to confirm that it is the one that streams, before the switch starts
+/// again.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
 
 pub(super) struct Primary<'a> {
@@ -122,7 +123,8 @@ impl<'a> Primary<'a> {
 
     async fn replicate(&mut self, session: &Session) -> Result<()> {
         let viewed = self.refresh_marks().await;
-        // Without the lock, a hook is at work. The session ends with the server, so all that follows concerns this lease.
+        // Without the lock, a hook is at work. The session ends with the server, so all that follows concerns
+        // this lease.
         let Ok(_lock) = self.server.state.lock(Duration::ZERO).await else { return Ok(()) };
         if self.server.state.gate()? != Some(self.gate) {
             return Ok(());
@@ -304,8 +306,9 @@ async fn switch(server: Server) -> Result<Lsn> {
 
 /// After the synchronous setting was made: a position beyond which every commit waits for the standby.
 ///
-/// Commits wait only once the checkpointer has read the setting, whatever `pg_stat_replication` shows. A new session that has the setting
-/// proves that the postmaster has signalled the checkpointer, which handles signals between two checkpoints.
+/// Commits wait only once the checkpointer has read the setting, whatever `pg_stat_replication` shows. A new
+/// session that has the setting proves that the postmaster has signalled the checkpointer, which handles
+/// signals between two checkpoints.
 async fn last_unsynchronized(server: &Server) -> Result<Lsn> {
     loop {
         let session = server.connect().await?;
@@ -319,7 +322,8 @@ async fn last_unsynchronized(server: &Server) -> Result<Lsn> {
     }
 }
 
-/// Creates the role with which the other site streams, clones and rewinds. The functions are those that `pg_rewind` needs.
+/// Creates the role with which the other site streams, clones and rewinds. The functions are those that
+/// `pg_rewind` needs.
 fn role_statements(password: &str) -> String {
     let verifier = postgres_protocol::password::scram_sha_256(password.as_bytes());
     format!(

@@ -47,7 +47,8 @@ pub(super) struct Rebuild<'a> {
     pub(super) server: &'a Server,
     pub(super) marks: &'a Marks,
     pub(super) reporter: &'a Reporter<'a>,
-    /// Whether a clone may come from `clone-command`. Not twice in a row: its backup may lack the WAL to catch up with.
+    /// Whether a clone may come from `clone-command`. Not twice in a row: its backup may lack the WAL to
+    /// catch up with.
     pub(super) may_restore: bool,
 }
 
@@ -87,7 +88,8 @@ impl Rebuild<'_> {
             .await
     }
 
-    /// Confirms that the other site has every acknowledged commit, and that no `yes` for this site is on its way. Returns this site's mark.
+    /// Confirms that the other site has every acknowledged commit, and that no `yes` for this site is on its
+    /// way. Returns this site's mark.
     async fn confirm_dispensable(&self) -> Result<InSync> {
         let (own, peer) = self.marks.read().await?;
         let confirm = |mark: Option<&InSync>| {
@@ -177,13 +179,15 @@ impl Rebuild<'_> {
         rename(&unfinished, copy)
     }
 
-    /// Leaves an empty data directory. A stale one stays beside it until the base backup has succeeded, as the only other copy.
+    /// Leaves an empty data directory. A stale one stays beside it until the base backup has succeeded, as
+    /// the only other copy.
     async fn empty(&self, is_stale: bool) -> Result<()> {
         let server = self.server;
         let directory = self.directory()?;
         let unreadable = || Error::file("read", &directory);
         let is_empty = server.owner.act(|| outside::entries(&directory)).map_err(unreadable())?.is_empty();
-        // A base backup writes the control file last. With one, the directory may be something that an operator has restored.
+        // A base backup writes the control file last. With one, the directory may be something that an
+        // operator has restored.
         let is_partial = server.state.has(Flag::Cloning) && !directory.join("global/pg_control").exists();
         let stored = self.stored_outside()?;
         let outside = match stored {

@@ -1,6 +1,7 @@
 //! The attributes from which `status`, `health` and the dashboard show a server.
 //!
-//! Each write is a round of the whole formation and an entry in its journals, so only changes that matter are written.
+//! Each write is a round of the whole formation and an entry in its journals, so only changes that matter are
+//! written.
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -132,7 +133,8 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    /// The problem to show, and whether the site is not ready. A full disk comes first, because it causes most other problems.
+    /// The problem to show, and whether the site is not ready. A full disk comes first, because it causes
+    /// most other problems.
     fn assess(&self, finding: &AgentPass, since: Instant) -> (Option<String>, bool) {
         let review = self.review.borrow().clone();
         let is_lasting = since.elapsed() > PROBLEM_GRACE || finding.role == ServerRole::Foreign;

@@ -64,7 +64,8 @@ impl<'a> Requests<'a> {
         let reply = self.reply.borrow().clone();
         match open {
             Some(request) if outcome(request, reply.as_deref()).is_some() => {
-                // The next command may be a move. The reporter sets the attribute again if it has another reason.
+                // The next command may be a move. The reporter sets the attribute again if it has another
+                // reason.
                 if Request::of(request) == Request::Resume && value(&view.ticket, site, UNREADY).is_some() {
                     self.marks.report(UNREADY, None).await?;
                 }

@@ -60,7 +60,8 @@ impl Reviewer {
         }
         let session = match server.connect().await {
             Ok(session) => session,
-            // The passes report a server that is down, and one without a connection left is promoted by a signal.
+            // The passes report a server that is down, and one without a connection left is promoted by a
+            // signal.
             Err(error @ (Error::NotRunning | Error::NotReady | Error::Full)) => return Err(error),
             Err(error) => {
                 let unready = gate.is_none().then(|| format!("a promotion would get no session: {error}"));

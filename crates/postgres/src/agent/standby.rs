@@ -1,7 +1,7 @@
 //! The agent's work while the gate is closed: keep a standby running, and have it follow the primary.
 //!
-//! A standby starts without an upstream, and gets one only after its history has been compared with the primary's. This file observes
-//! and acts; [`policy::standby`](super::policy::standby) decides.
+//! A standby starts without an upstream, and gets one only after its history has been compared with the
+//! primary's. This file observes and acts; [`policy::standby`](super::policy::standby) decides.
 
 use std::time::Duration;
 
@@ -114,7 +114,8 @@ impl<'a> Standby<'a> {
         Ok(self.finding(observed.condition(), asked.and_then(Result::err)))
     }
 
-    /// Kills a primary without the ticket, and a standby whose directory was moved away, which would keep the port.
+    /// Kills a primary without the ticket, and a standby whose directory was moved away, which would keep the
+    /// port.
     async fn end_wrong_servers(&mut self) -> Result<()> {
         let state = &self.server.state;
         if state.has_stray_primary()? {
@@ -161,7 +162,8 @@ impl<'a> Standby<'a> {
         }
         let session = self.session.take();
         *self = Self::new(self.server, self.marks, self.reporter);
-        // No session with a server that is no standby: it would keep `pg_upgrade` from replacing the database.
+        // No session with a server that is no standby: it would keep `pg_upgrade` from replacing the
+        // database.
         let session = match session {
             Some(session) => Some(session),
             None if self.server.is_standby() => self.server.connect().await.ok(),
@@ -377,7 +379,8 @@ impl<'a> Standby<'a> {
         self.server.connect_when_up(RESTART_WITHIN).await.map(|_| Some(())).map_err(not_started)
     }
 
-    /// Clones the standby again. `None` until the primary, which sees the request too, has stopped waiting for it.
+    /// Clones the standby again. `None` until the primary, which sees the request too, has stopped waiting
+    /// for it.
     pub(super) async fn reinit(&mut self) -> Result<Option<()>> {
         let server = self.server;
         let view = self.marks.view().await?;
@@ -417,7 +420,8 @@ impl<'a> Standby<'a> {
         }
     }
 
-    /// Restarts a standby without its recovery target. One that the agent cannot remove keeps it from streaming, and so from being in sync.
+    /// Restarts a standby without its recovery target. One that the agent cannot remove keeps it from
+    /// streaming, and so from being in sync.
     async fn drop_target(&mut self) -> Result<()> {
         let server = self.server;
         let Some(_lock) = self.lock().await? else { return Ok(()) };
@@ -436,7 +440,8 @@ impl<'a> Standby<'a> {
         )))
     }
 
-    /// Finds out why the standby does not stream, and removes the cause. Holds no lock while it waits for the other site, which may be lost.
+    /// Finds out why the standby does not stream, and removes the cause. Holds no lock while it waits for the
+    /// other site, which may be lost.
     async fn follow(&mut self, observed: &Observed, view: &View) -> Result<()> {
         let server = self.server;
         let peer = &self.server.instance.pair.peer;

@@ -18,12 +18,14 @@ use crate::sql::{NAME, Session};
 use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::{bypass, cluster, way_back};
 
-/// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only while it rebuilds the standby.
+/// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only
+/// while it rebuilds the standby.
 const AGENT_WITHIN: Duration = Duration::from_secs(12);
-/// A standby without a primary sleeps for `wal_retrieve_retry_interval` even after a promotion was requested. The agent restores the
-/// setting when this site is a standby again.
+/// A standby without a primary sleeps for `wal_retrieve_retry_interval` even after a promotion was requested.
+/// The agent restores the setting when this site is a standby again.
 const RETRY_AT_ONCE: &str = "10ms";
-/// How long a promotion waits for the queries that hold replay up, whatever `max_standby_streaming_delay` allows.
+/// How long a promotion waits for the queries that hold replay up, whatever `max_standby_streaming_delay`
+/// allows.
 const READERS_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_AT_ARCHIVE_EVERY: Duration = Duration::from_millis(250);
 const DISMISS_READERS: &str = "
@@ -57,8 +59,8 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
     Ok(format!("{} is the only site in sync", server.instance.pair.site))
 }
 
-/// The identifier that is stored with this site's mark, if the site is the only one in sync under this lease already. Its server then
-/// restarts without a quorum.
+/// The identifier that is stored with this site's mark, if the site is the only one in sync under this lease
+/// already. Its server then restarts without a quorum.
 async fn alone_as(server: &Server, marks: &Marks, token: u64) -> Option<Option<u64>> {
     if !marks.is_proven_no(token) || server.is_restored() {
         return None;
@@ -118,7 +120,8 @@ pub(super) fn refuse_target(server: &Server, receiving: Receiving) -> Result<()>
     }
 }
 
-/// Promotes the standby in place. Except in strict mode, its commits do not wait until the agent has found the other site following.
+/// Promotes the standby in place. Except in strict mode, its commits do not wait until the agent has found
+/// the other site following.
 pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Result<String> {
     let server = Server::published(data_dir)?;
     let _lock = server.state.lock(AGENT_WITHIN).await?;
@@ -144,7 +147,8 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     Ok("promoted".to_owned())
 }
 
-/// Gives the other site its mark back before the start fails. The site then finds a successor, and does not try again itself.
+/// Gives the other site its mark back before the start fails. The site then finds a successor, and does not
+/// try again itself.
 async fn retreat(server: &Server, error: Error) -> Error {
     let give_back = async {
         // `take` checks again once the server can no longer be promoted.

@@ -25,7 +25,8 @@ const LOCK_WITHIN: Duration = Duration::from_secs(15);
 const SMALL_LAG_BYTES: u64 = 1 << 20;
 /// More than a checkpoint record with a page header. A position further on is in other WAL.
 const CHECKPOINT_BYTES_MAX: u64 = 512;
-/// How long a standby may take to connect. After a move, the former primary has to start and to switch timelines first.
+/// How long a standby may take to connect. After a move, the former primary has to start and to switch
+/// timelines first.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// How long a shutdown waits for further replicas and logical consumers.
 const OTHERS_WITHIN: Duration = Duration::from_secs(2);
@@ -61,7 +62,8 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         Ok(session) => (wait_for_standby(&session, CONNECT_WITHIN.min(within / 12)).await, Some(session)),
         Err(error) => (Err(error), None),
     };
-    // An asynchronous standby is only nearly in sync: good enough if the primary has failed, but not for a planned move.
+    // An asynchronous standby is only nearly in sync: good enough if the primary has failed, but not for a
+    // planned move.
     if sending.as_ref().is_ok_and(|sending| !sending.is_synchronous || server.instance.max_lag.is_some())
         && !marks.is_proven_no(gate.token)
     {
@@ -104,7 +106,8 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     })
 }
 
-/// The processes that send WAL or changes to anybody but the standby. A shutdown waits until each client has confirmed everything.
+/// The processes that send WAL or changes to anybody but the standby. A shutdown waits until each client has
+/// confirmed everything.
 async fn other_senders(session: Option<&Session>) -> Vec<Process> {
     let sql = format!(
         "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication WHERE application_name <> '{NAME}'"
@@ -184,7 +187,8 @@ async fn hand_over(server: &Server, marks: &Marks, token: u64) -> Result<()> {
             "it is at {received}, and the shutdown checkpoint at {checkpoint}"
         )));
     }
-    // A synchronous standby needs no write. If the local view is wrong, the other site refuses to start, which is safe.
+    // A synchronous standby needs no write. If the local view is wrong, the other site refuses to start,
+    // which is safe.
     if server.instance.max_lag.is_some()
         || marks.view().await?.peer != Some(InSync::Yes)
         || !server.state.has(Flag::Replicated)

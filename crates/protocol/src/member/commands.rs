@@ -599,7 +599,8 @@ impl Commands {
             _ => Vec::new(),
         };
         let done = match pending.command {
-            // Every site has given the manual ticket up; this only withdraws a grant from before it was manual.
+            // Every site has given the manual ticket up; this only withdraws a grant from before it was
+            // manual.
             Command::Revoke(ref ticket) if pending.follows_relay => {
                 Some(Done::Free(Ownership::released(cx.ownership(ticket).token())))
             }

@@ -1,4 +1,5 @@
-//! Consensus on registers: acceptor, proposer, and the repair of missed announcements (docs/dev/protocol.md, "Messages").
+//! Consensus on registers: acceptor, proposer, and the repair of missed announcements
+//! (docs/dev/protocol.md, "Messages").
 
 pub(super) mod acceptor;
 pub(super) mod compare;

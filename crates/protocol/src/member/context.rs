@@ -176,8 +176,8 @@ impl Context {
         self.revision().is_some_and(|revision| self.is_older_than(revision))
     }
 
-    /// Whether the settings come from formation.toml although the store has a text, because the copy of that was lost. Such settings
-    /// are no reason to give a ticket up.
+    /// Whether the settings come from formation.toml although the store has a text, because the copy of that
+    /// was lost. Such settings are no reason to give a ticket up.
     pub(super) fn lacks_settings(&self) -> bool {
         self.settings.version == 0 && self.value(&Revision::CURRENT).and_then(Value::revision).is_some()
     }
@@ -268,7 +268,8 @@ impl Context {
         Rules { registers: self, today }
     }
 
-    /// The state of this site, as far as it matters for `ticket`. The `before-acquire` check is run separately.
+    /// The state of this site, as far as it matters for `ticket`. The `before-acquire` check is run
+    /// separately.
     pub(super) fn own_state(&self, ticket: &TicketName, fence_up: bool) -> SiteState {
         let state = SiteState {
             lacks_vote: !self.votes(),

@@ -8,7 +8,8 @@ use crate::ids::{Epoch, MemberId, TicketName, Token};
 use crate::key::Key;
 use crate::ownership::Tenancy;
 
-/// A ticket that the host of `site` may run however long it is silent, under a lease without a deadline or as a manual ticket.
+/// A ticket that the host of `site` may run however long it is silent, under a lease without a deadline or as
+/// a manual ticket.
 pub(super) fn ticket_at(cx: &Context, site: MemberId) -> Option<TicketName> {
     cx.known_tickets().into_iter().find(|ticket| {
         let lease = cx.ownership(ticket).held().filter(|tenancy| tenancy.site == site);
@@ -35,7 +36,8 @@ fn outlasts(cx: &Context, ticket: &TicketName, tenancy: &Tenancy) -> bool {
     tenancy.may_outlast_silence(cx.intent(ticket)) && !planted!(LoneHolderReadmitted)
 }
 
-/// Whether `site` claims the manual ticket, and no operator has overruled that by an attestation or a forced grant.
+/// Whether `site` claims the manual ticket, and no operator has overruled that by an attestation or a forced
+/// grant.
 pub(super) fn has_open_claim(cx: &Context, ticket: &TicketName, site: MemberId) -> bool {
     let Some(claim) = cx.claim(ticket, site).filter(|claim| claim.held) else { return false };
     let mut others = cx.settings.sites().filter_map(|other| cx.claim(ticket, other));
@@ -43,8 +45,8 @@ pub(super) fn has_open_claim(cx: &Context, ticket: &TicketName, site: MemberId) 
     !others.any(|other| other.token > claim.token) && tenancy.may_outlast_silence(cx.intent(ticket))
 }
 
-/// The ballot of a claim, which is what an attestation of it names. A holder that turns out to be alive voids the attestation by
-/// claiming again, and need not restart its service for a new token.
+/// The ballot of a claim, which is what an attestation of it names. A holder that turns out to be alive voids
+/// the attestation by claiming again, and need not restart its service for a new token.
 pub(super) fn claim_version(cx: &Context, ticket: &TicketName, site: MemberId) -> Token {
     let claim = cx.memory.accepted(&Key::Claim(ticket.clone(), site));
     claim.map_or(Token(0), |claim| claim.ballot.token())

@@ -1,4 +1,5 @@
-//! Who is a member and who votes: bootstrap, recovery, identities, and changes of the members (docs/dev/membership.md).
+//! Who is a member and who votes: bootstrap, recovery, identities, and changes of the members
+//! (docs/dev/membership.md).
 
 pub(super) mod bootstrap;
 pub(super) mod carry_over;

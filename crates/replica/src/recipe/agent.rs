@@ -1,6 +1,7 @@
 //! The agent: `sitegate-replica.service`, with a thread for each server.
 //!
-//! It keeps nothing in memory that safety depends on, so it may be killed at any time. Its servers outlive it.
+//! It keeps nothing in memory that safety depends on, so it may be killed at any time. Its servers outlive
+//! it.
 
 use std::thread::JoinHandle;
 use std::time::Duration;

@@ -15,7 +15,8 @@ use crate::program::Answer;
 use crate::rules::{claimed, may_take_over};
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
-/// How long `ready` waits for the standby to be in sync: a ticket may come straight back to the site that has stopped it.
+/// How long `ready` waits for the standby to be in sync: a ticket may come straight back to the site that has
+/// stopped it.
 const READY_WITHIN: Duration = Duration::from_secs(5);
 /// How long `start` waits for a stopped server, which the agent starts.
 const UP_WITHIN: Duration = Duration::from_secs(10);
@@ -115,7 +116,8 @@ pub(super) async fn stop(instance: &Instance) -> Result<String> {
     server.set_gate(None).map(|()| "the server is demoted".to_owned())
 }
 
-/// In asynchronous mode: the standby keeps its mark only if it receives the last writes, so that a move loses nothing.
+/// In asynchronous mode: the standby keeps its mark only if it receives the last writes, so that a move loses
+/// nothing.
 async fn hand_over(server: &Server, marks: &Marks, token: u64, max_lag: Duration) -> Result<()> {
     // This makes the standby follow without a pause.
     let _ = marks.report(Names::RECIPE.role, Some(ServerRole::Standby.to_string())).await;

@@ -24,7 +24,8 @@ pub(super) struct Observed {
     pub(super) own: Option<InSync>,
     pub(super) peer: Option<InSync>,
     pub(super) is_peer_holder: bool,
-    /// Whether the other site has reported that it is primary. It stops being so before its last writes have arrived.
+    /// Whether the other site has reported that it is primary. It stops being so before its last writes have
+    /// arrived.
     pub(super) is_peer_primary: bool,
 }
 

@@ -24,7 +24,8 @@ use crate::pair::Pair;
 
 const RUNTIME_ROOT: &str = "/run/sitegate-replica";
 const STATE_ROOT: &str = "/var/lib/sitegate-replica";
-/// The file with the token under which the server may be primary. It exists from before the promotion until after the demotion.
+/// The file with the token under which the server may be primary. It exists from before the promotion until
+/// after the demotion.
 const GATE: &str = "gate";
 /// The file in which the agent publishes its [`Instance`] for the hooks.
 const INSTANCE: &str = "instance.json";

@@ -17,7 +17,8 @@ use tokio::time::timeout;
 
 use crate::error::{Error, Result};
 
-/// The exit code with which a verb asks for the next remedy: `follow` for `rejoin`, and `rejoin` for `copy`. From `empty`, it means no.
+/// The exit code with which a verb asks for the next remedy: `follow` for `rejoin`, and `rejoin` for `copy`.
+/// From `empty`, it means no.
 const CANNOT: i32 = 3;
 /// How much of the end of a verb's output is read, in bytes.
 const OUTPUT_BYTES_MAX: u64 = 4 << 20;
@@ -70,7 +71,8 @@ impl Recipe {
         Path::new(&self.program).file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Runs a verb, and returns its standard output. If the time is over or the future is dropped, its process group is killed.
+    /// Runs a verb, and returns its standard output. If the time is over or the future is dropped, its
+    /// process group is killed.
     pub async fn run(&self, verb: &'static str, arguments: &[&str], within: Duration) -> Result<String> {
         let failed = |code, why| Error::Verb { verb, code, why };
         let ran = timeout(within, self.exit(verb, arguments)).await;
@@ -86,7 +88,8 @@ impl Recipe {
         Err(failed(code, last_line.map_or_else(unexplained, |line| one_line(line).into_owned())))
     }
 
-    /// The exit code and both outputs. They go to files in memory, so that a server which inherits them holds nothing up.
+    /// The exit code and both outputs. They go to files in memory, so that a server which inherits them holds
+    /// nothing up.
     async fn exit(&self, verb: &str, arguments: &[&str]) -> io::Result<(Option<i32>, String, String)> {
         let (program, input) = match built_in(&self.program) {
             Some(script) => {

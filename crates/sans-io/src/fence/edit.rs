@@ -1,6 +1,7 @@
 //! Which edits of a resource's hooks and fence plan have to wait.
 //!
-//! Other sites take a ticket over after its lease's `acquire-after`, and rely on the fence plan being over by then.
+//! Other sites take a ticket over after its lease's `acquire-after`, and rely on the fence plan being over by
+//! then.
 
 use sitegate_deadman::State;
 

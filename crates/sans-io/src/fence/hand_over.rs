@@ -1,7 +1,7 @@
 //! Gives the site time to hand its other tickets over before a failed stop resets the host.
 //!
-//! The failure of the level before the reset is held back, for no longer than that level's limit. To the deadman the level has merely
-//! used its time, so the plan's worst case stays as it is.
+//! The failure of the level before the reset is held back, for no longer than that level's limit. To the
+//! deadman the level has merely used its time, so the plan's worst case stays as it is.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

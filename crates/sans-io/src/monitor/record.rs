@@ -24,7 +24,8 @@ pub enum Liveness {
     Down {
         /// The cause.
         why: String,
-        /// How long the site waits before it gives the ticket up. It does not wait for a service that nothing restarts.
+        /// How long the site waits before it gives the ticket up. It does not wait for a service that nothing
+        /// restarts.
         failover_after: Option<Span>,
         /// Whether `failover_after` has passed.
         is_due: bool,

@@ -1,4 +1,5 @@
-//! What it takes to renew many tickets, and to take them over: three members without network, disks or clocks, whose fence daemons take every order.
+//! What it takes to renew many tickets, and to take them over: three members without network, disks or
+//! clocks, whose fence daemons take every order.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -30,10 +30,12 @@ pub struct CreateArgs {
     pub(super) tickets: Vec<TicketName>,
     #[command(flatten)]
     pub(super) workloads: Workloads,
-    /// Make each site a node of one cluster, which runs this unit only under its own ticket, for `fence_sitegate`
+    /// Make each site a node of one cluster, which runs this unit only under its own ticket, for
+    /// `fence_sitegate`
     #[arg(long, value_name = "UNIT", value_parser = node::KIND.parse, conflicts_with_all = ["tickets", "observe"])]
     pub(super) node_tickets: Option<String>,
-    /// Gate a Patroni cluster at each site, by its configuration file; the sites' addresses are those of their seats
+    /// Gate a Patroni cluster at each site, by its configuration file; the sites' addresses are those of
+    /// their seats
     #[arg(long, value_name = "FILE", value_parser = patroni::KIND.parse, conflicts_with_all = ["node_tickets", "observe"])]
     pub(super) patroni: Option<String>,
     #[command(flatten)]
@@ -42,7 +44,8 @@ pub struct CreateArgs {
     pub(super) balancer: BalancerArgs,
     #[command(flatten)]
     pub(super) reset: crate::reset_risk::ResetArgs,
-    /// Start and stop nothing: only record the failovers that would have happened, under the ticket TICKET.shadow
+    /// Start and stop nothing: only record the failovers that would have happened, under the ticket
+    /// TICKET.shadow
     #[arg(long, conflicts_with = "kubernetes")]
     pub(super) observe: bool,
     /// The directory for the configuration, the CA and the bundles

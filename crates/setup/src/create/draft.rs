@@ -58,7 +58,8 @@ impl<'a> Draft<'a> {
             .iter()
             .filter_map(|(_, gate)| Some((gate.ticket, gate.options.with.as_ref()?.as_str())))
             .collect();
-        // A follower has the `acquire-after` of its first leader, which must cover both plans. The check has ruled out cycles.
+        // A follower has the `acquire-after` of its first leader, which must cover both plans. The check has
+        // ruled out cycles.
         let mut acquire_after = BTreeMap::new();
         for ticket in &measured.tickets {
             let Some(fencing) = &ticket.fencing else { continue };

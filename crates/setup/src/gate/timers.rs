@@ -60,7 +60,8 @@ pub(crate) fn fitted<D>(
     let Some(target) = args.failover_within.or(is_usual.then_some(FAILOVER_DEFAULT)).map(Period::get) else {
         return relaxed();
     };
-    // A tight plan leaves fencing no time to spare, so it is used only for a target that was asked for and needs it.
+    // A tight plan leaves fencing no time to spare, so it is used only for a target that was asked for and
+    // needs it.
     let paces = [(Pace::Quick, target >= TIGHT_BELOW), (Pace::Tight, args.failover_within.is_some())];
     let mut refusal = None;
     for (pace, _) in paces.into_iter().filter(|(_, is_allowed)| *is_allowed) {

@@ -13,7 +13,8 @@ use sitegate_terminal::timeout::parse_timeout;
 /// `sitegate join`.
 #[derive(Debug, Args)]
 pub struct JoinArgs {
-    /// The file that `sitegate create`, `bundle`, `member add` or `pki renew` wrote for this host; `-` reads standard input
+    /// The file that `sitegate create`, `bundle`, `member add` or `pki renew` wrote for this host; `-` reads
+    /// standard input
     pub(super) bundle: PathBuf,
     /// Do not wait for the other members
     #[arg(long, group = "until")]
@@ -30,8 +31,8 @@ pub struct JoinArgs {
     /// Replace configuration files that differ from the bundle's; the previous ones are kept as .old
     #[arg(long)]
     pub(super) overwrite: bool,
-    /// Declare in fenced.toml that killing this unit's processes stops it, or that this mount is local; never for a unit that
-    /// holds an address, a device or a container
+    /// Declare in fenced.toml that killing this unit's processes stops it, or that this mount is local; never
+    /// for a unit that holds an address, a device or a container
     #[arg(long, value_name = "UNIT")]
     pub(super) kill_is_enough: Vec<String>,
     #[command(flatten)]

@@ -19,8 +19,8 @@ use crate::workload;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-/// Puts `member` and `fenced` in force in `directory`, or leaves the old files there. Returns whether they differ from those, and the
-/// risks of the new resources.
+/// Puts `member` and `fenced` in force in `directory`, or leaves the old files there. Returns whether they
+/// differ from those, and the risks of the new resources.
 ///
 /// # Errors
 /// The host is not ready for a new resource, or its daemons refuse the files.

@@ -17,7 +17,8 @@ enum Location {
     Elsewhere(String),
 }
 
-/// Refuses unless one of the addresses of `me` is on this host, or the host has the member's name. Sends nothing but DNS queries.
+/// Refuses unless one of the addresses of `me` is on this host, or the host has the member's name. Sends
+/// nothing but DNS queries.
 pub(super) async fn check(formation: &Formation, me: &Member) -> Result<(), Failure> {
     let mut found = Vec::new();
     for address in &me.addresses {
@@ -55,7 +56,8 @@ pub(super) async fn check(formation: &Formation, me: &Member) -> Result<(), Fail
     ))
 }
 
-/// Whether `host` is the member's name or one of its DNS names. A host name without a domain matches any domain.
+/// Whether `host` is the member's name or one of its DNS names. A host name without a domain matches any
+/// domain.
 fn is_named(member: &Member, host: &str) -> bool {
     let first_label = |name: &'_ str| name.split('.').next().unwrap_or_default().to_owned();
     member.name.as_str().eq_ignore_ascii_case(&first_label(host))

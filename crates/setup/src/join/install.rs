@@ -53,7 +53,8 @@ impl Installation {
     /// Compares `bundle` with what is on this host.
     ///
     /// # Errors
-    /// The host belongs to another formation or member, or the resulting configuration is incomplete or invalid.
+    /// The host belongs to another formation or member, or the resulting configuration is incomplete or
+    /// invalid.
     pub(super) fn plan(bundle: &Bundle, args: &JoinArgs) -> Result<Self, Failure> {
         let directory = &*args.config;
         let overwrite = args.overwrite;

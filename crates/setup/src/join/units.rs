@@ -11,7 +11,8 @@ use crate::workload::all_agents;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-/// The units for `directory` that are not both enabled and running. A member that `is_running` needs no systemd.
+/// The units for `directory` that are not both enabled and running. A member that `is_running` needs no
+/// systemd.
 pub(super) fn to_start(
     directory: &Path,
     role: Role,

@@ -168,8 +168,8 @@ impl Authority {
         self.directory.parent().unwrap_or(Path::new(""))
     }
 
-    /// Signs a certificate for `principal`, valid from `not_before`, for `days` or as long as the CA is. Makes a new key unless `key` is given.
-    /// Only a member's certificate gets `hosts`.
+    /// Signs a certificate for `principal`, valid from `not_before`, for `days` or as long as the CA is.
+    /// Makes a new key unless `key` is given. Only a member's certificate gets `hosts`.
     pub(super) fn issue(
         &self,
         principal: &Principal,

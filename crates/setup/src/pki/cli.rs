@@ -143,7 +143,8 @@ pub struct IssueArgs {
     who: Who,
     #[command(flatten)]
     hosts: HostArgs,
-    /// How long the certificate is valid [default: 1826 for a member or deputy, 365 for an operator or viewer]
+    /// How long the certificate is valid [default: 1826 for a member or deputy, 365 for an operator or
+    /// viewer]
     #[arg(long, value_name = "DAYS", value_parser = days())]
     days: Option<u32>,
 }

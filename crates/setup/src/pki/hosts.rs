@@ -1,5 +1,5 @@
-//! The host names and IP addresses in a member's certificate. They let ordinary TLS clients, such as curl and Prometheus, verify
-//! the member. Sitegate ignores them: a member's identity is the URI alone.
+//! The host names and IP addresses in a member's certificate. They let ordinary TLS clients, such as curl and
+//! Prometheus, verify the member. Sitegate ignores them: a member's identity is the URI alone.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -139,7 +139,8 @@ impl Authority {
         (owner == *principal && is_as_long).then_some(Pack { principal: owner, directory, hosts, not_after })
     }
 
-    /// For how many days the certificate in `file` was issued. `None` if it was cut short by the CA's expiry, or is unreadable.
+    /// For how many days the certificate in `file` was issued. `None` if it was cut short by the CA's expiry,
+    /// or is unreadable.
     pub(super) fn lifetime_in(&self, file: &Path) -> Option<u32> {
         let Validity { not_before, not_after } =
             validity_of(&CertificateDer::from_pem_file(file).ok()?).ok()?;
@@ -147,7 +148,8 @@ impl Authority {
         u32::try_from(days.max(1)).ok().filter(|_| not_after != self.validity().not_after)
     }
 
-    /// Replaces the certificate of `principal` in `pack`, and its key unless `keep_key`. The replaced files are kept as `.old`.
+    /// Replaces the certificate of `principal` in `pack`, and its key unless `keep_key`. The replaced files
+    /// are kept as `.old`.
     pub(super) fn renew_pack(
         &self,
         pack: &Path,

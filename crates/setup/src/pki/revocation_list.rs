@@ -55,8 +55,8 @@ impl RevocationList {
     }
 }
 
-/// A host's file of revocation lists with the list `offered` added, and without the lists that this makes redundant. `None` if
-/// the file has all of its entries already.
+/// A host's file of revocation lists with the list `offered` added, and without the lists that this makes
+/// redundant. `None` if the file has all of its entries already.
 pub(crate) fn with_list(present: &str, offered: &str) -> Option<String> {
     let new = RevocationList::from_pem(offered)?;
     let mut text = String::new();

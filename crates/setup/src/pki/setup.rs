@@ -138,7 +138,8 @@ impl SetupDirectory {
         Ok(self.0.join("hosts").join(name))
     }
 
-    /// Creates the CA unless it has issued certificates here before, and writes `files`. Returns whether the CA is new.
+    /// Creates the CA unless it has issued certificates here before, and writes `files`. Returns whether the
+    /// CA is new.
     pub(crate) fn create<'m>(
         &self,
         formation: &FormationName,
@@ -177,14 +178,16 @@ impl SetupDirectory {
         self.pki().join(format!("operator-{OPERATOR}/{OPERATOR}.pem"))
     }
 
-    /// Whether the CA of this directory is one of `trusted`. The CA's own directory may be in offline storage.
+    /// Whether the CA of this directory is one of `trusted`. The CA's own directory may be in offline
+    /// storage.
     pub fn has_ca_among(&self, trusted: &[CertificateDer<'_>]) -> bool {
         let files = [self.pki().join("ca/ca.pem"), self.operator_certificate().with_file_name("ca.pem")];
         let mut own = files.iter().flat_map(CertificateDer::pem_file_iter).flatten().flatten();
         own.any(|certificate| trusted.contains(&certificate))
     }
 
-    /// Replaces formation.toml with the text in force, and keeps a different one as `.old`. Returns whether it differed.
+    /// Replaces formation.toml with the text in force, and keeps a different one as `.old`. Returns whether
+    /// it differed.
     pub fn update_formation(&self, text: &str) -> Result<bool, PkiError> {
         let path = self.formation_file();
         let present = Source::read(&path).ok();
@@ -204,8 +207,8 @@ impl SetupDirectory {
         Some(text(self.0.join(IN_FORCE_FILE))? != text(self.formation_file())?)
     }
 
-    /// Checks the files of `members`, or of all if there are none, and then writes their bundles. A new member gets a certificate,
-    /// and the files of another member of its role.
+    /// Checks the files of `members`, or of all if there are none, and then writes their bundles. A new
+    /// member gets a certificate, and the files of another member of its role.
     pub fn write_bundles(&self, members: &[MemberName]) -> Result<Vec<Written>, PkiError> {
         self.write_bundles_with(&Source::read(&self.formation_file())?, members)
     }
@@ -239,7 +242,8 @@ impl SetupDirectory {
         Some(Bundle::from_bytes(&std::fs::read(self.bundle_file(member)).ok()?).ok()?.configuration())
     }
 
-    /// The files that the hosts of `member` had when they were last seen, by destination. The key `""` stands for any other host.
+    /// The files that the hosts of `member` had when they were last seen, by destination. The key `""` stands
+    /// for any other host.
     pub(crate) fn seen(&self, member: &MemberName) -> BTreeMap<String, FileTexts> {
         let bytes = std::fs::read(self.seen_file(member)).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
@@ -259,7 +263,8 @@ impl SetupDirectory {
         self.0.join(SEEN_DIRECTORY).join(format!("{member}.json"))
     }
 
-    /// Records the certificate that the host of `member` has, unless one is here. Otherwise a bundle would replace it with a new one.
+    /// Records the certificate that the host of `member` has, unless one is here. Otherwise a bundle would
+    /// replace it with a new one.
     pub(crate) fn adopt_certificate(
         &self,
         member: &MemberName,
@@ -287,7 +292,8 @@ impl SetupDirectory {
         authority.renew_pack(&pack, principal, hosts, days, false).map(drop)
     }
 
-    /// Whether the nodes of `site` get their certificates from this directory, as Helm values or as an archive for Patroni.
+    /// Whether the nodes of `site` get their certificates from this directory, as Helm values or as an
+    /// archive for Patroni.
     pub(super) fn has_nodes(&self, site: &MemberName) -> bool {
         self.is_cluster(site) || self.host(site).is_ok_and(|host| host.join(PATRONI_DIRECTORY).is_dir())
     }
@@ -389,7 +395,8 @@ impl SetupDirectory {
         self.write_renewal(&self.authority(formation)?, member, &pack)
     }
 
-    /// Writes the bundle for the renewed certificate in `pack`. It has the member's configuration too, if that is here and valid.
+    /// Writes the bundle for the renewed certificate in `pack`. It has the member's configuration too, if
+    /// that is here and valid.
     pub(super) fn write_renewal(
         &self,
         authority: &Authority,

@@ -91,7 +91,8 @@ pub(crate) struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// Tries the bundles in `directory` on the hosts of `survey`, shows what they would replace, and changes nothing.
+    /// Tries the bundles in `directory` on the hosts of `survey`, shows what they would replace, and changes
+    /// nothing.
     ///
     /// # Errors
     /// A host is not ready.

@@ -25,7 +25,8 @@ fn run_here(command: &PkiCommand) -> Result<(), Failure> {
     Ok(crate::pki::run(command, &mut Discarding::new(io::stdout()), &mut Discarding::new(io::stderr()))?)
 }
 
-/// Logs in, and takes the hosts' revocations and edits. No configuration is sent, so a conflict does not matter yet.
+/// Logs in, and takes the hosts' revocations and edits. No configuration is sent, so a conflict does not
+/// matter yet.
 fn follow_hosts(rollout: &Rollout<'_>, are_concerned: bool) -> Result<Survey, Failure> {
     let mut survey = Survey::take(rollout.ssh, &rollout.directory, |name| {
         rollout.members.contains(name) == are_concerned
@@ -45,7 +46,8 @@ fn renew(command: &PkiCommand, rollout: &Rollout<'_>) -> Result<(), Failure> {
         .try_for_each(|host| host.install_bundle(&bundles::read(&rollout.directory, host)?, Purpose::Renew))
 }
 
-/// A revocation is urgent, so a host that is down does not hold up the others. A member whose own certificate is revoked is left out.
+/// A revocation is urgent, so a host that is down does not hold up the others. A member whose own certificate
+/// is revoked is left out.
 fn revoke(command: &PkiCommand, rollout: &Rollout<'_>) -> Result<(), Failure> {
     let directory = &rollout.directory;
     run_here(command)?;

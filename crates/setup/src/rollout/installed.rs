@@ -68,7 +68,8 @@ impl Installed {
         host.ask("on-host show", &[])
     }
 
-    /// Whether these are the files of another member, or of another formation than that of `directory`. `join` refuses such a host.
+    /// Whether these are the files of another member, or of another formation than that of `directory`.
+    /// `join` refuses such a host.
     pub(super) fn is_foreign(&self, member: &MemberName, directory: &SetupDirectory) -> bool {
         let Ok(cert) = CertificateDer::from_pem_slice(self.cert.as_bytes()) else { return false };
         let trusted = Vec::from_iter(CertificateDer::pem_slice_iter(self.ca.as_bytes()).flatten());

@@ -12,7 +12,8 @@ pub(super) enum Conflict {
     Keys(Vec<String>),
 }
 
-/// The text with the changes that `ours` and `theirs` have made to `base`. If both have changed it, the layout is that of `theirs`.
+/// The text with the changes that `ours` and `theirs` have made to `base`. If both have changed it, the
+/// layout is that of `theirs`.
 pub(super) fn merge(base: &str, ours: &str, theirs: &str) -> Result<String, Conflict> {
     if theirs == base || theirs == ours {
         return Ok(ours.to_owned());

@@ -60,8 +60,8 @@ pub fn check(host: &Host, peers: &[Peer<'_>]) -> Result<(), Failure> {
     if unreached.is_empty() { Ok(()) } else { Err(host.failure(Exit::Refused, &unreached.join("\n"))) }
 }
 
-/// The host's part: why each of `addresses` cannot be reached, if it cannot. A refusal counts as reached, because no daemon may
-/// listen yet.
+/// The host's part: why each of `addresses` cannot be reached, if it cannot. A refusal counts as reached,
+/// because no daemon may listen yet.
 pub async fn try_ports(addresses: Vec<Address>) -> Vec<Option<String>> {
     let mut tries = JoinSet::new();
     for (index, address) in addresses.into_iter().enumerate() {

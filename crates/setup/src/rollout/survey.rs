@@ -84,7 +84,8 @@ impl Survey {
         self.installed.get(host.destination())?.as_ref()
     }
 
-    /// Takes the newest committed configuration, and forgets the hosts that no longer belong to the formation.
+    /// Takes the newest committed configuration, and forgets the hosts that no longer belong to the
+    /// formation.
     fn learn_members(&mut self, directory: &SetupDirectory) {
         let own = self
             .reached

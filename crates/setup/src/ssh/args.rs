@@ -16,7 +16,8 @@ const LOGINS_FILE: &str = "ssh.toml";
 /// The option `--ssh`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SshArgs {
-    /// Use your ssh: to reach members whose port is closed, and for a command's part on their hosts, with sudo unless you log in as root
+    /// Use your ssh: to reach members whose port is closed, and for a command's part on their hosts, with
+    /// sudo unless you log in as root
     #[arg(long, value_name = "USER", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     ssh: Option<String>,
 }

@@ -68,7 +68,8 @@ impl Host {
         self.shell(&line, &input)
     }
 
-    /// Like [`run`](Self::run), for a command that prints JSON. `None` if the host's release lacks the command.
+    /// Like [`run`](Self::run), for a command that prints JSON. `None` if the host's release lacks the
+    /// command.
     pub(crate) fn ask<T: DeserializeOwned>(
         &self,
         words: &'static str,
@@ -86,7 +87,8 @@ impl Host {
             .map_err(|error| self.failure(Exit::Failed, &format!("cannot read its reply: {error}")))
     }
 
-    /// Like [`run`](Self::run), but prints the output as it comes. The command's standard input stays open until this process ends.
+    /// Like [`run`](Self::run), but prints the output as it comes. The command's standard input stays open
+    /// until this process ends.
     pub fn stream(&self, words: &'static str, input: &[u8]) -> Result<(), Failure> {
         let (line, input) = self.as_root(words, input);
         let (mut child, messages) = self.spawn(&line)?;

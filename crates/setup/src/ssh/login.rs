@@ -1,6 +1,7 @@
 //! Calls of the user's `ssh`.
 //!
-//! The remote shell only ever gets constant words. Whatever a user has written travels on standard input, or as an argument of ssh itself.
+//! The remote shell only ever gets constant words. Whatever a user has written travels on standard input, or
+//! as an argument of ssh itself.
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -10,10 +11,11 @@ use sitegate_host::text::printable;
 
 /// Where the units expect the program. An ordinary user's `PATH` may lack that directory.
 pub(super) const PROGRAM: &str = "/usr/sbin/sitegate";
-/// The line that the host prints on both streams before it runs a command. Anything earlier comes from ssh or a login script.
+/// The line that the host prints on both streams before it runs a command. Anything earlier comes from ssh or
+/// a login script.
 pub(super) const MARK: &str = "sitegate-logged-in";
-/// ssh's defaults as `ssh -G` prints them, each with the option that replaces it. By default ssh waits minutes for a dead host, and
-/// prints the host's banner.
+/// ssh's defaults as `ssh -G` prints them, each with the option that replaces it. By default ssh waits
+/// minutes for a dead host, and prints the host's banner.
 const BETTER_DEFAULTS: [(&str, &str); 3] = [
     ("connecttimeout none", "ConnectTimeout=8"),
     ("serveraliveinterval 0", "ServerAliveInterval=5"),
@@ -51,7 +53,8 @@ impl Login {
         name.filter(|name| !name.eq_ignore_ascii_case(&self.destination))
     }
 
-    /// The command that runs the shell `line` on the host, with pipes for its input and output. `line` has no single quote.
+    /// The command that runs the shell `line` on the host, with pipes for its input and output. `line` has no
+    /// single quote.
     pub(super) fn command(&self, line: &str) -> io::Result<(Command, Messages)> {
         let is_default = |setting: &str| self.settings.lines().any(|line| line == setting);
         let better = BETTER_DEFAULTS.into_iter().filter(|(setting, _)| is_default(setting));

@@ -1,4 +1,5 @@
-//! Reaches a member's port through ssh. TLS still runs end to end, so the login needs no rights and gives none.
+//! Reaches a member's port through ssh. TLS still runs end to end, so the login needs no rights and gives
+//! none.
 
 use std::io;
 

@@ -146,7 +146,8 @@ impl Base<'_> {
         Ok((Draft { formation, tables, summary }, checked))
     }
 
-    /// `text` with an `acquire-after` of at least `needed` for `leader` and its followers, and with their new lease if there is one.
+    /// `text` with an `acquire-after` of at least `needed` for `leader` and its followers, and with their new
+    /// lease if there is one.
     fn with_shared_timers(
         &self,
         text: &str,

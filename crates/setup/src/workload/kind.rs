@@ -37,9 +37,11 @@ pub struct Kind {
     pub(crate) parse: fn(&str) -> Result<String, Rejected>,
     /// The usual time limit of the first fence level.
     pub(crate) fence_within: fn(Pace) -> Period,
-    /// Whether a site has several nodes. Its lease must then outlast a move of the active one, and it never runs alone.
+    /// Whether a site has several nodes. Its lease must then outlast a move of the active one, and it never
+    /// runs alone.
     pub(crate) spans_nodes: bool,
-    /// How long the service may be down before its site gives the ticket up; `None` if no other site could take it.
+    /// How long the service may be down before its site gives the ticket up; `None` if no other site could
+    /// take it.
     pub(crate) failover_after: Option<Period>,
     /// The effect of network outages that the lease outlasts, as in "change nothing".
     pub(crate) short_outages: &'static str,
@@ -55,13 +57,16 @@ pub struct Kind {
     pub(crate) checks: fn(&Gate<'_>) -> String,
     /// The steps that the operator has to take at each site before `join`.
     pub(crate) preparation: fn(&Gate<'_>) -> String,
-    /// Why `join` should not start the daemons on this host yet, each with its remedy. The flag is set if the resources are new here, so none may run.
+    /// Why `join` should not start the daemons on this host yet, each with its remedy. The flag is set if the
+    /// resources are new here, so none may run.
     pub(crate) obstacles: fn(&FenceConfig, bool) -> Vec<String>,
-    /// The service that `join` starts beside the daemons, if fenced.toml uses the back end NAME of `sitegate-NAME`.
+    /// The service that `join` starts beside the daemons, if fenced.toml uses the back end NAME of
+    /// `sitegate-NAME`.
     pub(crate) agent: Option<&'static str>,
     /// The flag's value if it is left out; `None` if it is required. Several tickets may then have the same.
     pub(crate) usual_subject: Option<&'static str>,
-    /// For a site that is a seat with nodes: the keys of `[resource.TICKET]` on its nodes, which have the `reboot` level instead.
+    /// For a site that is a seat with nodes: the keys of `[resource.TICKET]` on its nodes, which have the
+    /// `reboot` level instead.
     pub on_nodes: Option<fn(&Gate<'_>) -> String>,
 }
 

@@ -1,4 +1,5 @@
-//! `--node-tickets`: each site is one node of a cluster, and runs its cluster software only under a ticket of its own.
+//! `--node-tickets`: each site is one node of a cluster, and runs its cluster software only under a ticket of
+//! its own.
 
 use sitegate_host::diagnostic::Period;
 

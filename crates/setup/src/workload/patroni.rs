@@ -1,4 +1,5 @@
-//! `--patroni`: a Patroni cluster at each site, of which one is the primary cluster. Each site is a seat with nodes.
+//! `--patroni`: a Patroni cluster at each site, of which one is the primary cluster. Each site is a seat with
+//! nodes.
 
 use sitegate_backend::drivers::postgres::PREREQUISITE;
 use sitegate_config::MemberName;

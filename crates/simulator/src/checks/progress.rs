@@ -163,7 +163,8 @@ impl World {
         sites.iter().any(|&i| holds(i)) || self.cannot_be_held(sites[0], ticket)
     }
 
-    /// Whether `ticket`, or one that it depends on, is not granted or waits for a confirmation, as `i` sees it.
+    /// Whether `ticket`, or one that it depends on, is not granted or waits for a confirmation, as `i` sees
+    /// it.
     fn cannot_be_held(&self, i: usize, ticket: &TicketName) -> bool {
         let wanted = self.sees(i, ticket);
         let managed = wanted.as_ref().is_some_and(|w| w.0.is_some_and(|wanted| wanted != Wanted::Revoked));

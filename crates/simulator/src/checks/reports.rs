@@ -95,7 +95,8 @@ impl World {
         self.may_be_leased(ticket) && self.checks.unasked.contains(ticket)
     }
 
-    /// Whether it is the manual ticket, and some files have it as a leased one: each kind has commands of its own.
+    /// Whether it is the manual ticket, and some files have it as a leased one: each kind has commands of its
+    /// own.
     fn may_be_leased(&self, ticket: &TicketName) -> bool {
         self.plan.manual.as_ref().is_some_and(|manual| manual.turns && manual.ticket == *ticket)
     }

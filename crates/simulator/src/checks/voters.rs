@@ -1,4 +1,5 @@
-//! I14: the voters change one at a time, and only once a majority of them knows all that earlier voters chose.
+//! I14: the voters change one at a time, and only once a majority of them knows all that earlier voters
+//! chose.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

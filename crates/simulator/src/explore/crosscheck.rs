@@ -1,5 +1,5 @@
-//! Another checker goes through the same worlds: `stateright`, with the same transition relation as its `Model`, and its own
-//! search, its own set of states and its own hashes.
+//! Another checker goes through the same worlds: `stateright`, with the same transition relation as its
+//! `Model`, and its own search, its own set of states and its own hashes.
 
 use stateright::{Checker, Model, Property};
 

@@ -1,8 +1,8 @@
-//! Worlds of the deadman alone: the real one, under a client that asks for anything at any time, with a disk that is late, programs
-//! that come late to their exec, plans that fail, and deaths at any moment.
+//! Worlds of the deadman alone: the real one, under a client that asks for anything at any time, with a disk
+//! that is late, programs that come late to their exec, plans that fail, and deaths at any moment.
 //!
-//! Ticks are seconds, since the deadman itself rests for seconds between two rounds of a plan. Within a tick everything that can
-//! happen does so in every order.
+//! Ticks are seconds, since the deadman itself rests for seconds between two rounds of a plan. Within a tick
+//! everything that can happen does so in every order.
 
 mod judge;
 mod rules;

@@ -119,7 +119,8 @@ impl<'a> Rules<'a> {
         choices
     }
 
-    /// A reaction in all of its variants: with each fault at each of its turns, and with quick and slow kills.
+    /// A reaction in all of its variants: with each fault at each of its turns, and with quick and slow
+    /// kills.
     fn reactions(&mut self, scene: &Scene, i: usize, frame: Option<usize>, choices: &mut Vec<Choice>) {
         let input = input_of(scene, i, frame);
         for swift in [false, true] {

@@ -1,4 +1,5 @@
-//! The fence daemon's monitor and findings. Only services that have died are monitored, so healthy ones cost a run nothing.
+//! The fence daemon's monitor and findings. Only services that have died are monitored, so healthy ones cost
+//! a run nothing.
 
 use sitegate_deadman::State;
 use sitegate_sans_io::monitor::{Liveness, Terms};

@@ -18,7 +18,8 @@ pub(crate) struct FencePlan {
     pub(crate) restart: Time,
     /// Whether A has room for one restart of the plan after the fence daemon was killed in the middle of it.
     pub(crate) twice: bool,
-    /// How much longer the last level takes in the longer of the two plans that administrators switch between.
+    /// How much longer the last level takes in the longer of the two plans that administrators switch
+    /// between.
     pub(crate) stretch: Time,
 }
 

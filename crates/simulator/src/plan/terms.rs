@@ -9,7 +9,8 @@ use crate::rng::Rng;
 /// The most distinct sets of lease terms in a run.
 pub(crate) const KINDS_MAX: usize = 12;
 
-/// Terms for each of `tickets`. Beyond [`KINDS_MAX`] they repeat, as in a real formation: only tickets with the same E form cohorts.
+/// Terms for each of `tickets`. Beyond [`KINDS_MAX`] they repeat, as in a real formation: only tickets with
+/// the same E form cohorts.
 pub(super) fn draw_terms(
     tickets: &[TicketName],
     draw: impl FnMut(&TicketName) -> TicketSettings,

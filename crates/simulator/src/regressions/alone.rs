@@ -218,7 +218,8 @@ fn a_reinstalled_site_does_not_release_what_its_old_host_may_run_alone() {
     assert!(s.votes(PARIS) && s.ownership(TIEBREAK).held().is_some());
 }
 
-/// The other site has waited for an attestation meanwhile, and has committed the lease again under ballots of its own.
+/// The other site has waited for an attestation meanwhile, and has committed the lease again under ballots of
+/// its own.
 #[test]
 fn a_lone_holder_keeps_its_ticket_if_it_needs_a_quorum_when_it_reconnects() {
     let mut s = Stage::running_at(PARIS, run_if_alone());

@@ -103,7 +103,8 @@ fn a_late_yes_does_not_replace_a_later_no() {
     assert_eq!(s.read(LYON), (Some("no".into()), 2));
 }
 
-/// No member of the old holder's quorum reports the new lease: one promised before the move, and the other has missed the move.
+/// No member of the old holder's quorum reports the new lease: one promised before the move, and the other
+/// has missed the move.
 #[test]
 fn the_register_refuses_a_stale_token_that_the_quorum_takes_for_the_newest() {
     let mut s = Stage::held();
@@ -212,7 +213,8 @@ fn a_write_that_was_overtaken_is_never_reported_as_refused() {
     }
 }
 
-/// Two writes of one version have a vote each. The one that is refused must not come back when a later quorum finds its vote.
+/// Two writes of one version have a vote each. The one that is refused must not come back when a later quorum
+/// finds its vote.
 #[test]
 fn a_refused_write_never_takes_effect() {
     let mut s = Stage::bootstrapped_with(five());

@@ -1,4 +1,5 @@
-//! A check before acquiring that may take longer than a lease, so that the other site always waits at the acceptors.
+//! A check before acquiring that may take longer than a lease, so that the other site always waits at the
+//! acceptors.
 
 use sitegate_protocol::{CommandRefusal, Span, TicketRefusal};
 

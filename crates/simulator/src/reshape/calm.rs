@@ -80,7 +80,8 @@ impl World {
         }
     }
 
-    /// Whether every machine votes in one settled epoch, no other is proposed, and all have the same configuration.
+    /// Whether every machine votes in one settled epoch, no other is proposed, and all have the same
+    /// configuration.
     fn is_restored(&self) -> bool {
         let newest = self.checks.members.newest.as_ref();
         let mut versions = BTreeSet::new();

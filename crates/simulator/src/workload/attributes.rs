@@ -5,8 +5,8 @@ use sitegate_protocol::{Change, Command, Date, Key, MemberId, OnlyIf, Ownership,
 use crate::world::World;
 
 impl World {
-    /// Where tickets have prerequisites, several callers use one register at once. Each has its token and version from some member's
-    /// disk, so that many are out of date.
+    /// Where tickets have prerequisites, several callers use one register at once. Each has its token and
+    /// version from some member's disk, so that many are out of date.
     pub(super) fn give_conditional_commands(&mut self) {
         let has_prerequisites = |ticket| !self.plan.settings.prerequisites(ticket).is_empty();
         if !self.plan.tickets.first().is_some_and(has_prerequisites) || !self.rng.percent(50) {

@@ -1,6 +1,7 @@
 //! The mark of a site that has handed its tickets over because it is going down.
 //!
-//! It is a file in the runtime directory, so it outlives a restart of `sitegated`, and neither a reboot nor a power loss.
+//! It is a file in the runtime directory, so it outlives a restart of `sitegated`, and neither a reboot nor a
+//! power loss.
 
 use std::path::Path;
 
@@ -8,8 +9,8 @@ use sitegate_host::durable::{self, DurableError};
 
 const FILE: &str = "departing";
 
-/// Whether `sitegated` on this host must start as a site that takes no tickets. On a node, the mark is beside the fence daemon's
-/// socket, and keeps the deputy from enrolling.
+/// Whether `sitegated` on this host must start as a site that takes no tickets. On a node, the mark is beside
+/// the fence daemon's socket, and keeps the deputy from enrolling.
 pub(crate) fn is_marked(runtime_dir: &Path) -> bool {
     runtime_dir.join(FILE).exists()
 }

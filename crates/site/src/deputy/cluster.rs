@@ -8,8 +8,8 @@ use std::error::Error;
 
 /// Messages between the nodes of a cluster, by which they vouch for each other's leases.
 ///
-/// Each node has at most one value per [`Topic`]. A node that is cut off from the cluster must get no new values from the others: that
-/// is what makes it fence. Every call must end within a few seconds.
+/// Each node has at most one value per [`Topic`]. A node that is cut off from the cluster must get no new
+/// values from the others: that is what makes it fence. Every call must end within a few seconds.
 pub trait Cluster: Clone + Send + Sync + 'static {
     /// Why a call has failed.
     type Error: Error + Send + Sync + 'static;

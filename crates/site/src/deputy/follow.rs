@@ -1,5 +1,5 @@
-//! Keeps this node's copy of the stored members and the committed text current, so that the deputy works with the formation in force
-//! and `sitegated` can start here with it.
+//! Keeps this node's copy of the stored members and the committed text current, so that the deputy works with
+//! the formation in force and `sitegated` can start here with it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,7 +17,8 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 /// How long its answer may take. The text may be large.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Polls the active node, for ever. A failure is not logged: the task that keeps the deadlines reports an active node that is out of reach.
+/// Polls the active node, for ever. A failure is not logged: the task that keeps the deadlines reports an
+/// active node that is out of reach.
 pub(super) async fn follow(directory: PathBuf, mut line: Line, current: watch::Sender<Configuration>) {
     let mut tag = Committed::default().tag();
     loop {

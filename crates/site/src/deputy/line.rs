@@ -59,7 +59,8 @@ impl Line {
         })
     }
 
-    /// Takes on a new configuration. Hangs up only if that no longer trusts the seat; returns whether a connection is left.
+    /// Takes on a new configuration. Hangs up only if that no longer trusts the seat; returns whether a
+    /// connection is left.
     pub(super) fn reload(&mut self, configuration: &Configuration) -> Result<bool, SeatError> {
         let new = Self::new(&self.directory, configuration, &self.resolver)?;
         let connection = self.connection.take().filter(|open| new.way.trusts(&open.chain));
@@ -119,8 +120,8 @@ impl Line {
         Ok(Incarnation(identity.incarnation))
     }
 
-    /// Asks on the open connection. If that does not begin to answer `within` this time, asks on a new one too, and keeps the one
-    /// that answers first.
+    /// Asks on the open connection. If that does not begin to answer `within` this time, asks on a new one
+    /// too, and keeps the one that answers first.
     async fn get(&mut self, path: &str, within: Duration) -> Result<(StatusCode, Bytes), SeatError> {
         let plans = self.plans.clone();
         let open = self.connection.take().filter(|open| open.sender.is_ready());

@@ -20,7 +20,8 @@ pub(super) struct Orders {
     pub(super) fence: Vec<(Name, Token)>,
 }
 
-/// Whether everything that is armed at the seat and spans the cluster is armed here under the same token, and nothing else is.
+/// Whether everything that is armed at the seat and spans the cluster is armed here under the same token, and
+/// nothing else is.
 pub(super) fn is_in_step(seat: &Status, mine: &Status) -> bool {
     let armed = |status: &Status| -> BTreeMap<Name, Token> {
         let armed =
@@ -182,7 +183,8 @@ mod tests {
         assert_eq!(renewals([Some(4); 3], &two), [(None, 2)]);
     }
 
-    /// Two machines' clocks, each wrong by up to ρ, and an answer that takes any time: in true time this node's deadline is never later.
+    /// Two machines' clocks, each wrong by up to ρ, and an answer that takes any time: in true time this
+    /// node's deadline is never later.
     #[test]
     fn no_deadline_is_later_than_the_seats() {
         let mut seed = 1_u64;

@@ -1,4 +1,5 @@
-//! A deputy's cluster under Pacemaker. Messages are private node attributes, which go from node to node and never into the CIB.
+//! A deputy's cluster under Pacemaker. Messages are private node attributes, which go from node to node and
+//! never into the CIB.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -94,8 +94,9 @@ impl NodeConfig {
         Ok(Node { name, identity })
     }
 
-    /// The name that the host had when a deputy first ran in this boot: the roll knows what runs here under that name. After a boot,
-    /// another name may as well be another host with a copy of the disk, which must not vouch for the first.
+    /// The name that the host had when a deputy first ran in this boot: the roll knows what runs here under
+    /// that name. After a boot, another name may as well be another host with a copy of the disk, which must
+    /// not vouch for the first.
     fn host_name_of_this_boot(&self) -> String {
         let (path, Ok(boot)) = (self.state_dir.join(NAME_FILE), boot_id()) else { return host_name() };
         let text = std::fs::read_to_string(&path).unwrap_or_default();

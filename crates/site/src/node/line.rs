@@ -69,7 +69,8 @@ impl Line {
         Ok(())
     }
 
-    /// A question that fails or is cancelled takes its connection with it, so no answer is ever taken for that of another.
+    /// A question that fails or is cancelled takes its connection with it, so no answer is ever taken for
+    /// that of another.
     pub(super) async fn ask(&mut self, report: &Report) -> Result<SeatAnswer, NodeError> {
         let mut connection = match self.connection.take().filter(|open| !open.is_closed()) {
             Some(open) => open,

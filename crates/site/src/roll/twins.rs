@@ -1,4 +1,5 @@
-//! Finds two deputies with one identity: a host and a copy of its disk. The roll would take the receipt of one for that of the other.
+//! Finds two deputies with one identity: a host and a copy of its disk. The roll would take the receipt of
+//! one for that of the other.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

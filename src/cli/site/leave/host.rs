@@ -86,7 +86,8 @@ impl Host {
         Ok(self.member.set_departing(departing).await.map(drop)?)
     }
 
-    /// Warns of the tickets that no other site would start. Nothing may hold a shutdown up, so a failure to find out is ignored.
+    /// Warns of the tickets that no other site would start. Nothing may hold a shutdown up, so a failure to
+    /// find out is ignored.
     pub(super) async fn warn_of_stops(&self) {
         let asked = async {
             let site = Some(self.member.status(&StatusQuery::first(1)).await?.member);

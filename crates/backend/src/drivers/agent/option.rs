@@ -76,8 +76,8 @@ pub fn secret(name: &str) -> bool {
     (name.contains("passw") || name.contains("secret")) && !name.ends_with("script")
 }
 
-/// Whether an option of this name is a token, an API key or an SNMP community. In `fenced.toml` these cause only a warning: refusing
-/// them would keep a daemon from starting with a file that earlier releases accept.
+/// Whether an option of this name is a token, an API key or an SNMP community. In `fenced.toml` these cause
+/// only a warning: refusing them would keep a daemon from starting with a file that earlier releases accept.
 pub fn credential(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace(['_', '-'], "");
     ["token", "apikey", "community"].iter().any(|ending| name.ends_with(ending))

@@ -7,8 +7,8 @@ const NAME_BYTES_MAX: usize = 255;
 /// The kinds of units that a ticket may start and stop: all that can run, and targets.
 const KINDS: [&str; 8] = ["service", "target", "socket", "timer", "path", "mount", "automount", "swap"];
 
-/// Units that the machine itself rests on (systemd.special(7)), and sitegate's own. No ticket's loss stops them, whatever depends
-/// on what.
+/// Units that the machine itself rests on (systemd.special(7)), and sitegate's own. No ticket's loss stops
+/// them, whatever depends on what.
 const SPECIAL: [&str; 89] = [
     "-.mount",
     "-.slice",

@@ -118,7 +118,8 @@ impl OfLevel<'_> {
         self.warn(at, &cause, hint);
     }
 
-    /// The options in `fenced.toml` that belong in the options file. `@PATH` makes IBM's agents read the value from a file.
+    /// The options in `fenced.toml` that belong in the options file. `@PATH` makes IBM's agents read the
+    /// value from a file.
     fn credentials(&self) -> Vec<String> {
         let exposed =
             self.agent.options.iter().filter(|(name, value)| credential(name) && !value.starts_with('@'));

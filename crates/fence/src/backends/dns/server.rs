@@ -90,7 +90,8 @@ impl Server {
         Ok(Some(records))
     }
 
-    /// Sends an update, which the server applies only if all prerequisites hold, and returns its response code.
+    /// Sends an update, which the server applies only if all prerequisites hold, and returns its response
+    /// code.
     pub(super) fn update(
         &mut self,
         zone: &DomainName,

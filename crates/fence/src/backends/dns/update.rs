@@ -1,8 +1,9 @@
 //! Points a name at this site, unless a later holder has set it.
 //!
-//! A TXT record beside the name holds the token of the last update. RFC 2136 can only require that a record is *equal* to a value. So
-//! a site reads the record, gives up if its token is greater, and otherwise makes what it has read the prerequisite of its update.
-//! Tokens only grow, so an update that arrives after a later holder's finds another record, and the server refuses it.
+//! A TXT record beside the name holds the token of the last update. RFC 2136 can only require that a record
+//! is *equal* to a value. So a site reads the record, gives up if its token is greater, and otherwise makes
+//! what it has read the prerequisite of its update. Tokens only grow, so an update that arrives after a later
+//! holder's finds another record, and the server refuses it.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,7 +15,8 @@ use sitegate_backend::drivers::dns::{Dns, TOKEN_LABEL};
 use super::error::DnsError;
 use super::server::{DomainName, Record, Server};
 
-/// How often an update is sent. Only the late update of an earlier holder can come between a read and an update, and only once.
+/// How often an update is sent. Only the late update of an earlier holder can come between a read and an
+/// update, and only once.
 const ATTEMPTS_MAX: usize = 4;
 const ADDRESS_TYPES: [Rtype; 2] = [Rtype::A, Rtype::AAAA];
 
@@ -72,7 +74,8 @@ pub(super) fn point(server: &mut Server, settings: &Dns, claim: &Claim) -> Resul
     Err(failure)
 }
 
-/// Finds out whether the server knows the key and takes updates of the zone, with an update that changes nothing.
+/// Finds out whether the server knows the key and takes updates of the zone, with an update that changes
+/// nothing.
 pub(super) fn probe(server: &mut Server, settings: &Dns) -> Result<(), DnsError> {
     let names = Names::find(server, settings)?;
     // Deletions of records that no site writes, so that the server applies its policy for each type.
@@ -115,7 +118,8 @@ impl Names {
         Err(DnsError::NotAuthoritative)
     }
 
-    /// Sitegate's TXT records, unless one of them forbids `own` to update the name. Other TXT records may come from a wildcard.
+    /// Sitegate's TXT records, unless one of them forbids `own` to update the name. Other TXT records may
+    /// come from a wildcard.
     fn claims(&self, server: &mut Server, own: &Claim) -> Result<Vec<Record>, DnsError> {
         let mut records = server.query(&self.token, Rtype::TXT)?.ok_or(DnsError::NotAuthoritative)?;
         records.retain(|record| Claim::from_data(&record.data).is_some());
@@ -141,7 +145,8 @@ impl Names {
         Ok(addresses.chain([(Rtype::TXT, claim.to_data()?)]).map(record).collect())
     }
 
-    /// A record without data. With class ANY it deletes all records of the type; as a prerequisite with NONE, there must be none.
+    /// A record without data. With class ANY it deletes all records of the type; as a prerequisite with NONE,
+    /// there must be none.
     fn about(&self, rtype: Rtype, class: Class) -> Record {
         let name = if rtype == Rtype::TXT { &self.token } else { &self.name };
         Record { name: name.clone(), class, rtype, ttl: 0, data: Vec::new() }

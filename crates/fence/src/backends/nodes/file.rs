@@ -1,4 +1,5 @@
-//! The roll in the state directory, and in the runtime directory the proof that it is the newest of this boot.
+//! The roll in the state directory, and in the runtime directory the proof that it is the newest of this
+//! boot.
 
 use std::io;
 use std::path::PathBuf;

@@ -70,8 +70,8 @@ fn on_own_runtime<T: Send>(work: impl Future<Output = T> + Send) -> io::Result<T
     })
 }
 
-/// One call for each unit of each resource, with the `kill-is-enough` of the unit's first level, and whether the resource has
-/// a `systemd` level.
+/// One call for each unit of each resource, with the `kill-is-enough` of the unit's first level, and whether
+/// the resource has a `systemd` level.
 fn calls(usages: &[Usage<'_, Systemd>]) -> Vec<(Call, bool)> {
     let (levels, hooks): (Vec<_>, Vec<_>) = usages.iter().partition(|usage| usage.level_within.is_some());
     let mut calls = BTreeMap::new();

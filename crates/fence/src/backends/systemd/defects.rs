@@ -6,8 +6,8 @@ use super::members::{Snapshot, Unit};
 
 const IF_ENOUGH: &str = "if killing its processes is enough, list it in the level's `kill-is-enough`";
 
-/// Why stopping the units that were found proves nothing. `has_started`: the ticket is known to have started a unit, which
-/// systemd may have unloaded since.
+/// Why stopping the units that were found proves nothing. `has_started`: the ticket is known to have started
+/// a unit, which systemd may have unloaded since.
 pub(super) fn unknown(Snapshot { root, found, table }: &Snapshot, has_started: bool) -> Vec<String> {
     let unit = &table[root];
     if !unit.is_loaded() {

@@ -1,6 +1,7 @@
 //! The drop-ins that keep gated units from starting without their ticket (docs/fencing.md, "systemd units").
 //!
-//! A failed condition is no error to systemd, so the scripts of a package that restart the unit at a standby succeed.
+//! A failed condition is no error to systemd, so the scripts of a package that restart the unit at a standby
+//! succeed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,8 +19,8 @@ pub const UNITS: &str = "/etc/systemd/system";
 const HEADER: &str =
     "# Written by `sitegate fence drop-ins`: this unit starts only while the site holds its ticket.\n";
 
-/// The drop-ins below `units` that differ from what `config` needs: each with its text, or `None` if it has to go. `suffix` is empty,
-/// or `@` and the name of the instance.
+/// The drop-ins below `units` that differ from what `config` needs: each with its text, or `None` if it has
+/// to go. `suffix` is empty, or `@` and the name of the instance.
 #[must_use]
 pub fn changes(units: &Path, suffix: &str, config: &Config) -> BTreeMap<PathBuf, Option<String>> {
     let file_name = format!("sitegate{suffix}.conf");
@@ -53,7 +54,8 @@ pub(crate) fn why_skipped(units: &Path, name: &Name, resource: &Resource) -> Opt
     Some(format!("{} is for another ticket; run `sitegate fence drop-ins`", stale.display()))
 }
 
-/// The units that `resource` starts, and that a condition keeps from running. A target starts its members even if it is skipped.
+/// The units that `resource` starts, and that a condition keeps from running. A target starts its members
+/// even if it is skipped.
 fn gated(resource: &Resource) -> impl Iterator<Item = &str> {
     let starts = resource.start.iter().flat_map(|start| start.parts());
     let units = starts.filter_map(|step| Some(step.driver.settings::<Systemd>()?.unit.as_str()));

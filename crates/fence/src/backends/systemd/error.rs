@@ -1,4 +1,5 @@
-//! Why an operation on units has failed. The process that talks to systemd prints the text, and the daemon quotes it.
+//! Why an operation on units has failed. The process that talks to systemd prints the text, and the daemon
+//! quotes it.
 
 use std::io;
 use std::path::PathBuf;

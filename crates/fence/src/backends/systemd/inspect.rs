@@ -54,7 +54,8 @@ async fn settled(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapsho
     }
 }
 
-/// The units that count as running. A target that was pulled in stays active after `systemctl stop`, and runs nothing.
+/// The units that count as running. A target that was pulled in stays active after `systemctl stop`, and runs
+/// nothing.
 fn workload(Snapshot { root, found, table }: &Snapshot) -> impl Iterator<Item = &Unit> {
     found.all.iter().filter(move |name| *name == root || kind(name) != "target").map(|name| &table[name])
 }
@@ -63,7 +64,8 @@ fn runs(unit: &Unit) -> Result<bool, SystemdError> {
     Ok(!unit.is_down() || !unit.cgroup.is_empty() && populated(&unit.cgroup)?)
 }
 
-/// The units that are down without proof. `in_a_fence`: without those whose skipped stop commands a fence would run.
+/// The units that are down without proof. `in_a_fence`: without those whose skipped stop commands a fence
+/// would run.
 fn unproven(Snapshot { found, table, .. }: &Snapshot, ledger: &mut Ledger, in_a_fence: bool) -> Vec<String> {
     let counts =
         |name: &&String| table[*name].is_down() && !(in_a_fence && ledger.is_due(name, &table[*name]));

@@ -1,8 +1,9 @@
-//! Which units a ticket has started, and which of them are not proven stopped: a file per unit in `TICKET.units/`.
+//! Which units a ticket has started, and which of them are not proven stopped: a file per unit in
+//! `TICKET.units/`.
 //!
-//! systemd forgets both. A unit that loses its link to the target while it runs no longer shows as a dependency, and
-//! `reset-failed` or garbage collection turns a failed stop into a clean one. The files outlive a level and the daemon, and end
-//! with the boot, as everything that the units left behind does.
+//! systemd forgets both. A unit that loses its link to the target while it runs no longer shows as a
+//! dependency, and `reset-failed` or garbage collection turns a failed stop into a clean one. The files
+//! outlive a level and the daemon, and end with the boot, as everything that the units left behind does.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt;

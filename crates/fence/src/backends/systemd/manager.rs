@@ -104,7 +104,8 @@ impl<'a> Manager<'a> {
         Ok(unit)
     }
 
-    /// Checks that this process sees the control groups that systemd names. Elsewhere each of them would look empty.
+    /// Checks that this process sees the control groups that systemd names. Elsewhere each of them would look
+    /// empty.
     pub(super) async fn check_groups(&self) -> Result<(), SystemdError> {
         let own = self.unit("init.scope").await?.cgroup;
         let seen = !own.is_empty() && populated(&own)?;

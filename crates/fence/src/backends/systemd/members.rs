@@ -32,7 +32,8 @@ pub(super) struct Unit {
     pub(super) pulled_by: BTreeSet<String>,
     /// The units that systemd stops together with this one.
     pub(super) stops: BTreeSet<String>,
-    /// Whether being inactive is normal: it is a one-off job, starts on demand, or was skipped by a condition.
+    /// Whether being inactive is normal: it is a one-off job, starts on demand, or was skipped by a
+    /// condition.
     pub(super) may_be_inactive: bool,
     pub(super) teardown: Teardown,
 }

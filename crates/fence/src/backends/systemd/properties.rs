@@ -1,4 +1,5 @@
-//! A unit, read from its D-Bus properties (org.freedesktop.systemd1(5)). A property that a proof depends on has no default.
+//! A unit, read from its D-Bus properties (org.freedesktop.systemd1(5)). A property that a proof depends on
+//! has no default.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,7 +1,8 @@
 //! Stopping gated units during the hand-over at shutdown.
 //!
-//! systemd stops a mount, or a unit that is ordered before the network, only after the daemons, and those wait for the hand-over, which
-//! waits for that unit. So a gated unit then keeps its order among the gated units, and is freed from all other ordering.
+//! systemd stops a mount, or a unit that is ordered before the network, only after the daemons, and those
+//! wait for the hand-over, which waits for that unit. So a gated unit then keeps its order among the gated
+//! units, and is freed from all other ordering.
 
 use zbus::OwnedObjectPath;
 
@@ -12,8 +13,8 @@ const HANDOVER: &str = "sitegate-handover.service";
 /// A queued job, as `ListJobs` describes it: number, unit, type, state, and the paths of job and unit.
 type Job = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
 
-/// During a hand-over, runs the queued stops of those units in `up` that wait for no other unit in `up`. Errors are ignored: a unit
-/// that stays up is reported as such.
+/// During a hand-over, runs the queued stops of those units in `up` that wait for no other unit in `up`.
+/// Errors are ignored: a unit that stays up is reported as such.
 pub(super) async fn unblock(manager: &Manager<'_>, up: &[&Unit]) {
     let waiting: Vec<_> = up.iter().filter(|unit| unit.job != 0 && unit.active == "active").collect();
     if waiting.is_empty() || !manager.unit(HANDOVER).await.is_ok_and(|unit| unit.active == "deactivating") {

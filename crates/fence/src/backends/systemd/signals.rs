@@ -1,5 +1,5 @@
-//! Stop commands that only signal a unit's own processes. They fail once the unit has crashed, and an empty control group is better
-//! proof than their success.
+//! Stop commands that only signal a unit's own processes. They fail once the unit has crashed, and an empty
+//! control group is better proof than their success.
 
 /// Programs whose work runs in another service's control group, and outlives them.
 const CLIENTS: &str = "crictl ctr docker docker-compose incus kubectl lxc machinectl nerdctl podman podman-compose runc ssh systemd-run virsh";
@@ -20,7 +20,8 @@ pub(super) struct Service<'a> {
 }
 
 impl Service<'_> {
-    /// Whether `command`, a program and its arguments, only signals this service's processes or waits for their end.
+    /// Whether `command`, a program and its arguments, only signals this service's processes or waits for
+    /// their end.
     pub(super) fn is_only_signalled_by(&self, command: &[String]) -> bool {
         let ([server, ..], [program, ..]) = (self.main, command) else { return false };
         let is_plain = is_among(server, PLAIN_SERVERS) && is_among(program, TELL_TO_EXIT);

@@ -1,7 +1,7 @@
 //! Runs the stop commands that systemd has skipped after a crash or a failed start.
 //!
-//! systemd cannot be asked to run them, so they become the `ExecStart=` of a transient unit with the service's [`surroundings`]. If
-//! those cannot be reproduced, nothing runs.
+//! systemd cannot be asked to run them, so they become the `ExecStart=` of a transient unit with the
+//! service's [`surroundings`]. If those cannot be reproduced, nothing runs.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use super::properties::{CommandLine, IGNORE_FAILURE, Properties};
 use super::surroundings::{self, Setting};
 use super::teardown::Outcome;
 
-/// The flag for the prefix `+`, which does for one command what `PermissionsStartOnly=` does for all stop commands.
+/// The flag for the prefix `+`, which does for one command what `PermissionsStartOnly=` does for all stop
+/// commands.
 const PRIVILEGED: &str = "privileged";
 /// The flags for `!` and `!!`, which cannot be combined with it.
 const LESS_PRIVILEGED: [&str; 2] = ["no-setuid", "ambient"];
@@ -28,12 +29,14 @@ pub(super) enum Progress {
     Failed(String),
 }
 
-/// The units whose stop commands this process has started. The result of an earlier process may belong to an earlier run of the unit.
+/// The units whose stop commands this process has started. The result of an earlier process may belong to an
+/// earlier run of the unit.
 #[derive(Debug, Default)]
 pub(super) struct Skipped(BTreeSet<String>);
 
 impl Skipped {
-    /// Takes the next step with the stop commands of `unit`, without waiting. After a result, the next call runs them again.
+    /// Takes the next step with the stop commands of `unit`, without waiting. After a result, the next call
+    /// runs them again.
     pub(super) async fn run(&mut self, manager: &Manager<'_>, unit: &Unit) -> Result<Progress, SystemdError> {
         let name = format!("stop-commands-of-{}", unit.id.replace('@', ":"));
         let properties = manager.properties(&name).await?;

@@ -63,8 +63,8 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
     Err(why)
 }
 
-/// A unit that failed in its first `ExecStartPre=`, usually a check of its configuration, counts as stopped. Its stop commands run in
-/// case that command has done more, and may fail, because they find nothing to stop.
+/// A unit that failed in its first `ExecStartPre=`, usually a check of its configuration, counts as stopped.
+/// Its stop commands run in case that command has done more, and may fail, because they find nothing to stop.
 async fn excuse(manager: &Manager<'_>, unit: &Unit, ledger: &mut Ledger) -> Result<(), SystemdError> {
     if !(unit.is_down() && unit.teardown.failed_at_once && ledger.is_due(&unit.id, unit)) {
         return Ok(());

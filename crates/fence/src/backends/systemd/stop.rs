@@ -194,7 +194,8 @@ impl<'a> Stopping<'a> {
         let waiting = if phase == Phase::Patient { waiting_for_starts(&up) } else { BTreeSet::new() };
         let mut refused = Vec::new();
         for unit in up.iter().filter(|unit| !waiting.contains(&unit.id)) {
-            // Some may only be stopped with others (RefuseManualStop=), and the next round shows whether that worked.
+            // Some may only be stopped with others (RefuseManualStop=), and the next round shows whether that
+            // worked.
             refused.extend(manager.stop(&unit.id).await.err().map(|error| error.to_string()));
         }
         super::shutdown::unblock(manager, &up).await;
@@ -246,7 +247,8 @@ impl<'a> Stopping<'a> {
                 }
             }
             Kill::AllButStopCommand => {
-                // Listed before systemd is asked, so that a stop command that starts later is not on the list.
+                // Listed before systemd is asked, so that a stop command that starts later is not on the
+                // list.
                 let processes: Vec<_> = full.into_iter().flat_map(|group| groups::processes(group)).collect();
                 groups::kill_except(&processes, kill::stop_command(&manager.unit(name).await?));
                 let _ = manager.kill(name, "main").await;
@@ -284,7 +286,8 @@ impl<'a> Stopping<'a> {
             } else if let Err(why) = self.ledger.settle(name, unit) {
                 round.unproven.push(why);
             } else if unit.teardown.is_needed() && unit.teardown.failure.is_some() {
-                // A daemon-reload would erase the proof and leave the failure, which would fail the next fence.
+                // A daemon-reload would erase the proof and leave the failure, which would fail the next
+                // fence.
                 let _ = manager.reset(name).await;
             }
         }
@@ -303,8 +306,8 @@ impl<'a> Stopping<'a> {
     }
 }
 
-/// The units not to stop yet: those that would skip their stop commands because they are starting or reloading, and all whose stop
-/// systemd would pass on to them.
+/// The units not to stop yet: those that would skip their stop commands because they are starting or
+/// reloading, and all whose stop systemd would pass on to them.
 fn waiting_for_starts(up: &[&Unit]) -> BTreeSet<String> {
     let is_busy = |unit: &Unit| {
         matches!(unit.active.as_str(), "activating" | "reloading" | "refreshing")

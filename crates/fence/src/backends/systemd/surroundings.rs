@@ -1,7 +1,8 @@
 //! The surroundings of a service's stop commands, for a transient unit that runs them in its place.
 //!
-//! A command does something else, and may still exit with 0, if a variable, a directory or a privilege differs. So every setting of
-//! the service must be reproduced or known not to matter. Any other one is an obstacle, also one that a later systemd adds.
+//! A command does something else, and may still exit with 0, if a variable, a directory or a privilege
+//! differs. So every setting of the service must be reproduced or known not to matter. Any other one is an
+//! obstacle, also one that a later systemd adds.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +26,8 @@ const COPIED: &str = "\
 const TRANSLATED: &str = "\
     EnvironmentFile ReadWriteDirectories ReadOnlyDirectories InaccessibleDirectories WorkingDirectory PermissionsStartOnly PIDFile \
     ExecStop ExecStopPost";
-/// Settings that do not change what a stop command acts on: they concern other commands, supervision, logging or resources, or they
-/// only make a forbidden call fail. `*` ends a prefix.
+/// Settings that do not change what a stop command acts on: they concern other commands, supervision, logging
+/// or resources, or they only make a forbidden call fail. `*` ends a prefix.
 const IRRELEVANT: &str = "\
     X-* Type ExitType RemainAfterExit GuessMainPID BusName NotifyAccess Sockets NonBlocking FileDescriptorStore* \
     ExecCondition ExecStart* ExecReload* ReloadSignal Restart* RebootArgument FailureAction StartLimit* Timeout* RuntimeMaxSec \
@@ -94,7 +95,8 @@ pub(super) fn settings(unit: &Properties, keys: &BTreeSet<String>) -> Option<Vec
     Some(settings)
 }
 
-/// The variables that systemd derives from the unit's run. `$MAINPID` is unset for any unit whose main process has ended.
+/// The variables that systemd derives from the unit's run. `$MAINPID` is unset for any unit whose main
+/// process has ended.
 fn variables(unit: &Properties) -> Vec<String> {
     let (code, status) = unit.main_exit().unzip();
     let all = [

@@ -78,7 +78,8 @@ impl Teardown {
             && !has(|outcome| matches!(outcome, Outcome::Failed(_)))
     }
 
-    /// Checks the teardown of a unit that is down. `owed`: the unit is known to have been started with a teardown.
+    /// Checks the teardown of a unit that is down. `owed`: the unit is known to have been started with a
+    /// teardown.
     ///
     /// # Errors
     /// Why something of the unit may be left, as the rest of a sentence that begins with its name.

@@ -42,7 +42,8 @@ pub(super) fn withdraw(directory: &Path, ticket: &Name) -> Result<(), DurableErr
     unless_missing(fs::rename(&file, withdrawn(directory, ticket))).map_err(DurableError::on("remove", &file))
 }
 
-/// Puts a withdrawn file back, for stop commands. It never makes a file for a ticket that was released, or never held.
+/// Puts a withdrawn file back, for stop commands. It never makes a file for a ticket that was released, or
+/// never held.
 pub(super) fn restore(directory: &Path, ticket: &Name) -> Result<(), DurableError> {
     let file = file(directory, ticket);
     unless_missing(fs::rename(withdrawn(directory, ticket), &file))

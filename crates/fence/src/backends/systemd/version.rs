@@ -1,5 +1,5 @@
-//! The supported versions of systemd (docs/guarantees.md, "Supported versions"). Any other causes only a warning, because distributions
-//! backport features.
+//! The supported versions of systemd (docs/guarantees.md, "Supported versions"). Any other causes only a
+//! warning, because distributions backport features.
 
 /// The first version that knows all settings of the shipped units, of which `ProtectProc=` is the newest.
 const SYSTEMD_MIN: u32 = 247;

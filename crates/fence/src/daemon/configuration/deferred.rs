@@ -1,5 +1,5 @@
-//! Where the configuration in force differs from the accepted file, because a change had to wait. It is kept in the runtime
-//! directory, so that a restart puts nothing in force that a reload would not.
+//! Where the configuration in force differs from the accepted file, because a change had to wait. It is kept
+//! in the runtime directory, so that a restart puts nothing in force that a reload would not.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,7 +30,8 @@ impl Deferred {
     }
 }
 
-/// The accepted file and what was deferred, from the runtime directory; `None` if no daemon has run since the boot.
+/// The accepted file and what was deferred, from the runtime directory; `None` if no daemon has run since the
+/// boot.
 pub(crate) fn of_this_boot(runtime_dir: &Path) -> Result<Option<(String, Deferred)>, String> {
     let read = |name| durable::read(&runtime_dir.join(name)).map_err(|error| error.to_string());
     let Some(text) = read(crate::accepted::FILE_NAME)? else { return Ok(None) };
@@ -39,7 +40,8 @@ pub(crate) fn of_this_boot(runtime_dir: &Path) -> Result<Option<(String, Deferre
     Ok(Some((String::from_utf8_lossy(&text).into_owned(), deferred)))
 }
 
-/// The configuration that the file `text` and `deferred` make up; `None` if it is the same as `config`, which was read from `path`.
+/// The configuration that the file `text` and `deferred` make up; `None` if it is the same as `config`, which
+/// was read from `path`.
 pub(crate) fn in_force_before(
     config: &Config,
     path: &Path,

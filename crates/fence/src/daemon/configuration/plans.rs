@@ -1,9 +1,9 @@
 //! The plans in force, and the changes to them that have to wait.
 //!
-//! Other sites take a ticket over after its lease's `acquire-after`, and rely on the fence plan being over by then. This daemon does
-//! not know `acquire-after`. So a change that makes fencing an armed resource take longer is deferred until the lease ends, or until
-//! `sitegated` states that the lease leaves enough time. A change that would lose track of something that was started is deferred until
-//! that has been fenced.
+//! Other sites take a ticket over after its lease's `acquire-after`, and rely on the fence plan being over by
+//! then. This daemon does not know `acquire-after`. So a change that makes fencing an armed resource take
+//! longer is deferred until the lease ends, or until `sitegated` states that the lease leaves enough time. A
+//! change that would lose track of something that was started is deferred until that has been fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -39,7 +39,8 @@ pub(crate) struct Plans {
     pub(crate) deferred_limits: Option<Limits>,
     /// Earlier versions of the file, each with the resources that still have its plan.
     pub(crate) earlier: Vec<(String, BTreeSet<Name>)>,
-    /// The clients that have asked for a reload in this turn, each with the resources whose plans it replaces.
+    /// The clients that have asked for a reload in this turn, each with the resources whose plans it
+    /// replaces.
     pub(crate) reloads_asked: Vec<(ClientId, Vec<Name>)>,
     /// The boots in which the open resources were armed, and this one.
     pub(crate) boots: BTreeSet<String>,
@@ -327,7 +328,8 @@ impl Plans {
         let number = kept.0.fetch_add(1, Ordering::Relaxed) + 1;
         move || {
             let _writing = kept.1.lock().unwrap_or_else(PoisonError::into_inner);
-            // In this order: a file with a longer plan must never be found without the record that the plan is deferred.
+            // In this order: a file with a longer plan must never be found without the record that the plan
+            // is deferred.
             if kept.0.load(Ordering::Relaxed) == number
                 && let Err(error) = deferred.keep(&directory).and_then(|()| accepted::keep(&directory, &text))
             {

@@ -22,7 +22,8 @@ use super::review::examine;
 use crate::daemon::core::Core;
 use crate::daemon::socket::access::Access;
 
-/// Reads the file again on a thread of its own: it may lie on a file system that hangs, and fencing must not wait for that.
+/// Reads the file again on a thread of its own: it may lie on a file system that hangs, and fencing must not
+/// wait for that.
 #[derive(Debug)]
 pub(crate) struct Reread {
     path: PathBuf,

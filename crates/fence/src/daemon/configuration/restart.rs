@@ -1,5 +1,6 @@
-//! A start with an edited `fenced.toml` while something is armed. The other sites rely on the plans that were in force, so whatever
-//! would make fencing take longer, or lose track of what was started, is deferred, as it is on a reload.
+//! A start with an edited `fenced.toml` while something is armed. The other sites rely on the plans that were
+//! in force, so whatever would make fencing take longer, or lose track of what was started, is deferred, as
+//! it is on a reload.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -13,8 +14,8 @@ use super::deferred::{in_force_before, of_this_boot};
 use super::plans::{Pending, Plans};
 use crate::definition::Definition;
 
-/// The plans to start with. `config` was read from `path`. `open` are the resources that are armed or being fenced, since the boots
-/// `armed_in`.
+/// The plans to start with. `config` was read from `path`. `open` are the resources that are armed or being
+/// fenced, since the boots `armed_in`.
 pub(crate) fn plans_at_start(
     config: Config,
     path: &Path,

@@ -1,4 +1,5 @@
-//! Checks the configuration in force against this host. That may hang, so a thread does it, and nothing waits for it.
+//! Checks the configuration in force against this host. That may hang, so a thread does it, and nothing waits
+//! for it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

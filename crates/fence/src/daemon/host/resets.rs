@@ -93,7 +93,8 @@ impl Resets {
         self.failures.insert(resource.clone(), why.to_owned());
     }
 
-    /// A level is about to reset the host, after `failed` others. The result is ready once that is on disk, or cannot be.
+    /// A level is about to reset the host, after `failed` others. The result is ready once that is on disk,
+    /// or cannot be.
     pub(crate) fn begin(
         &mut self,
         resource: &Name,

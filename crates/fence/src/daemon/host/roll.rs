@@ -1,4 +1,5 @@
-//! The seat's side of a site of several nodes: it answers deputies from the roll and the deadman, and stores the roll.
+//! The seat's side of a site of several nodes: it answers deputies from the roll and the deadman, and stores
+//! the roll.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -274,8 +274,8 @@ fn take(directory: &Path, mode: u32) -> Result<LockFile, DaemonError> {
     Ok(LockFile::acquire(&directory.join(LOCK_FILE))?)
 }
 
-/// Stands in for a journal of a later format. If that version has run during this boot, it may have left anything running, so
-/// every resource counts as armed: it is fenced unless its lease stands.
+/// Stands in for a journal of a later format. If that version has run during this boot, it may have left
+/// anything running, so every resource counts as armed: it is fenced unless its lease stands.
 fn after_later_version(config: &Config, leases: &Leases) -> Loaded {
     let mut loaded = Loaded { missing: false, ..Loaded::empty() };
     if config.runtime_dir.join(leases::FILE_NAME).exists() {

@@ -20,7 +20,8 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Begins a finding, and returns whether it is new. An existing finding keeps its first cause, so that its text is stable.
+    /// Begins a finding, and returns whether it is new. An existing finding keeps its first cause, so that
+    /// its text is stable.
     pub(crate) fn begin(
         &mut self,
         kind: Kind,
@@ -37,7 +38,8 @@ impl Findings {
         !self.current.contains_key(&key) && self.set(key, finding)
     }
 
-    /// Begins a finding or replaces its cause, and returns whether that is a change. For causes that are worded alike each time.
+    /// Begins a finding or replaces its cause, and returns whether that is a change. For causes that are
+    /// worded alike each time.
     pub(crate) fn restate(
         &mut self,
         kind: Kind,

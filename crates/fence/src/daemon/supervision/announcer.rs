@@ -61,7 +61,8 @@ impl Announcer {
         names.iter().for_each(|name| self.follow(name, config, pump, findings));
     }
 
-    /// Announces a resource at once if it has started or its hooks have changed, and forgets it unless it is started.
+    /// Announces a resource at once if it has started or its hooks have changed, and forgets it unless it is
+    /// started.
     pub(crate) fn follow(&mut self, name: &Name, config: &Config, pump: &Pump, findings: &mut Findings) {
         let hooks = config.resources.get(name).map(|resource| &resource.announcements);
         let wanted = hooks.filter(|hooks| !hooks.is_empty()).and_then(|hooks| match activity(pump, name)? {

@@ -1,4 +1,5 @@
-//! Runs the `status` hooks of started resources, and reports services that are down (docs/fencing.md, "Monitor the service").
+//! Runs the `status` hooks of started resources, and reports services that are down
+//! (docs/fencing.md, "Monitor the service").
 //!
 //! The monitor only reports. It never fences, and no fence waits for a check.
 
@@ -40,7 +41,8 @@ pub(crate) struct Monitor {
     services: monitor::Monitor,
     /// Dropping a sender cancels its check.
     running: BTreeMap<Name, oneshot::Sender<()>>,
-    /// The services whose last check has left processes that would not die. No check starts while they live, or they would pile up.
+    /// The services whose last check has left processes that would not die. No check starts while they live,
+    /// or they would pile up.
     survivors: BTreeSet<Name>,
     /// When each service was last seen running.
     running_at: BTreeMap<Name, Boot>,
@@ -58,7 +60,8 @@ pub(crate) fn instant(at: Boot) -> Instant {
 }
 
 impl Monitor {
-    /// Monitors exactly the started resources that have a `status` hook. Called at startup and after a reload.
+    /// Monitors exactly the started resources that have a `status` hook. Called at startup and after a
+    /// reload.
     pub(crate) fn reconcile(&mut self, config: &Config, pump: &Pump, findings: &mut Findings) {
         let has_status = |name: &Name| config.resources.get(name).is_some_and(|r| r.status.is_some());
         let dropped: Vec<Name> = self.services.services().filter(|name| !has_status(name)).cloned().collect();
@@ -109,7 +112,8 @@ impl Monitor {
         }
     }
 
-    /// Suspends the checks of a resource whose `stop` begins. A service that was down stays so until a check finds it running.
+    /// Suspends the checks of a resource whose `stop` begins. A service that was down stays so until a check
+    /// finds it running.
     pub(crate) fn stopping(&mut self, name: &Name, findings: &mut Findings) {
         self.remove(name);
         findings.end(&[Kind::FailoverDue], Some(name));
@@ -222,7 +226,8 @@ impl Monitor {
     }
 }
 
-/// Reports the end of the process that `file` names now. If it cannot be watched, the routine checks find its end.
+/// Reports the end of the process that `file` names now. If it cannot be watched, the routine checks find its
+/// end.
 fn watch(name: Name, file: PathBuf, done: mpsc::Sender<Completion>) -> oneshot::Sender<()> {
     let (sender, cancel) = oneshot::channel();
     let ended = async move {
@@ -238,7 +243,8 @@ fn watch(name: Name, file: PathBuf, done: mpsc::Sender<Completion>) -> oneshot::
     sender
 }
 
-/// Why a service is down, and what may follow. The site acts on a failed start at once, and on a dead service `after` a time.
+/// Why a service is down, and what may follow. The site acts on a failed start at once, and on a dead service
+/// `after` a time.
 fn with_forecast(why: &str, after: Option<Duration>, plan: &Plan) -> String {
     // Members of release 0.2.0 count down from these words.
     let next = after.map(|after| {

@@ -1,7 +1,7 @@
 //! Runs a plan short of its reset while the resource stays armed (docs/resets.md).
 //!
-//! The site daemon asks for that before it fences a ticket that has reset another host already. No receipt follows, and the deadline
-//! stays in force.
+//! The site daemon asks for that before it fences a ticket that has reset another host already. No receipt
+//! follows, and the deadline stays in force.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Tests whether the resources that are not armed could start. That may hang, so a thread does it, and nothing waits for it.
+//! Tests whether the resources that are not armed could start. That may hang, so a thread does it, and
+//! nothing waits for it.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -19,7 +20,8 @@ use crate::daemon::work::completion::{Completion, tell};
 
 /// The time between two rounds while all is well. Otherwise there is one at each heartbeat.
 pub(crate) const EVERY: Duration = Duration::from_secs(5);
-/// How many resources one round tests in turn, beside as many that have failed. So a round costs the same at any size.
+/// How many resources one round tests in turn, beside as many that have failed. So a round costs the same at
+/// any size.
 const ROUND_MAX: usize = 100;
 
 #[derive(Debug, Default)]

@@ -1,6 +1,7 @@
 //! Runs the hooks of `member.toml` for the site daemon, whose sandbox would keep them from working.
 //!
-//! That daemon faces the network, so it does not get to choose the program: only a hook that `member.toml` has is run.
+//! That daemon faces the network, so it does not get to choose the program: only a hook that `member.toml`
+//! has is run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Finds resources that run although nothing is armed: enabled at boot, started by hand, or missed by their fence plan
-//! (docs/fencing.md, "Resources that run without a ticket").
+//! Finds resources that run although nothing is armed: enabled at boot, started by hand, or missed by their
+//! fence plan (docs/fencing.md, "Resources that run without a ticket").
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,7 +68,8 @@ impl StatusChecks {
         }
     }
 
-    /// Voids the check under way: a client arms or fences the resource, and the check may see the effects of that.
+    /// Voids the check under way: a client arms or fences the resource, and the check may see the effects of
+    /// that.
     pub(crate) fn forget(&mut self, resource: &Name) {
         self.under_way.remove(resource);
     }

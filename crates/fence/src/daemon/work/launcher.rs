@@ -19,8 +19,8 @@ pub(crate) struct Launcher {
 }
 
 impl Launcher {
-    /// An attempt under token 0, whose reason is `verb` and whose deadline is `within` from now. Sending or dropping the sender
-    /// cancels it.
+    /// An attempt under token 0, whose reason is `verb` and whose deadline is `within` from now. Sending or
+    /// dropping the sender cancels it.
     pub(crate) fn attempt(
         &self,
         verb: Verb,
@@ -54,7 +54,8 @@ impl Launcher {
         (attempt, sender)
     }
 
-    /// A run of the `status` hook, if `resource` has one, limited to `within_max`. Nothing runs until the future is polled.
+    /// A run of the `status` hook, if `resource` has one, limited to `within_max`. Nothing runs until the
+    /// future is polled.
     pub(crate) fn status(
         &self,
         name: &Name,

@@ -1,4 +1,5 @@
-//! Carries out the deadman's orders: kills, hooks and levels. Each runs in a task of its own, and reports its end to the loop.
+//! Carries out the deadman's orders: kills, hooks and levels. Each runs in a task of its own, and reports its
+//! end to the loop.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ const STATUS_SHARE: u32 = 4;
 /// A level that resets the host waits for the cause to be on disk for at most its limit divided by this
 /// number.
 const RECORD_SHARE: u32 = 4;
-/// How many `start` and `stop` programs run at once; more would only get in each other's way. Plans have their own bound.
+/// How many `start` and `stop` programs run at once; more would only get in each other's way. Plans have
+/// their own bound.
 const PROGRAMS_AT_ONCE: usize = 64;
 
 /// The resource and lease for which a hook or level runs.

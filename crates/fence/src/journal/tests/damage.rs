@@ -60,8 +60,8 @@ fn sectors_of_a_batch_that_are_missing_cost_no_other() {
         let [before, after] = pair else { unreachable!("windows of two") };
         let from = before.bytes.len();
         let to = after.bytes.len();
-        // The file has grown, and of the sectors that hold the new batch any may be missing: the old part of the first one
-        // is there, since it was synced.
+        // The file has grown, and of the sectors that hold the new batch any may be missing: the old part of
+        // the first one is there, since it was synced.
         for missing in (from / SECTOR..=to / SECTOR).map(|sector| sector * SECTOR) {
             let mut bytes = after.bytes.clone();
             bytes[missing.max(from)..(missing + SECTOR).min(to)].fill(0);

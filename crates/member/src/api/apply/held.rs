@@ -15,8 +15,8 @@ use crate::api::state::Observed;
 use crate::state::settings::tickets;
 
 impl Candidate {
-    /// Refuses a text after which a running ticket would run nowhere: that must not happen by accident, as in a rollback. Notes the
-    /// tickets that would move.
+    /// Refuses a text after which a running ticket would run nowhere: that must not happen by accident, as in
+    /// a rollback. Notes the tickets that would move.
     pub(super) async fn spares_held_tickets(&self, series: &Series, observed: &Observed) -> Result<(), Stop> {
         let outlook = series.api.outlook(observed)?;
         let snapshot = &*observed.snapshot;

@@ -1,4 +1,5 @@
-//! A site that misses a change of `manual` goes on by the other rules, and a quorum may not know what it does.
+//! A site that misses a change of `manual` goes on by the other rules, and a quorum may not know what it
+//! does.
 
 use sitegate_api::{RefusalCode, Role};
 use sitegate_config::{FORMATION_FILE, Formation};

@@ -63,8 +63,8 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
     Ok(notes)
 }
 
-/// Calls the other members at their new addresses. Refuses if too few for a quorum answer there, and otherwise returns a note for each
-/// that does not: it may be about to move.
+/// Calls the other members at their new addresses. Refuses if too few for a quorum answer there, and
+/// otherwise returns a note for each that does not: it may be about to move.
 pub(super) async fn try_addresses(series: &Series, members: &[Member]) -> Result<Vec<String>, Stop> {
     let api = &series.api;
     let configuration = series.api.shared.configuration.get();
@@ -133,7 +133,8 @@ fn shown(text: &str) -> String {
     shortened(&printable(text), SHOWN_CHARS_MAX).into_owned()
 }
 
-/// Waits until every reachable member runs with `version`, so that the next command can rely on it. Returns those that do not.
+/// Waits until every reachable member runs with `version`, so that the next command can rely on it. Returns
+/// those that do not.
 pub(super) async fn await_version(series: &Series, version: u64) -> Result<Vec<String>, Stop> {
     let poll = |other: Other| {
         let name = other.name.clone();
@@ -167,7 +168,8 @@ struct Other {
 }
 
 impl Other {
-    /// The reachable members, and the names of the rest. With `only`, just those members, also at the addresses there.
+    /// The reachable members, and the names of the rest. With `only`, just those members, also at the
+    /// addresses there.
     async fn all(series: &Series, only: Option<&[Member]>) -> Result<(Vec<Self>, Vec<String>), Stop> {
         let api = &series.api;
         let configuration = api.shared.configuration.get();

@@ -7,7 +7,8 @@ use sitegate_protocol::{MemberChange, MemberId, MemberStatus, Membership, Profil
 
 use crate::api::series::Stop;
 
-/// The changes in order: addresses, new members, successors under an old name, removals. Redundancy grows before it shrinks.
+/// The changes in order: addresses, new members, successors under an old name, removals. Redundancy grows
+/// before it shrinks.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     /// Each change, and the same in words.

@@ -29,8 +29,9 @@ pub(super) fn check(asked: &CommandRequest) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The refusal of a conditional write unless a majority of the voters can store it, and none is known to be unable to. A minority
-/// whose release is unknown is no obstacle, because a failover must work while the other site is down.
+/// The refusal of a conditional write unless a majority of the voters can store it, and none is known to be
+/// unable to. A minority whose release is unknown is no obstacle, because a failover must work while the
+/// other site is down.
 pub(super) async fn needs_upgrade(api: &Api, asked: &CommandRequest) -> Result<Option<Progress>, ApiError> {
     if !asked.is_conditional() {
         return Ok(None);

@@ -144,8 +144,8 @@ impl Many {
         self.lines.write(&last).await;
     }
 
-    /// The stage of each command, in the order of the commands. A move begins once the moves of earlier stages have ended, because
-    /// the new site declines a ticket that depends on one that has not arrived.
+    /// The stage of each command, in the order of the commands. A move begins once the moves of earlier
+    /// stages have ended, because the new site declines a ticket that depends on one that has not arrived.
     fn stages(&self) -> impl Fn(&(TicketName, Command)) -> usize + use<> {
         let dependencies = Arc::clone(&self.api.shared.settings.get().dependencies);
         move |(ticket, command)| {

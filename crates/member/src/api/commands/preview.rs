@@ -1,5 +1,5 @@
-//! Dry runs of `grant` and `move`: what would happen, by this member's state and the answers of the sites involved. Nothing here
-//! reaches the protocol.
+//! Dry runs of `grant` and `move`: what would happen, by this member's state and the answers of the sites
+//! involved. Nothing here reaches the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +47,8 @@ pub(super) async fn preview(
     preview.lines(&routes, refusals)
 }
 
-/// The route of each ticket that this member would not refuse, and a [`Progress::TicketRefused`] for each of the rest.
+/// The route of each ticket that this member would not refuse, and a [`Progress::TicketRefused`] for each of
+/// the rest.
 fn predict(
     api: &Api,
     (observed, outlook): (&Observed, &Outlook),

@@ -29,7 +29,8 @@ enum NotPurged {
     Unfinished,
 }
 
-/// Purges the tickets if `commands` have forgotten them, and adds to the final line if their registers are kept.
+/// Purges the tickets if `commands` have forgotten them, and adds to the final line if their registers are
+/// kept.
 pub(super) async fn after<'a>(
     api: &Api,
     commands: impl Iterator<Item = &'a Command>,
@@ -47,7 +48,8 @@ pub(super) async fn after<'a>(
     last
 }
 
-/// A purge skips a register whose last round has not ended here, such as the round that confirmed the `forget` itself.
+/// A purge skips a register whose last round has not ended here, such as the round that confirmed the
+/// `forget` itself.
 async fn purge(api: &Api, mut tickets: Vec<TicketName>) -> Result<(), NotPurged> {
     let until = Instant::now() + REPEATED_FOR;
     loop {

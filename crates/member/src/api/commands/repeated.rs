@@ -1,5 +1,5 @@
-//! Commands that the protocol refuses because there is nothing left to do. To the caller they have succeeded, so that a script can
-//! repeat any command whose answer it missed.
+//! Commands that the protocol refuses because there is nothing left to do. To the caller they have succeeded,
+//! so that a script can repeat any command whose answer it missed.
 
 use sitegate_api::Standing;
 use sitegate_protocol::{Ballot, Change, Command, CommandRefusal, MemberId, TicketName};
@@ -49,8 +49,8 @@ async fn was_attested(api: &Api, site: MemberId, ticket: Option<&TicketName>) ->
         .any(|token| Ballot::of(token).is_of(site))
 }
 
-/// Waits for a new message from a readmitted `member`. An older one may be from the installation that is being replaced, and then the command
-/// came too early.
+/// Waits for a new message from a readmitted `member`. An older one may be from the installation that is
+/// being replaced, and then the command came too early.
 async fn is_readmitted(api: &Api, member: MemberId) -> bool {
     let until = Instant::now() + api.shared.configuration.get().formation.heartbeat * HEARD_WITHIN_HEARTBEATS;
     let mut asked = None;

@@ -72,7 +72,8 @@ pub(super) fn is_starting(outlook: &Outlook, snapshot: &Snapshot) -> impl Fn(&Ti
     }
 }
 
-/// The stops of moves, or why the site of a single move is not ready. Other refusals are left to the protocol, which asks a quorum.
+/// The stops of moves, or why the site of a single move is not ready. Other refusals are left to the
+/// protocol, which asks a quorum.
 async fn of_move(
     api: &Api,
     outlook: &Outlook,

@@ -13,7 +13,8 @@ use super::messages::LOOK_EVERY;
 use super::stops::is_starting;
 use crate::api::state::Api;
 
-/// A takeover needs one round of votes. The command has succeeded without it, so a slow start is not waited for.
+/// A takeover needs one round of votes. The command has succeeded without it, so a slow start is not waited
+/// for.
 const WATCHED_FOR: Duration = Duration::from_secs(2);
 
 /// Adds to the final line of an attestation which sites have taken its tickets over.
@@ -33,7 +34,8 @@ pub(super) async fn after(api: &Api, command: &Command, request: u64, mut last: 
     last
 }
 
-/// The new holders of the tickets that `request` has attested, and whether a takeover or a start is still under way.
+/// The new holders of the tickets that `request` has attested, and whether a takeover or a start is still
+/// under way.
 async fn successors(api: &Api, request: u64) -> Option<(BTreeSet<String>, bool)> {
     let observed = api.look().await.ok()?;
     let outlook = api.outlook(&observed).ok()?;

@@ -1,6 +1,7 @@
 //! `pause --unmanaged`: an attribute at the holder that counts while the ticket is paused.
 //!
-//! `pause` sets or deletes it first, and `resume` deletes it last, so the service is never managed in between.
+//! `pause` sets or deletes it first, and `resume` deletes it last, so the service is never managed in
+//! between.
 
 use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode};
 use sitegate_protocol::{Caller, Change, Command, Date, OnlyIf, Reply, UNMANAGED};
@@ -14,7 +15,8 @@ use crate::api::state::Api;
 /// The first version of the wire whose sites know the attribute.
 const VERSION_UNMANAGED: u16 = 6;
 
-/// Brings the attribute of each ticket of `commands` in line with a `pause`. Returns the refusal, if that fails.
+/// Brings the attribute of each ticket of `commands` in line with a `pause`. Returns the refusal, if that
+/// fails.
 pub(super) async fn before(
     api: &Api,
     asked: &CommandRequest,

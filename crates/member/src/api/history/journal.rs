@@ -37,7 +37,8 @@ pub(super) async fn history(
     Ok(Json(History { entries: in_background(read).await? }))
 }
 
-/// The whole journal as it is stored, for `verify` and for archives. It is read as fast as the client takes it.
+/// The whole journal as it is stored, for `verify` and for archives. It is read as fast as the client takes
+/// it.
 pub(super) async fn journal(State(api): State<Arc<Api>>) -> Response {
     let directory = api.journal.directory();
     let (lines, response) = lines();

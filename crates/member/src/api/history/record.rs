@@ -27,7 +27,8 @@ const QUIET: Duration = Duration::from_millis(300);
 const BURST_QUIET: Duration = Duration::from_secs(1);
 /// The longest that a change of holder waits for the end of a burst.
 const GATHER_MAX: Duration = Duration::from_secs(5);
-/// The pause after comparing two snapshots, for each ticket, so that comparing takes a small share of a processor.
+/// The pause after comparing two snapshots, for each ticket, so that comparing takes a small share of a
+/// processor.
 const PAUSE_PER_TICKET: Duration = Duration::from_micros(25);
 /// How long an event waits for its cause from the other members' journals.
 const CAUSE_WITHIN: Duration = Duration::from_secs(3);
@@ -121,7 +122,8 @@ async fn follow_holders(api: &Arc<Api>, mut holders: Holders) {
     }
 }
 
-/// Folds `changes`, and takes the cause and downtime of unplanned ones from the story: often only the previous holder knows them.
+/// Folds `changes`, and takes the cause and downtime of unplanned ones from the story: often only the
+/// previous holder knows them.
 async fn explained(api: &Arc<Api>, changes: Vec<Change>) -> Vec<Event> {
     let unplanned = changes.iter().filter(|change| !change.is_planned);
     let unplanned: BTreeSet<String> = unplanned.filter_map(|change| change.event.ticket.clone()).collect();

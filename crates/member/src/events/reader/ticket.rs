@@ -10,7 +10,8 @@ use crate::journal::content::{ChosenValue, Command, Intent, Register, Vote, Want
 use crate::journal::{Content, Entry};
 
 const NS_PER_MS: u64 = 1_000_000;
-/// A process that wakes from a freeze suspends its renewals and loses its leases within this time, in ns. The first is no cause of the second.
+/// A process that wakes from a freeze suspends its renewals and loses its leases within this time, in ns. The
+/// first is no cause of the second.
 const SAME_MOMENT_NS: u64 = 100_000_000;
 /// How much of a failed check's output the story quotes.
 const FAILURE_CHARS_MAX: usize = 160;
@@ -211,7 +212,8 @@ impl Ticket {
         self.has_votes = true;
         if let Some(renewal) = vote.renewed {
             let cause = self.lease(renewal.token).end.cause;
-            // A holder counts its own heartbeats, whether they reached anybody or not. A new process assumes a renewal at its start.
+            // A holder counts its own heartbeats, whether they reached anybody or not. A new process assumes
+            // a renewal at its start.
             let is_heard = !cx.owns(renewal.token)
                 || matches!(cause, Some(Cause::FenceDaemonLost | Cause::DiskStalled | Cause::Drill));
             if is_heard && cx.started_ns.is_none_or(|started_ns| renewal.boot_ns > started_ns) {
@@ -263,8 +265,8 @@ impl Ticket {
         begin
     }
 
-    /// Gives the open grant to the newest lease, unless that was revoked or has ended. Only the member that took a grant records it
-    /// before the lease that fulfils it; the others learn of it afterwards.
+    /// Gives the open grant to the newest lease, unless that was revoked or has ended. Only the member that
+    /// took a grant records it before the lease that fulfils it; the others learn of it afterwards.
     fn settle_grant(&mut self) {
         let is_running = |lease: &&mut Lease| lease.end.freed_at_ms.is_none() && !is_revoked(lease);
         if let Some(lease) = self.leases.last_mut().filter(is_running)
@@ -339,7 +341,8 @@ impl Ticket {
         let before = match before {
             Some(before) => before,
             None if version == 1 || cx.is_from_start => Desired::default(),
-            // The previous version is no longer in the journal, but the ticket's state leaves few commands that it would accept.
+            // The previous version is no longer in the journal, but the ticket's state leaves few commands
+            // that it would accept.
             None if is_commanded => {
                 Desired { version: version - 1, is_granted: is_held, attested, ..Desired::default() }
             }

@@ -63,7 +63,8 @@ impl Receiver {
         self.state.lock().unwrap().answers = answers.iter().copied().collect();
     }
 
-    /// Writes the certificate to `hook-ca.pem` in `directory`, and returns the lines of `[notify]` for this webhook.
+    /// Writes the certificate to `hook-ca.pem` in `directory`, and returns the lines of `[notify]` for this
+    /// webhook.
     pub(super) fn configure(&self, directory: &Path) -> String {
         std::fs::write(directory.join("hook-ca.pem"), &self.certificate).unwrap();
         format!("webhook = \"https://127.0.0.1:{}{PATH}\"\nca = \"hook-ca.pem\"\n", self.port)

@@ -7,7 +7,8 @@ use super::workload::{Outcome, begin, commit_until, judge, open, owner, state};
 use sitegate_member::store::{Loaded, Store};
 use sitegate_protocol::Lsn;
 
-/// Commits of the workload: the records fill several pages, and the last commit leaves most of them as they are.
+/// Commits of the workload: the records fill several pages, and the last commit leaves most of them as they
+/// are.
 const COMMITS: u64 = 18;
 /// Power cuts by chance at each point.
 const SEEDS: u64 = 1;
@@ -58,7 +59,8 @@ fn a_disk_that_fails_while_a_store_is_opened_changes_nothing() {
     assert!(operations > 10, "opening takes some");
 }
 
-/// redb checks all pages when it opens a file, and reads some of them again later, which it does not check. The sum does.
+/// redb checks all pages when it opens a file, and reads some of them again later, which it does not check.
+/// The sum does.
 #[test]
 fn a_bit_that_is_read_wrong_while_a_store_is_opened_is_noticed_or_harmless() {
     let (disk, acknowledged) = struck(u64::MAX, Fault::Fails);

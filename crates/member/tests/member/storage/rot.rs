@@ -12,7 +12,8 @@ const STRIDE: usize = 599;
 /// The number of commits, as in the file of format 3.
 const COMMITS: u64 = 30;
 
-/// A store as a process that was killed leaves it, one that was closed, and one with a backlog and a write-ahead log.
+/// A store as a process that was killed leaves it, one that was closed, and one with a backlog and a
+/// write-ahead log.
 fn files() -> [(&'static str, Vec<u8>); 3] {
     let disk = Disk::default();
     disk.will(0, Fault::Fails);

@@ -1,6 +1,7 @@
 //! Two servers, a quorum and random faults, driven by the agent's decisions.
 //!
-//! WAL is a list of unique records. Writes of marks may be delayed or lost, and are conditional on their version, as at the members.
+//! WAL is a list of unique records. Writes of marks may be delayed or lost, and are conditional on their
+//! version, as at the members.
 
 use std::time::Duration;
 

@@ -15,7 +15,8 @@ const CLOSED_AFTER: Duration = Duration::from_millis(150);
 #[derive(Debug)]
 pub(crate) struct Progress {
     pub(crate) last: Option<Sending>,
-    /// How far the standby had flushed when it was last seen. A slot that was created again would understate the lag.
+    /// How far the standby had flushed when it was last seen. A slot that was created again would understate
+    /// the lag.
     standby: Option<Lsn>,
     /// When the standby was last seen to advance, or to lack nothing.
     progressed_at: Instant,
@@ -49,7 +50,8 @@ impl Progress {
         now - self.progressed_at > timeout
     }
 
-    /// Whether commits wait for a standby whose connection is closed. While none waits, the standby may return and stay in sync.
+    /// Whether commits wait for a standby whose connection is closed. While none waits, the standby may
+    /// return and stay in sync.
     pub(crate) fn blocks_commits(&self, now: Instant) -> bool {
         self.disconnected_since.is_some_and(|since| now - since > CLOSED_AFTER)
             && self.last.is_some_and(|sending| sending.is_synchronous)
@@ -61,8 +63,8 @@ impl Progress {
 mod tests {
     use super::*;
 
-    /// Whether the standby has stalled, and whether it blocks commits, after observations a second apart: the primary's position, and
-    /// the standby's if it is connected.
+    /// Whether the standby has stalled, and whether it blocks commits, after observations a second apart: the
+    /// primary's position, and the standby's if it is connected.
     fn verdict(positions: &[(u64, Option<u64>)]) -> (bool, bool) {
         let mut now = Instant::now();
         let mut progress = Progress::new(now);

@@ -12,9 +12,11 @@ use crate::replication::Receiving;
 const STARTS_MAX: u32 = 2;
 /// How often a rewind may succeed without making the standby stream.
 const REWINDS_MAX: u32 = 2;
-/// How long a standby must stand still before WAL that the primary lacks counts as lost: without an archive, and with one.
+/// How long a standby must stand still before WAL that the primary lacks counts as lost: without an archive,
+/// and with one.
 const STUCK_AFTER: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
-/// How long `restore_command` may keep a standby from streaming, if the restart ends queries or the standby may need the archive.
+/// How long `restore_command` may keep a standby from streaming, if the restart ends queries or the standby
+/// may need the archive.
 const SLOW_ARCHIVE_WITHIN: Duration = Duration::from_secs(30);
 /// When a standby that does not stream tries the archive again.
 const BYPASS_FOR: Duration = Duration::from_secs(60);
@@ -43,7 +45,8 @@ pub(crate) struct Observed {
     pub(crate) is_start_due: bool,
     /// Whether processes of a postmaster that has ended are left.
     pub(crate) has_leftovers: bool,
-    /// Whether it is a primary that a revoke has shut down. `pg_upgrade` refuses a directory that was in recovery.
+    /// Whether it is a primary that a revoke has shut down. `pg_upgrade` refuses a directory that was in
+    /// recovery.
     pub(crate) may_rest: bool,
     pub(crate) is_foreign: bool,
     /// Whether an operator has restored it from a backup.
@@ -74,7 +77,8 @@ pub(crate) enum Upkeep {
     AdaptLimits,
     BypassArchive,
     ResumeArchive,
-    /// Drop the slots from its time as primary, which a rewind would have needed, and take up a changed upstream.
+    /// Drop the slots from its time as primary, which a rewind would have needed, and take up a changed
+    /// upstream.
     Tidy,
 }
 

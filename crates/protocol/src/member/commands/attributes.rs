@@ -13,10 +13,11 @@ use crate::member::context::Context;
 use crate::ownership::Ownership;
 use crate::value::Value;
 
-/// The value that the command proposes, where its promises report `found` and `ownership`; or its answer, if it needs no vote.
+/// The value that the command proposes, where its promises report `found` and `ownership`; or its answer, if
+/// it needs no vote.
 ///
-/// Reads and conditional writes always need a vote. `found` may be known to a minority only, and so may an earlier attempt of the
-/// write. Choosing `found` again settles both, so that the answer stays true.
+/// Reads and conditional writes always need a vote. `found` may be known to a minority only, and so may an
+/// earlier attempt of the write. Choosing `found` again settles both, so that the answer stays true.
 #[expect(clippy::result_large_err, reason = "a reply is made once for a command, and sent at once")]
 pub(super) fn propose(
     cx: &Context,
@@ -150,8 +151,8 @@ impl Current {
         self.value.writers().unwrap_or(&Writers::default()).version_by(&self.attributes, request)
     }
 
-    /// The value after a write has made `next`. Until its first conditional write, a register keeps the form that earlier releases
-    /// can read.
+    /// The value after a write has made `next`. Until its first conditional write, a register keeps the form
+    /// that earlier releases can read.
     fn replaced(&self, next: Attributes, only_if: OnlyIf) -> Value {
         let none = Writers::default();
         match self.value.writers().or(only_if.is_conditional().then_some(&none)) {

@@ -31,7 +31,8 @@ pub(super) struct Pending {
     pub(super) given: Now,
     /// The leases that an attestation covers: only those that were known when the command was given.
     pub(super) vouched: BTreeMap<TicketName, Token>,
-    /// For a move: the token and the version of the intent when it was given. The API has judged the stop of that lease only.
+    /// For a move: the token and the version of the intent when it was given. The API has judged the stop of
+    /// that lease only.
     pub(super) judged: Option<(Token, u64)>,
     pub(super) readmission: Option<Readmission>,
     /// The version of the configuration that the command replaces.

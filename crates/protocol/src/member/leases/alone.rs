@@ -1,4 +1,5 @@
-//! A holder that no other site could take over from, and that then needs no quorum (docs/dev/protocol.md, "Running alone").
+//! A holder that no other site could take over from, and that then needs no quorum
+//! (docs/dev/protocol.md, "Running alone").
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

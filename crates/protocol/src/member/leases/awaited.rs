@@ -14,7 +14,8 @@ pub(crate) struct Awaited {
     pub(crate) seen: Option<(Presence, Option<Token>)>,
     /// Whether the followers have been woken for a revoke with `--no-stop`.
     pub(crate) skips_stop: bool,
-    /// The follower that was last found running. The next search begins there, so that thousands of followers are passed only once.
+    /// The follower that was last found running. The next search begins there, so that thousands of followers
+    /// are passed only once.
     pub(crate) follower: usize,
     /// The open `StartedAsk` request to the ticket's holder.
     pub(crate) inquiry: Option<Inquiry>,

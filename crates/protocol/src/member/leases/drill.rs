@@ -1,4 +1,5 @@
-//! A rehearsed failover: the holder stops renewing one ticket, and withholds its release (docs/dev/protocol.md, "Drills").
+//! A rehearsed failover: the holder stops renewing one ticket, and withholds its release
+//! (docs/dev/protocol.md, "Drills").
 
 use sitegate_mutant::planted;
 use sitegate_types::{Now, Span};

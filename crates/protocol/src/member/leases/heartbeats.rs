@@ -193,8 +193,8 @@ impl Heartbeats {
     }
 }
 
-/// The heartbeat period for leases with this E. The configured period fits the configured E, but a running lease may still have a
-/// shorter one.
+/// The heartbeat period for leases with this E. The configured period fits the configured E, but a running
+/// lease may still have a shorter one.
 fn period(cx: &Context, expire: Option<Span>) -> Span {
     /// Any valid configuration has more heartbeats than this in one E (docs/dev/protocol.md, "Inequalities").
     const BEATS_MIN: u64 = 4;

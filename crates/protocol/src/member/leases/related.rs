@@ -141,7 +141,8 @@ pub(crate) fn within_leaders(
     leaders.try_fold(deadline, |deadline, leader| {
         let tenure = tenure_of(leader)?;
         let end = deadlines::lease_end(cx, leader, tenure)?;
-        // After a reload, the leader's lease may still have a shorter `acquire-after` than the follower needs.
+        // After a reload, the leader's lease may still have a shorter `acquire-after` than the follower
+        // needs.
         let own = cx.settings.takeover_terms(ticket, tenure_of(ticket).map(|own| &own.terms));
         let longer = own.map_or(Span::ZERO, |(own, _)| own.minus(tenure.terms.acquire_after));
         let raw = Raw(end.raw.0.saturating_sub(longer.as_nanos()));
@@ -181,7 +182,8 @@ fn have_followers_stopped(cx: &Context, tickets: &mut Locals, ticket: &TicketNam
     let followers = cx.settings.dependencies.followers(ticket);
     let first = awaited(tickets, ticket).follower.min(followers.len());
     let mut places = (first..followers.len()).chain(0..first);
-    // A timed leader may stop while silent nodes still run a follower: it releases nothing then, and its lease outlasts theirs.
+    // A timed leader may stop while silent nodes still run a follower: it releases nothing then, and its
+    // lease outlasts theirs.
     let excuses_silence = tickets.get(ticket).is_some_and(|local| {
         matches!(&local.state, State::Leaving(tenure, ..) if tenure.terms.takeover == Takeover::Timed)
     });
@@ -190,7 +192,8 @@ fn have_followers_stopped(cx: &Context, tickets: &mut Locals, ticket: &TicketNam
     running.is_none()
 }
 
-/// Whether anything of `ticket` or of its followers may run here; with `excuses_silence`, other than on silent nodes.
+/// Whether anything of `ticket` or of its followers may run here; with `excuses_silence`, other than on
+/// silent nodes.
 fn may_run(cx: &Context, tickets: &Locals, ticket: &TicketName, excuses_silence: bool) -> bool {
     let itself = tickets.get(ticket).is_some_and(|local| match local.state {
         State::Idle => local.report.as_ref().is_some_and(|it| it.armed.is_some() || it.fencing.is_some()),

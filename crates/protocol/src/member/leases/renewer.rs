@@ -1,4 +1,5 @@
-//! Renewal: one small frame renews all tickets of a site, and its acks extend their deadlines (docs/dev/protocol.md, "Heartbeats").
+//! Renewal: one small frame renews all tickets of a site, and its acks extend their deadlines
+//! (docs/dev/protocol.md, "Heartbeats").
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

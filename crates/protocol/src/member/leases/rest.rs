@@ -12,7 +12,8 @@ use crate::ids::{Ballot, TicketName};
 use crate::member::context::Context;
 use crate::timer::Soonest;
 
-/// The longest pause between two checks of a resting site. Each failure is logged, and a repair can take hours.
+/// The longest pause between two checks of a resting site. Each failure is logged, and a repair can take
+/// hours.
 const CHECK_PAUSE_MAX: Span = Span::from_secs(30);
 /// How long a site retries at once after refused armings, whose cause may be momentary.
 const RETRIED_FOR: Span = Span::from_secs(1);

@@ -81,7 +81,8 @@ impl Site<'_> {
                 if tenure.countdown.ordered().has_passed(now) {
                     return self.lose(ticket, tenure, FenceReason::Lost);
                 }
-                // The fence plan has grown since this lease was proposed, and nothing has started under it yet.
+                // The fence plan has grown since this lease was proposed, and nothing has started under it
+                // yet.
                 let is_new = tenure.ballot.token() == tenure.terms.token;
                 if is_new && self.cx.settings.outruns_plans(ticket, &tenure.terms) {
                     return self.lose(ticket, tenure, FenceReason::Unknown);
@@ -92,7 +93,8 @@ impl Site<'_> {
             State::Held(tenure) => self.step_held(now, ticket, tenure, local, soonest),
             State::Leaving(tenure, why, stage) => {
                 let deadline = deadlines::leaving_until(self.cx, ticket, &tenure, stage);
-                // Silent nodes fence by their own deadlines, so only the expiry of the lease can end this wait.
+                // Silent nodes fence by their own deadlines, so only the expiry of the lease can end this
+                // wait.
                 let is_hopeless = stage == Stage::Fencing
                     && tenure.terms.takeover == Takeover::Timed
                     && self.cx.reviews.of(ticket).awaits_silent_nodes == Some(tenure.terms.token)
@@ -171,7 +173,8 @@ impl Site<'_> {
         State::Stopped { token, lost }
     }
 
-    /// Whether the receipt shows that nothing runs: the plan is sound, and `status` has not found the service since.
+    /// Whether the receipt shows that nothing runs: the plan is sound, and `status` has not found the service
+    /// since.
     fn trusts_receipt(&self, ticket: &TicketName, local: &Local) -> bool {
         let is_void = self.cx.settings.plans(ticket).is_void && !planted!(VoidReceiptReleased);
         let is_stray = local.is_stray && !planted!(StrayReleased);

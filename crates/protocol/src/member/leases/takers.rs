@@ -61,8 +61,8 @@ pub(crate) fn has_taker(
     successors.iter().any(|site| poll.answers_of(*site).all(|refusal| refusal.is_none()))
 }
 
-/// Whether this site has released `ticket` for another site, and that site is silent or refuses it. The first question waits for one
-/// step, by which a willing site has usually acquired the ticket.
+/// Whether this site has released `ticket` for another site, and that site is silent or refuses it. The first
+/// question waits for one step, by which a willing site has usually acquired the ticket.
 pub(crate) fn has_target_dropped_out(
     cx: &mut Context,
     now: Now,

@@ -28,7 +28,8 @@ pub(crate) struct Tenure {
     pub(crate) votes: Option<Box<Votes>>,
     /// The E used for new deadlines. A smaller E applies before it is chosen, and a larger one only after.
     pub(crate) expire: Span,
-    /// Set when E has shrunk: no deadline under the longer E is later than this. Deputies and clients may still keep such a deadline.
+    /// Set when E has shrunk: no deadline under the longer E is later than this. Deputies and clients may
+    /// still keep such a deadline.
     pub(crate) outstanding: Option<Box<Deadline>>,
     /// The lease's deadline, unless it shares its cohort's (`Cohorts::countdown`).
     pub(crate) countdown: Countdown,

@@ -51,7 +51,8 @@ impl ManualSite<'_> {
     pub(crate) fn step(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Soonest {
         let mut soonest = Soonest::default();
         let me = self.cx.me();
-        // A round from before the ticket was manual must not begin a lease after this site has called the ticket free.
+        // A round from before the ticket was manual must not begin a lease after this site has called the
+        // ticket free.
         if self.proposer.round_for(ticket).is_some() && !planted!(RoundOutlivesReload) {
             self.proposer.end(self.cx, &Key::Ownership(ticket.clone()));
         }
@@ -467,7 +468,8 @@ impl ManualSite<'_> {
         ManualStage::Asking { id, unasked, open, last: Token(0), since, asked: Boot(0), tentative: false }
     }
 
-    /// Claims the ticket and asks again. The claim goes with the question, so no site can later treat the ticket as a free, leased one.
+    /// Claims the ticket and asks again. The claim goes with the question, so no site can later treat the
+    /// ticket as a free, leased one.
     fn announce_claim(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
         self.claim_again(ticket, local);
         local.manual.stage = self.asking(now, false);
@@ -594,7 +596,8 @@ impl ManualSite<'_> {
         }
         *last = ownership.token().max(*last);
         match ownership.held().map(|tenancy| tenancy.token) {
-            // The ticket was forced away from this site and revoked since. Its data may be stale: only a new grant starts it here.
+            // The ticket was forced away from this site and revoked since. Its data may be stale: only a new
+            // grant starts it here.
             None if claim.is_some()
                 && local.manual.callers.is_empty()
                 && ownership.token() > claims::own_ballot(self.cx, ticket).token()

@@ -17,7 +17,8 @@ pub(crate) struct Manual {
     pub(crate) stage: ManualStage,
     /// When to restart the service after a failure.
     pub(crate) again: Option<Boot>,
-    /// Whether this site has given the ticket up because of a prerequisite or a reload, and no command has followed.
+    /// Whether this site has given the ticket up because of a prerequisite or a reload, and no command has
+    /// followed.
     pub(crate) is_evicted: bool,
     /// The relayed commands that wait for the current stage to end.
     pub(crate) callers: Vec<Requester>,
@@ -47,7 +48,8 @@ pub(crate) enum ManualStage {
         last: Token,
         since: Boot,
         asked: Boot,
-        /// Whether the site has claimed the ticket for this question. It withdraws that claim unless it takes the ticket.
+        /// Whether the site has claimed the ticket for this question. It withdraws that claim unless it takes
+        /// the ticket.
         tentative: bool,
     },
     /// The site has taken the ticket, but its fence daemon is not armed yet.

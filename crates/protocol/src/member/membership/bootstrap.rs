@@ -18,7 +18,8 @@ use crate::membership::Identities;
 use crate::message::{Body, RequestId};
 use crate::timer::Timer;
 
-/// How long a new site waits for its fence daemon's first report. After that it assumes that none has been started yet.
+/// How long a new site waits for its fence daemon's first report. After that it assumes that none has been
+/// started yet.
 const REPORT_WITHIN: Span = Span::from_secs(2);
 
 pub(crate) fn begin(cx: &mut Context, now: Now) {
@@ -67,7 +68,8 @@ pub(crate) fn known_identities(cx: &Context) -> BTreeMap<MemberId, Identity> {
     all
 }
 
-/// Counts the list of identities that `from` reports. Returns the formation once every other member has reported the same complete list.
+/// Counts the list of identities that `from` reports. Returns the formation once every other member has
+/// reported the same complete list.
 pub(crate) fn confirm_list(
     cx: &mut Context,
     from: MemberId,
@@ -107,7 +109,8 @@ pub(crate) fn is_delayed(
     may_report || left_over(cx, tickets).next().is_some()
 }
 
-/// The leased tickets that the fence daemon has reported as armed or being fenced, and has given no receipt for.
+/// The leased tickets that the fence daemon has reported as armed or being fenced, and has given no receipt
+/// for.
 pub(crate) fn left_over<'c>(cx: &'c Context, tickets: &Locals) -> impl Iterator<Item = &'c TicketName> {
     cx.settings.tickets.keys().filter(|ticket| {
         let Some(local) = tickets.get(ticket) else { return false };

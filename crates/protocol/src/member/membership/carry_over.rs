@@ -1,4 +1,5 @@
-//! After a change of voters, each voter copies the registers of a majority (docs/dev/membership.md, "Carrying over").
+//! After a change of voters, each voter copies the registers of a majority
+//! (docs/dev/membership.md, "Carrying over").
 
 use alloc::boxed::Box;
 

@@ -1,4 +1,5 @@
-//! Changes of the members: commands take the first step, and any voter takes the later ones (docs/dev/membership.md).
+//! Changes of the members: commands take the first step, and any voter takes the later ones
+//! (docs/dev/membership.md).
 
 mod next;
 mod request;

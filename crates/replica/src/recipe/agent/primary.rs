@@ -154,8 +154,8 @@ impl Primary {
                 self.phase = Phase::Waiting(recipe.number("position", QUICK).await?);
             }
             Action::Qualify => {
-                // A standby that drops writes stores `no` afterwards. So the `yes` is conditional on a version that was read
-                // before the standby last proved its position.
+                // A standby that drops writes stores `no` afterwards. So the `yes` is conditional on a
+                // version that was read before the standby last proved its position.
                 let (_, known) = marks.read().await?;
                 if Some(recipe.number("peer", QUICK).await?) >= facts.standby {
                     self.phase = Phase::Qualified;

@@ -144,7 +144,8 @@ impl World {
         self.plan.manual.as_ref().is_none_or(|manual| manual.ticket != *ticket)
     }
 
-    /// Whether the lease with `token` was chosen at ballot `before`, and its site is still before its deadline.
+    /// Whether the lease with `token` was chosen at ballot `before`, and its site is still before its
+    /// deadline.
     fn is_in_force(&self, ticket: &TicketName, token: Token, before: Option<Ballot>) -> bool {
         let choices = &self.checks.choices;
         let chosen = choices.still_chosen(&Key::Ownership(ticket.clone()), before).and_then(Value::ownership);

@@ -20,7 +20,8 @@ impl World {
         false
     }
 
-    /// I24: only the installation that holds a ticket without a deadline releases it, unless an operator has overruled it.
+    /// I24: only the installation that holds a ticket without a deadline releases it, unless an operator has
+    /// overruled it.
     fn check_installation(&mut self, key: &Key, ballot: Ballot, value: &Value) {
         let (Some(ticket), Some(node)) = (key.ticket(), self.nodes.iter().find(|node| ballot.is_of(node.id)))
         else {

@@ -155,7 +155,8 @@ impl World {
         }
         self.record_own(i, t);
         let previous = before.map_or(in_force, |b| b.in_force[usize::from(b.in_force[0] == in_force)]);
-        // A sole voter chooses and counts its lease in one step, before its vote is durable; it acts only afterwards.
+        // A sole voter chooses and counts its lease in one step, before its vote is durable; it acts only
+        // afterwards.
         let is_alone = self.voters_at(i) == 1;
         if before.is_none_or(|b| b.in_force[0] != in_force) && !is_alone {
             self.check_chosen(i, &self.checks.places.ownership(t), lease.ballot, "renews");

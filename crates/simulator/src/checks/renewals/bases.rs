@@ -15,7 +15,8 @@ pub(super) struct Bases {
     processes: [u64; 2],
 }
 
-/// The newest sending that a process of an acceptor has answered while it supported the ticket at this ballot.
+/// The newest sending that a process of an acceptor has answered while it supported the ticket at this
+/// ballot.
 #[derive(Clone, Copy)]
 pub(super) struct Base {
     pub(super) nonce: Nonce,

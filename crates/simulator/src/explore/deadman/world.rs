@@ -25,7 +25,8 @@ pub(super) const INCARNATIONS: [Incarnation; 2] = [Incarnation(1), Incarnation(2
 pub enum Start {
     /// Nothing is armed, and nothing ever was.
     Unarmed,
-    /// Everything is armed with the smaller token, until the first of the deadlines, and start hooks are on their way to their exec.
+    /// Everything is armed with the smaller token, until the first of the deadlines, and start hooks are on
+    /// their way to their exec.
     Starting,
     /// Everything is armed as in `Starting`, and runs.
     Running,
@@ -79,7 +80,8 @@ impl DeadmanWorld {
         self.names().map(|name| (name, schedule.clone())).collect()
     }
 
-    /// The longest from a deadline to a receipt, in ticks: a kill, and the levels of all plans one after the other, each with a kill.
+    /// The longest from a deadline to a receipt, in ticks: a kill, and the levels of all plans one after the
+    /// other, each with a kill.
     pub(super) fn plan(&self) -> u16 {
         let levels = u16::try_from(self.levels * self.resources).unwrap_or(u16::MAX);
         LIMIT + levels * 2 * LIMIT

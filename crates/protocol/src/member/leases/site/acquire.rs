@@ -311,7 +311,8 @@ impl Site<'_> {
         (now.boot < at).then_some(at)
     }
 
-    /// Whether a site of better rank has released the ticket by itself, so that waiting for its check would only prolong the outage.
+    /// Whether a site of better rank has released the ticket by itself, so that waiting for its check would
+    /// only prolong the outage.
     fn better_site_gave_up(&self, ticket: &TicketName, rank: u8) -> bool {
         let Ownership::Free { last_token, proof: FreeReason::Receipt, .. } = *self.cx.ownership(ticket)
         else {

@@ -95,7 +95,8 @@ impl Site<'_> {
         }
     }
 
-    /// Whether the quorum knows a newer configuration, which may keep this site from the ticket. A round then fetches its text.
+    /// Whether the quorum knows a newer configuration, which may keep this site from the ticket. A round then
+    /// fetches its text.
     fn catches_up(&mut self, now: Now, configuration: &Found) -> bool {
         let Some(newest) = &configuration.accepted else { return false };
         let is_behind = newest.value.revision().is_some_and(|revision| self.cx.is_older_than(revision));
@@ -178,7 +179,8 @@ impl Site<'_> {
             && !planted!(ConfirmedNotAwaited)
     }
 
-    /// The count of takeovers under intent `version` if this site takes over from `found`; `None` if it must not.
+    /// The count of takeovers under intent `version` if this site takes over from `found`; `None` if it must
+    /// not.
     fn takeovers_after(
         &self,
         ticket: &TicketName,

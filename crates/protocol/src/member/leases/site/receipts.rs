@@ -140,7 +140,8 @@ impl Site<'_> {
     pub(crate) fn on_arm_refused(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
         let State::Arming(tenure) = &local.state else { return };
         if tenure.terms.token == token {
-            // Nothing has started under a new token, so this is no failover that counts towards `takeover-limit`.
+            // Nothing has started under a new token, so this is no failover that counts towards
+            // `takeover-limit`.
             let is_new = tenure.ballot.token() == token;
             let reason = if is_new { FenceReason::Release } else { FenceReason::Unknown };
             rest::after_refusal(now, local);

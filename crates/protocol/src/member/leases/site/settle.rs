@@ -77,8 +77,9 @@ impl Site<'_> {
         true
     }
 
-    /// A fence daemon keeps its receipts when the formation is set up again, and refuses smaller tokens. One round above the receipt
-    /// makes every later token larger, at whichever site. True while that round is due.
+    /// A fence daemon keeps its receipts when the formation is set up again, and refuses smaller tokens. One
+    /// round above the receipt makes every later token larger, at whichever site. True while that round is
+    /// due.
     fn outbid_receipt(
         &mut self,
         now: Now,
