@@ -24,9 +24,12 @@ fn started(fenced: &[&str]) -> (Fixture, Vec<Process>, Vec<Process>) {
         fixture.wait_until_voting(site);
     }
     for site in fenced {
-        wait_for("the fence daemon", || {
-            (fixture.get(site, "/v1/status").json()["fence"] == "up").then_some(())
-        });
+        wait_for_fence_daemon(&fixture, site);
     }
     (fixture, fence_daemons, sites)
+}
+
+/// Waits until `site` has connected to its fence daemon. Before that, it declines every ticket.
+fn wait_for_fence_daemon(fixture: &Fixture, site: &str) {
+    wait_for("the fence daemon", || (fixture.get(site, "/v1/status").json()["fence"] == "up").then_some(()));
 }

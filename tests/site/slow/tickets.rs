@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 use sitegate_test_support::wait::wait_for;
 
-use super::started;
+use super::{started, wait_for_fence_daemon};
 use crate::fixture::{Fixture, Process, SITES, full_pipe};
 
 pub(super) fn wait_for_warning(fixture: &Fixture, site: &str, words: &str) {
@@ -324,9 +324,11 @@ fn the_start_hook_learns_who_held_the_ticket_and_with_what_proof() {
     let starts = |count: usize| {
         wait_for("a start", || fs::read_to_string(&seen).ok().filter(|text| text.lines().count() >= count))
     };
+    ["paris", "lyon"].into_iter().for_each(|site| wait_for_fence_daemon(&fixture, site));
     fixture.grant("lyon");
     starts(1);
-    fixture.give("paris", &json!({ "command": "move", "ticket": "db", "site": "paris" }));
+    let moved = fixture.give("paris", &json!({ "command": "move", "ticket": "db", "site": "paris" }));
+    assert_eq!(moved["event"], "done", "{moved}");
     starts(2);
     sites.remove(0).kill();
     assert_eq!(starts(3), "lyon::first\nparis:lyon:receipt\nlyon:paris:expired\n");
