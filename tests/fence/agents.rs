@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use sitegate_backend::config::ContainmentChoice;
 use sitegate_backend::drivers::agent::Agent;
-use sitegate_fence::backends::agent::off::Case;
+use sitegate_fence::backends::agent::off::{AgentError, Case};
 use sitegate_fence::backends::agent::trial::try_out;
 use sitegate_fence::containment::Containment;
 use sitegate_fence::programs;
@@ -238,7 +238,7 @@ fn trial(
     plugs: &[&str],
     within: Duration,
     cancel: oneshot::Receiver<()>,
-) -> impl Future<Output = Result<Vec<Found>, String>> + Send + use<> {
+) -> impl Future<Output = Result<Vec<Found>, AgentError>> + Send + use<> {
     let dir = site.path("run");
     fs::create_dir_all(&dir).unwrap();
     let containment = Containment::set_up(&site.choice(), &dir, &dir).unwrap();

@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::error::ActionError;
 use sitegate_mutant::planted;
 use sitegate_types::{
     Activity, Arming, CohortId, Deadline, Incarnation, Name, Notice, Now, Proof, Reason, Receipt, Refusal,
@@ -684,20 +685,20 @@ impl Deadman {
 
     /// Takes the result of a kill: the proof that no process is left and the lease is withdrawn, or why that
     /// is not certain.
-    pub fn kill_done(&mut self, now: Now, name: &Name, run: RunId, result: Result<Proof, String>) {
+    pub fn kill_done(&mut self, now: Now, name: &Name, run: RunId, result: Result<Proof, ActionError>) {
         let Some(fence) = self.fence_of(name) else { return };
         match fence.step.clone() {
             FenceStep::Killing { run: asked, .. } if asked == run => self.killed(now, name, result),
             FenceStep::Verifying { run: asked, level, proof, .. } if asked == run => match result {
                 Ok(_) => self.succeeded(now, name, Some(level), proof),
-                Err(left) => self.level_failed(now, name, level, left),
+                Err(left) => self.level_failed(now, name, level, left.into()),
             },
             _ => {}
         }
     }
 
     /// Takes the result of a level of the plan: its proof, or why it failed.
-    pub fn level_done(&mut self, now: Now, name: &Name, run: RunId, result: Result<Proof, String>) {
+    pub fn level_done(&mut self, now: Now, name: &Name, run: RunId, result: Result<Proof, ActionError>) {
         let Some(fence) = self.fence_of(name) else { return };
         let FenceStep::Level { run: asked, level, until } = fence.step else { return };
         if asked != run {
@@ -715,7 +716,7 @@ impl Deadman {
             Err(_) if planted!(FencedByFailure) => {
                 self.succeeded(now, name, Some(level), Proof { what: String::new(), unix_ms: 0 });
             }
-            Err(why) => self.level_failed(now, name, level, why),
+            Err(why) => self.level_failed(now, name, level, why.into()),
         }
     }
 
@@ -727,7 +728,7 @@ impl Deadman {
         }
         match fence.step.clone() {
             FenceStep::Killing { .. } => {
-                self.killed(now, name, Err("not all processes died in time".to_owned()));
+                self.killed(now, name, Err(ActionError::new("not all processes died in time")));
             }
             FenceStep::Level { level, .. } if planted!(FencedOnTimeout) => {
                 self.succeeded(now, name, Some(level), Proof { what: String::new(), unix_ms: 0 });
@@ -768,7 +769,7 @@ impl Deadman {
     }
 
     /// Continues a fence after its first kill. If the kill has failed, a level may still succeed.
-    fn killed(&mut self, now: Now, name: &Name, result: Result<Proof, String>) {
+    fn killed(&mut self, now: Now, name: &Name, result: Result<Proof, ActionError>) {
         if self.levels(name) > 0 {
             self.enter(name, FenceStep::Waiting);
             self.plans.waiting.push_back(name.clone());
@@ -777,7 +778,7 @@ impl Deadman {
         }
         match result {
             Ok(proof) => self.succeeded(now, name, None, proof),
-            Err(why) => self.plan_failed(now, name, why),
+            Err(why) => self.plan_failed(now, name, why.into()),
         }
     }
 

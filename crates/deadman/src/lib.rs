@@ -26,6 +26,7 @@ extern crate alloc;
 
 mod cohort;
 mod deadman;
+mod error;
 mod fence;
 mod lease;
 mod resource;
@@ -36,6 +37,7 @@ mod view;
 
 pub use cohort::NotExtended;
 pub use deadman::{Deadman, RETRY_PAUSE_NS};
+pub use error::ActionError;
 pub use lease::{Changes, ExecRefusal, Lease, Leases, may_exec};
 pub use resource::{InUse, Schedule};
 pub use sitegate_types::{Phase, State};

@@ -172,7 +172,7 @@ impl Shell {
     fn kill_done(&mut self, result: Result<Proof, String>) {
         let order = self.order();
         let Directive::Kill { run, resource, .. } = order else { panic!("{order:?}") };
-        self.deadman.kill_done(self.now, &resource, run, result);
+        self.deadman.kill_done(self.now, &resource, run, result.map_err(ActionError::new));
         self.turn();
     }
 
@@ -180,7 +180,7 @@ impl Shell {
         let order = self.order();
         let Directive::Level { run, resource, level: ordered, .. } = order else { panic!("{order:?}") };
         assert_eq!(ordered, level);
-        self.deadman.level_done(self.now, &resource, run, result);
+        self.deadman.level_done(self.now, &resource, run, result.map_err(ActionError::new));
         self.turn();
     }
 

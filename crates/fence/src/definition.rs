@@ -4,12 +4,15 @@
 //! Format 1 is a header line and a JSON object. Earlier releases ignore the file.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use sitegate_backend::config::Limits;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::causes::with_causes;
+use sitegate_host::diagnostic::ConfigError;
+use sitegate_host::durable::DurableError;
+use sitegate_host::format::LaterFormat;
 use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_host::{durable, format};
 
@@ -40,23 +43,36 @@ pub(crate) struct Definition {
     pub(crate) boots: BTreeSet<String>,
 }
 
+/// Why the record of the plans in force cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DefinitionError {
+    #[error("{}", with_causes(.0))]
+    File(DurableError),
+    #[error("{}: {}", .0.display(), .1)]
+    Later(PathBuf, LaterFormat),
+    #[error("{}: {}", .0.display(), .1)]
+    Json(PathBuf, serde_json::Error),
+    /// The stored `fenced.toml` is not valid for this release.
+    #[error("{0}")]
+    Invalid(ConfigError),
+}
+
 impl Definition {
     /// The definition that is stored in `state_dir`, if there is one.
-    pub(crate) fn read(state_dir: &Path) -> Result<Option<Self>, String> {
+    pub(crate) fn read(state_dir: &Path) -> Result<Option<Self>, DefinitionError> {
         let path = state_dir.join(FILE_NAME);
-        let Some(bytes) = durable::read(&path).map_err(|error| with_causes(&error))? else { return Ok(None) };
-        let wrong = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-        format::check(&bytes, PREFIX, FORMAT).map_err(|error| wrong(&error))?;
+        let Some(bytes) = durable::read(&path).map_err(DefinitionError::File)? else { return Ok(None) };
+        format::check(&bytes, PREFIX, FORMAT).map_err(|error| DefinitionError::Later(path.clone(), error))?;
         let body = bytes.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
-        serde_json::from_slice(body).map_err(|error| wrong(&error))
+        serde_json::from_slice(body).map_err(|error| DefinitionError::Json(path, error))
     }
 
-    /// Stores it, so that it survives a power cut.
-    pub(crate) fn write(&self, state_dir: &Path) -> Result<(), String> {
-        let body = serde_json::to_string(self).map_err(|error| error.to_string())?;
+    /// Stores the definition, so that it survives a power cut.
+    pub(crate) fn write(&self, state_dir: &Path) -> Result<(), DefinitionError> {
+        let path = state_dir.join(FILE_NAME);
+        let body = serde_json::to_string(self).map_err(|error| DefinitionError::Json(path.clone(), error))?;
         let text = format!("{PREFIX}{FORMAT}\n{body}\n");
-        durable::write_with_mode(&state_dir.join(FILE_NAME), text.as_bytes(), PRIVATE_FILE)
-            .map_err(|error| with_causes(&error))
+        durable::write_with_mode(&path, text.as_bytes(), PRIVATE_FILE).map_err(DefinitionError::File)
     }
 
     /// Whether this definition was in force for resources that were armed in the boots `armed_in`.
@@ -79,6 +95,6 @@ mod tests {
         assert_eq!((stored.text.as_str(), stored.deferred.earlier[0].0.as_str()), ("new", "old"));
         assert!(stored.covers(&["a".to_owned()].into()) && !stored.covers(&["b".to_owned()].into()));
         std::fs::write(dir.path().join(FILE_NAME), "sitegate-in-force-2\n").unwrap();
-        assert!(Definition::read(dir.path()).unwrap_err().contains("a later version"));
+        assert!(Definition::read(dir.path()).unwrap_err().to_string().contains("a later version"));
     }
 }

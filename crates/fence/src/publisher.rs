@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use sitegate_backend::leases::Published;
+use sitegate_deadman::ActionError;
 use sitegate_deadman::Changes;
 use sitegate_host::causes::with_causes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -33,13 +34,13 @@ enum Job {
     WithdrawAll,
 }
 
-/// The outcome of a request, with any error as a sentence.
+/// The outcome of a request.
 #[derive(Debug)]
 pub enum Outcome {
     /// The outcome of a publication. After an error the file is unchanged.
-    Published(Result<(), String>),
+    Published(Result<(), ActionError>),
     /// The outcome of withdrawing all leases. After an error the file is unchanged.
-    Withdrawn(Result<(), String>),
+    Withdrawn(Result<(), ActionError>),
 }
 
 impl Publisher {
@@ -86,12 +87,12 @@ impl Publisher {
 fn serve(mut leases: Published, queue: &mpsc::Receiver<Job>, tell: &UnboundedSender<Outcome>) {
     while let Ok(job) = queue.recv() {
         let outcome = match job {
-            Job::Publish(changes) => {
-                Outcome::Published(leases.publish(&changes).map_err(|error| with_causes(&error)))
-            }
-            Job::WithdrawAll => {
-                Outcome::Withdrawn(leases.withdraw_all().map_err(|error| with_causes(&error)))
-            }
+            Job::Publish(changes) => Outcome::Published(
+                leases.publish(&changes).map_err(|error| ActionError::new(with_causes(&error))),
+            ),
+            Job::WithdrawAll => Outcome::Withdrawn(
+                leases.withdraw_all().map_err(|error| ActionError::new(with_causes(&error))),
+            ),
         };
         if tell.send(outcome).is_err() {
             return;

@@ -52,12 +52,24 @@ pub enum Outcome {
     },
 }
 
+/// Why the journal cannot be written. The cause is kept as text, because every later write repeats it.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Unwritable(String);
+
+impl Unwritable {
+    /// The journal is unwritable because of `error`.
+    pub fn because(error: &dyn std::error::Error) -> Self {
+        Self(with_causes(error))
+    }
+}
+
 impl Store {
     /// Starts the thread. `journal` is the open journal, or why it cannot be written.
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn start(journal: Result<Journal, String>, state_dir: PathBuf) -> io::Result<Self> {
+    pub fn start(journal: Result<Journal, Unwritable>, state_dir: PathBuf) -> io::Result<Self> {
         let definition = Unwritten::default();
         let unwritten = Arc::clone(&definition);
         let (saves, queue) = mpsc::channel();
@@ -98,7 +110,7 @@ impl Store {
 }
 
 fn serve(
-    mut journal: Result<Journal, String>,
+    mut journal: Result<Journal, Unwritable>,
     (unwritten, state_dir): (&Unwritten, &Path),
     queue: &mpsc::Receiver<Vec<Save>>,
     tell: &UnboundedSender<Outcome>,
@@ -108,8 +120,11 @@ fn serve(
         // All saves that have arrived meanwhile share one sync.
         saves.extend(queue.try_iter().flatten());
         definition = unwritten.lock().unwrap_or_else(PoisonError::into_inner).take().or(definition);
-        let defined =
-            definition.as_ref().filter(|_| journal.is_ok()).map_or(Ok(()), |it| it.write(state_dir));
+        let defined = definition
+            .as_ref()
+            .filter(|_| journal.is_ok())
+            .map_or(Ok(()), |it| it.write(state_dir))
+            .map_err(|error| Unwritable::because(&error));
         match &defined {
             Ok(()) => definition = None,
             Err(why) => warn!("cannot store the fence plans in force: {why}"),
@@ -122,7 +137,7 @@ fn serve(
             Ok(_) if defined.is_err() && saves.iter().any(|save| save.record().open.is_some()) => defined,
             Ok(journal) => journal
                 .append(saves.iter().map(|save| (save.resource(), save.record())))
-                .map_err(|error| with_causes(&error)),
+                .map_err(|error| Unwritable::because(&error)),
             Err(why) => Err(why.clone()),
         });
         let outcome = match written {
@@ -130,7 +145,7 @@ fn serve(
             Err((why, unsaved)) => {
                 // After a failed sync the state on disk is unknown, and a retry could report a false success.
                 journal = Err(why.clone());
-                Outcome::Failed { why, unsaved }
+                Outcome::Failed { why: why.0, unsaved }
             }
         };
         if tell.send(outcome).is_err() {

@@ -58,7 +58,7 @@ pub struct Broken {
     /// The number of the line in the whole input, from 1.
     pub line: usize,
     /// The line's fault.
-    pub why: &'static str,
+    pub why: ChainError,
 }
 
 /// The first line of a file, with the hash that the file continues from.
@@ -124,27 +124,25 @@ impl Chain {
     ///
     /// # Errors
     /// Why the line does not follow from the one before it.
-    pub fn take(&mut self, line: &str) -> Result<Option<Entry>, &'static str> {
+    pub fn take(&mut self, line: &str) -> Result<Option<Entry>, ChainError> {
         if let Some(follows) = read_heading(line) {
             if self.before.is_some_and(|before| before != follows) {
-                return Err("this file does not follow the one before it");
+                return Err(ChainError::FileOutOfOrder);
             }
             self.before = Some(follows);
             return Ok(None);
         }
         if is_later_heading(line) {
-            return Err(
-                "a later version of sitegate wrote this file, in a format that this version does not read",
-            );
+            return Err(ChainError::LaterFormat);
         }
-        let before = self.before.ok_or("no heading before the first entry")?;
-        let (start, hash) = split(line, BEFORE_HASH).ok_or("not an entry")?;
+        let before = self.before.ok_or(ChainError::NoHeading)?;
+        let (start, hash) = split(line, BEFORE_HASH).ok_or(ChainError::NotAnEntry)?;
         if ChainHash::of(before, start.as_bytes()) != hash {
-            return Err("the entry or the one before it was changed");
+            return Err(ChainError::Changed);
         }
-        let entry: Entry = serde_json::from_str(line).map_err(|_| "not an entry")?;
+        let entry: Entry = serde_json::from_str(line).map_err(|_| ChainError::NotAnEntry)?;
         if self.seq.is_some_and(|seq| entry.seq != seq + 1) {
-            return Err("entries were left out");
+            return Err(ChainError::Gap);
         }
         self.before = Some(hash);
         self.seq = Some(entry.seq);
@@ -156,19 +154,45 @@ impl Chain {
     ///
     /// # Errors
     /// Why the entry does not follow from that one.
-    pub fn take_exported(&mut self, entry: &Entry) -> Result<bool, &'static str> {
-        let hash = ChainHash::parse(&entry.hash).ok_or("not an entry")?;
+    pub fn take_exported(&mut self, entry: &Entry) -> Result<bool, ChainError> {
+        let hash = ChainHash::parse(&entry.hash).ok_or(ChainError::NotAnEntry)?;
         let follows = self.before.filter(|_| self.seq.is_some_and(|seq| entry.seq == seq + 1));
         if self.seq.is_some_and(|seq| entry.seq <= seq) {
-            return Err("entries are out of order");
+            return Err(ChainError::OutOfOrder);
         }
         if follows.is_some_and(|before| link(before, &entry.line(), &mut Vec::new()) != hash) {
-            return Err("the entry or the one before it was changed");
+            return Err(ChainError::Changed);
         }
         self.before = Some(hash);
         self.seq = Some(entry.seq);
         Ok(follows.is_some())
     }
+}
+
+/// Why a line does not follow from the one before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ChainError {
+    /// A file's heading names another predecessor.
+    #[error("this file does not follow the one before it")]
+    FileOutOfOrder,
+    /// The file has an unknown format.
+    #[error("a later version of sitegate wrote this file, in a format that this version does not read")]
+    LaterFormat,
+    /// The first line is not a heading.
+    #[error("no heading before the first entry")]
+    NoHeading,
+    /// The line cannot be parsed.
+    #[error("not an entry")]
+    NotAnEntry,
+    /// The hash does not match.
+    #[error("the entry or the one before it was changed")]
+    Changed,
+    /// The sequence numbers have a gap.
+    #[error("entries were left out")]
+    Gap,
+    /// The sequence numbers do not increase.
+    #[error("entries are out of order")]
+    OutOfOrder,
 }
 
 #[cfg(test)]

@@ -332,7 +332,7 @@ mod tests {
         fs::write(&path, &later).unwrap();
         fill(&mut Files::open(directory.path()).unwrap(), 2, 10);
         assert_eq!(fs::read_to_string(&path).unwrap(), later);
-        assert!(verify(later.lines()).unwrap_err().why.contains("a later version"));
+        assert!(verify(later.lines()).unwrap_err().why.to_string().contains("a later version"));
     }
 
     #[test]

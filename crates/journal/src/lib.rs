@@ -14,7 +14,7 @@ pub mod files;
 mod redact;
 mod writer;
 
-pub use chain::{Broken, Chain, ChainHash, verify};
+pub use chain::{Broken, Chain, ChainError, ChainHash, verify};
 pub use content::{Content, Unread};
 pub use entry::{Draft, Entry, History, Moment};
 pub use files::{FILE_BYTES_MAX, FILES_MAX, read_all, read_newest, read_since};

@@ -61,7 +61,7 @@ pub use limits::Limits;
 pub(crate) use problems::keep_assessing;
 pub use query::ApiQuery;
 pub use serve::{AttributeSocket, Server, serve_socket};
-pub use state::{Api, Observed, Reload, observe};
+pub use state::{Api, Observed, Reload, ReloadRefused, observe};
 pub use thread::ApiThread;
 pub use who::Who;
 
@@ -153,7 +153,7 @@ async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<ReloadAnswer>,
             let outdated = api.shared.configuration.get().outdated().map(|outdated| outdated.to_string());
             Ok(axum::Json(ReloadAnswer { reloaded, outdated }))
         }
-        Ok(Ok(Err(why))) => {
+        Ok(Ok(Err(ReloadRefused(why)))) => {
             Err(ApiError::unprocessable(why, "nothing was changed; fix the files and reload again"))
         }
         Ok(Err(_)) => Err(gone()),

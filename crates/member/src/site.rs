@@ -16,7 +16,7 @@ use crate::state::shared::Shared;
 
 pub(crate) mod facts;
 
-pub use facts::{SiteFacts, SiteNodes};
+pub use facts::{NoReceipt, SiteFacts, SiteNodes};
 pub use sitegate_assess::OwnProblem;
 
 /// How many events of the site may wait for the loop.

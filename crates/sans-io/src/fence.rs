@@ -21,6 +21,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use sitegate_deadman::ActionError;
 use sitegate_deadman::{
     Deadman, Directive, InUse, Phase, RunId, Saved, Schedule, State, Step, Unsaved, View,
 };
@@ -160,7 +161,7 @@ impl<A: Asker> FencePump<A> {
             self.begin(kill);
         }
         for Failure { resource, run, why, .. } in self.hand_over.take_due(now) {
-            self.deadman.level_done(now, &resource, run, Err(why));
+            self.deadman.level_done(now, &resource, run, Err(ActionError::new(why)));
         }
         self.deadman.tick(now);
     }
@@ -226,7 +227,7 @@ impl<A: Asker> FencePump<A> {
         let unproven = self.unproven.remove(&run).filter(|_| !planted!(UnprovenKillCounts));
         match end {
             End::Kill(result) => {
-                let result = result.and_then(|proof| unproven.map_or(Ok(proof), Err));
+                let result = result.and_then(|proof| unproven.map(ActionError::new).map_or(Ok(proof), Err));
                 self.deadman.kill_done(now, resource, run, result);
             }
             End::Level(result) => {
@@ -234,13 +235,13 @@ impl<A: Asker> FencePump<A> {
                     self.hand_over.holds_back(now, (resource, run), result.as_ref().err(), &self.deadman);
                 match result {
                     Err(why) if is_held => {
-                        self.actions.push_back(FenceAction::ResetDue(resource.clone(), why));
+                        self.actions.push_back(FenceAction::ResetDue(resource.clone(), why.into()));
                     }
                     result => self.deadman.level_done(now, resource, run, result),
                 }
             }
-            End::Start(result) => self.deadman.start_done(now, resource, run, result.err()),
-            End::Stop(result) => self.deadman.stop_done(now, resource, run, result.err()),
+            End::Start(result) => self.deadman.start_done(now, resource, run, result.err().map(String::from)),
+            End::Stop(result) => self.deadman.stop_done(now, resource, run, result.err().map(String::from)),
         }
     }
 
@@ -266,8 +267,8 @@ impl<A: Asker> FencePump<A> {
 
     /// Reports the result of the running publication. After an error, the old leases are still the published
     /// ones.
-    pub fn published(&mut self, result: Result<(), String>) {
-        let Err(why) = result else {
+    pub fn published(&mut self, result: Result<(), ActionError>) {
+        let Err(why) = result.map_err(String::from) else {
             if let Some(held) = self.publication.done() {
                 self.let_out(held);
             }
@@ -284,7 +285,7 @@ impl<A: Asker> FencePump<A> {
     }
 
     /// Reports the result of withdrawing all leases.
-    pub fn withdrawn(&mut self, result: Result<(), String>) {
+    pub fn withdrawn(&mut self, result: Result<(), ActionError>) {
         let Some(why) = self.publication.withdrawn() else { return };
         let held = self.publication.failed();
         let unproven = result.err().map(|error| format!("the lease cannot be withdrawn: {why}; {error}"));

@@ -2,8 +2,8 @@
 //! (docs/fencing.md, "Monitor the service").
 
 use alloc::collections::BTreeMap;
-use alloc::string::String;
 
+use sitegate_deadman::ActionError;
 use sitegate_types::{Boot, Health, Name, Span, Token};
 
 mod record;
@@ -130,7 +130,7 @@ impl Monitor {
         &mut self,
         now: Boot,
         check: &Check,
-        (result, timed_out): (Result<Health, String>, bool),
+        (result, timed_out): (Result<Health, ActionError>, bool),
         terms: Terms,
     ) -> Option<Liveness> {
         self.schedule.ended();
@@ -171,7 +171,7 @@ mod tests {
                 monitor.died(at(1), &db);
             }
             let check = monitor.begin(at(1)).unwrap();
-            let verdict = monitor.end(at(1), &check, (Ok(Health::Ended(String::new())), false), terms);
+            let verdict = monitor.end(at(1), &check, (Ok(Health::Ended("".into())), false), terms);
             assert!(matches!(verdict, Some(Liveness::Down { is_due: true, .. })), "{verdict:?}");
         }
     }

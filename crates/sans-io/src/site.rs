@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub use sitegate_deadman::ActionError;
 use sitegate_mutant::planted;
 use sitegate_protocol::{
     Arming, CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Reviews, Settings, Table,
@@ -276,7 +277,7 @@ impl SitePump {
     }
 
     /// Reports the fence daemon's reply to `renewals` on `line`.
-    pub fn renewed(&mut self, line: Line, renewals: Vec<Renewal>, answer: Result<Renewed, String>) {
+    pub fn renewed(&mut self, line: Line, renewals: Vec<Renewal>, answer: Result<Renewed, ActionError>) {
         if line != self.line || !self.linked {
             return;
         }
@@ -299,7 +300,7 @@ impl SitePump {
                     self.deadlines.failed();
                 }
                 let extensions = renewals.into_iter().map(|renewal| renewal.extension).collect();
-                self.actions.push_back(SiteAction::Complain(Order::Extend(extensions), why));
+                self.actions.push_back(SiteAction::Complain(Order::Extend(extensions), why.into()));
             }
         }
         self.extend();

@@ -1,5 +1,6 @@
 //! Translates the site pump's requests for the fence daemon, and its replies for the site pump.
 
+use sitegate_deadman::ActionError;
 use sitegate_protocol::{CheckId, CheckResult, FenceReport, Order, TicketName, Token};
 use sitegate_sans_io::FencePump;
 use sitegate_sans_io::fence::{self, Asker, ClientId, Extended};
@@ -34,7 +35,7 @@ pub(crate) enum Message {
     /// The fence plans in force have changed.
     Replanned,
     Answer(Order, OrderOutcome),
-    Renewed(Vec<Renewal>, Result<Renewed, String>),
+    Renewed(Vec<Renewal>, Result<Renewed, ActionError>),
     Notice(Notice),
     Checked(TicketName, CheckId, CheckResult),
     Ill(TicketName, Token),
@@ -79,7 +80,9 @@ pub(crate) fn answered(request: Request, answer: fence::FenceReply) -> Message {
             let refused = refused.into_iter().map(|(name, token, _)| (name, token)).collect();
             Message::Renewed(renewals, Ok(Renewed { refused, cohorts, unknown }))
         }
-        (Request::Renew(renewals), answer) => Message::Renewed(renewals, Err(format!("{answer:?}"))),
+        (Request::Renew(renewals), answer) => {
+            Message::Renewed(renewals, Err(ActionError::new(format!("{answer:?}"))))
+        }
         (Request::Order(Order::Arm(arming)), fence::FenceReply::Armed(deadline))
             if arming.resource.as_str() == WITHOUT_START =>
         {

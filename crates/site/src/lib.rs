@@ -37,7 +37,7 @@ mod unmanaged;
 
 pub use budget::check;
 pub use node::config::check_deputy_file;
-pub use node::leave_roll;
+pub use node::{LeaveError, leave_roll};
 
 use nodes::Nodes;
 use site_loop::SiteLoop;

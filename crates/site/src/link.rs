@@ -7,7 +7,7 @@ use sitegate_fence_client::request::Request;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_client::{Client, ClientError, Events};
-use sitegate_host::causes::with_causes;
+use sitegate_member::site::NoReceipt;
 use sitegate_protocol::FenceReason;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -82,7 +82,7 @@ async fn hello(path: &Path, site: &str) -> Result<Linked, ClientError> {
 }
 
 /// Fences all that is armed or being fenced, and waits for the receipts.
-pub(super) async fn fence_all(socket: &Path) -> Result<(), String> {
+pub(super) async fn fence_all(socket: &Path) -> Result<(), NoReceipt> {
     /// Shorter than the wait of the member that has asked for this.
     const WITHIN: Duration = Duration::from_secs(35);
     let fencing = async {
@@ -104,6 +104,6 @@ pub(super) async fn fence_all(socket: &Path) -> Result<(), String> {
     };
     timeout(WITHIN, fencing)
         .await
-        .map_err(|_| format!("no receipt within {WITHIN:?}"))?
-        .map_err(|error| with_causes(&error))
+        .map_err(|_| NoReceipt::TimedOut(WITHIN))?
+        .map_err(|error| NoReceipt::FenceDaemon(error.into()))
 }

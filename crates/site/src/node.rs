@@ -16,6 +16,7 @@ use sitegate_fence_client::wire::{Deadline, Extension, Incarnation, Name, Reason
 use sitegate_fence_client::{Client, ClientError};
 use sitegate_host::causes::with_causes;
 use sitegate_host::clock::duration_ns;
+use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::errln;
 use sitegate_host::log::{self, Log, LogFormat};
 use sitegate_member::peers::repeats::{Repeats, Tally};
@@ -78,15 +79,23 @@ pub(crate) fn main(directory: &Path, name: Option<String>, leaves: bool) -> Exit
     )
 }
 
+/// Why a node may still be on the roll after [`leave_roll`].
+#[derive(Debug, thiserror::Error)]
+pub enum LeaveError {
+    /// The node's files cannot be used.
+    #[error("{0}")]
+    Configuration(ConfigError),
+    /// The fence daemon or the seat has failed.
+    #[error("{}", with_causes(&**.0))]
+    Node(Box<dyn std::error::Error + Send + Sync>),
+}
+
 /// Fences everything on the node that `directory` configures, and takes the node off the roll.
-///
-/// # Errors
-/// Why it may still be on the roll.
-pub async fn leave_roll(directory: &Path) -> Result<(), String> {
+pub async fn leave_roll(directory: &Path) -> Result<(), LeaveError> {
     let loaded = NodeConfig::load(directory)
         .and_then(|config| Ok((config.node(None)?, Line::new(directory, &config)?, config)));
-    let (node, line, config) = loaded.map_err(|error| error.to_string())?;
-    Task::new(node, config, line).leave().await.map_err(|error| with_causes(&error))
+    let (node, line, config) = loaded.map_err(LeaveError::Configuration)?;
+    Task::new(node, config, line).leave().await.map_err(|error| LeaveError::Node(error.into()))
 }
 
 struct Task {

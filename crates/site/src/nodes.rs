@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sitegate_api::{NodeStatus, ProblemId};
 use sitegate_config::Configuration;
+use sitegate_member::site::NoReceipt;
 use sitegate_member::site::{OwnProblem, SiteFacts, SiteNodes};
 
 pub(crate) mod deputies;
@@ -41,7 +42,7 @@ impl SiteNodes for Nodes {
     fn fence_all(
         &self,
         configuration: Arc<Configuration>,
-    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> {
+    ) -> Pin<Box<dyn Future<Output = Result<(), NoReceipt>> + Send>> {
         Box::pin(async move { crate::link::fence_all(&configuration.local.fence_socket).await })
     }
 

@@ -35,13 +35,22 @@ pub(super) fn router(port: &SitePort) -> Router {
         .with_state(Host { shared, handle, reload: port.reload.clone(), directory: port.directory.clone() })
 }
 
+/// Why this host's files were not loaded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    #[error("{0}")]
+    Invalid(sitegate_host::diagnostic::ConfigError),
+    #[error("{0}")]
+    Task(tokio::task::JoinError),
+}
+
 /// Loads this host's files, and checks that the fence plans fit the tickets.
-pub(super) async fn load(directory: PathBuf) -> Result<Configuration, String> {
+pub(super) async fn load(directory: PathBuf) -> Result<Configuration, LoadError> {
     let loading = spawn_blocking(move || {
         let configuration = Configuration::load(&directory)?;
         super::budget::check(&directory, &configuration).map(|_| configuration)
     });
-    loading.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    loading.await.map_err(LoadError::Task)?.map_err(LoadError::Invalid)
 }
 
 async fn replace_plans(host: State<Host>, Json(tickets): Json<Vec<String>>) -> Json<Outcome> {
@@ -51,7 +60,7 @@ async fn replace_plans(host: State<Host>, Json(tickets): Json<Vec<String>>) -> J
 async fn reload_fence_daemon(State(host): State<Host>, request: Request) -> Json<Outcome> {
     // A plan that does not fit formation.toml would keep this site from acquiring the ticket.
     if let Err(why) = load(host.directory.clone()).await {
-        return Json(Outcome::Refused { why });
+        return Json(Outcome::Refused { why: why.to_string() });
     }
     let outcome = host.ask_fence_daemon(&request).await;
     let refusal = &host.shared.fence_reload_refusal;

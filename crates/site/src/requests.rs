@@ -3,6 +3,7 @@
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::request::{Reply, Request};
 use sitegate_protocol::{Arming, Incarnation, Order};
+use sitegate_sans_io::site::ActionError;
 use sitegate_sans_io::site::{OrderOutcome, Renewal, Renewed};
 use tracing::{debug, error, warn};
 
@@ -42,8 +43,8 @@ pub(super) fn renewal(renewals: &[Renewal], incarnation: Incarnation) -> Request
 
 /// The outcome of a renewal, from the fence daemon's reply. After an error, no new deadline is known to be in
 /// force.
-pub(super) fn renewed(reply: Result<Reply, ClientError>) -> Result<Renewed, String> {
-    let Ok(Reply::Extended(extended)) = reply else { return Err(why_not(reply)) };
+pub(super) fn renewed(reply: Result<Reply, ClientError>) -> Result<Renewed, ActionError> {
+    let Ok(Reply::Extended(extended)) = reply else { return Err(ActionError::new(why_not(reply))) };
     for one in &extended.refused {
         debug!(ticket = %one.resource, token = one.token.0, why = one.why, "a deadline was refused");
     }

@@ -23,6 +23,7 @@ use sitegate_member::state::settings::late_plans;
 use sitegate_member::state::shared::TrialCheck;
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
 use sitegate_sans_io::SitePump;
+use sitegate_sans_io::site::ActionError;
 use sitegate_sans_io::site::{
     Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction, SiteFault,
 };
@@ -107,7 +108,7 @@ pub(super) struct SiteLoop {
     reloaded: Vec<oneshot::Sender<()>>,
     fenced_reloads: u64,
     answers: Replies<(Line, Order, OrderOutcome)>,
-    renewed: Replies<(Line, Vec<Renewal>, Result<Renewed, String>)>,
+    renewed: Replies<(Line, Vec<Renewal>, Result<Renewed, ActionError>)>,
     checked: Channel<(TicketName, CheckId, CheckResult)>,
     trials: mpsc::Receiver<TrialCheck>,
     unhealthy: Channel<Unhealthy>,

@@ -5,11 +5,16 @@ use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Span, Timestamp, Zoned};
 
+/// A value of `--since` that is not a point in time.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "expected a duration (30m, 2h, 3d), a time (21:30), a date (2027-01-15), both, `today` or `yesterday`"
+)]
+pub(crate) struct NotATime;
+
 /// Parses `text`, relative to the current time in the local time zone.
-pub(crate) fn parse(text: &str) -> Result<Timestamp, String> {
-    resolve(text.trim(), &Zoned::now()).ok_or_else(|| {
-        "expected a duration (30m, 2h, 3d), a time (21:30), a date (2027-01-15), both, `today` or `yesterday`".into()
-    })
+pub(crate) fn parse(text: &str) -> Result<Timestamp, NotATime> {
+    resolve(text.trim(), &Zoned::now()).ok_or(NotATime)
 }
 
 /// Also accepts times as sitegate, systemctl and git print them: with a weekday in front, and a zone at the

@@ -45,7 +45,7 @@ impl Backend for AgentBackend {
         let Attempt { is_armed, within, programs, cancel, .. } = attempt;
         Box::pin(async move {
             let plugs = trial::try_out(agent, case, is_armed, within, programs, cancel).await;
-            plugs.map_or_else(|why| Found::Failed { why }, trial::worst)
+            plugs.map_or_else(|error| Found::Failed { why: error.to_string() }, trial::worst)
         })
     }
 

@@ -166,7 +166,7 @@ impl Core {
 
     fn run_ended(&mut self, resource: &Name, run: RunId, mut end: End) {
         if let End::Level(Err(why)) = &end {
-            self.resets.level_failed(resource, why);
+            self.resets.level_failed(resource, &why.to_string());
         }
         if let End::Level(Ok(proof)) = &mut end
             && let Some(State::Fencing { token, .. }) = self.pump.view(resource).map(|view| view.state)
@@ -201,7 +201,7 @@ impl Core {
             publisher::Outcome::Published(result) => {
                 if let Err(why) = &result {
                     error!("cannot publish the leases: nothing can be armed or extended: {why}");
-                    self.room.publication_failed(why, &mut self.findings);
+                    self.room.publication_failed(&why.to_string(), &mut self.findings);
                 }
                 self.pump.published(result);
             }

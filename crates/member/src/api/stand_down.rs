@@ -37,7 +37,8 @@ pub(super) async fn stand_down(
     warn!(by = %who, "this site cannot commit, and is attested dead: fencing its tickets");
     // A task of its own, so that the daemon ends although the caller hangs up.
     let fencing = tokio::spawn(async move {
-        let failure = site.fence_all(api.shared.configuration.get()).await.err();
+        let failure =
+            site.fence_all(api.shared.configuration.get()).await.err().map(|error| error.to_string());
         tokio::spawn(async move {
             sleep(REPLY_TAKES).await;
             api.shared.stand_down.notify_one();

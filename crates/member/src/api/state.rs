@@ -27,7 +27,12 @@ const LOOK_WITHIN: Duration = Duration::from_secs(2);
 const STUCK_AFTER: Span = Span::from_secs(3);
 
 /// A request for a reload. The reply lists the changes, or why there were none.
-pub type Reload = oneshot::Sender<Result<sitegate_api::Reloaded, String>>;
+pub type Reload = oneshot::Sender<Result<sitegate_api::Reloaded, ReloadRefused>>;
+
+/// A reload that was refused, with the complete message for the operator.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ReloadRefused(pub(crate) String);
 
 /// The state that the API's handlers share.
 #[derive(Debug)]

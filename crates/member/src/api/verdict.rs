@@ -19,20 +19,33 @@ const CHECKS_MAX: usize = 32;
 /// How long a dry run waits for the checks. The member that has asked waits longer.
 const CHECKS_WITHIN: Duration = Duration::from_secs(30);
 
+/// Why a site has given no verdict.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoVerdict {
+    #[error("it is shutting down")]
+    ShuttingDown,
+    #[error("its address is not known")]
+    NoAddress,
+    #[error("it runs an older release")]
+    OlderRelease,
+    #[error("{0}")]
+    Request(sitegate_api::Error),
+}
+
 /// The verdict of `site`, or why there is none.
 pub(super) async fn verdict_of(
     api: &Api,
     site: MemberId,
     asked: &CommandRequest,
-) -> Result<SiteVerdict, String> {
+) -> Result<SiteVerdict, NoVerdict> {
     if site == api.shared.names.me() {
-        return verdict(api, asked).await.map_err(|_| "it is shutting down".to_owned());
+        return verdict(api, asked).await.map_err(|_| NoVerdict::ShuttingDown);
     }
-    let peer = api.peer(site).ok_or("its address is not known")?;
+    let peer = api.peer(site).ok_or(NoVerdict::NoAddress)?;
     peer.check_command(asked).await.map_err(|error| match error {
         // An older member answers every POST of another member with 403.
-        sitegate_api::Error::Refused { status, .. } if status == 403 => "it runs an older release".into(),
-        error => error.to_string(),
+        sitegate_api::Error::Refused { status, .. } if status == 403 => NoVerdict::OlderRelease,
+        error => NoVerdict::Request(error),
     })
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
 use super::load::{Setup, load_checked};
-use crate::api::{AttributeSocket, Reload};
+use crate::api::{AttributeSocket, Reload, ReloadRefused};
 use crate::daemon::service::Service;
 use crate::event_loop::{self, Gone, Handle, Request};
 use crate::journal::{Content, Draft, Journal, Moment, content};
@@ -68,7 +68,7 @@ impl Reloader {
             Err(why) => error!("reload failed; the previous configuration stays in force:\n{why}"),
         }
         // A signal waits for no reply.
-        let _ = reply.send(done);
+        let _ = reply.send(done.map_err(ReloadRefused));
     }
 
     /// Loads the files, unless they cannot replace `old`. Also returns their warnings.

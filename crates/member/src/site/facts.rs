@@ -39,10 +39,20 @@ pub trait SiteNodes: Debug + Send + Sync {
     /// one.
     fn hand_over(&self, configuration: Arc<Configuration>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 
-    /// Makes the fence daemon fence all armed tickets, bypassing the protocol. Fails with the reason why a
-    /// receipt is missing.
+    /// Makes the fence daemon fence all armed tickets, bypassing the protocol.
     fn fence_all(
         &self,
         configuration: Arc<Configuration>,
-    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+    ) -> Pin<Box<dyn Future<Output = Result<(), NoReceipt>> + Send>>;
+}
+
+/// Why [`fence_all`](SiteNodes::fence_all) has not got all receipts.
+#[derive(Debug, thiserror::Error)]
+pub enum NoReceipt {
+    /// The fence plans have not finished within this time.
+    #[error("no receipt within {0:?}")]
+    TimedOut(std::time::Duration),
+    /// The fence daemon cannot be reached, or has refused.
+    #[error("{}", sitegate_host::causes::with_causes(&**.0))]
+    FenceDaemon(Box<dyn std::error::Error + Send + Sync>),
 }

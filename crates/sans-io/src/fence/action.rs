@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use sitegate_deadman::ActionError;
 use sitegate_deadman::{Changes, Directive, RunId, Save};
 use sitegate_types::{CohortId, Deadline, Name, Notice, Proof, Receipt, Refusal, Token};
 
@@ -74,13 +75,13 @@ pub struct Extended {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum End {
     /// Proof that no started process is left, or the reason why that is uncertain.
-    Kill(Result<Proof, String>),
+    Kill(Result<Proof, ActionError>),
     /// The result of a fence level.
-    Level(Result<Proof, String>),
+    Level(Result<Proof, ActionError>),
     /// The result of the `start` hook.
-    Start(Result<(), String>),
+    Start(Result<(), ActionError>),
     /// The result of the `stop` hook.
-    Stop(Result<(), String>),
+    Stop(Result<(), ActionError>),
 }
 
 /// The reply to a fence request while the store is unwritable.

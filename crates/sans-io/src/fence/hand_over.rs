@@ -7,6 +7,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use sitegate_deadman::ActionError;
 use sitegate_deadman::{Deadman, RunId, State};
 use sitegate_types::{Deadline, Name, Notice, Now, Span};
 
@@ -49,7 +50,7 @@ impl HandOver {
         &mut self,
         now: Now,
         (resource, run): (&Name, RunId),
-        failure: Option<&String>,
+        failure: Option<&ActionError>,
         deadman: &Deadman,
     ) -> bool {
         let until = self.limits.remove(&run).filter(|until| until.remaining(now) > RELEASE_TAKES);
@@ -64,7 +65,13 @@ impl HandOver {
         if is_first && self.awaited.is_empty() {
             return false;
         }
-        self.failures.push(Failure { resource: resource.clone(), run, why: why.clone(), since: now, until });
+        self.failures.push(Failure {
+            resource: resource.clone(),
+            run,
+            why: why.clone().into(),
+            since: now,
+            until,
+        });
         true
     }
 

@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 
+use sitegate_deadman::ActionError;
 use sitegate_types::{Boot, Health, Span};
 
 /// How one service is monitored.
@@ -51,7 +52,7 @@ impl Record {
     pub(super) fn add(
         &mut self,
         now: Boot,
-        result: Result<Health, String>,
+        result: Result<Health, ActionError>,
         timed_out: bool,
         terms: Terms,
     ) -> Option<Liveness> {
@@ -80,7 +81,7 @@ impl Record {
             }
             Err(why) => {
                 self.down_since = None;
-                (Liveness::Unknown(why), false)
+                (Liveness::Unknown(why.into()), false)
             }
         };
         self.failures = self.failures.saturating_add(1);
@@ -120,7 +121,12 @@ mod tests {
                 'x' => Ok(Health::Ended(String::new())),
                 _ => Err(String::new()),
             };
-            match record.add(Boot(1).plus(Span::from_secs(second)), result, check == 't', terms) {
+            match record.add(
+                Boot(1).plus(Span::from_secs(second)),
+                result.map_err(ActionError::new),
+                check == 't',
+                terms,
+            ) {
                 None => '-',
                 Some(Liveness::Up) => 'u',
                 Some(Liveness::Down { failover_after: Some(Span::ZERO), is_due: true, .. }) => 'x',

@@ -10,6 +10,7 @@ use rustls_pki_types::pem::PemObject;
 use sitegate_config::{
     Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Member, Role, TlsFiles,
 };
+use sitegate_host::diagnostic::Rejected;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_member::store;
@@ -121,7 +122,7 @@ impl Installation {
     /// The member is an arbitrator, or `change` fails.
     pub(super) fn edit_fenced(
         &mut self,
-        change: impl Fn(&str) -> Result<String, String>,
+        change: impl Fn(&str) -> Result<String, Rejected>,
     ) -> Result<(), Failure> {
         let Some(file) = &mut self.fenced_file else {
             return Err(refused(
@@ -130,7 +131,7 @@ impl Installation {
             ));
         };
         let text =
-            change(file.text()).map_err(|why| refused(why, "edit fenced.toml instead (docs/fencing.md)"))?;
+            change(file.text()).map_err(|why| refused(why.cause(), why.advice().unwrap_or_default()))?;
         edit(file, text, &mut self.writes, &mut self.kept);
         Ok(())
     }

@@ -1,15 +1,17 @@
 //! `--kill-is-enough`: the user's answer to a warning about a unit's stop commands or mounts.
 
 use sitegate_backend::drivers::systemd::with_kind;
+use sitegate_host::diagnostic::Rejected;
 use toml_edit::{Array, DocumentMut, Item, TableLike, value};
 
 const KEY: &str = "kill-is-enough";
+const HINT: &str = "edit fenced.toml instead (docs/fencing.md)";
 
 /// The text of fenced.toml with `unit` listed in its own levels, or else in the only `systemd` level.
-pub(super) fn list(text: &str, unit: &str) -> Result<String, String> {
+pub(super) fn list(text: &str, unit: &str) -> Result<String, Rejected> {
     let unit = with_kind(unit);
     let mut document: DocumentMut =
-        text.parse().map_err(|error| format!("fenced.toml is invalid: {error}"))?;
+        text.parse().map_err(|error| Rejected::new(format!("fenced.toml is invalid: {error}"), HINT))?;
     let has =
         |level: &dyn TableLike, key, wanted: &str| level.get(key).and_then(Item::as_str) == Some(wanted);
     let resources = document.get_mut("resource").and_then(Item::as_table_like_mut);
@@ -23,7 +25,10 @@ pub(super) fn list(text: &str, unit: &str) -> Result<String, String> {
         levels.retain(|level| has(&**level, "unit", &unit));
     }
     if levels.is_empty() {
-        return Err(format!("cannot tell which `systemd` level of fenced.toml stops {unit}"));
+        return Err(Rejected::new(
+            format!("cannot tell which `systemd` level of fenced.toml stops {unit}"),
+            HINT,
+        ));
     }
     for level in levels {
         let listed = level.entry(KEY).or_insert(value(Array::new())).as_array_mut();
@@ -57,7 +62,7 @@ mod tests {
         assert_eq!(list(&listed, "web.service").unwrap(), listed);
         assert!(list(inline, "srv.mount").unwrap().contains("kill-is-enough = [\"srv.mount\"]"));
         for text in [&both, "", "resource = 1"] {
-            assert!(list(text, "srv.mount").unwrap_err().contains("cannot tell"));
+            assert!(list(text, "srv.mount").unwrap_err().cause().contains("cannot tell"));
         }
     }
 }

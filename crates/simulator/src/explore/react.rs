@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use sitegate_deadman::ActionError;
 use sitegate_deadman::{Deadman, Directive, RunId, Save, may_exec};
 use sitegate_protocol::{
     Caller, CheckResult, CommandId, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Now, Record,
@@ -467,7 +468,7 @@ impl<'a> Reacting<'a> {
                     self.did.started.push(token);
                 }
                 let result = if allowed { Ok(()) } else { Err("lease withdrawn".to_owned()) };
-                self.ended(run, End::Start(result));
+                self.ended(run, End::Start(result.map_err(ActionError::new)));
             }
             Directive::Stop { run, .. } => {
                 site.running = None;

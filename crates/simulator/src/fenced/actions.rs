@@ -1,5 +1,6 @@
 //! Carries out a fence daemon's actions on its simulated, faulty disk, runtime directory and connection.
 
+use sitegate_deadman::ActionError;
 use sitegate_deadman::{Changes, Record, Save};
 use sitegate_sans_io::FencePump;
 use sitegate_sans_io::fence::FenceAction;
@@ -78,7 +79,7 @@ impl World {
         let fence = &mut self.nodes[i].fence;
         let Some(pump) = &mut fence.pump else { return };
         if fence.unpublished_until > self.time {
-            return pump.published(Err("a directory is in its place".into()));
+            return pump.published(Err(ActionError::new("a directory is in its place")));
         }
         let Some(leases) = fence.unpublished.take() else { return };
         pump.published(Ok(()));
@@ -95,7 +96,7 @@ impl World {
         let fence = &mut self.nodes[i].fence;
         let Some(pump) = &mut fence.pump else { return };
         if fence.unwithdrawn_until > self.time {
-            return pump.withdrawn(Err("it cannot be removed".into()));
+            return pump.withdrawn(Err(ActionError::new("it cannot be removed")));
         }
         // The next publication restores the leases that are in force.
         let leases = std::mem::take(&mut fence.leases);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use sitegate_deadman::ActionError;
 use sitegate_deadman::{Deadman, Record, Schedule, State};
 use sitegate_sans_io::FencePump;
 use sitegate_sans_io::fence::End;
@@ -123,7 +124,8 @@ impl World {
             return;
         }
         let well = matches!(ends, LevelEnd::Well);
-        let result = if let LevelEnd::Failed = ends { Err("failed".into()) } else { Ok(proof("done")) };
+        let result =
+            if let LevelEnd::Failed = ends { Err(ActionError::new("failed")) } else { Ok(proof("done")) };
         let fence = &mut self.nodes[i].fence;
         let Some(pump) = fence.pump.as_mut() else { return };
         match fencing {
@@ -157,11 +159,11 @@ impl World {
                 if well && !has_started_again(pump.deadman(), &name) {
                     fence.running.remove(&name);
                 }
-                let result = if well { Ok(()) } else { Err("failed".into()) };
+                let result = if well { Ok(()) } else { Err(ActionError::new("failed")) };
                 pump.ended(now, &name, run, End::Stop(result));
             }
             Fencing::Started(run, name, failed) => {
-                pump.ended(now, &name, run, End::Start(failed.map_or(Ok(()), Err)));
+                pump.ended(now, &name, run, End::Start(failed.map(ActionError::new).map_or(Ok(()), Err)));
             }
             Fencing::Asked { asker, line, request, incarnation } => {
                 self.asked(i, asker, line, request, incarnation);

@@ -1,6 +1,7 @@
 //! The fence daemon's monitor and findings. Only services that have died are monitored, so healthy ones cost
 //! a run nothing.
 
+use sitegate_deadman::ActionError;
 use sitegate_deadman::State;
 use sitegate_sans_io::monitor::{Liveness, Terms};
 use sitegate_sans_io::site::SiteFault;
@@ -47,7 +48,7 @@ impl World {
                 _ => Ok(Health::Down(String::new())),
             };
             let supervision = &mut self.nodes[i].fence.supervision;
-            match supervision.monitor.end(now, &check, (result, false), TERMS) {
+            match supervision.monitor.end(now, &check, (result.map_err(ActionError::new), false), TERMS) {
                 Some(Liveness::Up) => self.forget_service(i, &check.resource),
                 Some(Liveness::Down { is_due: true, .. })
                     if !supervision.failovers.contains_key(&check.resource) =>

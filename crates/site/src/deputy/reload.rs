@@ -83,7 +83,8 @@ impl Reloader {
     }
 
     async fn reload(&self) -> Outcome {
-        match crate::reload::load(self.directory.clone()).await.and_then(|new| self.take(new)) {
+        let loaded = crate::reload::load(self.directory.clone()).await;
+        match loaded.map_err(|error| error.to_string()).and_then(|new| self.take(new)) {
             Ok(report) => {
                 info!("reloaded; changes: {}", list(&report.changes));
                 Outcome::Reloaded(report)

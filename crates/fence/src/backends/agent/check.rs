@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
+use super::metadata::MetadataError;
 use sitegate_backend::drivers::agent::{Agent, credential};
 use sitegate_backend::{Findings, LevelSpans};
 use sitegate_host::causes::with_causes;
@@ -40,7 +41,7 @@ fn check_on(levels: &[(&LevelSpans, &Agent)], source: &Source, here: &Here, with
     findings
 }
 
-type Described = BTreeMap<PathBuf, Result<Metadata, String>>;
+type Described = BTreeMap<PathBuf, Result<Metadata, MetadataError>>;
 
 fn ask_all(programs: BTreeSet<PathBuf>, within: Duration) -> Described {
     thread::scope(|scope| {
@@ -53,10 +54,8 @@ fn ask_all(programs: BTreeSet<PathBuf>, within: Duration) -> Described {
             })
             .collect();
         let answer = |thread: std::io::Result<thread::ScopedJoinHandle<'_, _>>| match thread {
-            Ok(thread) => thread.join().unwrap_or_else(|_| {
-                Err("caused a panic while its metadata was read: this is a bug".to_owned())
-            }),
-            Err(error) => Err(format!("cannot be queried: {error}")),
+            Ok(thread) => thread.join().unwrap_or(Err(MetadataError::Panicked)),
+            Err(error) => Err(MetadataError::Machine(error)),
         };
         asked.into_iter().map(|(program, thread)| (program, answer(thread))).collect()
     })
@@ -71,7 +70,7 @@ struct OfLevel<'a> {
 }
 
 impl OfLevel<'_> {
-    fn check(&mut self, described: Option<&Result<Metadata, String>>, here: &Here) {
+    fn check(&mut self, described: Option<&Result<Metadata, MetadataError>>, here: &Here) {
         let agent = self.agent;
         let secrets = self.read("options-file", agent.options_file.as_deref());
         self.environment();

@@ -14,7 +14,7 @@ use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
 use sitegate_host::causes::with_causes;
-use sitegate_host::spawn::{base_environment, input, why_not_started};
+use sitegate_host::spawn::{SpawnError, base_environment, input, why_not_started};
 use sitegate_pacemaker::xml;
 
 use super::action::Action;
@@ -47,16 +47,37 @@ pub(super) struct Parameter {
     pub(super) obsoletes: Option<String>,
 }
 
+/// Why an agent's metadata is not available. Each message is a clause that follows the agent's name.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MetadataError {
+    #[error("{}", with_causes(.0))]
+    NotStarted(SpawnError),
+    #[error("cannot be queried: {0}")]
+    Machine(io::Error),
+    #[error("its output cannot be read: {0}")]
+    Unreadable(io::Error),
+    #[error("returned no metadata: it {0}")]
+    Failed(String),
+    #[error("returned more than {BYTES_MAX} bytes of metadata")]
+    TooLarge,
+    #[error("did not return its metadata in time")]
+    TimedOut,
+    #[error("has a time limit that is out of range")]
+    LimitOutOfRange,
+    #[error("returned metadata that is not UTF-8")]
+    NotUtf8,
+    #[error("returned invalid metadata: {0}")]
+    Invalid(String),
+    #[error("caused a panic while its metadata was read: this is a bug")]
+    Panicked,
+}
+
 impl Metadata {
     /// Runs `program` for its metadata. Blocks for at most [`WITHIN`], plus the time to kill its processes.
-    ///
-    /// # Errors
-    /// Why there is no metadata, as a clause that follows the agent's name.
-    pub(super) fn ask(program: &Path, within: Duration) -> Result<Self, String> {
+    pub(super) fn ask(program: &Path, within: Duration) -> Result<Self, MetadataError> {
         let printed = output(program, within)?;
-        let printed =
-            String::from_utf8(printed).map_err(|_| "returned metadata that is not UTF-8".to_owned())?;
-        Self::parse(&printed).map_err(|why| format!("returned invalid metadata: {why}"))
+        let printed = String::from_utf8(printed).map_err(|_| MetadataError::NotUtf8)?;
+        Self::parse(&printed).map_err(MetadataError::Invalid)
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -96,26 +117,23 @@ fn parameter(node: Node<'_, '_>) -> Parameter {
 }
 
 /// The stdout of `program` for the action `metadata`.
-fn output(program: &Path, within: Duration) -> Result<Vec<u8>, String> {
+fn output(program: &Path, within: Duration) -> Result<Vec<u8>, MetadataError> {
     let until = Instant::now() + within;
-    let machine = |error: io::Error| format!("cannot be queried: {error}");
+    let machine = MetadataError::Machine;
     let (mut stdout, for_stdout) = io::pipe().map_err(machine)?;
     let (mut stderr, for_stderr) = io::pipe().map_err(machine)?;
     let mut command = Command::new(program);
     command.env_clear().envs(base_environment()).process_group(0);
     let asked = format!("action={}\n", Action::Metadata);
     command.stdin(input(asked.as_bytes()).map_err(machine)?).stdout(for_stdout).stderr(for_stderr);
-    let mut child = command.spawn().map_err(|error| with_causes(&why_not_started(program, error)))?;
+    let mut child =
+        command.spawn().map_err(|error| MetadataError::NotStarted(why_not_started(program, error)))?;
     // The command holds the pipes' write ends, which would keep reads from ever ending.
     drop(command);
     let printed = listen(&child, &mut stdout, &mut stderr, until);
     let status = end(&mut child).map_err(machine)?;
     let (printed, wrong) = printed?;
-    if status.success() {
-        Ok(printed)
-    } else {
-        Err(format!("returned no metadata: it {}", how(status, &wrong)))
-    }
+    if status.success() { Ok(printed) } else { Err(MetadataError::Failed(how(status, &wrong))) }
 }
 
 fn how(status: ExitStatus, wrong: &[u8]) -> String {
@@ -133,8 +151,8 @@ fn listen(
     stdout: &mut PipeReader,
     stderr: &mut PipeReader,
     until: Instant,
-) -> Result<(Vec<u8>, Vec<u8>), String> {
-    let machine = |error: io::Error| format!("its output cannot be read: {error}");
+) -> Result<(Vec<u8>, Vec<u8>), MetadataError> {
+    let machine = MetadataError::Unreadable;
     let ended = pidfd(child).map_err(machine)?;
     for pipe in [stdout.as_fd(), stderr.as_fd()] {
         fcntl_setfl(pipe, OFlags::NONBLOCK).map_err(|error| machine(error.into()))?;
@@ -148,20 +166,19 @@ fn listen(
         open[1] = open[1] && take(stderr, &mut wrong).map_err(machine)?;
         wrong.drain(..wrong.len().saturating_sub(STDERR_BYTES_MAX));
         if printed.len() > BYTES_MAX {
-            return Err(format!("returned more than {BYTES_MAX} bytes of metadata"));
+            return Err(MetadataError::TooLarge);
         }
         if is_over {
             return Ok((printed, wrong));
         }
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            return Err("did not return its metadata in time".to_owned());
+            return Err(MetadataError::TimedOut);
         }
         let mut fds = vec![PollFd::new(&ended, PollFlags::IN)];
         fds.extend(open[0].then(|| PollFd::new(&*stdout, PollFlags::IN)));
         fds.extend(open[1].then(|| PollFd::new(&*stderr, PollFlags::IN)));
-        let left =
-            Timespec::try_from(left).map_err(|_| "has a time limit that is out of range".to_owned())?;
+        let left = Timespec::try_from(left).map_err(|_| MetadataError::LimitOutOfRange)?;
         retry_on_intr(|| poll(&mut fds, Some(&left))).map_err(|error| machine(error.into()))?;
         // After the exit, one more round reads the remaining output.
         is_over = !fds[0].revents().is_empty();

@@ -33,6 +33,20 @@ pub struct Case {
     pub environment: Environment,
 }
 
+/// Why a fence agent has not done its work for all plugs.
+#[derive(Debug, thiserror::Error)]
+pub enum AgentError {
+    /// The options file or the environment file cannot be used, for this reason.
+    #[error("{0}")]
+    Files(String),
+    /// The level or test was cancelled before the agent ran.
+    #[error("was cancelled before it began")]
+    Cancelled,
+    /// The last failure of each plug that has failed.
+    #[error("{}", .0.join("; "))]
+    Plugs(Vec<String>),
+}
+
 /// Switches all plugs off in parallel, and returns the proof as a sentence once `status` reports each as off.
 /// Failures are retried after a pause until `within` has passed. No process is left running then, nor after
 /// `cancel` is sent or dropped.
@@ -48,7 +62,7 @@ pub async fn switch_off(
     within: Duration,
     programs: Arc<dyn Runner>,
     cancel: oneshot::Receiver<()>,
-) -> Result<String, String> {
+) -> Result<String, AgentError> {
     let proof = proof(&agent);
     let runs = AgentRuns::new(agent, case, within, programs, Role::part);
     all_plugs(runs, cancel, |runs, plug| async move { runs.off_for_certain(plug.as_deref()).await })
@@ -76,7 +90,7 @@ pub(super) async fn all_plugs<T, F>(
     runs: AgentRuns,
     mut cancel: oneshot::Receiver<()>,
     work: impl Fn(Arc<AgentRuns>, Option<String>) -> F,
-) -> Result<Vec<T>, String>
+) -> Result<Vec<T>, AgentError>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, String>> + Send + 'static,
@@ -85,8 +99,8 @@ where
     let (go_on, cancelled) = watch::channel(());
     runs.cancelled = cancelled;
     tokio::select! {
-        read = runs.read_files() => read?,
-        _ = &mut cancel => return Err("was cancelled before it began".to_owned()),
+        read = runs.read_files() => read.map_err(AgentError::Files)?,
+        _ = &mut cancel => return Err(AgentError::Cancelled),
     }
     let targets = action::targets(&runs.agent);
     let runs = Arc::new(runs);
@@ -115,7 +129,7 @@ where
     if bad.is_empty() {
         return Ok(good.into_iter().filter_map(Result::ok).collect());
     }
-    Err(bad.into_iter().filter_map(Result::err).collect::<Vec<_>>().join("; "))
+    Err(AgentError::Plugs(bad.into_iter().filter_map(Result::err).collect()))
 }
 
 /// All runs of an agent for one level or test.

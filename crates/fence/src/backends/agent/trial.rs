@@ -9,7 +9,7 @@ use sitegate_fence_client::status::Found;
 use tokio::sync::oneshot;
 
 use super::action::Action;
-use super::off::{AgentRuns, Case, all_plugs};
+use super::off::{AgentError, AgentRuns, Case, all_plugs};
 
 /// Runs the agent's `status` once for each plug, in parallel, and switches nothing. Only "on" shows that the
 /// agent reaches the plug, and "off" is wrong while the ticket is `armed` here. Takes at most `within`, plus
@@ -25,7 +25,7 @@ pub async fn try_out(
     within: Duration,
     programs: Arc<dyn Runner>,
     cancel: oneshot::Receiver<()>,
-) -> Result<Vec<Found>, String> {
+) -> Result<Vec<Found>, AgentError> {
     let runs = AgentRuns::new(agent, case, within, programs, Role::trial);
     all_plugs(runs, cancel, |runs, plug| async move { Ok(ask(&runs, plug.as_deref(), armed).await) }).await
 }

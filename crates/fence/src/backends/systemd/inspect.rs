@@ -70,7 +70,10 @@ fn unproven(Snapshot { found, table, .. }: &Snapshot, ledger: &mut Ledger, in_a_
     let counts =
         |name: &&String| table[*name].is_down() && !(in_a_fence && ledger.is_due(name, &table[*name]));
     let down: Vec<&String> = found.all.iter().filter(counts).collect();
-    down.into_iter().filter_map(|name| ledger.settle(name, &table[name]).err()).collect()
+    down.into_iter()
+        .filter_map(|name| ledger.settle(name, &table[name]).err())
+        .map(|error| error.to_string())
+        .collect()
 }
 
 /// The predicted result of a fence in the current state.
@@ -140,7 +143,11 @@ async fn irreproducible<'a>(
     let manager = Manager::connect(call).await?;
     let mut all = Vec::new();
     for unit in found.all.iter().map(|name| &table[name]).filter(may_be_due) {
-        all.extend(skipped::reproducible(&manager.properties(&unit.id).await?).err().map(|why| (unit, why)));
+        all.extend(
+            skipped::reproducible(&manager.properties(&unit.id).await?)
+                .err()
+                .map(|why| (unit, why.to_string())),
+        );
     }
     Ok(all)
 }

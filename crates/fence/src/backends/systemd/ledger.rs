@@ -57,6 +57,16 @@ pub(super) struct Ledger {
     saved: BTreeMap<String, Entry>,
 }
 
+/// A unit that is down, but not proven stopped.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{unit} {why}; clean up after it by hand, then run: systemctl reset-failed '{unit}'; rm '{}'", file.display())]
+pub(super) struct NotProven {
+    unit: String,
+    why: String,
+    /// The unit's entry in the ledger.
+    file: PathBuf,
+}
+
 impl Ledger {
     /// Reads the entries of `ticket`.
     ///
@@ -162,22 +172,14 @@ impl Ledger {
     }
 
     /// Decides whether a unit that is down and has no processes is proven stopped, and notes the result.
-    ///
-    /// # Errors
-    /// Why it is not, and what to do about it.
-    pub(super) fn settle(&mut self, name: &str, unit: &Unit) -> Result<(), String> {
+    pub(super) fn settle(&mut self, name: &str, unit: &Unit) -> Result<(), NotProven> {
         let verified = match self.entries.get(name) {
             Some(Entry::Unproven(why)) if !unit.teardown.kill_is_enough => Err(why.clone()),
-            entry => unit.teardown.verify(entry == Some(&Entry::OwesTeardown)),
+            entry => unit.teardown.verify(entry == Some(&Entry::OwesTeardown)).map_err(|why| why.to_string()),
         };
         if let Err(why) = verified {
-            let file = self.directory.join(name);
-            let error = format!(
-                "{name} {why}; clean up after it by hand, then run: systemctl reset-failed '{name}'; rm '{}'",
-                file.display()
-            );
-            self.entries.insert(name.to_owned(), Entry::Unproven(why));
-            return Err(error);
+            self.entries.insert(name.to_owned(), Entry::Unproven(why.clone()));
+            return Err(NotProven { unit: name.to_owned(), why, file: self.directory.join(name) });
         }
         self.entries.entry(name.to_owned()).and_modify(|entry| *entry = Entry::Stopped);
         Ok(())
@@ -235,7 +237,7 @@ mod tests {
         let error = first.settle(VIP, &broken).unwrap_err();
         first.save().unwrap();
         let file = dir.path().join("a:db.units").join(VIP);
-        assert!(error.ends_with(&format!("rm '{}'", file.display())), "{error}");
+        assert!(error.to_string().ends_with(&format!("rm '{}'", file.display())), "{error}");
 
         let mut second = load();
         second.begin([fresh("inactive")].iter());

@@ -38,14 +38,25 @@ async fn connect(bus: Builder<'_>) -> Result<Connection, SystemdError> {
     bus.build().await.map_err(|error| SystemdError::Connect(error.into()))
 }
 
+/// Why systemd has not reported its version.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum VersionError {
+    #[error("{}", in_words(.0))]
+    Call(zbus::Error),
+    #[error("{0}")]
+    Reply(zbus::Error),
+    #[error("it is not a string")]
+    NotText,
+}
+
 /// systemd's version, as it reports it; `None` if the message bus cannot be reached.
-pub(super) async fn version() -> Option<Result<String, String>> {
+pub(super) async fn version() -> Option<Result<String, VersionError>> {
     let connection = connect(Builder::system()).await.ok()?;
     let property = (INTERFACE, "Version");
     let answer = connection.call_method(Some(DESTINATION), PATH, Some(PROPERTIES), "Get", &property).await;
-    Some(answer.map_err(|error| in_words(&error)).and_then(|answer| {
-        let value: OwnedVariant = answer.body().deserialize().map_err(|error| error.to_string())?;
-        text(&value).ok_or_else(|| "it is not a string".to_owned())
+    Some(answer.map_err(VersionError::Call).and_then(|answer| {
+        let value: OwnedVariant = answer.body().deserialize().map_err(VersionError::Reply)?;
+        text(&value).ok_or(VersionError::NotText)
     }))
 }
 

@@ -66,22 +66,27 @@ impl Skipped {
     }
 }
 
+/// Why the stop commands of a service cannot run in another unit.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Irreproducible {
+    #[error("sitegate cannot run that command without reading {0}: {1}")]
+    Unreadable(String, std::io::Error),
+    #[error("sitegate does not run that command, because it cannot reproduce {0}=")]
+    Settings(String),
+}
+
 /// The keys that the files of a service set.
-///
-/// # Errors
-/// Why its stop commands cannot run in another unit.
-pub(super) fn reproducible(service: &Properties) -> Result<BTreeSet<String>, String> {
+pub(super) fn reproducible(service: &Properties) -> Result<BTreeSet<String>, Irreproducible> {
     let mut keys = BTreeSet::new();
     for path in service.files() {
-        let file = std::fs::read(&path)
-            .map_err(|error| format!("sitegate cannot run that command without reading {path}: {error}"))?;
+        let file = std::fs::read(&path).map_err(|error| Irreproducible::Unreadable(path.clone(), error))?;
         keys.extend(surroundings::keys(&String::from_utf8_lossy(&file)));
     }
     let obstacles = Vec::from_iter(surroundings::obstacles(service, &keys));
     if obstacles.is_empty() {
         return Ok(keys);
     }
-    Err(format!("sitegate does not run that command, because it cannot reproduce {}=", obstacles.join("=, ")))
+    Err(Irreproducible::Settings(obstacles.join("=, ")))
 }
 
 /// The settings of the unit that runs the unrecorded stop commands of `unit`.

@@ -284,7 +284,7 @@ impl<'a> Stopping<'a> {
                     }
                 });
             } else if let Err(why) = self.ledger.settle(name, unit) {
-                round.unproven.push(why);
+                round.unproven.push(why.to_string());
             } else if unit.teardown.is_needed() && unit.teardown.failure.is_some() {
                 // A daemon-reload would erase the proof and leave the failure, which would fail the next
                 // fence.

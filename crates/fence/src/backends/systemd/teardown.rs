@@ -52,6 +52,23 @@ pub(super) enum Outcome {
     Failed(String),
 }
 
+/// Why a unit that is down may have left something behind. Each message follows the unit's name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Leftover {
+    #[error("lost its stop commands while it ran: its unit file was edited, masked or removed")]
+    CommandsLost,
+    #[error("was unmounted lazily, so its file system may still be in use")]
+    Detached,
+    #[error("did not stop cleanly: {command} {how}")]
+    CommandFailed { command: String, how: String },
+    #[error("failed ({failure}), and {command} is not known to have run")]
+    UnitFailed { command: String, failure: String },
+    #[error("crashed, or was stopped during a start or reload, so systemd skipped {0}")]
+    Skipped(String),
+    #[error("has CollectMode=inactive-or-failed, and systemd has forgotten how {0} ended")]
+    Forgotten(String),
+}
+
 impl Teardown {
     /// Whether ending its processes is not enough.
     pub(super) fn is_needed(&self) -> bool {
@@ -80,20 +97,15 @@ impl Teardown {
 
     /// Checks the teardown of a unit that is down. `owed`: the unit is known to have been started with a
     /// teardown.
-    ///
-    /// # Errors
-    /// Why something of the unit may be left, as the rest of a sentence that begins with its name.
-    pub(super) fn verify(&self, owed: bool) -> Result<(), String> {
+    pub(super) fn verify(&self, owed: bool) -> Result<(), Leftover> {
         if self.kill_is_enough || !owed && self.failure.is_none() {
             return Ok(());
         }
         if !self.is_needed() && owed {
-            return Err(
-                "lost its stop commands while it ran: its unit file was edited, masked or removed".to_owned()
-            );
+            return Err(Leftover::CommandsLost);
         }
         if self.detaches && owed {
-            return Err("was unmounted lazily, so its file system may still be in use".to_owned());
+            return Err(Leftover::Detached);
         }
         let Some(StopCommand { setting, program, outcome }) = self
             .commands
@@ -104,14 +116,10 @@ impl Teardown {
         };
         let command = format!("{setting}={program}");
         match (outcome, &self.failure) {
-            (Outcome::Failed(how), _) => Err(format!("did not stop cleanly: {command} {how}")),
-            (_, Some(failure)) => Err(format!("failed ({failure}), and {command} is not known to have run")),
-            _ if self.has_started => {
-                Err(format!("crashed, or was stopped during a start or reload, so systemd skipped {command}"))
-            }
-            _ if self.forgets_failure => Err(format!(
-                "has CollectMode=inactive-or-failed, and systemd has forgotten how {command} ended"
-            )),
+            (Outcome::Failed(how), _) => Err(Leftover::CommandFailed { command, how: how.clone() }),
+            (_, Some(failure)) => Err(Leftover::UnitFailed { command, failure: failure.clone() }),
+            _ if self.has_started => Err(Leftover::Skipped(command)),
+            _ if self.forgets_failure => Err(Leftover::Forgotten(command)),
             // systemd has unloaded it or was reloaded since, and would have remembered a failure.
             _ => Ok(()),
         }

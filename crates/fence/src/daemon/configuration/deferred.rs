@@ -9,7 +9,7 @@ use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::PRIVATE_FILE;
 
-use crate::definition::Deferred;
+use crate::definition::{Deferred, DefinitionError};
 
 /// Private, like the accepted file: commands may hold passwords.
 const FILE_NAME: &str = "deferred.json";
@@ -32,11 +32,12 @@ impl Deferred {
 
 /// The accepted file and what was deferred, from the runtime directory; `None` if no daemon has run since the
 /// boot.
-pub(crate) fn of_this_boot(runtime_dir: &Path) -> Result<Option<(String, Deferred)>, String> {
-    let read = |name| durable::read(&runtime_dir.join(name)).map_err(|error| error.to_string());
+pub(crate) fn of_this_boot(runtime_dir: &Path) -> Result<Option<(String, Deferred)>, DefinitionError> {
+    let read = |name| durable::read(&runtime_dir.join(name)).map_err(DefinitionError::File);
     let Some(text) = read(crate::accepted::FILE_NAME)? else { return Ok(None) };
     let deferred = read(FILE_NAME)?.map(|text| serde_json::from_slice::<Deferred>(&text)).transpose();
-    let deferred = deferred.map_err(|error| format!("{FILE_NAME}: {error}"))?.unwrap_or_default();
+    let deferred =
+        deferred.map_err(|error| DefinitionError::Json(FILE_NAME.into(), error))?.unwrap_or_default();
     Ok(Some((String::from_utf8_lossy(&text).into_owned(), deferred)))
 }
 
@@ -47,10 +48,10 @@ pub(crate) fn in_force_before(
     path: &Path,
     text: &str,
     deferred: &Deferred,
-) -> Result<Option<Config>, String> {
+) -> Result<Option<Config>, DefinitionError> {
     let parse = |text: &str| {
         sitegate_backend::config::parse(&Source::new(path, text), &config.backends)
-            .map_err(|error| error.without_text().to_string())
+            .map_err(|error| DefinitionError::Invalid(error.without_text()))
     };
     if text == config.text && deferred.is_empty() {
         return Ok(None);

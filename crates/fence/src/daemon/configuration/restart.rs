@@ -12,7 +12,7 @@ use tracing::{error, warn};
 
 use super::deferred::{in_force_before, of_this_boot};
 use super::plans::{Pending, Plans};
-use crate::definition::Definition;
+use crate::definition::{Definition, DefinitionError};
 
 /// The plans to start with. `config` was read from `path`. `open` are the resources that are armed or being
 /// fenced, since the boots `armed_in`.
@@ -36,7 +36,7 @@ fn carry_on(
     path: &Path,
     open: &BTreeSet<Name>,
     armed_in: &BTreeSet<String>,
-) -> Result<(), String> {
+) -> Result<(), DefinitionError> {
     // The copy in the runtime directory is also kept while the disk fails, and by earlier releases.
     let (text, deferred, is_same_boot) = match of_this_boot(&plans.config.runtime_dir) {
         Ok(Some((text, deferred))) => (text, deferred, true),

@@ -50,7 +50,7 @@ use crate::programs::{Accounts, Places, Programs};
 use crate::publisher::Publisher;
 use crate::reboot::{Restarter, restart_machine};
 use crate::records::Records;
-use crate::store::Store;
+use crate::store::{Store, Unwritable};
 use crate::watchdog::WatchdogControl;
 
 pub(crate) fn set_up(
@@ -100,7 +100,7 @@ pub(crate) fn set_up(
 
     let mut pump = FencePump::new(deadman);
     if let Some(why) = store_failed {
-        pump.fail_store(why);
+        pump.fail_store(why.to_string());
     }
 
     raise_open_files(config);
@@ -198,7 +198,7 @@ struct Opened {
     lock: Option<LockFile>,
     loaded: Loaded,
     /// The journal, or why it cannot be written.
-    journal: Result<Journal, String>,
+    journal: Result<Journal, Unwritable>,
 }
 
 /// Opens the stored state. An unusable disk ends the start, unless a resource is armed or being fenced:
@@ -238,7 +238,7 @@ fn open_state(
         Ok(journal) => Ok(journal),
         Err(error) if loaded.records.values().all(|record| record.open.is_none()) => return Err(error),
         Err(error) => {
-            let why = with_causes(&error);
+            let why = Unwritable::because(&error);
             error!(
                 "THE STATE CANNOT BE WRITTEN: armed tickets are still renewed and fenced, but this site can neither arm tickets nor write receipts; fix the disk and restart sitegate-fenced: {why}"
             );

@@ -10,6 +10,7 @@ use std::time::Duration;
 use sitegate_backend::config::{Config, Plan, Resource};
 use sitegate_backend::program::{Abort, ProgramError, Role};
 use sitegate_backend::{BackendError, Health, Verb, off_loop};
+use sitegate_deadman::ActionError;
 use sitegate_fence_client::findings::{Finding, Kind};
 use sitegate_fence_client::status::Resetting;
 use sitegate_fence_client::wire::{Activity, Boot, Name, Notice, Span};
@@ -196,7 +197,7 @@ impl Monitor {
         if matches!(result, Ok(Health::Up)) {
             self.running_at.insert(name.clone(), check.began);
         }
-        let result = (result.map_err(|error| error.to_string()), timed_out);
+        let result = (result.map_err(|error| ActionError::new(error.to_string())), timed_out);
         if let Some(verdict) = self.services.end(Boot(boot_ns()), check, result, terms) {
             report(verdict, (check, self.running_at.get(name).copied()), &resource.plan, findings);
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
+use sitegate_deadman::ActionError;
 use sitegate_fence_client::request::Reply;
 use sitegate_fence_client::wire::Refusal;
 use sitegate_host::causes::with_causes;
@@ -73,8 +74,8 @@ impl JoinedProcesses {
     /// Sends SIGTERM to all, and waits until they have ended.
     ///
     /// # Errors
-    /// A sentence that names the processes that did not end in time.
-    pub(crate) async fn terminate(mut self) -> Result<(), String> {
+    /// Some processes did not end in time.
+    pub(crate) async fn terminate(mut self) -> Result<(), ActionError> {
         for process in &self.processes {
             if let Err(error) = process::ask_to_end(*process) {
                 warn!(pid = process.pid, "cannot send SIGTERM to the joined processes: {error}");
@@ -90,10 +91,10 @@ impl JoinedProcesses {
                 let count = self.processes.len();
                 let name = process::name(first.pid);
                 let within = self.within.as_millis();
-                return Err(format!(
+                return Err(ActionError::new(format!(
                     "{count} joined processes did not exit within {within} ms of SIGTERM, including {} ({name})",
                     first.pid
-                ));
+                )));
             }
             tokio::time::sleep(POLL).await;
         }

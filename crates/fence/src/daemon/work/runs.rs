@@ -8,6 +8,7 @@ use std::time::Duration;
 use sitegate_backend::config::{Hook, Level, Plan, Resource};
 use sitegate_backend::program::Role;
 use sitegate_backend::{BackendError, BoxFuture, Machine, Presence, Verb, leases};
+use sitegate_deadman::ActionError;
 use sitegate_deadman::RunId;
 use sitegate_fence_client::site::Predecessor;
 use sitegate_fence_client::wire::{Deadline, Name, Proof, Reason, Token};
@@ -79,7 +80,8 @@ impl Runs {
         tokio::spawn(async move {
             let killed = containment.kill(&resource, None, within).await;
             let result = killed.map(|swept| proof(killed_text(swept))).map_err(|left| left.to_string());
-            tell(&done, Completion::Run { resource, run, end: End::Kill(result) }).await;
+            tell(&done, Completion::Run { resource, run, end: End::Kill(result.map_err(ActionError::new)) })
+                .await;
         });
     }
 
@@ -124,9 +126,9 @@ impl Runs {
                 place = async { room?.acquire_owned().await.ok() } => {
                     let result = if verb == Verb::Start { driver.start(attempt) } else { driver.stop(attempt) }.await;
                     drop(place);
-                    and_end(result.map_err(|error| error.to_string()), joined).await
+                    and_end(result.map_err(|error| error.to_string()).map_err(ActionError::new), joined).await
                 }
-                _ = &mut attempt.cancel => Err("was cancelled before it began".to_owned()),
+                _ = &mut attempt.cancel => Err(ActionError::new("was cancelled before it began")),
             };
             tell(&done, Completion::Run { resource: name, run, end: end(result) }).await;
         });
@@ -176,7 +178,15 @@ impl Runs {
                     Err("the level reported success, but `status` shows that the resource still runs"
                         .to_owned());
             }
-            tell(&done, Completion::Run { resource: name, run, end: End::Level(fenced.map(proof)) }).await;
+            tell(
+                &done,
+                Completion::Run {
+                    resource: name,
+                    run,
+                    end: End::Level(fenced.map(proof).map_err(ActionError::new)),
+                },
+            )
+            .await;
         });
     }
 
@@ -211,9 +221,9 @@ fn proof(what: String) -> Proof {
 /// Ends the joined processes after the `stop` hook. A stop is cancelled only by a fence, which kills them
 /// too.
 async fn and_end(
-    result: Result<(), String>,
+    result: Result<(), ActionError>,
     joined_processes: Option<JoinedProcesses>,
-) -> Result<(), String> {
+) -> Result<(), ActionError> {
     let Some(joined_processes) = joined_processes else { return result };
     let ended = joined_processes.terminate().await;
     result.and(ended)
@@ -277,7 +287,9 @@ mod tests {
         std::thread::spawn(move || disk.read_to_end(&mut Vec::new()));
         core.written(writers.store.outcomes.recv().await.unwrap());
         let end = ends.recv().await.unwrap();
-        assert!(matches!(end, Completion::Run { end: End::Level(Err(why)), .. } if why == "it failed"));
+        assert!(
+            matches!(end, Completion::Run { end: End::Level(Err(why)), .. } if why.to_string() == "it failed")
+        );
         tries.recv_timeout(SOON).unwrap();
     }
 

@@ -1,5 +1,6 @@
 //! The transitions in a world of the deadman: the choices in each state, and their effects.
 
+use sitegate_deadman::ActionError;
 use sitegate_deadman::{Acts, Deadman, Directive, Save, Step, may_exec};
 use sitegate_types::{Arming, Name, Reason, Refusal};
 
@@ -298,8 +299,8 @@ impl<'a> Rules<'a> {
         let failed = (ending == Ending::Fails).then(|| "failed".to_owned());
         let result = failed.clone().map_or_else(|| Ok(proof("done")), Err);
         match what {
-            What::Kill(_) => deadman.kill_done(now, &resource, run, result),
-            What::Level(_) => deadman.level_done(now, &resource, run, result),
+            What::Kill(_) => deadman.kill_done(now, &resource, run, result.map_err(ActionError::new)),
+            What::Level(_) => deadman.level_done(now, &resource, run, result.map_err(ActionError::new)),
             What::Stop => deadman.stop_done(now, &resource, run, failed),
         }
         scene.succeeded = match what {

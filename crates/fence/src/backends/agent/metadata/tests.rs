@@ -67,10 +67,10 @@ fn says_why_there_is_none() {
     ] {
         let within = if why.contains("in time") { Duration::from_millis(300) } else { SOON };
         let program = script(dir.path(), "fence_x", body);
-        let error = Metadata::ask(Path::new(&program), within).unwrap_err();
+        let error = Metadata::ask(Path::new(&program), within).unwrap_err().to_string();
         assert!(error.contains(why), "{body}: {error}");
     }
-    let error = Metadata::ask(&dir.path().join("absent"), SOON).unwrap_err();
+    let error = Metadata::ask(&dir.path().join("absent"), SOON).unwrap_err().to_string();
     assert!(error.contains("does not exist"), "{error}");
 }
 

@@ -53,7 +53,7 @@ fn a_stop_command_that_failed_or_did_not_run_is_no_proof() {
         (Teardown { detaches: true, ..Teardown::default() }, true, "lazily"),
         (Teardown::default(), true, "lost its stop commands"),
     ] {
-        let error = teardown.verify(owed).unwrap_err();
+        let error = teardown.verify(owed).unwrap_err().to_string();
         assert!(error.contains(why), "{teardown:?}: {error}");
     }
 }
