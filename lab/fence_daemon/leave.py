@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`sitegate site leave` while sitegated refuses requests: python3 tests/leave.py PROGRAMS
+"""`sitegate site leave` while sitegated refuses requests: python3 lab/fence_daemon/leave.py PROGRAMS
 
 The fence daemon is real. A stand-in plays sitegated, because a real one refuses only in the moment in which it stops. Needs no root.
 """

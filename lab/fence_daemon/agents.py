@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Levels with the fence agents that Debian ships: python3 tests/agents.py [--programs DIR]
+"""Levels with the fence agents that Debian ships: python3 lab/fence_daemon/agents.py [--programs DIR]
 
 Runs sitegate-fenced in a directory of its own, and has it fence with the real fence_dummy, and with the real fence_ipmilan on an
 ipmitool that plays management controllers: honest ones, one that lies, one that hangs. Looks at receipts, at what the controllers
@@ -21,7 +21,7 @@ import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parent.parent.parent
 NEEDED = {"/usr/sbin/fence_dummy": "fence-agents", "/usr/sbin/fence_ipmilan": "fence-agents"}
 # Longest wait for the end of a level, or for the daemon.
 PATIENCE_S = 60.0

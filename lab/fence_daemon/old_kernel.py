@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The fence daemon on kernels that lack a system call: python3 tests/old_kernel.py [--programs DIR]
+"""The fence daemon on kernels that lack a system call: python3 lab/fence_daemon/old_kernel.py [--programs DIR]
 
 No old kernel is booted. A seccomp filter makes this kernel answer as Linux 5.3 to 5.9 do (pidfd_open takes no flags), and as earlier
 ones do (there is no pidfd_open). Needs no root. Prints one line for each thing that holds; the exit code is 0 only if all do.
