@@ -1,4 +1,4 @@
-//! All three configuration files. Each parser gets each text.
+//! Fuzzes all three configuration files. Each parser gets each text.
 
 use sitegate_config::{Configuration, Formation, FormationDigest, Local};
 use sitegate_host::diagnostic::{ConfigError, Source};

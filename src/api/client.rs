@@ -104,7 +104,7 @@ impl Connect for OwnSite {
 /// daemons do.
 #[derive(Debug)]
 struct Remote {
-    /// Never empty.
+    /// The addresses to try, at least one.
     addresses: Vec<Address>,
     credentials: Arc<Credentials>,
     resolver: Resolver,

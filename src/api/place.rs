@@ -28,7 +28,7 @@ use sitegate_terminal::failure::Failure;
 pub(crate) struct PlaceArgs {
     /// The Unix socket of the member on this host [default: as in /etc/sitegate/member.toml] [env:
     /// SITEGATE_SOCKET]
-    // Not clap's `env`: it would conflict with --member, which is to win over the environment.
+    // clap's `env` is not used, because it would conflict with --member, which must win over the environment.
     #[arg(long, value_name = "PATH", conflicts_with = "member")]
     socket: Option<PathBuf>,
     /// Connect to this member over TLS, with an operator's or viewer's certificate [default on a workstation:

@@ -70,7 +70,8 @@ impl Target {
         hints::of_command(failure, &self.instance, request, &self.ticket)
     }
 
-    /// Asking another site takes this member's key, which the users of the socket's group cannot read.
+    /// Whether this user can ask other sites. That takes this member's key, which the users of the socket's
+    /// group cannot read.
     fn can_ask_other_sites(&self) -> bool {
         Configuration::load(&self.instance.directory)
             .is_ok_and(|loaded| File::open(loaded.local.tls.key).is_ok())

@@ -150,7 +150,7 @@ impl Layout {
                 Ok(own > Tie::None && others.iter().all(|other| tie(other, &formation) <= own))
             }
             Err(_) if !self.main.join(FORMATION_FILE).exists() => Ok(is_first),
-            // Commands must work while somebody edits formation.toml, but never on a guess.
+            // Commands must work while formation.toml is being edited, but never on a guess.
             Err(_) if is_first && others.is_empty() => Ok(true),
             Err(error) => Err(error.into()),
         }

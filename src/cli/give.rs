@@ -176,8 +176,8 @@ impl Start {
         })
     }
 
-    /// A site's published state can lag behind the vote that gave it a ticket, so only a second answer proves
-    /// that it has given up.
+    /// Fetches the state of the starts. A site's published state can lag behind the vote that gave it a
+    /// ticket, so only a second answer proves that it has given up.
     async fn poll(&self) -> Result<Starts, sitegate_api::Error> {
         let starts = self.client.starts(&self.query).await?;
         if starts.given_up == 0 {

@@ -95,7 +95,7 @@ pub(super) async fn replace(args: &HostArgs) -> Result<(), Failure> {
 }
 
 impl HostArgs {
-    /// The bundle is written while the command waits, because the new host needs it to join.
+    /// Sends the change, and writes the bundle while it waits, because the new host needs that to join.
     async fn give(&self, request: MembersRequest) -> Result<(), Failure> {
         let wait = &self.member.how.wait.around(self.dir.as_deref(), Some(&self.member.name));
         let directory = self.directory(&wait.place).await?;

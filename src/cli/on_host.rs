@@ -20,7 +20,7 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
 
-/// More than the addresses of any formation.
+/// The longest input line, more than the addresses of any formation.
 const LINE_BYTES_MAX: u64 = 1024 * 1024;
 /// How long the member's port may take to accept a connection from its own host.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);

@@ -68,7 +68,7 @@ pub(crate) struct ReportArgs {
 struct BugReport {
     archive: Archive,
     secrets: Secrets,
-    /// What is missing or altered, and why.
+    /// Notes on the parts that are missing or altered, with the reasons.
     notes: Vec<String>,
 }
 

@@ -86,7 +86,7 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     }
 }
 
-/// Home, and erase all below; see console_codes(4).
+/// The escape sequence that clears the screen; see console_codes(4).
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 /// The shortest refresh interval. Faster refreshes would only load the member.
 const EVERY_MIN: Duration = Duration::from_millis(100);

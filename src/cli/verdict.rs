@@ -25,7 +25,8 @@ impl State {
         }
     }
 
-    /// A severity of a newer release counts as critical: it must not go unnoticed.
+    /// The state for a problem. An unknown severity of a newer release counts as critical, so that it does
+    /// not go unnoticed.
     pub(super) fn of(problem: &Problem) -> Self {
         if problem.severity == Severity::Warning { Self::Warning } else { Self::Critical }
     }

@@ -19,7 +19,7 @@ pub(super) const NAME: &str = "fence_sitegate";
 const INPUT_BYTES_MAX: u64 = 64 * 1024;
 /// Other names of options, as callers send them.
 const ALIASES: [(&str, &str); 2] = [("port", "plug"), ("option", "action")];
-/// What callers send to every agent.
+/// The options that callers send to every agent, and that this one ignores.
 const IGNORED: [&str; 4] = ["agent", "fail_time", "nodeid", "nodename"];
 
 const AFTER_HELP: &str = "\

@@ -278,7 +278,7 @@ async fn nobody_joins_for_another() {
     assert!(site.text("said").contains("it has exited"), "{}", site.text("said"));
 }
 
-/// Otherwise the first ticket's fence would miss a process that the second has taken.
+/// Without this rule, the first ticket's fence would miss a process that the second has taken.
 #[tokio::test]
 async fn what_belongs_to_one_ticket_cannot_join_another() {
     let mut site = Site::new();

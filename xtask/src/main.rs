@@ -8,7 +8,7 @@ mod fuzz;
 mod launch;
 mod mutants;
 
-// Only for its features: see Cargo.toml.
+// This dependency is only here for its features: see Cargo.toml.
 use hashbrown as _;
 
 use std::ffi::OsString;

@@ -22,7 +22,7 @@ pub struct AttributesQuery {
 pub struct TicketAttributes {
     /// The ticket.
     pub ticket: String,
-    /// Each site is read separately.
+    /// The attributes at each site, which are read separately.
     pub sites: Vec<SiteAttributes>,
 }
 
@@ -128,7 +128,7 @@ pub enum WriteOutcome {
         code: RefusalCode,
         /// The reason, for people.
         text: String,
-        /// What to do instead; may be empty.
+        /// Advice for the user; may be empty.
         hint: String,
     },
     /// The write may have taken effect, or may still do so.

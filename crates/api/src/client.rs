@@ -58,7 +58,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b
 pub struct Client(Transport);
 
 impl Client {
-    /// For the member whose Unix socket is at `path`.
+    /// A client for the member whose Unix socket is at `path`.
     pub fn unix(path: impl Into<PathBuf>) -> Self {
         Self(Transport { keep_alive: false, ..Self::new(Unix(path.into())).0 })
     }
@@ -69,7 +69,7 @@ impl Client {
         Self::new(Tls { address: address.into(), config })
     }
 
-    /// For the member that `connector` reaches.
+    /// A client for the member that `connector` reaches.
     pub fn new(connector: impl Connect) -> Self {
         Self(Transport {
             connector: Arc::new(connector),
@@ -92,7 +92,7 @@ impl Client {
         Self(Transport { reply_bytes_max, ..self.0 })
     }
 
-    /// For a caller that sets new hosts up itself: see [`BUNDLE_HEADER`](crate::BUNDLE_HEADER).
+    /// Marks the caller as one that sets new hosts up itself: see [`BUNDLE_HEADER`](crate::BUNDLE_HEADER).
     #[must_use]
     pub fn with_bundle(self, has_bundle: bool) -> Self {
         Self(Transport { has_bundle, ..self.0 })

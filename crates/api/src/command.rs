@@ -26,7 +26,7 @@ pub struct CommandRequest {
     /// sites hold; for attributes if not the site that is asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
-    /// For `readmit`.
+    /// For `readmit`: the member's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
     /// For `standby`: keep the tickets that the site holds.
@@ -144,7 +144,7 @@ pub enum Progress {
         /// The number of the request: a repeated number is the same command.
         request: u64,
     },
-    /// A quorum has stored the command: it takes effect even if nobody waits.
+    /// A quorum has stored the command, so it takes effect even if the client stops waiting.
     Recorded,
     /// The command is waiting. The line is sent again when the reason changes.
     Waiting {
@@ -159,7 +159,7 @@ pub enum Progress {
         code: RefusalCode,
         /// The reason, for people.
         text: String,
-        /// What to do instead; may be empty.
+        /// Advice for the user; may be empty.
         hint: String,
     },
     /// Advice, or a step. Only for dry runs, and for changes of the members or the configuration.
@@ -169,13 +169,13 @@ pub enum Progress {
     },
     /// The state of one ticket, as the survivors of a recovery know it.
     Ticket {
-        /// Its name.
+        /// The ticket's name.
         ticket: String,
-        /// The last site known to have held it.
+        /// The last site known to have held the ticket.
         last_holder: Option<String>,
         /// The token of that site; 0 if there is none.
         token: u64,
-        /// Whether it is paused.
+        /// Whether the ticket is paused.
         paused: bool,
         /// The other fields in one line.
         text: String,
@@ -204,12 +204,12 @@ pub enum Progress {
         code: RefusalCode,
         /// The reason, for people.
         text: String,
-        /// What to do instead; may be empty.
+        /// Advice for the user; may be empty.
         hint: String,
     },
     /// The wait has timed out; a recorded request may still take effect. The last line.
     Timeout {
-        /// What the command was waiting for, for people.
+        /// A description of what the command was waiting for.
         text: String,
     },
     /// An event that this release does not know.
@@ -273,7 +273,7 @@ pub struct Starts {
     pub given_up: usize,
     /// The ticket in the worst state.
     pub ticket: Option<String>,
-    /// That ticket's state, in a sentence; empty without one.
+    /// The state of the reported ticket, in a sentence; empty if there is none.
     pub text: String,
 }
 

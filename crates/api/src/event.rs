@@ -8,9 +8,9 @@ use crate::problem::Problem;
 /// Something that happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// The same on all members, so that receivers can deduplicate.
+    /// The event's ID, which is the same on all members so that receivers can deduplicate.
     pub id: String,
-    /// When it happened.
+    /// The time of the event.
     pub at: String,
     /// The kind of event.
     pub kind: EventKind,
@@ -18,7 +18,7 @@ pub struct Event {
     pub ticket: Option<String>,
     /// The member, if it is about one.
     pub member: Option<String>,
-    /// One line for people.
+    /// A one-line description of the event.
     pub text: String,
     /// Set if a ticket's holder changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,7 +45,7 @@ impl Event {
 pub struct Folded {
     /// How many tickets there are.
     pub count: usize,
-    /// The first 100 of their names.
+    /// The names of the first 100 tickets.
     pub tickets: Vec<String>,
 }
 

@@ -91,7 +91,7 @@ pub struct ApplyRequest {
 pub struct Outcome {
     /// The members whose votes count.
     pub voters: Vec<String>,
-    /// How many more of them may be lost without losing the quorum. Those that are down count as lost.
+    /// How many more voters may be lost without losing the quorum. Voters that are down count as lost.
     pub survives: usize,
     /// The version of the configuration; 0 if none was ever applied.
     pub config_version: u64,
@@ -100,7 +100,7 @@ pub struct Outcome {
 /// `GET /v1/config`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigText {
-    /// Its version; 0 if none was ever applied, and the text is this member's file.
+    /// The configuration's version; 0 if none was ever applied, and the text is this member's file.
     pub version: u64,
     /// formation.toml with its comments, and with the current members.
     pub text: String,
@@ -120,9 +120,9 @@ pub struct ConfigHistory {
 pub struct ConfigVersion {
     /// The version's number, from 1.
     pub version: u64,
-    /// When it was applied, by the clock of `via`.
+    /// When the version was applied, by the clock of `via`.
     pub at: String,
-    /// Who applied it.
+    /// The user who applied the version.
     pub by: String,
     /// The member that took the command.
     pub via: Option<String>,
@@ -147,7 +147,7 @@ pub struct Verdict {
     pub warnings: Vec<String>,
 }
 
-/// `POST /v1/reload`, if it went well.
+/// The reply to a successful `POST /v1/reload`.
 #[cfg(feature = "client")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReloadAnswer {

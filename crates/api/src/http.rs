@@ -1,4 +1,4 @@
-//! What all routes share: headers, the server's name, and the body of an error.
+//! The parts that all routes share: headers, the server's name, and the body of an error.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,9 +16,9 @@ pub const MEMBER_DNS_NAME: &str = "sitegate.invalid";
 /// The body of every error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorBody {
-    /// What failed, and why.
+    /// The failure and its cause.
     pub error: String,
-    /// What to do about it.
+    /// Advice on how to fix the error.
     pub hint: Option<String>,
 }
 /// Where the deputies of a site without a cluster manager report to its seat.

@@ -40,25 +40,25 @@ pub const RECIPE: &str = "replica-recipe";
 pub struct Names {
     /// The agent's program and unit.
     pub agent: &'static str,
-    /// See [`ROLE`].
+    /// The name of the attribute [`ROLE`] for this kind of agent.
     pub role: &'static str,
-    /// See [`MODE`].
+    /// The name of the attribute [`MODE`] for this kind of agent.
     pub mode: &'static str,
     /// The attribute with the lag limit in asynchronous mode: in bytes for PostgreSQL, and in milliseconds
     /// for a recipe.
     pub max_lag: &'static str,
-    /// See [`REQUEST`].
+    /// The name of the attribute [`REQUEST`] for this kind of agent.
     pub request: &'static str,
-    /// See [`REPLY`].
+    /// The name of the attribute [`REPLY`] for this kind of agent.
     pub reply: &'static str,
-    /// See [`PROBLEM`].
+    /// The name of the attribute [`PROBLEM`] for this kind of agent.
     pub problem: &'static str,
-    /// See [`SYSTEM`].
+    /// The name of the attribute [`SYSTEM`] for this kind of agent.
     pub system: &'static str,
 }
 
 impl Names {
-    /// For PostgreSQL.
+    /// The attribute names of PostgreSQL's agent.
     pub const POSTGRES: Self = Self {
         agent: "sitegate-postgres",
         role: ROLE,
@@ -69,7 +69,7 @@ impl Names {
         problem: PROBLEM,
         system: SYSTEM,
     };
-    /// For a recipe.
+    /// The attribute names of a recipe's agent.
     pub const RECIPE: Self = Self {
         agent: "sitegate-replica",
         role: "replica-role",
@@ -99,7 +99,7 @@ pub struct Database {
     pub mode: Option<Mode>,
     /// How much WAL the standby lacked when the last primary reported it.
     pub lag_bytes: Option<u64>,
-    /// How much of its WAL the standby had not replayed then.
+    /// How much of the primary's WAL the standby had not replayed at the last measurement.
     #[serde(default)]
     pub replay_lag_bytes: Option<u64>,
     /// The sites.
@@ -116,7 +116,7 @@ pub struct Server {
     /// The role that its agent last reported; null while the site is unreachable, and before the first
     /// report.
     pub role: Option<ServerRole>,
-    /// Whether it may take over; null before the first grant.
+    /// Whether the server may take over; null before the first grant.
     pub in_sync: Option<InSync>,
     /// The server's problem, if it needs an operator.
     pub problem: Option<String>,
@@ -126,7 +126,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// From the attributes of `site`; `None` if no agent has reported there.
+    /// The server as the attributes of `site` describe it; `None` if no agent has reported there.
     pub fn of<'a>(
         site: &str,
         is_reachable: bool,
@@ -199,7 +199,7 @@ impl Database {
         }
     }
 
-    /// The names of its agents' attributes.
+    /// The names of the attributes that this database's agents write.
     #[must_use]
     pub fn names(&self) -> &'static Names {
         if self.recipe.is_some() { &Names::RECIPE } else { &Names::POSTGRES }
@@ -245,19 +245,19 @@ open_enum! {
 open_enum! {
     /// The role of a server.
     ServerRole {
-        /// It accepts writes.
+        /// The server accepts writes.
         Primary = "primary",
-        /// It is in recovery.
+        /// The server is in recovery.
         Standby = "standby",
-        /// Its agent takes a base backup.
+        /// The agent is taking a base backup.
         Cloning = "cloning",
-        /// Its agent rewinds it.
+        /// The agent is rewinding the server.
         Rewinding = "rewinding",
-        /// It does not run.
+        /// The server is not running.
         Stopped = "stopped",
-        /// It has no data yet.
+        /// The server has no data yet.
         Empty = "empty",
-        /// Its directory holds another cluster, which is never promoted.
+        /// The data directory holds another cluster, which is never promoted.
         Foreign = "foreign",
     }
 }

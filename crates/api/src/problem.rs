@@ -9,15 +9,15 @@ use crate::open_enum::open_enum;
 pub struct Problem {
     /// The kind of problem.
     pub id: ProblemId,
-    /// How urgent it is.
+    /// The problem's severity.
     pub severity: Severity,
     /// The ticket, if it is about one.
     pub ticket: Option<String>,
     /// The member, if it is about one.
     pub member: Option<String>,
-    /// When it began.
+    /// When the problem began.
     pub started_at: String,
-    /// One sentence.
+    /// The problem, in one sentence.
     pub text: String,
     /// The page and section of the manual with the remedy.
     pub runbook: String,

@@ -12,7 +12,7 @@ pub struct StatusQuery {
     pub consistent: Option<String>,
     /// Comma-separated names, with `*` and `?` as wildcards.
     pub ticket: Option<String>,
-    /// Only the tickets that this site holds; `none` for those that nobody holds.
+    /// Only the tickets that this site holds; `none` for those without a holder.
     pub holder: Option<String>,
     /// Only the tickets in this state.
     pub state: Option<TicketFilter>,
@@ -54,7 +54,7 @@ open_enum! {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WatchQuery {
-    /// As in [`StatusQuery`].
+    /// The ticket selection, as in [`StatusQuery`].
     pub ticket: Option<String>,
     /// The `position` of the last line of an earlier watch, to resume from.
     pub position: Option<String>,
@@ -74,7 +74,7 @@ pub struct HistoryQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ConfigQuery {
-    /// By default, the version in force.
+    /// The configuration version to return; by default, the one in force.
     pub version: Option<u64>,
 }
 
@@ -90,8 +90,8 @@ pub struct MetricsQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TicketMetricsQuery {
-    /// As in [`StatusQuery`].
+    /// The ticket selection, as in [`StatusQuery`].
     pub ticket: Option<String>,
-    /// As in [`StatusQuery`].
+    /// The holder selection, as in [`StatusQuery`].
     pub holder: Option<String>,
 }

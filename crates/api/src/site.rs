@@ -28,7 +28,7 @@ pub struct DrillRequest {
 pub enum DrillStep {
     /// Stop renewing the ticket.
     Begin,
-    /// Renew it again, or take it back.
+    /// Renew the ticket again, or take it back.
     Cancel,
     /// Record the result.
     Report {
@@ -61,6 +61,6 @@ pub struct SiteIdentity {
 #[cfg(feature = "fence")]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FenceHistory {
-    /// Oldest first.
+    /// The history's entries, oldest first.
     pub entries: Vec<sitegate_fence_client::status::HistoryEntry>,
 }

@@ -41,7 +41,7 @@ pub struct Status {
     /// How many voters may be lost without losing the quorum, when all are up.
     #[serde(default)]
     pub survives: usize,
-    /// What a change of the members waits for; null if none is under way.
+    /// The condition that a membership change is waiting for; null if none is in progress.
     #[serde(default)]
     pub change_waits_for: Option<String>,
     /// Members whose formation.toml differs.
@@ -78,21 +78,21 @@ pub struct Summary {
     pub tickets: usize,
     /// How many each site holds; sites that hold none are left out.
     pub held: BTreeMap<String, usize>,
-    /// How many this site holds with its fence daemon armed. Those that resume, stop or are being fenced may
-    /// run here, too. Older members omit it.
+    /// How many tickets this site holds with its fence daemon armed. Tickets that are resuming, stopping or
+    /// being fenced may run here too. Older members omit this field.
     #[serde(default)]
     pub armed: usize,
     /// How many run: their holder is reachable, and has started a service that is not known to be down. Older
     /// members omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<usize>,
-    /// How many nobody holds.
+    /// How many tickets have no holder.
     pub free: usize,
     /// How many of the free tickets should be held.
     pub unserved: usize,
     /// How many are paused.
     pub paused: usize,
-    /// For how many fencing fails here.
+    /// The number of tickets whose fencing fails here.
     pub fence_failing: usize,
 }
 
@@ -107,47 +107,47 @@ pub struct Changes {
     pub tickets: Vec<TicketStatus>,
 }
 
-/// One member, as the one that answers sees it.
+/// One member, from the view of the answering member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its number in formation.toml.
+    /// The member's number in formation.toml.
     pub id: u8,
     /// The member's role.
     pub role: Role,
-    /// Whether its votes count.
+    /// Whether the member's votes count.
     #[serde(default)]
     pub membership: Vote,
-    /// Whether it can be reached, as far as that is known here.
+    /// Whether the member is reachable, as far as the answering member knows.
     pub reachable: bool,
-    /// The time since its last message; null if none has arrived since this process began, and for the member
-    /// that answers.
+    /// The time since the member's last message; null if none has arrived since this process began, and for
+    /// the answering member.
     pub heard_ago_ms: Option<u64>,
     /// Whether it has an unknown identity, for instance after a reinstallation.
     pub quarantined: bool,
-    /// Whether its clock drifts too much.
+    /// Whether the member's clock drifts too much.
     pub clock_off: bool,
     /// The first digits of the digest of its formation.toml; null if not known.
     pub config_digest: Option<String>,
-    /// Whole days until its certificate ends, negative once it has; null if not known.
+    /// Whole days until the member's certificate expires, negative once it has; null if not known.
     pub certificate_days_left: Option<i64>,
     /// Whether the site takes tickets; null for an arbitrator.
     pub standby: Option<Standby>,
-    /// Why connecting to it fails; null if it does not.
+    /// Why connecting to the member fails; null if it does not.
     pub problem: Option<String>,
-    /// The version of its program; null if not known, or if it speaks only version 1 of the members'
+    /// The version of the member's program; null if not known, or if it speaks only version 1 of the members'
     /// protocol.
     #[serde(default)]
     pub version: Option<String>,
     /// The version of the members' protocol that it speaks with the one that answers; null if not known.
     #[serde(default)]
     pub protocol_version: Option<u16>,
-    /// Where it listens, as `HOST:PORT`.
+    /// The member's addresses, as `HOST:PORT`.
     #[serde(default)]
     pub addresses: Vec<String>,
-    /// Its last report about itself, which is stale while it is unreachable. Null if it has sent none, as
-    /// with an older member.
+    /// The member's last report about itself, which is stale while it is unreachable. Null if it has sent
+    /// none, as with an older member.
     #[serde(default)]
     pub report: Option<MemberReport>,
 }
@@ -155,23 +155,23 @@ pub struct MemberStatus {
 /// A member's report about itself to the others.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberReport {
-    /// Whether its fence daemon answers.
+    /// Whether the member's fence daemon answers.
     pub fence: FenceDaemon,
-    /// Its links to the other members.
+    /// The member's links to the other members.
     pub links: Vec<LinkReport>,
-    /// Whether it votes, or why it does not.
+    /// Whether the member votes, or why it does not.
     #[serde(default)]
     pub standing: Option<Standing>,
-    /// Why it has suspended renewals; null if it has not.
+    /// Why the member has suspended renewals; null if it has not.
     #[serde(default)]
     pub bar: Option<Bar>,
-    /// For how many tickets its fencing fails.
+    /// The number of tickets whose fencing fails at the member.
     #[serde(default)]
     pub fence_failing: usize,
     /// Why the site would refuse every ticket; null if it would not, and for an arbitrator.
     #[serde(default)]
     pub refusal: Option<String>,
-    /// How far its time of day is ahead of that of the member that answers; null if not known.
+    /// How far the member's time of day is ahead of the answering member's; null if not known.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
 }
@@ -190,23 +190,23 @@ pub struct LinkReport {
 /// One node of a site's cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Its name in the cluster.
+    /// The node's name in the cluster.
     pub name: String,
     /// Whether `sitegated` runs there.
     pub seat: bool,
-    /// Whether its fence daemon keeps the deadlines of this site's tickets.
+    /// Whether the node's fence daemon keeps the deadlines of this site's tickets.
     pub in_step: bool,
-    /// Whether its deputy has stopped polling.
+    /// Whether the node's deputy has stopped polling.
     pub silent: bool,
-    /// The time since its deputy last polled for deadlines; null if it never has, and on the node that runs
-    /// `sitegated`.
+    /// The time since the node's deputy last polled for deadlines; null if it never has, and on the node that
+    /// runs `sitegated`.
     pub asked_ago_ms: Option<u64>,
 }
 
 /// One ticket, as the member that answers knows it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TicketStatus {
-    /// Its name.
+    /// The ticket's name.
     pub ticket: String,
     /// Whether this member's formation.toml has the ticket. Older members omit it.
     #[serde(default)]
@@ -222,7 +222,7 @@ pub struct TicketStatus {
     pub unmanaged: bool,
     /// Counts the changes of the desired state; 0 before the first.
     pub intent_version: u64,
-    /// Who changed the desired state last.
+    /// The user who changed the desired state last.
     pub intent_by: String,
     /// The reason given for that change.
     pub intent_reason: String,
@@ -232,7 +232,7 @@ pub struct TicketStatus {
     /// then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_holder: Option<String>,
-    /// All that hold a manual ticket.
+    /// All sites that hold the ticket, if it is a manual one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<String>,
     /// The fencing token of the current or last lease; 0 before the first.
@@ -251,7 +251,7 @@ pub struct TicketStatus {
     pub expire_ms: u64,
     /// How long other sites wait after the lease has expired, so that the holder can fence.
     pub acquire_after_ms: u64,
-    /// Whether the answering member knows that a majority has agreed on this holder (or on nobody).
+    /// Whether the answering member knows that a majority has agreed on this holder, or on having none.
     pub chosen: bool,
     /// How much longer this member refuses to vote against the holder's lease; null if it protects no lease.
     pub guard_remaining_ms: Option<u64>,
@@ -273,8 +273,8 @@ pub struct TicketStatus {
     /// The state of the gated service at the holder; null if the ticket is free or the state is not known.
     #[serde(default)]
     pub service: Option<ServiceState>,
-    /// What would happen if the holder failed, or what happens now that it has. Null unless a site holds a
-    /// leased ticket.
+    /// The failover that would follow a failure of the holder, or that is in progress. Null unless a site
+    /// holds a leased ticket.
     #[serde(default)]
     pub forecast: Option<Forecast>,
 }
@@ -327,7 +327,7 @@ open_enum! {
 pub struct AttributeStatus {
     /// The site that the attribute is set at.
     pub site: String,
-    /// Its name.
+    /// The attribute's name.
     pub name: String,
     /// The attribute's value.
     pub value: String,
@@ -360,7 +360,7 @@ pub struct LocalStatus {
     pub fence_failing: bool,
     /// Whether the fence daemon has no plan for it beyond killing its processes.
     pub unfenced: bool,
-    /// Whether this site is rehearsing its loss.
+    /// Whether this site is running a drill of the ticket.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drill: bool,
 }
@@ -431,9 +431,9 @@ pub struct Members {
 /// A member that was removed. Its id is never used again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetiredMember {
-    /// Its name, which a current member may have by now.
+    /// The retired member's name, which a current member may have by now.
     pub name: String,
-    /// Its number.
+    /// The retired member's number.
     pub id: u8,
     /// The member's role.
     pub role: Role,
@@ -444,7 +444,7 @@ open_enum! {
     Role {
         /// Votes, and may hold tickets.
         Site = "site",
-        /// Only votes.
+        /// A member that only votes.
         Arbitrator = "arbitrator",
     }
 }

@@ -25,7 +25,7 @@ pub struct Stop {
     pub ticket: TicketName,
     /// The site that runs it now.
     pub holder: MemberId,
-    /// Where it would run after the change.
+    /// Where the ticket would run after the change.
     pub then: Outcome,
 }
 
@@ -45,7 +45,7 @@ impl Stop {
 }
 
 impl Facts<'_> {
-    /// Those of `tickets` that run by these facts, and not by the facts `after` a change.
+    /// The `tickets` that run by these facts, but not by the facts `after` a change.
     pub fn stops<'t>(&self, after: &Facts<'_>, tickets: impl Iterator<Item = &'t TicketName>) -> Vec<Stop> {
         let stop = |ticket: &TicketName| {
             let Outcome::Runs(holder) = self.settle(ticket) else { return None };

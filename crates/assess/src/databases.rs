@@ -60,7 +60,8 @@ pub(crate) fn survey(
     }
 }
 
-/// What a failover from the holder of `tenancy` to `successor` loses; `None` if no agent vouches for a bound.
+/// The data that a failover from the holder of `tenancy` to `successor` loses; `None` if no agent vouches for
+/// a bound.
 pub(crate) fn loss(ticket: &Ticket, tenancy: &Tenancy, successor: MemberId) -> Option<Loss> {
     let at = |site| ticket.view.attributes.iter().find(|(own, _)| *own == site).map(|(_, it)| &**it);
     let primary = at(tenancy.site)?;

@@ -45,7 +45,7 @@ pub enum Change<'f> {
 }
 
 impl<'f> Facts<'f> {
-    /// The facts as they are.
+    /// The current facts, without any hypothetical change.
     #[must_use]
     pub fn new(prospects: &'f Prospects, snapshot: &'f Snapshot) -> Self {
         Self {

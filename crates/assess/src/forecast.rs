@@ -1,4 +1,4 @@
-//! What happens to a ticket if its holder fails.
+//! Forecasts the failover of a ticket whose holder fails.
 
 use sitegate_api::Forecast;
 use sitegate_protocol::{MemberId, Now, Registers, Span, TicketName};

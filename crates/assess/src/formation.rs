@@ -68,8 +68,8 @@ impl Formation<'_> {
         self.members.iter().filter(|member| !member.is_absent())
     }
 
-    /// A joining member is left out: its host is often not set up yet, and the change of members reports
-    /// that.
+    /// The symptom of an absent member. A joining member is left out: its host is often not set up yet, and
+    /// the change of members reports that.
     fn absence(&self, member: &Seen<'_>) -> Option<Symptom> {
         let since_ms = member.absent_since_ms.filter(|_| member.status.membership != Vote::Joining)?;
         let name = member.name();

@@ -14,7 +14,7 @@ use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
 use crate::symptom::OwnProblem;
 
-/// One state of the members. With it, a ticket's service and forecast follow from the ticket alone.
+/// One state of the members, from which each ticket's service state and forecast are derived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outlook {
     /// Counts the outlooks of this process.

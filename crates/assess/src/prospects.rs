@@ -28,20 +28,20 @@ pub(crate) struct Participant {
     pub(crate) id: MemberId,
     pub(crate) name: String,
     pub(crate) is_reachable: bool,
-    /// Whether it is absent here, but reaches a quorum of other members.
+    /// Whether the member is unreachable from here, but reaches a quorum of other members.
     pub(crate) is_relayed: bool,
-    /// Whether it cannot renew its leases.
+    /// Whether the member cannot renew its leases.
     pub(crate) is_silent: bool,
-    /// Whether its vote is available.
+    /// Whether the member's vote is available.
     pub(crate) votes: bool,
-    /// Whether its report is current.
+    /// Whether the member's report is current.
     pub(crate) reports: bool,
-    /// How many of the votes that it can get are more than a quorum needs; `None` without a quorum.
+    /// How many more votes the member can get than a quorum needs; `None` without a quorum.
     spare_votes: Option<usize>,
     /// The voters whose votes it cannot get.
     pub(crate) missing_votes: Vec<MemberId>,
     pub(crate) standby: StandbyMode,
-    /// Its state for every ticket.
+    /// The member's state, as far as it applies to every ticket.
     pub(crate) state: SiteState,
     refusals: Runs<TicketRefusal>,
     readiness: Readiness,
@@ -146,7 +146,7 @@ impl Participant {
         }
     }
 
-    /// Its state for one ticket.
+    /// The member's state for one ticket.
     pub(crate) fn state_for(&self, ticket: &TicketName) -> SiteState {
         let refusal = self.refusals.get(ticket);
         SiteState {
@@ -158,17 +158,17 @@ impl Participant {
         }
     }
 
-    /// Whether it reports that a failed stop of `ticket` has reset its host.
+    /// Whether the member reports that a failed stop of `ticket` has reset its host.
     pub(crate) fn was_reset_by(&self, ticket: &TicketName) -> bool {
         self.readiness.resets.get(ticket).is_some()
     }
 
-    /// Whether it rests after a failure of `ticket`.
+    /// Whether the member rests after a failure of `ticket`.
     pub(crate) fn rests(&self, ticket: &TicketName) -> bool {
         self.refusals.get(ticket) == Some(&TicketRefusal::Resting)
     }
 
-    /// Whether it has a quorum, also without the vote of `lost`.
+    /// Whether the member has a quorum, also without the vote of `lost`.
     pub(crate) fn has_quorum(&self, lost: Option<MemberId>) -> bool {
         let is_counted = lost.is_some_and(|voter| !self.missing_votes.contains(&voter));
         self.spare_votes >= Some((is_counted && !planted!(ForecastCountsLostVote)).into())

@@ -7,7 +7,7 @@ use sitegate_api::{MemberStatus, Standing, Vote};
 pub struct Voter<'a> {
     pub(crate) status: &'a MemberStatus,
     pub(crate) is_reachable: bool,
-    /// `None` if it is not known.
+    /// The voter's standing; `None` if it is not known.
     pub(crate) standing: Option<&'a Standing>,
 }
 

@@ -21,21 +21,21 @@ pub struct PeerReport {
     pub boot_began_ms: u64,
     /// Whether the member votes.
     pub standing: Standing,
-    /// Whether its fence daemon answers.
+    /// Whether the member's fence daemon answers.
     pub fence_up: bool,
-    /// Why it has suspended renewals.
+    /// Why the member has suspended renewals.
     pub suspension: Option<Bar>,
-    /// Whether it has handed its tickets over.
+    /// Whether the member has handed its tickets over.
     pub departing: bool,
-    /// For how many tickets its fencing fails.
+    /// The number of tickets whose fencing fails at the member.
     pub fence_failing: usize,
-    /// Its links to the other members.
+    /// The member's links to the other members.
     pub links: Vec<ReportedLink>,
     /// A digest of the names and tokens of the tickets that it holds. `services` is about exactly those.
     pub holdings: u64,
     /// The services of the tickets that it holds.
     pub services: Runs<ServiceState>,
-    /// Why it would refuse single tickets.
+    /// Why the member would decline individual tickets.
     pub refusals: Runs<TicketRefusal>,
     /// The problems that only this member can see, the most urgent first.
     pub problems: Vec<ReportedProblem>,
@@ -53,7 +53,7 @@ pub struct Readiness {
     pub quarantined: Vec<MemberId>,
     /// The tickets that it could not start.
     pub unready: Runs<()>,
-    /// The tickets for which its fence plans would give no valid receipt.
+    /// The tickets for which the site's fence plans would give no valid receipt.
     pub plan_faults: Runs<NoReceipt>,
     /// The tickets whose failed stop has reset its host.
     pub resets: Runs<()>,
@@ -77,7 +77,7 @@ pub struct ReportedLink {
 pub struct ReportedProblem {
     /// The kind of problem.
     pub id: ProblemId,
-    /// How urgent it is.
+    /// The problem's severity.
     pub severity: Severity,
     /// The ticket, if it is about one.
     pub ticket: Option<TicketName>,
@@ -89,7 +89,7 @@ pub struct ReportedProblem {
     pub occurrence: u64,
     /// Whether it stands for several problems that did not get an entry each.
     pub is_summary: bool,
-    /// One sentence.
+    /// The problem, in one sentence.
     pub text: String,
     /// See [`Symptom::handover_after_ms`](crate::Symptom::handover_after_ms). Since version 6 of the wire,
     /// which sends it last.
@@ -143,7 +143,7 @@ impl PeerReport {
         is_plain.then_some(self)
     }
 
-    /// The values of its open enums. They end up in labels of metrics and in links.
+    /// The values of the report's open enums, which end up in metric labels and in links.
     fn words(&self) -> impl Iterator<Item = &str> {
         let problems = self.problems.iter().flat_map(|it| [it.id.as_str(), it.severity.as_str()]);
         let services = self.services.0.iter().filter_map(|(_, state)| Some(state.as_ref()?.as_str()));

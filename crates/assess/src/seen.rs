@@ -12,31 +12,31 @@ use crate::report::{PeerReport, Readiness};
 /// One member, with its recent past taken into account.
 #[derive(Clone, Debug)]
 pub struct Seen<'s> {
-    /// Its number.
+    /// The member's number.
     pub id: MemberId,
-    /// Its status.
+    /// The member's status.
     pub status: &'s MemberStatus,
-    /// When its certificate expires, if it is due for renewal.
+    /// When the member's certificate expires, if it is due for renewal.
     pub certificate_due: Option<SystemTime>,
-    /// Whether the assessing member reaches it.
+    /// Whether the assessing member reaches this member.
     pub is_reachable: bool,
     /// The Unix time in ms of the last contact, if the member has been unreachable for longer than the grace.
     pub absent_since_ms: Option<u64>,
-    /// Its report, if that is current.
+    /// The member's report, if that is current.
     pub report: Option<Arc<PeerReport>>,
-    /// Its last report, also if the member has only just returned.
+    /// The member's last report, also if it has only just returned.
     pub last_report: Option<Arc<PeerReport>>,
     /// See [`PeerReport::presence`].
     pub presence: Option<u64>,
 }
 
 impl Seen<'_> {
-    /// Its name.
+    /// The member's name.
     pub fn name(&self) -> &str {
         &self.status.name
     }
 
-    /// Whether it has been unreachable for longer than the grace.
+    /// Whether the member has been unreachable for longer than the grace period.
     pub const fn is_absent(&self) -> bool {
         self.absent_since_ms.is_some()
     }
@@ -51,7 +51,7 @@ impl Seen<'_> {
         self.status.membership == Vote::Voter
     }
 
-    /// Whether it votes, as far as is known.
+    /// Whether the member votes, as far as is known.
     pub(crate) fn votes(&self) -> bool {
         Voter { is_reachable: true, ..self.voter() }.lack().is_none()
     }
@@ -61,13 +61,13 @@ impl Seen<'_> {
         Voter { status: self.status, is_reachable: self.is_reachable, standing }
     }
 
-    /// Whether it reports that it has `member` in quarantine. No votes pass between the two, in either
-    /// direction.
+    /// Whether this member reports that it has `member` in quarantine. No votes pass between the two, in
+    /// either direction.
     pub(crate) fn quarantines(&self, member: MemberId) -> bool {
         self.report.as_ref().is_some_and(|it| it.readiness.quarantined.contains(&member))
     }
 
-    /// Whether it reports that it reaches `member`; `None` without a current report.
+    /// Whether this member reports that it reaches `member`; `None` without a current report.
     pub(crate) fn reaches(&self, member: MemberId) -> Option<bool> {
         Some(self.report.as_ref()?.link(member)?.reachable)
     }

@@ -17,11 +17,11 @@ const FOLLOWED_MAX: usize = 64;
 /// Where a ticket runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Its holder keeps it.
+    /// The holder keeps the ticket.
     Runs(MemberId),
-    /// A site acquires it.
+    /// A site acquires the ticket.
     Starts(Start),
-    /// No site runs it until something changes.
+    /// No site runs the ticket until something changes.
     Nowhere(Obstacle),
 }
 
@@ -30,7 +30,7 @@ pub enum Outcome {
 pub struct Start {
     /// The site.
     pub site: MemberId,
-    /// Its rank among the candidates, from 0. Each rank waits a little longer.
+    /// The site's rank among the candidates, from 0. Each rank waits a little longer.
     pub rank: u8,
     /// How the ticket becomes free.
     pub route: Route,
@@ -78,7 +78,7 @@ pub enum Obstacle {
     Relayed(MemberId),
     /// This member has lost quorum, so it cannot know.
     Isolated,
-    /// Each site that is left is hindered.
+    /// Each remaining site is kept from the ticket, for the given reason.
     Hindered(Vec<(MemberId, Hindrance)>),
     /// The ticket is held with this one, which goes to this site, and that site is hindered.
     Follows(TicketName, MemberId, Box<Hindrance>),

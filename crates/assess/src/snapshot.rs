@@ -14,7 +14,7 @@ use sitegate_protocol::{
 /// as has changed.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// When it was published.
+    /// When the snapshot was published.
     pub at: Now,
     /// The protocol's state, apart from tickets.
     pub view: View,
@@ -34,18 +34,18 @@ pub struct Snapshot {
 /// Tickets by name, in chunks. A change copies one chunk.
 pub type Tickets = Map<TicketName, Arc<Ticket>, 32>;
 
-/// One ticket.
+/// One ticket's state in a snapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ticket {
     /// The protocol's view of the ticket. The `request` of its intent is kept only with an attestation.
     pub view: TicketView,
-    /// Whether fencing it fails here.
+    /// Whether fencing the ticket fails here.
     pub failing: bool,
     /// The snapshot position of the ticket's last change.
     pub position: u64,
     /// The snapshot position of the last change of its holder or token.
     pub lease_position: u64,
-    /// Why its last lease ended, while the ticket is free and granted.
+    /// Why the ticket's last lease ended, while it is free and granted.
     ended: Option<Transfer>,
 }
 
@@ -61,7 +61,7 @@ enum Transfer {
 pub struct Transfers {
     /// Because the holder, or the service there, has failed.
     pub failovers: u64,
-    /// As planned: by a command, a standby, a shutdown or a failback.
+    /// Planned transfers: by a command, a standby, a shutdown or a failback.
     pub moves: u64,
 }
 
@@ -240,18 +240,18 @@ impl Ticket {
         self.view.intent.as_ref().is_some_and(|intent| intent.version > 0 && intent.wanted != Wanted::Revoked)
     }
 
-    /// Whether some site should acquire it if it is free.
+    /// Whether some site should acquire the ticket if it is free.
     fn is_wanted(&self) -> bool {
         self.is_granted() && !self.is_paused()
     }
 
-    /// The version of its desired state.
+    /// The version of the ticket's desired state.
     #[must_use]
     pub fn intent_version(&self) -> u64 {
         self.view.intent.as_ref().map_or(0, |intent| intent.version)
     }
 
-    /// Its takeovers since the last command.
+    /// The ticket's takeovers since the last command.
     #[must_use]
     pub fn takeovers(&self) -> u32 {
         self.view.ownership.takeovers().under(self.intent_version()).count
@@ -290,7 +290,7 @@ impl Ticket {
         self.view.intent.as_ref().is_some_and(|intent| intent.paused)
     }
 
-    /// Whether its holder leaves the service to the operator.
+    /// Whether the ticket's holder leaves the service to the operator.
     #[must_use]
     pub fn is_unmanaged(&self) -> bool {
         let lease = self.view.ownership.held();
@@ -305,7 +305,7 @@ impl Ticket {
         self.is_wanted() && self.view.ownership.held().is_none()
     }
 
-    /// Whether it may run here: armed, or not yet fenced.
+    /// Whether the ticket may be running here: it is armed, or not yet fenced.
     #[must_use]
     pub fn may_run_here(&self) -> bool {
         self.view
@@ -314,19 +314,19 @@ impl Ticket {
             .is_some_and(|local| !matches!(local.state, LocalState::Idle | LocalState::Stopped))
     }
 
-    /// Whether several sites hold it at once: a manual one that was granted without asking them.
+    /// Whether several sites hold the ticket at once, after a manual grant that did not ask the others.
     #[must_use]
     pub fn is_held_twice(&self) -> bool {
         self.view.claims.len() > 1
     }
 
-    /// Whether this site holds it with its fence daemon armed.
+    /// Whether this site holds the ticket with its fence daemon armed.
     fn is_armed(&self) -> bool {
         self.view.local.as_ref().is_some_and(|local| local.state == LocalState::Held)
     }
 
-    /// Whether the ticket needs no more attention: this member's formation.toml does not have it, nobody
-    /// holds it, and it does not run here. Its registers stay, so that its tokens are never used again.
+    /// Whether the ticket needs no more attention: it is not in this member's formation.toml, has no holder,
+    /// and does not run here. Its registers stay, so that its tokens are never used again.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {
         !self.view.listed && self.view.ownership.held().is_none() && !self.may_run_here()

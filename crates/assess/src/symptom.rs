@@ -17,7 +17,7 @@ const LISTED_MAX: usize = 5;
 pub struct Symptom {
     /// The kind of problem that it becomes.
     pub id: ProblemId,
-    /// How urgent it is.
+    /// The symptom's severity.
     pub severity: Severity,
     /// The ticket, if it is about one.
     pub ticket: Option<TicketName>,
@@ -25,9 +25,9 @@ pub struct Symptom {
     pub member: Option<MemberId>,
     /// Distinguishes symptoms that have the same id, ticket and member.
     pub detail: String,
-    /// Whether it stands for several that are not listed.
+    /// Whether this symptom stands for several that are not listed.
     pub is_summary: bool,
-    /// One sentence.
+    /// The symptom, in one sentence.
     pub text: String,
     /// How long the symptom must last to be a problem.
     pub grace: Duration,
@@ -37,7 +37,7 @@ pub struct Symptom {
     pub since_ms: Option<u64>,
     /// For a service that is down: after how many milliseconds its site gives the ticket up.
     pub handover_after_ms: Option<u64>,
-    /// Which members see it.
+    /// Which members see the symptom.
     pub scope: Scope,
 }
 

@@ -21,7 +21,7 @@ pub struct Attempt {
     pub token: Token,
     /// A number that no other attempt has.
     pub run: u64,
-    /// The role of its program, if it runs only one.
+    /// The role of the attempt's program, if it runs only one.
     pub role: Role,
     /// The name or id of the user that its program runs as; `None` for the daemon's own. A back end sets
     /// this.
@@ -29,7 +29,7 @@ pub struct Attempt {
     /// Whether the same operation goes on with another hook or level of this back end, which cleans up for
     /// the whole resource.
     pub more_follow: bool,
-    /// How long it may take.
+    /// The attempt's time limit.
     pub within: Duration,
     /// The site, the reason and the deadline.
     pub environment: Environment,

@@ -24,7 +24,7 @@ use crate::verb::{NOT_RUNNING, Verb};
 ///
 /// Every operation must be idempotent, and `fence` must be harmless when nothing runs.
 pub trait Backend: Send + Sync + 'static {
-    /// The parsed keys of one of its hooks or levels.
+    /// The parsed keys of one of the back end's hooks or levels.
     type Settings: Settings;
 
     /// Starts the resource, and ends when it is up.
@@ -76,8 +76,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Finds out whether [`fence`](Self::fence) would work, and fences nothing: `sitegate fence test`.
     fn test(&self, level: &Self::Settings, attempt: Attempt) -> BoxFuture<Found>;
 
-    /// Checks its levels against this host. An error refuses a reload. May block for some seconds; never runs
-    /// in the daemon's loop.
+    /// Checks the back end's levels against this host. An error refuses a reload. May block for some seconds;
+    /// never runs in the daemon's loop.
     fn check(&self, _levels: &[(&LevelSpans, &Self::Settings)], _context: CheckContext<'_>) -> Findings {
         Findings::default()
     }
@@ -91,9 +91,9 @@ pub trait Backend: Send + Sync + 'static {
     /// Prepares this host when the daemon starts, if the configuration uses the back end.
     fn prepare(&self) {}
 
-    /// Starts the tasks that follow its cluster, if it has one. Called once, in the daemon's runtime, before
-    /// any hook or level. A reload may add the first ticket later, so the tasks must idle while they have
-    /// none.
+    /// Starts the tasks that follow the back end's cluster, if it has one. Called once, in the daemon's
+    /// runtime, before any hook or level. A reload may add the first ticket later, so the tasks must idle
+    /// while they have none.
     fn join_cluster(&self, _setup: &ClusterSetup) -> Option<Arc<dyn Cluster>> {
         None
     }

@@ -41,13 +41,13 @@ pub struct LevelSpans {
     pub number: usize,
     /// The whole level.
     pub whole: Range<usize>,
-    /// The values of its keys, except `driver` and `within`; and the names in tables below it, as in
+    /// The spans of the level's values, except `driver` and `within`, and of the names in its tables, as in
     /// `options.ip`.
     pub keys: BTreeMap<String, Range<usize>>,
 }
 
 impl LevelSpans {
-    /// The place of a key, if it is written.
+    /// The span of a key, if the file has it.
     pub fn key(&self, name: &str) -> Option<Range<usize>> {
         self.keys.get(name).cloned()
     }

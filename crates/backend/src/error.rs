@@ -8,10 +8,10 @@ use crate::verb::Verb;
 /// Why a hook or level has failed. The text goes into the log and into replies, without the error's sources.
 #[derive(Debug, thiserror::Error)]
 pub enum BackendError {
-    /// Its program did not run to its end.
+    /// The back end's program did not run to its end.
     #[error(transparent)]
     Program(#[from] ProgramError),
-    /// Its program exited with a code that means failure.
+    /// The back end's program exited with a code that means failure.
     #[error("{0}")]
     Exited(Exited),
     /// A running process tree was not taken into the containment.
@@ -22,7 +22,7 @@ pub enum BackendError {
     Step {
         /// The subject of the hook or level.
         subject: String,
-        /// Its error.
+        /// The error of the failed step.
         cause: Box<Self>,
     },
     /// The daemon has cancelled the attempt.
@@ -42,7 +42,7 @@ pub enum BackendError {
 }
 
 impl BackendError {
-    /// Why its program did not run to its end, if that is the cause.
+    /// Why the back end's program did not run to its end, if that is the cause.
     #[must_use]
     pub fn program(&self) -> Option<&ProgramError> {
         match self {

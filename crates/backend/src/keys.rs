@@ -12,8 +12,8 @@ use crate::machine::WatchdogConfig;
 use crate::value::{Table, Value};
 use crate::verb::Verb;
 
-/// The keys of one hook or level. Report every problem and go on where possible, so that the user sees them
-/// all at once: a file with any problem is refused.
+/// The keys of one hook or level. Report every problem and continue where possible, so that the user sees
+/// them all at once. A file with any problem is refused.
 pub struct Keys<'a> {
     table: &'a Spanned<Table>,
     source: &'a Source,
@@ -65,7 +65,7 @@ impl<'a> Keys<'a> {
         self.get(key)?.ok_or_else(|| self.refuse(format!("`{key}` is required"), format!("add `{key} = …`")))
     }
 
-    /// For a key that only selects the back end.
+    /// Requires `key = true`, for a key that only selects the back end.
     pub fn require_true(&mut self, key: &str) -> Result<(), Reported> {
         let written = self.require::<bool>(key)?;
         if *written.get_ref() {

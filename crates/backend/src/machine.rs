@@ -43,7 +43,7 @@ pub enum RebootMethod {
 pub struct WatchdogConfig {
     /// The device.
     pub device: PathBuf,
-    /// How long after it was last petted it resets the machine; whole seconds.
+    /// The time from the last pet until the watchdog resets the machine, in whole seconds.
     pub timeout: Duration,
 }
 

@@ -48,7 +48,7 @@ pub trait Runner: fmt::Debug + Send + Sync {
 pub struct Run {
     /// The resource that the program runs for.
     pub resource: Name,
-    /// The token it runs for.
+    /// The token that the program runs under.
     pub token: Token,
     /// The program's role.
     pub role: Role,
@@ -56,11 +56,11 @@ pub struct Run {
     pub command: Vec<String>,
     /// The name or id of the user that it runs as; `None` for the daemon's own.
     pub user: Option<String>,
-    /// Its standard input, and its own variables.
+    /// The program's standard input, and its own variables.
     pub input: Input,
-    /// Its name in the log.
+    /// The program's name in the log.
     pub shown: String,
-    /// How long it may take.
+    /// The program's time limit.
     pub within: Duration,
     /// The variables that sitegate sets for it.
     pub environment: Environment,
@@ -75,7 +75,8 @@ pub struct Input {
 }
 
 impl Input {
-    /// These bytes and variables. The variables cannot override those that sitegate sets for every program.
+    /// An input with these bytes and variables. The variables cannot override those that sitegate sets for
+    /// every program.
     #[must_use]
     pub fn new(bytes: Vec<u8>, variables: BTreeMap<String, String>) -> Self {
         Self { bytes, variables }
@@ -93,7 +94,7 @@ impl Input {
         &self.variables
     }
 
-    /// Its standard input.
+    /// The program's standard input.
     pub fn stdin(&self) -> io::Result<Stdio> {
         if self.bytes.is_empty() { Ok(Stdio::null()) } else { spawn::input(&self.bytes) }
     }
@@ -110,7 +111,7 @@ impl fmt::Debug for Input {
 pub struct Environment {
     /// The site, if it is known: `SITEGATE_SITE`.
     pub site: Option<Name>,
-    /// Why it is run: `SITEGATE_REASON`.
+    /// Why the program is run: `SITEGATE_REASON`.
     pub reason: Reason,
     /// `SITEGATE_DEADLINE`: the lease's deadline for `start` and `stop`, and its own limit for a level.
     pub deadline: Deadline,

@@ -28,7 +28,7 @@ pub const STEPS_MAX: usize = 16;
 pub struct Step {
     /// The driver that carries the step out.
     pub driver: Driver,
-    /// How long it may take.
+    /// The step's time limit.
     pub within: Duration,
 }
 
@@ -51,7 +51,7 @@ impl Step {
         self.driver.settings::<Sequence>().map_or(std::slice::from_ref(self), |sequence| &sequence.0)
     }
 
-    /// The names of its back ends, as in `systemd+command`.
+    /// The names of the step's back ends, as in `systemd+command`.
     #[must_use]
     pub fn name(&self) -> String {
         self.parts().iter().map(|part| part.driver.descriptor().name).collect::<Vec<_>>().join("+")

@@ -1,5 +1,5 @@
 //! Runs work that may hang or take long, such as file I/O, on a new thread. If no thread can be created, the
-//! work fails and the daemon goes on.
+//! work fails and the daemon continues.
 
 use std::{io, thread};
 

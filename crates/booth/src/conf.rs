@@ -18,7 +18,7 @@ const PEERS_MAX: usize = 16;
 pub struct Conf {
     /// `name`, or that of the file.
     pub name: String,
-    /// UDP for the daemons, TCP for clients.
+    /// booth's port: UDP for the daemons, TCP for clients.
     pub port: u16,
     /// The sites and arbitrators, in the order of the file.
     pub peers: Vec<Peer>,
@@ -31,9 +31,9 @@ pub struct Conf {
 /// A member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Whether it may hold tickets.
+    /// Whether the peer may hold tickets.
     pub is_site: bool,
-    /// Its address.
+    /// The peer's address.
     pub host: Host,
 }
 

@@ -48,7 +48,7 @@ pub fn export(formation: &Formation, local: Option<&Local>) -> Exported {
 
 impl Exported {
     fn say(&mut self, key: &str, value: &str) {
-        // Without quotes the rest of the line counts.
+        // Without quotes, booth reads the value to the end of the line.
         let quote = if value.contains('"') { "" } else { "\"" };
         writeln!(self.conf, "{key} = {quote}{value}{quote}").expect("writing to a String cannot fail");
         if value.len() > 64 {

@@ -1,4 +1,4 @@
-//! The files of a formation as text that people go on editing.
+//! Writes a formation's files as text that is meant for further editing.
 
 use std::fmt::{self, Write as _};
 
@@ -20,7 +20,7 @@ pub(crate) struct Terms<'c> {
     pub(crate) expire: Period,
     pub(crate) acquire_after: Period,
     pub(crate) prerequisites: &'c [String],
-    /// Whether people alone grant it.
+    /// Whether only operators grant the ticket.
     pub(crate) manual: bool,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Handler<'c> {
     pub(crate) every: Period,
 }
 
-/// Text in quotes, as TOML has it.
+/// `text` as a quoted TOML string.
 pub(crate) fn quoted(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
 }

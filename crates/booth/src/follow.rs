@@ -1,4 +1,4 @@
-//! A host whose files follow a booth.conf that people and `pcs` go on changing.
+//! Keeps a host's files in step with a booth.conf that people and `pcs` keep changing.
 
 use std::str::FromStr;
 

@@ -53,9 +53,9 @@ pub struct Became {
     pub line: usize,
     /// The line as written, without quotes.
     pub setting_line: String,
-    /// Its equivalent in sitegate, or why it is not kept.
+    /// The line's equivalent in sitegate, or why it is not kept.
     pub now: String,
-    /// Whether an operator should look at it.
+    /// Whether an operator should review the line.
     pub attention: bool,
 }
 

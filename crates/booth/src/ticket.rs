@@ -10,11 +10,11 @@ use crate::entry::Entry;
 /// A ticket's settings in booth.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
-    /// Its name.
+    /// The ticket's name.
     pub name: TicketName,
     /// How long a grant lasts without renewal.
     pub expire: Period,
-    /// How much longer others wait.
+    /// How long other sites wait after the lease has expired.
     pub acquire_after: Period,
     /// The interval of renewals; half of `expire` by default.
     pub renewal: Period,
@@ -24,7 +24,7 @@ pub struct Ticket {
     pub prerequisites: Vec<String>,
     /// Whether only operators grant and revoke the ticket.
     pub manual: bool,
-    /// The place of its name in the file.
+    /// The span of the ticket's name in the file.
     pub(crate) at: Range<usize>,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// booth's defaults.
+    /// A draft with booth's defaults.
     pub(crate) const fn new() -> Self {
         Self {
             name: None,

@@ -16,7 +16,7 @@ pub struct Checked {
     pub digest: String,
     /// How many members there are.
     pub members: usize,
-    /// How many of them are a majority.
+    /// How many members make a majority.
     pub majority: usize,
     /// Which member this host is; none without a member.toml.
     pub me: Option<String>,
@@ -26,7 +26,7 @@ pub struct Checked {
     pub rtt_max_ms: u64,
     /// `max-clock-drift`.
     pub max_clock_drift_ppm: u32,
-    /// `recovery-wait`, also where it is not written.
+    /// The value of `recovery-wait`, or its default.
     pub recovery_wait_ms: u64,
     /// Every ticket, by name.
     pub tickets: Vec<CheckedTicket>,
@@ -76,10 +76,10 @@ impl Checked {
     }
 }
 
-/// One ticket.
+/// The checked timers of one ticket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CheckedTicket {
-    /// Its name.
+    /// The ticket's name.
     pub name: String,
     /// E: `expire`.
     pub expire_ms: u64,

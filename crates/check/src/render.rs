@@ -9,7 +9,7 @@ use sitegate_host::text::one_line;
 use crate::checked::{Checked, CheckedFencing, CheckedTicket, millis};
 
 impl fmt::Display for Checked {
-    /// Several lines, with a newline at the end.
+    /// Prints the result in several lines, with a newline at the end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "formation {}, digest {}", self.formation, &self.digest[..12])?;
         writeln!(f, "{} members, quorum is {}", self.members, self.majority)?;

@@ -110,8 +110,8 @@ impl Watch {
         Section::enter(self.known.clone(), needed, now())
     }
 
-    /// How long a process that has joined the ticket's resource may take to end after SIGTERM; `None` if
-    /// nobody may join.
+    /// How long a process that has joined the ticket's resource may take to end after SIGTERM; `None` if no
+    /// user may join.
     #[must_use]
     pub fn join_within(&self) -> Option<Duration> {
         self.known.borrow().join_within

@@ -44,7 +44,7 @@ impl FormationDigest {
 }
 
 impl fmt::Display for FormationDigest {
-    /// All 64 hexadecimal digits.
+    /// Prints all 64 hexadecimal digits.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }

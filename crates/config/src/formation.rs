@@ -30,7 +30,7 @@ const RECOVERY_WAIT_MANUAL: Duration = Duration::from_secs(10);
 /// A formation: its members, its timers and its tickets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Formation {
-    /// Its name, which certificates carry too.
+    /// The formation's name, which certificates carry too.
     pub name: FormationName,
     /// P: the interval of a site's heartbeats to every member.
     pub heartbeat: Duration,
@@ -41,7 +41,7 @@ pub struct Formation {
     /// How long a member whose disk may be stale waits for peers before it trusts its disk. It is at least
     /// the longest lease plus `acquire-after`.
     pub recovery_wait: Duration,
-    /// Whether such a member ever trusts its disk.
+    /// Whether a member whose state may be stale ever trusts its disk.
     pub trust_disk: bool,
     /// The members, at most 15, by ascending id. A file has at least two, and at least one site.
     pub members: Vec<Member>,

@@ -164,7 +164,7 @@ impl Configuration {
         }
     }
 
-    /// The same host after another commit. Edits of its files in `directory` take no effect.
+    /// This host's configuration after another commit. Edits of its files in `directory` have no effect.
     pub fn following(&self, mut committed: Committed, directory: &Path) -> Result<Self, ConfigError> {
         committed.me.get_or_insert_with(|| (self.me.member_id(), self.me.profile()));
         let path = directory.join(FORMATION_FILE);
@@ -220,8 +220,7 @@ impl Configuration {
         self.outdated
     }
 
-    /// Whether somebody has changed formation.toml since `earlier`, although a committed text overrides the
-    /// change.
+    /// Whether formation.toml has been edited since `earlier`, although a committed text overrides the edit.
     pub fn is_edited_in_vain(&self, earlier: &Self) -> bool {
         matches!(self.outdated, Some(Outdated::Text(_))) && self.file.is_some() && self.file != earlier.file
     }

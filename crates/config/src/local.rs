@@ -36,7 +36,7 @@ const SOCKET_DEFAULT: &str = "sitegate.sock";
 /// The default socket of `sitegate-fenced`.
 pub const FENCE_SOCKET_DEFAULT: &str = "/run/sitegate-fenced/fenced.sock";
 const LOG_FILTER_DEFAULT: &str = "info";
-/// `sun_path` has 108 bytes with the zero at its end; see unix(7).
+/// The longest socket path. `sun_path` has 108 bytes including the final zero; see unix(7).
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
 /// One host's own configuration: its member, its directories and sockets, its certificate, and the hooks of
@@ -104,9 +104,9 @@ pub struct TlsFiles {
     pub ca: PathBuf,
     /// This host's certificate.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PathBuf,
-    /// Revoked certificates, if any were.
+    /// The file with the revocation lists, if there is one.
     pub crl: Option<PathBuf>,
     /// Whether an expired certificate of a member cuts it off.
     pub strict_expiry: bool,

@@ -11,7 +11,7 @@ use sitegate_protocol::{MemberId, Profile};
 use super::address::Address;
 use super::names::MemberName;
 
-/// The fewest members: one alone has nobody to agree with.
+/// The fewest members of a formation.
 pub const MEMBERS_MIN: usize = 2;
 /// The most members: with more, every commit waits for a larger majority and gains nothing.
 pub const MEMBERS_MAX: usize = 15;
@@ -27,16 +27,16 @@ pub(super) enum Origin {
     Stored,
 }
 
-/// One voter.
+/// One member of the formation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its number, never reused for another member.
+    /// The member's number, which is never reused for another member.
     pub id: NonZeroU8,
-    /// Its name, which its certificate carries too.
+    /// The member's name, which its certificate carries too.
     pub name: MemberName,
     /// The member's role.
     pub role: Role,
-    /// Its addresses, at least one, in the order in which to try them.
+    /// The member's addresses, at least one, in the order in which to try them.
     pub addresses: Vec<Address>,
 }
 
@@ -51,12 +51,12 @@ impl Member {
         })
     }
 
-    /// Its number, as the protocol takes it.
+    /// The member's number, as the protocol's type.
     pub fn member_id(&self) -> MemberId {
         MemberId::new(self.id.get()).expect("an id in the configuration is not 0")
     }
 
-    /// Its name, role and addresses, as the protocol stores them.
+    /// The member's name, role and addresses, as the protocol stores them.
     pub fn profile(&self) -> Profile {
         let addresses = self.addresses.iter().map(ToString::to_string).collect();
         Profile { name: self.name.to_string(), role: self.role.into(), addresses }

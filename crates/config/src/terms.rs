@@ -30,7 +30,7 @@ const TAKEOVER_LIMIT_DEFAULT: NonZeroU32 = NonZeroU32::new(3).expect("3 is not 0
 /// The terms of one ticket, with defaults filled in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Terms {
-    /// E: how long the holder may go on without a quorum.
+    /// E: how long the holder may keep the ticket without a quorum.
     pub expire: Duration,
     /// A: how long the other members wait after E, so that the holder can fence.
     pub acquire_after: Duration,
@@ -45,7 +45,7 @@ pub struct Terms {
     pub failback: bool,
     /// How many takeovers in a row, after a loss or failed checks, are allowed before the ticket is paused.
     pub takeover_limit: NonZeroU32,
-    /// Sites that never hold it. With `only`, these are all the others.
+    /// Sites that never hold the ticket. With `only`, these are all sites that it does not list.
     pub never: Vec<MemberName>,
     /// The one site that may hold it, whichever sites are added.
     pub only: Option<MemberName>,

@@ -14,7 +14,7 @@ use subtle::ConstantTimeEq;
 
 use crate::refusal::RequestError;
 
-/// Sent with every response. Trusted Types make the browser refuse any string that is assigned as HTML.
+/// The headers of every response. Trusted Types make the browser refuse any string that is assigned as HTML.
 const HEADERS: [(HeaderName, &str); 5] = [
     (
         header::CONTENT_SECURITY_POLICY,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
-/// Requests of one cache that run at a time.
+/// The most concurrent requests of one cache.
 const REQUESTS_MAX: usize = 2;
 /// The shortest time between two requests of one cache: at most 25 per second.
 const SPACING: Duration = Duration::from_millis(40);

@@ -17,8 +17,8 @@ const POLL_EVERY: Duration = Duration::from_millis(400);
 /// How long a member may take before the others are asked as well. The first reply wins, so a slow link still
 /// works.
 const ASK_OTHERS_AFTER: Duration = Duration::from_millis(1500);
-/// Replies in a row after which the chosen member is used again. A member that has just started reaches
-/// nobody yet.
+/// Replies in a row after which the chosen member is used again. A member that has just started cannot reach
+/// the others yet.
 const REPLIES_TO_RETURN: usize = 5;
 /// Tickets of an unreachable holder that get a countdown at the top of the page.
 const COUNTDOWNS_MAX: usize = 3;
@@ -27,7 +27,7 @@ const COUNTDOWNS_MAX: usize = 3;
 pub struct Members {
     /// The member that the user chose.
     pub chosen: Client,
-    /// How to reach the others; `None` without a certificate.
+    /// How to reach the other members; `None` without a certificate.
     pub fallback: Option<Fallback>,
 }
 

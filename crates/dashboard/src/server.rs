@@ -16,7 +16,7 @@ use crate::access::{Token, guard};
 use crate::follow::{Follower, Members};
 use crate::routes::router;
 
-/// Open connections; further ones wait. A browser opens about six.
+/// The most open connections; further ones wait. A browser opens about six.
 const CONNECTIONS_MAX: usize = 256;
 /// How long a connection may be idle, or take to send the head of a request.
 const HEAD_WITHIN: Duration = Duration::from_secs(10);

@@ -1,5 +1,4 @@
-//! The deadman against a shell of a few lines: a disk that can be told to wait or to fail, and a list of
-//! orders.
+//! Tests the deadman with a minimal shell: a disk that can stall or fail, and a list of orders.
 
 mod arming;
 mod bounds;

@@ -10,7 +10,7 @@ use crate::status::{Deadlines, Extended, HistoryEntry, Joined, Status, TestedRes
 use crate::wire::{Deadline, Extension, Incarnation, Name, Notice, Reason, Receipt, Refusal, Token};
 
 /// The version of this protocol, sent in the answer to `hello`. It grows with every change, and the daemon
-/// goes on serving the clients of earlier versions. Version 2 added `reload`, `allow`, `findings`, and the
+/// keeps serving the clients of earlier versions. Version 2 added `reload`, `allow`, `findings`, and the
 /// requests of a seat and its deputies. Version 3 added `replace-plans`.
 pub const PROTOCOL_VERSION: u32 = 3;
 
@@ -181,7 +181,7 @@ pub enum Reply {
     },
     /// The request was malformed, or a fault of the host prevented it.
     Error {
-        /// What was wrong, and what to do.
+        /// The cause of the error, with advice.
         why: String,
     },
 }

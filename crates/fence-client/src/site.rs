@@ -75,7 +75,7 @@ pub struct Check {
 /// A request with its id, as it is sent.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Line {
-    /// Repeated in the reply.
+    /// The request's ID, which the reply repeats.
     pub id: u64,
     /// The request.
     #[serde(flatten)]

@@ -93,7 +93,7 @@ impl Status {
 /// The state of one resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceStatus {
-    /// Its name.
+    /// The resource's name.
     pub name: Name,
     /// The cohort by whose deadline it is armed, if it shares one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -134,13 +134,13 @@ pub struct Joined {
 /// A summary of a resource's fence plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanStatus {
-    /// The drivers of its levels, in order.
+    /// The drivers of the plan's levels, in order.
     pub levels: Vec<String>,
     /// The longest that this plan takes alone, in ms, including kills and a reset by the watchdog.
     pub within_ms: u64,
     /// The longest that it takes if all resources are fenced at once, in ms.
     pub within_all_ms: u64,
-    /// Whether its last level cannot fail.
+    /// Whether the plan's last level cannot fail.
     pub certain: bool,
     /// Whether there is a `start`.
     pub starts: bool,
@@ -176,22 +176,22 @@ impl Resetting {
 /// The result of testing a resource's plan. The test fences nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestedResource {
-    /// Its name.
+    /// The resource's name.
     pub name: Name,
     /// The longest that the plan takes by itself, in ms.
     pub within_ms: u64,
     /// The longest that it takes if all resources are fenced at once, in ms.
     pub within_all_ms: u64,
-    /// Its levels, in order.
+    /// The results of the resource's levels, in order.
     pub levels: Vec<TestedLevel>,
 }
 
 /// The result of testing one level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestedLevel {
-    /// Its driver.
+    /// The level's driver.
     pub driver: String,
-    /// How long it may take, in ms.
+    /// The level's time limit, in ms.
     pub within_ms: u64,
     /// How long the test took, in ms.
     pub took_ms: u64,

@@ -56,7 +56,7 @@ fn is_needed(config: &Config) -> bool {
     let armed = boot_id().is_ok_and(|boot| {
         leases::read(&config.runtime_dir.join(leases::FILE_NAME), &boot).is_ok_and(|l| !l.is_empty())
     });
-    // A watchdog that nobody pets would reset the machine.
+    // A watchdog that is no longer petted would reset the machine.
     let watched = boot_id().is_ok_and(|boot| !Record::read(&config.runtime_dir, &boot).running.is_empty());
     // A resource that is being fenced has no lease any more. An unreadable journal is no reason not to fence.
     armed

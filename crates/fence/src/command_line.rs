@@ -31,7 +31,7 @@ invalid arguments; 3 invalid configuration while no ticket is armed.";
 const MOVED: &str = "error: state-dir or runtime-dir has changed, and only the old directories tell what runs here\n\
 hint: move or revoke this site's tickets, then restart sitegate-fenced";
 
-/// The exit code if the daemon could not start, or could not go on.
+/// The exit code if the daemon could not start, or could not continue.
 const FAILED: u8 = 1;
 /// The exit code for an invalid configuration.
 const WRONG_CONFIGURATION: u8 = 3;

@@ -412,8 +412,8 @@ impl Containment {
 /// The components that name the group and the mark of a resource, or of one of its roles.
 fn path(resource: &Name, role: Option<&str>) -> impl Iterator<Item = String> {
     let (first, second) = match role {
-        // Outside their resources: a routine run that is stuck in the kernel must not fail a fence. No
-        // resource has such a file name.
+        // Routine runs are kept outside their resource's group, so that one stuck in the kernel does not fail
+        // a fence. No resource has such a file name.
         Some(role @ (MONITOR | ANNOUNCE)) => (format!("%{role}"), Some(resource.file_name())),
         Some(role) if role.starts_with(CHECK_PREFIX) => ("%checks".to_owned(), Some(role.to_owned())),
         role => (resource.file_name(), role.map(str::to_owned)),

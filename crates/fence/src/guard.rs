@@ -26,7 +26,8 @@ use crate::accepted;
 pub(crate) const LOCK_FILE: &str = "lock";
 /// The lock in the runtime directory that a stand-in holds as well.
 const STAND_IN_LOCK: &str = "stand-in.lock";
-/// Set for a stand-in. A variable, since the installed program may be a release that knows no such flag.
+/// The variable that marks a stand-in. It is not a flag, since the installed program may be a release that
+/// would reject one.
 const STAND_IN_VARIABLE: &str = "SITEGATE_STAND_IN";
 /// Interval between checks of the lock.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -137,7 +138,7 @@ pub(crate) fn relieve_stand_in(runtime_dir: &Path) {
             && let Some(pid) = holder.parse().ok().filter(|pid| *pid > 0).and_then(Pid::from_raw)
         {
             patience = RELIEVED_WITHIN;
-            // It may have ended by now.
+            // The stand-in may have exited by now.
             let _ = kill_process(pid, Signal::TERM);
         }
         sleep(Duration::from_millis(10));

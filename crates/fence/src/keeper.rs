@@ -46,8 +46,8 @@ pub(crate) const PROCESS_NAME: &CStr = c"fenced-keeper";
 /// The control group of the keepers that stay, beside those of the resources. No resource has such a file
 /// name.
 const GROUP: &str = "%keepers";
-/// How long the daemon may leave a full pipe unread before output is dropped. A program must not stall
-/// because somebody froze the daemon.
+/// How long the daemon may leave a full pipe unread before output is dropped. A frozen daemon must not stall
+/// a program.
 const UNREAD_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 /// How long the last output may take to be read after all processes have ended.
 const LAST_OUTPUT: Duration = Duration::from_millis(200);
@@ -57,7 +57,7 @@ const LAST_OUTPUT: Duration = Duration::from_millis(200);
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     with_invocation(arguments, |invocation| {
-        // It was started as /proc/self/exe, and would be listed as `exe`.
+        // The keeper was started as /proc/self/exe, and would be listed as `exe`.
         let _ = rustix::thread::set_name(PROCESS_NAME);
         match begin(invocation) {
             Ok((child, output)) => {

@@ -1,4 +1,4 @@
-//! The thread that publishes leases. The runtime directory is usually fast, but fencing must go on if it
+//! The thread that publishes leases. The runtime directory is usually fast, but fencing must continue if it
 //! hangs.
 
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub struct Publisher {
     jobs: mpsc::Sender<Job>,
     /// One outcome for each request.
     pub outcomes: UnboundedReceiver<Outcome>,
-    /// Closed when the thread has ended.
+    /// A channel that closes when the thread has ended.
     ended: mpsc::Receiver<()>,
 }
 

@@ -28,7 +28,7 @@ pub struct Store {
     definition: Unwritten,
     /// One message per batch written.
     pub outcomes: UnboundedReceiver<Outcome>,
-    /// Closed when the thread has ended.
+    /// A channel that closes when the thread has ended.
     ended: mpsc::Receiver<()>,
 }
 

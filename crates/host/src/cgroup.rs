@@ -38,7 +38,7 @@ impl Cgroup {
         Self::of(&own_path(&fs::read("/proc/self/cgroup").ok()?)?)
     }
 
-    /// Its directory.
+    /// The group's directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -121,7 +121,7 @@ impl Cgroup {
         Ok(Killer { file: CString::new(file)? })
     }
 
-    /// Whether a living process is in it or below.
+    /// Whether the group or one below it has a living process.
     ///
     /// # Errors
     /// Those of reading `cgroup.events`.
@@ -146,7 +146,7 @@ impl Cgroup {
         entries.filter(|e| e.file_type().is_ok_and(|t| t.is_dir())).map(|entry| Self::at(entry.path()))
     }
 
-    /// Removes it and the groups below, as far as they are empty.
+    /// Removes the group and those below it, as far as they are empty.
     pub fn remove(&self) {
         self.below().for_each(|group| group.remove());
         // A group that is in use stays, and is reported where its emptiness matters.

@@ -114,7 +114,7 @@ impl Alarm {
         set(self.timer.get_ref(), when)
     }
 
-    /// Waits until it rings. Safe to cancel.
+    /// Waits until the alarm rings. Safe to cancel.
     ///
     /// # Errors
     /// Those of `read(2)` on the timer.
@@ -158,7 +158,7 @@ impl ThreadAlarm {
         set(&self.timer, when)
     }
 
-    /// Waits until it rings. Allocates nothing.
+    /// Waits until the alarm rings. Allocates nothing.
     ///
     /// # Errors
     /// Those of `read(2)` on the timer.

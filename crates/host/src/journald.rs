@@ -37,8 +37,8 @@ pub(crate) fn is_stderr() -> bool {
     std::env::var("JOURNAL_STREAM").is_ok_and(|stream| is_stream(io::stderr(), &stream))
 }
 
-/// `JOURNAL_STREAM` is `DEVICE:INODE` (systemd.exec(5)). That it is set proves nothing: a redirected child
-/// inherits it.
+/// Whether `file` is the journal's stream. `JOURNAL_STREAM` is `DEVICE:INODE` (systemd.exec(5)). That it is
+/// set proves nothing: a redirected child inherits it.
 fn is_stream(file: impl AsFd, stream: &str) -> bool {
     rustix::fs::fstat(file).is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
 }

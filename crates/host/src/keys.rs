@@ -47,11 +47,11 @@ impl Row {
 /// A key of the table that is parsed into `T`. Write it with [`key!`](crate::key).
 #[derive(Debug)]
 pub struct Key<T> {
-    /// Its name and meaning.
+    /// The key's name and meaning.
     pub row: Row,
     /// Whether the key's value differs between two tables.
     pub differs: fn(&T, &T) -> bool,
-    /// Its value, without anything that may be secret.
+    /// Formats the key's value, without anything that may be secret.
     pub show: fn(&T) -> String,
 }
 

@@ -301,7 +301,7 @@ mod tests {
         let progress = Arc::clone(&lines.progress);
         assert!(!progress.is_writing_for(Duration::ZERO));
         let line = [b"x".repeat(1000), b"\n".to_vec()].concat();
-        // More than the pipe and the queue hold, and nobody reads.
+        // Write more than the pipe and the queue hold, without a reader.
         for _ in 0..LINES_MAX + 1000 {
             (&lines).write_all(&line).unwrap();
         }

@@ -27,7 +27,7 @@ const STICKY: u32 = 0o1000;
 const BACKLOG: u32 = 4096;
 
 /// Creates an empty file with exactly `mode`, open for reading and writing. An existing file is removed
-/// first, so a descriptor that somebody still holds does not reach the new one.
+/// first, so that its open descriptors do not reach the new one.
 ///
 /// # Errors
 /// Those of `open(2)` and `unlink(2)`.
@@ -65,7 +65,7 @@ pub fn ensure_directory(path: &Path, mode: u32) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         ensure_directory(parent, PUBLIC_DIRECTORY)?;
     }
-    // Another process may have created it meanwhile.
+    // Another process may have created the directory meanwhile.
     create_directory(path, mode).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
 }
 
@@ -117,7 +117,7 @@ pub fn listen(path: &Path, mode: u32) -> io::Result<UnixListener> {
     socket.listen(BACKLOG)
 }
 
-/// A failure is only logged: a wrong mode must not keep a daemon from starting.
+/// Changes a file's mode. A failure is only logged: a wrong mode must not keep a daemon from starting.
 fn change(path: &Path, found: &fs::Metadata, mode: u32) {
     if found.mode() & 0o7777 != mode
         && found.uid() == geteuid().as_raw()

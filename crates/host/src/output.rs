@@ -38,7 +38,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// For a run of `program` on behalf of `ticket`; both go into each log line.
+    /// A collector for a run of `program` on behalf of `ticket`. Both go into each log line.
     #[must_use]
     pub fn new(ticket: &str, program: &str) -> Self {
         let ticket = ticket.to_owned();

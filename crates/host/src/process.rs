@@ -15,9 +15,9 @@ use rustix::process::{
 /// The identity of a process. Pids are reused, but a pid with its start time is unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Process {
-    /// Its id.
+    /// The process ID.
     pub pid: i32,
-    /// When it started, in clock ticks since boot.
+    /// When the process started, in clock ticks since boot.
     pub started: u64,
 }
 
@@ -26,15 +26,15 @@ pub struct Process {
 pub struct Stat {
     /// The process.
     pub process: Process,
-    /// Its parent's id.
+    /// The parent's process ID.
     pub parent: i32,
     /// The state's letter, see proc(5).
     pub state: u8,
 }
 
 impl Stat {
-    /// Whether it can still run code: neither dead nor a zombie. A zombie whose other threads run on counts
-    /// as alive.
+    /// Whether the process can still run code: it is neither dead nor a zombie. A zombie whose other threads
+    /// still run counts as alive.
     #[must_use]
     pub fn alive(&self) -> bool {
         match self.state {
@@ -44,7 +44,7 @@ impl Stat {
         }
     }
 
-    /// Whether it is stopped, so that it cannot fork.
+    /// Whether the process is stopped, so that it cannot fork.
     #[must_use]
     pub fn stopped(&self) -> bool {
         matches!(self.state, b'T' | b't' | b'Z' | b'X' | b'x' | b'D')
@@ -84,7 +84,8 @@ pub fn stat(pid: i32) -> Option<Stat> {
     parse_stat(pid, &fs::read(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// The second field is the program's name in parentheses and may hold anything, parentheses included.
+/// Parses /proc/PID/stat. The second field is the program's name in parentheses and may hold anything,
+/// parentheses included.
 fn parse_stat(pid: i32, line: &[u8]) -> Option<Stat> {
     let after_name = line.iter().rposition(|b| *b == b')')? + 1;
     let rest = std::str::from_utf8(line.get(after_name..)?).ok()?;

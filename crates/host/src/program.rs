@@ -27,13 +27,13 @@ pub struct Program {
     pub ticket: String,
     /// The program's absolute path.
     pub path: PathBuf,
-    /// Its arguments.
+    /// The program's arguments.
     pub arguments: Vec<OsString>,
     /// The whole environment; [`base_environment`](crate::spawn::base_environment) is a good start.
     pub env: BTreeMap<String, String>,
     /// The name or id of the user that it runs as; `None` for the daemon's own.
     pub user: Option<String>,
-    /// How long it may take, output included.
+    /// The program's time limit, including its output.
     pub within: Duration,
 }
 
@@ -58,7 +58,7 @@ pub struct Outcome {
     pub ended: Ended,
     /// The end of its output, at most [`TAIL_BYTES_MAX`](crate::output::TAIL_BYTES_MAX) bytes.
     pub tail: String,
-    /// How long it took, kill included.
+    /// How long the program took, including the kill.
     pub took: Duration,
 }
 
@@ -71,7 +71,7 @@ pub enum Ended {
     /// The program was killed by this signal.
     #[error("was killed by signal {0}")]
     Signalled(i32),
-    /// It overran its limit and was killed with all it had started.
+    /// The program overran its limit, and was killed with all its descendants.
     #[error("took longer than its limit of {} ms and was killed", .0.as_millis())]
     TimedOut(Duration),
     /// The program overran its limit, and some of its processes survived the kill.
@@ -91,7 +91,7 @@ pub enum Ended {
 }
 
 impl Outcome {
-    /// Whether it ran and exited with 0.
+    /// Whether the program ran and exited with 0.
     #[must_use]
     pub fn succeeded(&self) -> bool {
         matches!(self.ended, Ended::Exited(0))
@@ -208,7 +208,7 @@ impl Runner {
                 Ok(_) => Ended::TimedOut(program.within),
                 Err(error) => Ended::Lost(error),
             },
-            // Not reaped: that would block until it dies, if it ever does.
+            // The child is not reaped, since that would block until it dies, if it ever does.
             Err(left) => Ended::Unkillable { limit: program.within, left },
         }
     }
@@ -230,7 +230,7 @@ struct Guarded {
 }
 
 impl Guarded {
-    /// Waits until it has ended. Safe to cancel.
+    /// Waits until the program has ended. Safe to cancel.
     async fn ended(&self) -> io::Result<()> {
         match &self.running {
             Some(running) => running.ended().await,

@@ -31,7 +31,7 @@ pub enum Request {
     /// Like `Reload`, and the new plans of these tickets also stop whatever their old steps have started, so
     /// they need not wait for a fence.
     ReplacePlans {
-        /// Their names.
+        /// The names of the tickets whose plans are replaced.
         tickets: Vec<String>,
     },
     /// Put the deferred fence plans in force that fit these leases. The deputy ignores `leases` and fetches
@@ -56,7 +56,7 @@ pub enum Outcome {
         /// The errors in the files.
         why: String,
     },
-    /// Nobody listens on the socket.
+    /// No daemon listens on the socket.
     NotRunning,
     /// The daemon is of a release that does not know the request.
     TooOld,

@@ -32,13 +32,13 @@ pub enum SpawnError {
     /// The file exists, but cannot be executed.
     #[error("{} cannot be executed: check its owner and mode (chmod +x), and that it is not a directory", .0.display())]
     NotExecutable(PathBuf),
-    /// It names an interpreter that cannot be used.
+    /// The program names an interpreter that cannot be used.
     #[error("{} has no usable interpreter: check its first line (#!), or that it is built for this machine", .0.display())]
     NoInterpreter(PathBuf),
-    /// It is a script that the kernel cannot execute.
+    /// The program is a script that the kernel cannot execute.
     #[error("{} cannot be executed: {}", .0.display(), .1)]
     Script(PathBuf, ScriptError),
-    /// It cannot run as its user.
+    /// The program cannot run as its user.
     #[error(transparent)]
     User(#[from] UserError),
     /// The host has refused, for instance because of too many processes or files.
@@ -195,7 +195,7 @@ impl Running {
         let _ = pid(&self.child).map(|pid| drop_priority(Some(pid)));
     }
 
-    /// Kills it and its process group. Must come before [`reap`](Self::reap).
+    /// Kills the program and its process group. Must come before [`reap`](Self::reap).
     pub fn kill_group(&self) {
         // An empty group is no error.
         let _ = pid(&self.child).map(|pid| kill_process_group(pid, Signal::KILL));
@@ -228,8 +228,8 @@ fn start_as(user: Option<&User>, command: &mut Command) -> io::Result<Child> {
     }
 }
 
-/// A program's standard input, as an anonymous file in memory. Unlike with a pipe, nobody has to wait until
-/// it is read, and nothing reaches a disk.
+/// A program's standard input, as an anonymous file in memory. Unlike a pipe, it never blocks the writer, and
+/// nothing reaches a disk.
 ///
 /// # Errors
 /// If the machine has no room for it.

@@ -66,7 +66,7 @@ pub(crate) fn heading(follows: ChainHash) -> String {
     format!("{{\"sitegate-journal\":1{BEFORE_LINK}{follows}{AFTER_HASH}")
 }
 
-/// The hash that a file with this first line goes on from.
+/// The predecessor's hash in a file's first line.
 pub(crate) fn read_heading(line: &str) -> Option<ChainHash> {
     split(line, BEFORE_LINK).filter(|(start, _)| *start == "{\"sitegate-journal\":1").map(|(_, hash)| hash)
 }

@@ -175,7 +175,7 @@ contents! {
     "trusts-disk" TrustsDisk(RecoveryPeers),
     /// This member votes.
     "voting" Voting(Nothing),
-    /// The others know another identity for this member.
+    /// The other members know this member by another identity.
     "quarantined" Quarantined(Nothing),
     /// The identities of the formation have changed.
     "epoch" Epoch(EpochDetail),

@@ -10,11 +10,11 @@ use crate::content::{Content, Unread};
 /// An entry before it is written.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Draft {
-    /// The ticket it is about.
+    /// The ticket that the entry is about.
     pub ticket: Option<String>,
-    /// The member it is about, if not this one.
+    /// The member that the entry is about, if not this one.
     pub member: Option<String>,
-    /// One sentence.
+    /// The entry's text, in one sentence.
     pub text: String,
     /// The entry's kind and fields, for programs.
     pub content: Content,
@@ -63,11 +63,11 @@ pub struct Entry {
     pub raw_ns: u64,
     /// The entry's kind, as one word.
     pub kind: String,
-    /// The ticket it is about.
+    /// The ticket that the entry is about.
     pub ticket: Option<String>,
-    /// The member it is about, if not the one whose journal it is.
+    /// The member that the entry is about, if not the journal's owner.
     pub member: Option<String>,
-    /// One sentence.
+    /// The entry's text, in one sentence.
     pub text: String,
     /// The entry's fields, for programs.
     pub detail: Value,
@@ -131,7 +131,7 @@ impl Entry {
 /// `GET /v1/history`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct History {
-    /// Oldest first.
+    /// The entries, oldest first.
     pub entries: Vec<Entry>,
 }
 

@@ -210,7 +210,7 @@ impl EventLoop {
             Some(request) = self.requests.recv(), if room_for_requests => self.request(request),
             Some(frame) = self.frames.other.recv(), if room(Lane::Other) => self.offer(Event::Frame(frame)),
             Some(membership) = self.frames.memberships.recv() => {
-                // If there is no room for it now, the next handshake brings it again.
+                // If the queue is full, the next handshake brings the membership again.
                 let _ = self.pump.offer(Event::Membership(membership));
             }
             rang = self.alarm.ring(), if has_alarm => rang?,
@@ -393,7 +393,7 @@ impl EventLoop {
         let now = now();
         let Effects { frames, orders, checks, replies, mut notes, fatal } = effects;
         let predecessors = Vec::from_iter(notes.extract_if(.., |note| matches!(note, Note::Follows(..))));
-        // First, so that whoever gets a reply can wait for the configuration to catch up.
+        // This comes first, so that a client with a reply can wait for the configuration to catch up.
         notes.iter().for_each(|note| self.follow(note));
         self.send(frames);
         if let Some(site) = &self.site {
@@ -532,7 +532,7 @@ impl EventLoop {
     }
 }
 
-/// Both clocks, now.
+/// The current reading of both clocks.
 #[must_use]
 pub fn now() -> Now {
     Now { boot: Boot(boot_ns()), raw: Raw(raw_ns()) }

@@ -42,7 +42,7 @@ pub struct Events {
     pub(crate) reading_many: Arc<Mutex<()>>,
     /// Held while the journal is read for one ticket.
     pub(crate) reading_one: Arc<Mutex<()>>,
-    /// Held during a test of the notifications.
+    /// A lock that is held during a test of the notifications.
     pub(crate) testing: Mutex<()>,
     /// Why deliveries fail, for the command and for the webhook.
     pub(crate) failures: std::sync::Mutex<[Option<String>; 2]>,

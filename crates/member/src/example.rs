@@ -8,7 +8,7 @@ use sitegate_host::diagnostic::Source;
 /// Sites paris and lyon, arbitrator tiebreak; no tickets.
 pub(crate) const MEMBERS: &str = include_str!("../tests/acme.toml");
 
-/// Written after [`MEMBERS`].
+/// The example's tickets, which follow [`MEMBERS`] in the file.
 const TICKETS: &str = r#"
 [ticket-defaults]
 acquire-after = "45s"

@@ -26,7 +26,7 @@ const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// After so many failed attempts, a receiver counts as failing, and a command is not run again for the event.
 const ATTEMPTS_QUIET: u32 = 3;
-/// An event that has waited for longer, in ms, is dropped: it would mislead whoever is paged.
+/// An event that has waited longer than this, in ms, is dropped, since it would mislead the person on call.
 const AGE_MS_MAX: u64 = 3_600_000;
 
 /// The kinds of receivers, in the order of `Events::failures`.

@@ -141,11 +141,11 @@ impl SiteReload {
 pub struct SiteWires {
     /// The event loop's end.
     pub end: SiteEnd,
-    /// For [`SitePort::work`].
+    /// The channel for [`SitePort::work`].
     pub work: mpsc::UnboundedReceiver<SiteTask>,
-    /// For [`SitePort::events`].
+    /// The channel for [`SitePort::events`].
     pub events: mpsc::Sender<Event>,
-    /// For reloads.
+    /// The handle that reloads the site.
     pub reload: SiteReload,
 }
 

@@ -15,9 +15,9 @@ pub(crate) enum Agent {
     Service(String),
     /// The resource runs in the containers of this bundle.
     Bundled(String),
-    /// A fence device. It exists only inside Pacemaker, so nobody can start it by hand.
+    /// A fence device. It exists only inside Pacemaker, so it cannot be started by hand.
     FenceDevice,
-    /// The connection to the remote node of the same name, which nobody can start by hand either.
+    /// The connection to the remote node of the same name, which cannot be started by hand.
     Remote,
     /// A resource of this class, which nothing here can probe.
     Unsupported(String),

@@ -20,7 +20,7 @@ use crate::error::PacemakerError;
 /// Grants and revokes tickets in the CIB of the cluster that this host is a node of.
 #[derive(Debug, Default)]
 pub struct PacemakerBackend {
-    /// Set when the daemon starts.
+    /// The link to the cluster, which is set when the daemon starts.
     cluster: OnceLock<Arc<PacemakerCluster>>,
 }
 

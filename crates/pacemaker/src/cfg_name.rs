@@ -18,7 +18,7 @@ struct Formation {
 /// after booth's instance.
 pub(crate) fn cfg_name(fenced_toml: &Path) -> String {
     let file = Source::read(&fenced_toml.with_file_name("formation.toml"));
-    // Only its own line is parsed: that is quick, and a mistake elsewhere in the file does not matter.
+    // Only the key's own line is parsed: that is quick, and a mistake elsewhere in the file does not matter.
     let named = file.iter().flat_map(|file| file.text().lines()).filter(|line| line.contains("formation"));
     let mut named = named.filter_map(|line| Source::new("formation.toml", line).parse::<Formation>().ok());
     named.next().map_or_else(|| FALLBACK.to_owned(), |named| named.formation.to_string())

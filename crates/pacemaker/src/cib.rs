@@ -57,10 +57,10 @@ pub(crate) struct TicketState {
     pub(crate) standby: bool,
     /// The token that it was last granted under by sitegate.
     pub(crate) token: Option<u64>,
-    /// Up to which token it was revoked.
+    /// The newest token up to which the ticket was revoked.
     pub(crate) revoked: Option<u64>,
     pub(crate) expires: u64,
-    /// When it was granted last, in Unix seconds.
+    /// When the ticket was last granted, in Unix seconds.
     pub(crate) last_granted: u64,
     /// The node that has granted or renewed it last.
     pub(crate) node: Option<String>,

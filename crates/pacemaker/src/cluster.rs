@@ -111,7 +111,7 @@ impl PacemakerCluster {
         let revoke = async {
             if stray {
                 tenure.token = self.newest(&tenure, until).await?;
-                // Sitegate did not grant it, so taking it back is all there is to do.
+                // Sitegate did not grant the ticket, so revoking it is all there is to do.
                 rules.allow_empty = true;
             }
             let scope = if self.is_deputy { Scope::Here } else { Scope::Cluster };

@@ -13,7 +13,7 @@ use crate::index::{Index, children};
 pub(crate) struct Constraint {
     pub(crate) id: String,
     pub(crate) loss_policy: String,
-    /// Why its resources are not known. Such a constraint rules out any proof.
+    /// Why the constraint's resources are not known. Such a constraint rules out any proof.
     pub(crate) unresolved: Option<String>,
     /// Why Pacemaker may leave some of its resources running without the ticket.
     pub(crate) ineffective: Option<&'static str>,

@@ -22,7 +22,7 @@ use crate::xml;
 const LEAVING: &str = "sitegate-leaving";
 /// The interval between polls of the cluster.
 const POLL: Duration = Duration::from_millis(200);
-/// How long a cluster that is idle may go on running something gated on a node in standby.
+/// How long an idle cluster may keep running a gated resource on a node in standby.
 const STUCK_AFTER: Duration = Duration::from_secs(15);
 /// The most elements, attributes and texts in the status of the nodes.
 const ELEMENTS_MAX: u32 = 1_000_000;
@@ -122,7 +122,7 @@ impl<'a> Node<'a> {
     }
 
     async fn prove(&self, view: &View) -> Result<(), PacemakerError> {
-        // Otherwise something could start here after the proof.
+        // Without the standby, a resource could start here after the proof.
         let standby =
             format!("//node_state[@uname='{}']//nvpair[@name='standby' and @value='on']", view.here);
         let found = self.tools.stdout("cibadmin", &["-Q", "-A", &standby]).await;
@@ -176,12 +176,12 @@ impl<'a> Node<'a> {
 struct Count {
     /// The nodes that are about to stop.
     leaving: usize,
-    /// The nodes that can go on running resources.
+    /// The nodes that can keep running resources.
     staying: usize,
 }
 
 impl Count {
-    /// From the XML of `crm_mon`; `None` until it shows that `here` is leaving.
+    /// Counts the nodes in the XML of `crm_mon`; `None` until it shows that `here` is leaving.
     fn of(status: &str, here: &str) -> Result<Option<Self>, ToolError> {
         let document =
             xml::document(status, ELEMENTS_MAX).map_err(|why| ToolError::Xml("cannot parse crm_mon", why))?;

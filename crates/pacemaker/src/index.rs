@@ -9,7 +9,7 @@ const RESOURCES: [&str; 5] = ["primitive", "group", "clone", "master", "bundle"]
 
 pub(crate) struct Index<'a, 'input> {
     pub(crate) configuration: Node<'a, 'input>,
-    /// By element name and id.
+    /// The elements, by their name and ID.
     elements: BTreeMap<(&'a str, &'a str), Node<'a, 'input>>,
     /// The primitives of each template.
     derived: BTreeMap<&'a str, Vec<Node<'a, 'input>>>,

@@ -27,7 +27,7 @@ pub(crate) async fn probe_all(tools: &Tools, view: &View, gates: &Gates) -> Resu
     for Resource { id, .. } in &view.resources {
         let Some(gate) = gates.of(id).filter(|_| probed.insert(id)) else { continue };
         match view.cib.agents.get(primitive_of(id)) {
-            // Not configured: a part of a bundle, or deleted and without an agent to ask.
+            // The resource is a part of a bundle, or was deleted and has no agent to ask.
             None | Some(Agent::FenceDevice | Agent::Remote | Agent::Bundled(_)) => {}
             Some(agent @ (Agent::Script | Agent::Service(_))) => {
                 match (tools.run("crm_resource", &["--force-check", "-r", id], "").await?.code, agent) {

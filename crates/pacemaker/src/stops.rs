@@ -13,7 +13,7 @@ use crate::index::{Index, children, is_true};
 
 /// The timeout of an operation that has none, or an invalid one.
 const DEFAULT: Duration = Duration::from_secs(20);
-/// Pacemaker keeps a timeout in an `int` of milliseconds.
+/// The longest timeout, since Pacemaker keeps it in an `int` of milliseconds.
 const LONGEST: Duration = Duration::from_millis(i32::MAX as u64);
 
 /// The stop time of each primitive or bundle, by its id. Each time includes the resources that have to stop
@@ -116,8 +116,8 @@ fn chained(own: &BTreeMap<&str, Duration>, order: &[(&str, &str)]) -> BTreeMap<S
     total.into_iter().map(|(id, time)| (id.to_owned(), time)).collect()
 }
 
-/// The precedence is that of `pcmk__unpack_action_meta`: the operation, its meta attributes, then
-/// `op_defaults`. A primitive's operation replaces its template's.
+/// The stop timeout of a primitive. The precedence is that of `pcmk__unpack_action_meta`: the operation, its
+/// meta attributes, then `op_defaults`. A primitive's operation replaces its template's.
 fn timeout<'a, 'input>(index: &Index<'a, 'input>, primitive: Node<'a, 'input>, action: &str) -> Duration {
     let operations = |resource| -> Vec<Node<'a, 'input>> {
         let all = index.resolved(resource, "operations").flat_map(|all| children(all, "op"));

@@ -166,7 +166,7 @@ pub(crate) struct Viewer {
 
 /// How many callers may wait for a view.
 const WAITING_MAX: usize = 1024;
-/// How many views may hang before others have to wait.
+/// How many views may hang before further ones have to wait.
 const LOOKS_AT_ONCE: usize = 4;
 
 impl Viewer {

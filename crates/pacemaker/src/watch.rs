@@ -134,7 +134,7 @@ impl Watcher {
             over = strays.iter().map(|stray| state(stray).expires).min().unwrap_or(over);
             strays.retain(|stray| stray.by_hand || cib.is_over(state(stray), now));
         }
-        // Submitted together, so that they share one write.
+        // The changes are submitted together, so that they share one write.
         let mut writes = JoinSet::new();
         for Stray { change, by_hand, .. } in strays {
             let writer = self.writer.clone();

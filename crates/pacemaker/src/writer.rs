@@ -35,7 +35,7 @@ const GATHERS_MAX: u32 = 10;
 const BYTES_MAX: usize = 100 * 1024;
 /// How often a write is tried again at once because another node's was faster.
 const TRIES: u32 = 5;
-/// How many writes may hang before others have to wait.
+/// How many writes may hang before further ones have to wait.
 const WRITES_AT_ONCE: usize = 8;
 /// How many changes may wait for their write.
 const WAITING_MAX: usize = 4096;
@@ -128,7 +128,7 @@ struct BatchWriter {
     tools: Tools,
     leases: PathBuf,
     roster: Roster,
-    /// Written as `booth-cfg-name`.
+    /// The value to write as `booth-cfg-name`.
     cfg_name: Arc<str>,
     /// The count of writes, which makes each mark unique.
     writes: Arc<AtomicU64>,

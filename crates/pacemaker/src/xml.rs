@@ -8,10 +8,10 @@ const DEPTH_MAX: usize = 32;
 /// Why a document cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum XmlError {
-    /// It could exhaust the parser's stack.
+    /// The document is nested so deeply that it could exhaust the parser's stack.
     #[error("elements are nested more than {DEPTH_MAX} deep")]
     TooDeep,
-    /// It is not well formed, has a DTD, or is too large.
+    /// The document is not well formed, has a DTD, or is too large.
     #[error("{0}")]
     Syntax(roxmltree::Error),
 }

@@ -21,7 +21,7 @@ use crate::timeline::Timeline;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-/// One of the programs.
+/// A daemon program of the playground.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Program {
     Sitegated,

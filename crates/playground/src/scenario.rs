@@ -14,7 +14,7 @@ mod fencing;
 mod loss;
 mod restart;
 
-/// One scenario. `docs/cli.md` says what each is about.
+/// A failure scenario. `docs/cli.md` describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
     /// A grant: the site's process writes, and no other.

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The chart sets it to the UID of the node pod.
+/// The variable that the chart sets to the UID of the node pod.
 pub(crate) const POD_UID_VARIABLE: &str = "SITEGATE_POD_UID";
 
 /// Why pods cannot be started or proven dead.

@@ -1,4 +1,4 @@
-//! Why a hook or the agent cannot go on.
+//! Why a hook or the agent cannot continue.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -121,7 +121,7 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     let until = Instant::now() + READY_WITHIN;
     let marks = server.instance.marks();
     let view = marks.view().await?;
-    // After a revoke, the agent starts it only when the grant is recorded.
+    // After a revoke, the agent starts the server only when the grant is recorded.
     let session = if view.ticket.wanted == Wanted::Revoked && server.is_stopped_primary().await {
         None
     } else {

@@ -6,10 +6,10 @@ use crate::wal::Lsn;
 /// A server's timeline history and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Lineage {
-    /// Its earlier timelines, oldest first, each with the position at which the next one forked off.
+    /// The earlier timelines, oldest first, each with the position at which the next one forked off.
     pub(crate) forks: Vec<(u32, Lsn)>,
     pub(crate) timeline: u32,
-    /// The text of its history file.
+    /// The text of the timeline's history file.
     pub(crate) history: String,
     pub(crate) end: Lsn,
 }

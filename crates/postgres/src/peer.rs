@@ -155,7 +155,7 @@ impl Peer<'_> {
         self.query("", "CHECKPOINT", CHECKPOINT_WITHIN).await.map(drop)
     }
 
-    /// Whether it accepts the ordinary connection that `pg_rewind` needs.
+    /// Whether the peer accepts the ordinary connection that `pg_rewind` needs.
     pub(crate) async fn admits_rewind(self) -> bool {
         self.query("", PRIMARY_QUERY, QUERY_WITHIN).await.is_ok()
     }

@@ -78,7 +78,7 @@ pub(crate) fn of(data_dir: &Path) -> Result<Vec<Process>> {
     DirectoryId::of(data_dir)?.map_or(Ok(Vec::new()), DirectoryId::processes)
 }
 
-/// Whether it has a TCP socket, which listens or has a client. True also if that cannot be found out.
+/// Whether the process has a TCP socket that listens or has a client. True also if that cannot be found out.
 pub(crate) fn may_listen(process: Process) -> bool {
     let directory = format!("/proc/{}", process.pid);
     let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("{directory}/net/{name}")).ok());

@@ -26,7 +26,7 @@ pub(crate) struct Sending {
     pub(crate) standby: Option<Lsn>,
     /// The bytes that the standby has received and not replayed, if it is connected.
     pub(crate) unreplayed: Option<u64>,
-    /// From where the standby is connected.
+    /// The address from which the standby is connected.
     pub(crate) address: Option<IpAddr>,
     /// Whether a sender that lacks the standby's slot has its name, and so confirms commits in its place.
     pub(crate) has_namesake: bool,
@@ -72,14 +72,14 @@ pub(crate) struct Receiving {
     pub(crate) replayed: Lsn,
     /// The bytes that it has received and not replayed.
     pub(crate) unreplayed: u64,
-    /// Whether it has [leftover slots](leftover_slots_sql).
+    /// Whether the standby has [leftover slots](leftover_slots_sql).
     pub(crate) has_slot: bool,
-    /// Whether it was started with a recovery target.
+    /// Whether the standby was started with a recovery target.
     pub(crate) has_target: bool,
     /// Whether replay is paused: by an operator, by a limit that the primary has raised, or at the recovery
     /// target.
     pub(crate) is_paused: bool,
-    /// Whether it has replayed all WAL that it can find, and waits for more.
+    /// Whether the standby has replayed all WAL that it can find, and waits for more.
     pub(crate) is_starved: bool,
 }
 

@@ -118,12 +118,12 @@ impl Server {
         self.with_file("look at", name, Path::try_exists).unwrap_or(false)
     }
 
-    /// Whether it was last a primary, and has been shut down cleanly.
+    /// Whether the server was last a primary, and has been shut down cleanly.
     pub(crate) async fn is_stopped_primary(&self) -> bool {
         !self.is_standby() && self.control().await.is_ok_and(|control| control.has_state("shut down"))
     }
 
-    /// Whether it has data, and no rewind or clone is unfinished.
+    /// Whether the server has data, and no rewind or clone is unfinished.
     pub(crate) fn is_whole(&self) -> Result<bool> {
         Ok(!self.read("PG_VERSION")?.is_empty() && !self.state.is_rebuilding())
     }

@@ -19,8 +19,8 @@ const GATE: &str = "gate";
 
 /// Makes a server start in recovery. A promotion deletes it.
 pub(crate) const STANDBY_SIGNAL: &str = "standby.signal";
-/// An operator has restored a backup. The server keeps its recovery target until it is promoted, or follows a
-/// primary.
+/// The file that marks a restored backup. The server keeps its recovery target until it is promoted, or
+/// follows a primary.
 pub(crate) const RECOVERY_SIGNAL: &str = "recovery.signal";
 
 /// Permits the server to be primary. It exists from before the promotion until no process is left.
@@ -102,10 +102,11 @@ impl State {
         )
     }
 
-    /// Whether a server runs that is no standby, although the gate is closed: somebody else has started or
-    /// promoted it.
+    /// Whether a server that is not a standby runs although the gate is closed, because it was started or
+    /// promoted outside sitegate.
     ///
-    /// During maintenance, one that no other host can reach does not count. `pg_upgrade` starts such servers.
+    /// During maintenance, a server that no other host can reach does not count. `pg_upgrade` starts such
+    /// servers.
     pub(crate) fn has_stray_primary(&self) -> Result<bool> {
         let counts = |process| !self.has(Flag::Maintenance) || processes::may_listen(process);
         Ok(!self.data_dir.join(STANDBY_SIGNAL).exists()

@@ -8,7 +8,7 @@ use std::str::FromStr;
 pub(crate) struct Lsn(pub(crate) u64);
 
 impl Lsn {
-    /// The part of the name of its file that follows the timeline. These sort like the positions.
+    /// The part of this position's WAL file name that follows the timeline. These sort like the positions.
     pub(crate) fn segment(self, segment_bytes: u64) -> String {
         format!("{:08X}{:08X}", self.0 >> 32, (self.0 & u64::from(u32::MAX)) / segment_bytes.max(1))
     }

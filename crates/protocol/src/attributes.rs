@@ -61,7 +61,7 @@ pub struct Change {
     pub value: Option<String>,
     /// When the change was requested.
     pub at: Date,
-    /// What must hold for the change to be made.
+    /// The conditions under which the change is made.
     pub only_if: OnlyIf,
 }
 
@@ -270,7 +270,7 @@ impl Prerequisite {
 }
 
 impl fmt::Display for Prerequisite {
-    /// Formats it as in the configuration: `auto lag lt 30 max-age 60s`.
+    /// Formats the prerequisite as in the configuration: `auto lag lt 30 max-age 60s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { asked, name, comparison, value, max_age } = self;
         write!(f, "{asked} {name} {comparison} {value}")?;

@@ -116,7 +116,7 @@ pub enum Errand {
     GiveUp,
 }
 
-/// Who gave a command and why.
+/// The user and the reason of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Caller {
     /// The user or certificate.

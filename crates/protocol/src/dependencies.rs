@@ -15,7 +15,7 @@ pub struct Dependencies {
     of: Table<TicketName, Links>,
 }
 
-/// What one ticket depends on.
+/// One ticket's dependencies on other tickets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Needs {
     /// The ticket's leader. The ticket is held only at the leader's site, starts after it, and stops before

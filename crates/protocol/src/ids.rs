@@ -89,7 +89,7 @@ struct Written {
 impl Ballot {
     /// The ballot below every proposal.
     pub const ZERO: Self = Self(0);
-    /// A token has 56 bits for the round.
+    /// The largest round, since a token has 56 bits for it.
     pub const ROUND_MAX: u64 = (1 << 56) - 1;
     /// How far above its own round an acceptor follows a proposer. Without a limit, a faulty proposer could
     /// use up all rounds.

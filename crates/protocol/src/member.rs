@@ -92,7 +92,7 @@ const RECOVERY: u64 = 1_000_000;
 /// The inputs that a process starts with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Start {
-    /// Drawn at random by every process.
+    /// The process's nonce, drawn at random at every start.
     pub nonce: Nonce,
     /// The seed for the jitter of retries.
     pub seed: u64,

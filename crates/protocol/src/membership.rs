@@ -102,7 +102,7 @@ pub enum MembershipPhase {
         /// The voters before the change.
         before: BTreeSet<MemberId>,
     },
-    /// Survivors merge their registers and pause every ticket. Until then nobody acquires.
+    /// Survivors merge their registers and pause every ticket. Until then no site acquires.
     AfterRecovery,
 }
 

@@ -116,7 +116,7 @@ pub enum Body {
     },
     /// Tests the link without renewing any lease.
     Ping {
-        /// Shares its sequence with heartbeats.
+        /// The sequence number, shared with heartbeats.
         seq: u64,
     },
     /// Reply to a ping.
@@ -138,7 +138,7 @@ pub enum Body {
     },
     /// Reply to `ListAsk`: a page of supported leases.
     Listing {
-        /// Copied from the request. If set, the listed leases were renewed.
+        /// The sequence number of the request. If set, the listed leases were renewed.
         seq: Option<u64>,
         /// The page starts after this ticket.
         after: Option<TicketName>,
@@ -295,7 +295,7 @@ pub enum Body {
     },
     /// Reply to a survey.
     Surveyed {
-        /// Copied from the survey.
+        /// The time of the survey, copied from its request.
         asked: Boot,
         /// The sender's state.
         report: Box<SurveyReply>,
@@ -311,7 +311,7 @@ pub enum Body {
     Started {
         /// The ticket.
         ticket: TicketName,
-        /// Copied from the request.
+        /// The time of the request, copied from it.
         asked: Now,
         /// The token of the sender's lease.
         token: Token,

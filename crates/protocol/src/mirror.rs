@@ -51,7 +51,7 @@ struct Mirrored {
     since: u64,
 }
 
-/// One state of the set. Consecutive states differ.
+/// One state of the mirrored set. Consecutive states differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct State {
     version: u64,

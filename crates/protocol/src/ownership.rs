@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Incarnation, MemberId, Token};
 use sitegate_types::Span;
 
-/// Who holds a ticket.
+/// The holder of a ticket, or that it is free.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Ownership {
     /// No site holds the ticket.
@@ -27,7 +27,7 @@ impl Ownership {
     pub const NEVER: Self =
         Self::Free { last_token: Token(0), proof: FreeReason::Never, takeovers: Takeovers::NONE };
 
-    /// What a site reports once it has given up a manual ticket, or has never held it.
+    /// The value that a site reports once it has given up a manual ticket, or has never held it.
     pub(crate) const fn released(last_token: Token) -> Self {
         Self::Free { last_token, proof: FreeReason::Receipt, takeovers: Takeovers::NONE }
     }

@@ -20,7 +20,7 @@ use crate::value::{Intent, StandbyMode, Wanted};
 pub trait Registers {
     /// The configuration.
     fn settings(&self) -> &Settings;
-    /// Who holds `ticket`.
+    /// The holder of `ticket`.
     fn ownership(&self, ticket: &TicketName) -> &Ownership;
     /// The desired state of `ticket`.
     fn intent(&self, ticket: &TicketName) -> Option<&Intent>;
@@ -48,7 +48,7 @@ pub struct SiteState {
     pub lacks_vote: bool,
     /// A commit hangs or has failed.
     pub cannot_commit: bool,
-    /// The site is shutting down, or was told to leave.
+    /// The site is shutting down, or has been asked to leave.
     pub has_departed: bool,
     /// The site's fence daemon does not answer.
     pub lacks_fence: bool,
@@ -339,7 +339,7 @@ impl<'r> Rules<'r> {
             None if is_move => Err(CommandRefusal::NotHeld),
             None => Ok(given),
             Some(lease) if is_move && lease.site == site => Ok(given),
-            // A lease that is ending may not go on, and its holder may be stopping already. So a grant to
+            // A lease that is ending may not continue, and its holder may be stopping already. So a grant to
             // that site takes a new token too.
             Some(lease)
                 if is_move || (is_ending && (lease.site != site || !planted!(StoppingLeaseReported))) =>

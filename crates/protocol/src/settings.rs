@@ -120,7 +120,7 @@ pub struct TicketSettings {
     pub acquire_after: Span,
     /// When other sites may take the ticket over.
     pub takeover: Takeover,
-    /// What the holder does without a quorum.
+    /// The holder's behaviour without a quorum.
     pub without_quorum: WithoutQuorum,
     /// The sites in order of preference. Unlisted sites follow, by id.
     pub order: Vec<MemberId>,
@@ -134,7 +134,7 @@ pub struct TicketSettings {
     pub manual: Option<Twice>,
 }
 
-/// What a holder does without a quorum (docs/dev/protocol.md, "Running alone").
+/// A holder's behaviour without a quorum (docs/dev/protocol.md, "Running alone").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WithoutQuorum {
     /// The holder fences at its deadline.
@@ -145,7 +145,7 @@ pub enum WithoutQuorum {
     Run,
 }
 
-/// What happens when two sites hold a manual ticket at once.
+/// The behaviour when two sites hold a manual ticket at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Twice {
     /// The site with the lower token fences.
@@ -274,7 +274,7 @@ impl Settings {
         &self.conditions(ticket).prerequisites
     }
 
-    /// What happens when two sites hold `ticket` at once; `None` unless the ticket is manual.
+    /// The behaviour when two sites hold `ticket` at once; `None` unless the ticket is manual.
     #[must_use]
     pub fn granted_twice(&self, ticket: &TicketName) -> Option<Twice> {
         self.tickets.get(ticket)?.manual
@@ -345,7 +345,7 @@ impl Settings {
         known.map(|local| local.plans).unwrap_or_default()
     }
 
-    /// What this site does about `ticket` without a quorum.
+    /// This site's behaviour for `ticket` without a quorum.
     pub(crate) fn without_quorum(&self, ticket: &TicketName) -> WithoutQuorum {
         let terms =
             self.tickets.get(ticket).filter(|_| self.plans(ticket).is_local || planted!(SeatSelfRenews));

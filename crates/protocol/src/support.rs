@@ -114,7 +114,7 @@ impl Support {
 
     fn guard(&mut self, ticket: &TicketName, tenancy: &Tenancy, arrival: Option<Now>, span: Span) {
         let before = self.guards.get(ticket).map(|lease| lease.arrival);
-        // New terms keep the earlier arrivals, even those of another holder, so that nobody acquires before
+        // New terms keep the earlier arrivals, even those of another holder, so that no site acquires before
         // their guards end.
         if let Some(arrival) = arrival.into_iter().chain(before).max() {
             let lease = Lease {

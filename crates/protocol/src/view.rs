@@ -50,7 +50,7 @@ pub struct View {
     pub registers: usize,
     /// The members; `None` while they are those of the bootstrap.
     pub membership: Option<Arc<Membership>>,
-    /// What a change of members waits for.
+    /// The condition that a membership change is waiting for.
     pub obstacle: Option<Obstacle>,
     /// The committed versions of the configuration that this member has, oldest first. The newest is missing
     /// while this member does not know that it is chosen.

@@ -1,4 +1,4 @@
-//! Why a hook or an agent cannot go on.
+//! Why a hook or an agent cannot continue.
 
 use std::io;
 use std::path::{Path, PathBuf};

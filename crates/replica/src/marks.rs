@@ -17,7 +17,7 @@ use crate::rules::{claimed, given_back};
 
 /// The longest problem and the longest reply, in bytes. All attributes of a site share 1000 bytes.
 pub const PROBLEM_BYTES_MAX: usize = 255;
-/// See [`PROBLEM_BYTES_MAX`].
+/// The longest reply of an agent; see [`PROBLEM_BYTES_MAX`].
 pub const REPLY_BYTES_MAX: usize = 200;
 /// How long a write may wait for a quorum.
 const WRITE_WITHIN: Duration = Duration::from_secs(4);

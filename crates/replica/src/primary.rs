@@ -14,7 +14,7 @@ const JOIN_LAG_MAX: u64 = 4 << 20;
 /// The agent's progress with the standby since it started, or since the promotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Nothing is established yet.
+    /// The state of the standby is not established yet.
     Unknown,
     /// The quorum has stored `no`, and no `yes` has been sent since.
     Alone,
@@ -78,7 +78,7 @@ impl Facts {
 
     fn wanted(&self) -> Option<Action> {
         let is_too_far = self.max_lag.is_some_and(|limit| self.lag.is_none_or(|lag| lag > limit));
-        // A standby for which commits go on waiting keeps all that were acknowledged.
+        // A standby that commits still wait for has every acknowledged commit.
         let is_passed = if self.is_strict { !self.is_synchronous } else { self.is_gone };
         if is_passed || self.is_in_doubt || is_too_far || self.mark == Some(InSync::Diverged) {
             let is_settled = self.phase == Phase::Alone

@@ -43,7 +43,7 @@ pub enum Next {
 /// An action for the caller to carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MemberAction {
-    /// Make this turn durable, and send its proposals meanwhile: they bind nobody until the commit ends.
+    /// Make this turn durable, and send its proposals meanwhile: they bind no member until the commit ends.
     /// Answer: [`MemberPump::committed`]. A failed commit gets no answer: the process exits, or continues as
     /// if the commit hung.
     Commit(Box<Turn>, Vec<(MemberId, Frame)>),

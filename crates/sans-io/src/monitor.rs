@@ -28,7 +28,7 @@ pub struct Monitor {
 pub struct Check {
     /// The service.
     pub resource: Name,
-    /// The token under which it was started.
+    /// The token under which the check was started.
     pub token: Token,
     /// When the check began. No two checks begin at once.
     pub began: Boot,
@@ -39,7 +39,7 @@ struct Service {
     token: Token,
     stage: Stage,
     record: Record,
-    /// Whether its main process has ended during the check that is running.
+    /// Whether the service's main process has ended during the running check.
     has_died: bool,
 }
 

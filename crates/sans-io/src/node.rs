@@ -24,9 +24,9 @@ const RETRY_AFTER: Span = Span::from_secs(5);
 pub struct Local {
     /// The resource's state.
     pub state: State,
-    /// The token of its last receipt.
+    /// The token of the resource's last receipt.
     pub receipt: Option<Token>,
-    /// The worst-case duration of its fence plan.
+    /// The worst-case duration of the resource's fence plan.
     pub fence_within: Span,
     /// Whether this node is meant to run the ticket.
     pub is_wanted: bool,

@@ -35,7 +35,7 @@ pub(crate) const HOST_FILES: [&str; 2] = [MEMBER_FILE, FENCED_FILE];
 const FORMAT: u32 = 2;
 /// The size limit, packed or unpacked: three configuration files, and as much again for the certificates.
 const BYTES_MAX: u64 = 4 * FILE_BYTES_MAX;
-/// RFC 1952, section 2.3.1.
+/// The first bytes of a gzip file (RFC 1952, section 2.3.1).
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// The time of every entry, so that the same files give the same bundle. GNU tar warns of 0.
 const MTIME: u64 = 1_000_000_000;
@@ -48,11 +48,11 @@ pub(crate) struct Bundle {
     pub(crate) formation: FormationName,
     /// The member's name.
     pub(crate) member: MemberName,
-    /// formation.toml.
+    /// The text of formation.toml.
     pub(crate) formation_toml: Option<String>,
-    /// member.toml.
+    /// The text of member.toml.
     pub(crate) member_toml: Option<String>,
-    /// fenced.toml.
+    /// The text of fenced.toml.
     pub(crate) fenced_toml: Option<String>,
     /// The configuration files that other users of the host must not read.
     pub(crate) private: BTreeSet<&'static str>,

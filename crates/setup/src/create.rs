@@ -38,7 +38,7 @@ use interview::{Interview, missing};
 
 /// How many tickets the summary describes.
 const TICKETS_SHOWN_MAX: usize = 10;
-/// For `--observe`: booth has sitegate's usual port.
+/// The default port with `--observe`, since booth uses sitegate's usual one.
 const PORT_BESIDE_BOOTH: u16 = 9930;
 
 /// Writes the missing files of the formation that `args` describe.
@@ -249,7 +249,7 @@ fn check_kubernetes(args: &CreateArgs) -> Result<(), Failure> {
     args.tickets.iter().try_for_each(|ticket| check_label(ticket.as_str()))
 }
 
-/// Those of `files` that do not exist. Refuses if one exists with another text.
+/// The `files` that do not exist yet. Refuses if one exists with another text.
 fn only_missing(files: Vec<(PathBuf, String)>) -> Result<Vec<(PathBuf, String)>, Failure> {
     if let Some((path, _)) = files.iter().find(|(_, text)| text.len() as u64 > FILE_BYTES_MAX) {
         let text = format!("{} would be larger than {} MiB", path.display(), FILE_BYTES_MAX >> 20);

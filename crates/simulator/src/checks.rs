@@ -75,7 +75,7 @@ pub(crate) type Shown = BTreeMap<usize, (u64, BTreeMap<TicketName, TicketView>)>
 pub(crate) struct Hold {
     pub(crate) token: Token,
     pub(crate) deadline: Deadline,
-    /// The true time at which its deadline passes.
+    /// The true time at which the lease's deadline passes.
     pub(crate) end: Time,
     receipted: bool,
 }
@@ -116,7 +116,7 @@ impl Seen {
 /// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its number, as in docs/dev/protocol.md.
+    /// The invariant's number, as in docs/dev/protocol.md.
     pub invariant: &'static str,
     /// The true time of the violation, in nanoseconds.
     pub at_ns: u64,
@@ -149,8 +149,8 @@ impl Checks {
         }
     }
 
-    /// The formation is set up again: ballots and commands begin afresh, while tokens and rights to run go
-    /// on.
+    /// Resets the checks for a formation that is set up again. Ballots and commands start afresh, while
+    /// tokens and rights to run continue.
     pub(crate) fn begin_formation(&mut self, plan: &Plan) {
         let old = std::mem::replace(self, Self::new(plan));
         self.violation = old.violation;

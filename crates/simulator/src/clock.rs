@@ -15,11 +15,12 @@ const MILLION: i128 = 1_000_000;
 /// One clock. Its rate may change under way, and it may stand still for a while.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// Since when it runs at its present rate.
+    /// Since when the clock has run at its present rate.
     since: Time,
-    /// Its reading at that time, in millionths of a nanosecond, so that a change of rate loses no precision.
+    /// The clock's reading at `since`, in millionths of a nanosecond, so that a change of rate loses no
+    /// precision.
     reading: i128,
-    /// How far its rate lies off that of true time, in parts per million.
+    /// The clock's deviation from true time, in parts per million.
     ppm: i64,
     stands: bool,
 }
@@ -99,7 +100,7 @@ impl Clocks {
         boot.into_iter().chain(raw).min()
     }
 
-    /// The machine sleeps from `time` on: `CLOCK_BOOTTIME` goes on, `CLOCK_MONOTONIC_RAW` does not.
+    /// Suspends the machine from `time` on: `CLOCK_BOOTTIME` advances, `CLOCK_MONOTONIC_RAW` does not.
     pub(crate) fn sleep(&mut self, time: Time) {
         self.raw.change(time, self.raw.ppm, true);
     }

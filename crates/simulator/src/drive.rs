@@ -29,7 +29,7 @@ const HELD_MAX: usize = 64;
 const EVENTS_MAX: u64 = 200_000;
 /// How long the formation is left alone at first, to bootstrap.
 const BOOTSTRAP: Time = 2 * SECOND;
-/// How long it is left alone in the end: longer than a lease.
+/// How long the formation is left alone at the end: longer than a lease.
 const REST: Time = 3 * SECOND;
 /// Drift of the formation, and the rate of its fastest clocks.
 const DRIFT_PPM: i64 = 1000;

@@ -89,7 +89,7 @@ impl Stage {
 
     /// Runs until `holds` is true, and returns how long that took.
     fn wait_for(&mut self, limit: Time, what: &str, holds: impl Fn(&Self) -> bool) -> Time {
-        /// Shorter than any commit or trip.
+        /// The step of time, shorter than any commit or trip.
         const STEP: Time = MS / 5;
         let began = self.world.time;
         while !holds(self) {

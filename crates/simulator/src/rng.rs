@@ -1,4 +1,4 @@
-//! All chance of a run, from its seed: SplitMix64 (Steele, Lea, Flood, 2014).
+//! All randomness of a run, from its seed: SplitMix64 (Steele, Lea, Flood, 2014).
 
 /// A stream of numbers.
 #[derive(Clone, Debug)]

@@ -41,8 +41,8 @@ fn unreadable(directory: &Path) -> Option<String> {
 /// The errors that a site runs with.
 #[derive(Debug, Default)]
 pub(crate) struct Errors {
-    /// The tickets for which it gives no proof, each with the error. A leader is freed only after its
-    /// followers, so it is among them.
+    /// The tickets for which the configuration gives no proof, each with the error. A leader is freed only
+    /// after its followers, so it is among them.
     pub(crate) void: BTreeMap<TicketName, String>,
     others: Vec<String>,
 }

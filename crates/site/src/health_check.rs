@@ -72,7 +72,7 @@ struct Site {
 pub(super) struct Listeners {
     shared: Arc<Shared>,
     router: Router,
-    /// Started with the first listener.
+    /// The listeners' thread, which starts with the first listener.
     thread: Option<ApiThread>,
     tasks: BTreeMap<SocketAddr, AbortHandle>,
 }

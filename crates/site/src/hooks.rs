@@ -99,7 +99,7 @@ impl Run {
         let mut env = base_environment();
         let mut set = |name: &str, value: String| env.insert(name.to_owned(), value);
         set("SITEGATE_TICKET", self.ticket.to_string());
-        // For programs that were written for booth.
+        // Programs that were written for booth expect this variable.
         set("BOOTH_TICKET", self.ticket.to_string());
         set("SITEGATE_TOKEN", self.token.map(|token| token.to_string()).unwrap_or_default());
         set("SITEGATE_SITE", self.site.clone());
@@ -121,7 +121,7 @@ fn deadline(within: Duration) -> String {
     uptime_seconds(boot_ns().saturating_add(duration_ns(within)))
 }
 
-/// A check at the fence daemon, which is cancelled if nobody waits for it any more.
+/// A check at the fence daemon, which is cancelled when this is dropped.
 struct Pending(Option<(Client, u64)>);
 
 impl Pending {

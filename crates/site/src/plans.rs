@@ -93,7 +93,7 @@ pub(crate) fn in_force(status: &Status, deputies: &Deputies) -> BTreeMap<Name, F
     known.map(|resource| (resource.name.clone(), fencing(resource))).collect()
 }
 
-/// The tickets whose plan can reset this host, each with a clause that says when.
+/// The tickets whose plan can reset this host, each with a clause that describes when.
 pub(crate) fn resetting(status: &Status) -> BTreeMap<Name, Arc<str>> {
     let when = |plan: &PlanStatus| Resetting::of(plan.levels.len(), plan.certain);
     status

@@ -17,8 +17,8 @@ impl Predecessors {
         self.0.insert(ticket, (token, proof));
     }
 
-    /// Call it before the start is requested. A fence daemon of 0.2.0 answers with an error, which changes
-    /// nothing.
+    /// Sends the previous holder to the fence daemon. Call it before the start is requested. A fence daemon
+    /// of 0.2.0 answers with an error, which changes nothing.
     pub(crate) fn send(&mut self, client: &Client, ticket: &TicketName, token: Token, names: &Names) {
         let Some((previous, proof)) = self.0.remove(ticket) else { return };
         let site = MemberId::new(Ballot::of(previous).member()).map(|id| names.name(id)).unwrap_or_default();

@@ -106,7 +106,7 @@ fn only_for_nodes(Extension(who): Extension<Who>) -> Result<(), ApiError> {
 }
 
 /// The store, for the node that becomes the seat once this one has stopped. The reply is empty after five
-/// seconds if this seat goes on.
+/// seconds if this seat keeps running.
 async fn store(
     State(nodes): State<Arc<Nodes>>,
     who: Extension<Who>,

@@ -95,8 +95,7 @@ pub(super) struct SiteLoop {
     /// The tickets whose stop has reset this host, as of the last status.
     blocked: Vec<TicketName>,
     findings: FenceFindings,
-    /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for
-    /// it.
+    /// The fences whose receipt has not been counted. The fence daemon repeats a receipt on every request.
     fencing: BTreeSet<TicketName>,
     predecessors: Predecessors,
     /// The tickets' attributes at this site.

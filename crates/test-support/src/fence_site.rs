@@ -31,8 +31,8 @@ pub fn ahead(ms: u64) -> Deadline {
 }
 
 impl FenceSite {
-    /// A running site. This user may join `db`, another user `others`, and nobody `web`. Joined processes may
-    /// take `within` to end.
+    /// A running site. This user may join `db`, another user `others`, and no user `web`. Joined processes
+    /// may take `within` to end.
     #[must_use]
     pub fn new(within: &str) -> Self {
         let mut site = Self::down();

@@ -194,8 +194,8 @@ impl Formation {
         prlimit(Some(member), Resource::Fsize, Rlimit { current: Some(0), maximum: None }).unwrap();
     }
 
-    /// Kills the member at `host`, and starts it again once `meanwhile` has returned. Its fence daemon goes
-    /// on.
+    /// Kills the member at `host`, and starts it again once `meanwhile` has returned. Its fence daemon keeps
+    /// running.
     pub fn restart_member(&mut self, host: &str, meanwhile: impl FnOnce(&Self)) {
         self.daemons.get_mut(host).unwrap().pop();
         meanwhile(self);

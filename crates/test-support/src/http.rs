@@ -58,7 +58,7 @@ impl Unix {
         ask(self.connect().unwrap(), &get(path)).unwrap()
     }
 
-    /// Like [`get`](Self::get), but `None` if nobody answers.
+    /// Like [`get`](Self::get), but `None` if no daemon answers.
     #[must_use]
     pub fn try_get(&self, path: &str) -> Option<HttpReply> {
         ask(self.connect().ok()?, &get(path)).ok()

@@ -1,4 +1,4 @@
-//! Ports of loopback, for daemons that are told where to listen before they run.
+//! Ports of loopback, for daemons whose address is configured before they run.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,8 +12,7 @@ const COUNT: u32 = 20_000;
 /// The distance between the first ports of processes that run side by side.
 const APART: u32 = 97;
 
-/// A port on which nobody listens. A process never gets the same port twice, so it may request several before
-/// it uses the first.
+/// A free port. A process never gets the same port twice, so it may request several before it uses the first.
 ///
 /// # Panics
 /// If there is none.

@@ -23,7 +23,7 @@ impl Process {
         Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap())
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits until the process has exited by itself.
     pub fn wait(mut self) -> ExitStatus {
         wait_for("the end of a program", || self.0.try_wait().unwrap())
     }
@@ -38,7 +38,7 @@ impl Process {
         self.signal(Signal::HUP);
     }
 
-    /// Sends it any signal.
+    /// Sends a signal to the process.
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
@@ -52,7 +52,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited by itself.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

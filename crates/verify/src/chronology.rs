@@ -156,12 +156,12 @@ impl Chronology {
         changed
     }
 
-    /// The least true time in which a clock can go on by `ns`.
+    /// The least true time in which a clock can advance by `ns`.
     pub(crate) const fn passed_at_least(&self, ns: i128) -> i128 {
         ns * MILLION / (MILLION + self.drift_ppm)
     }
 
-    /// The most true time in which a clock can go on by `ns`.
+    /// The most true time in which a clock can advance by `ns`.
     const fn passed_at_most(&self, ns: i128) -> i128 {
         (ns * MILLION + MILLION - self.drift_ppm - 1) / (MILLION - self.drift_ppm)
     }

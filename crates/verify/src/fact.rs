@@ -96,7 +96,7 @@ pub(crate) enum Chosen {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DesiredState {
     pub(crate) version: u64,
-    /// Whether it forbids new leases; none if the entry does not show that.
+    /// Whether the desired state forbids new leases; none if the entry does not show that.
     pub(crate) forbids_leases: Option<bool>,
     pub(crate) attested: Option<Token>,
 }
@@ -125,7 +125,7 @@ pub(crate) struct Read {
     pub(crate) members: BTreeMap<String, u8>,
     /// The member's own number, if a start records it.
     pub(crate) id: Option<u8>,
-    /// The names in its memberships, by number.
+    /// The member names in the journal's memberships, by number.
     pub(crate) listed: BTreeMap<u8, String>,
     /// The epochs that the member has lived in, in order.
     pub(crate) epochs: Vec<Epoch>,

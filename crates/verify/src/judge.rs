@@ -25,7 +25,7 @@ pub enum Conclusion {
 /// The results for one ticket.
 #[derive(Clone, Debug, Serialize)]
 pub struct Judged {
-    /// Its name.
+    /// The ticket's name.
     pub ticket: String,
     /// The overall verdict.
     pub verdict: Conclusion,
@@ -71,9 +71,9 @@ pub struct Succeeded {
 /// Identifies a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TenureId {
-    /// Its token.
+    /// The lease's token.
     pub token: Token,
-    /// Its holder.
+    /// The lease's holder.
     pub site: String,
 }
 
@@ -96,7 +96,7 @@ pub struct Anomaly {
 pub struct Line {
     /// The member whose journal has the entry.
     pub member: String,
-    /// Its number.
+    /// The entry's sequence number.
     pub seq: u64,
     /// The time of day that it has.
     pub at: String,

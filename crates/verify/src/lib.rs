@@ -57,7 +57,7 @@ pub struct Verification {
 pub struct About {
     /// The journal's member.
     pub member: String,
-    /// Where it came from.
+    /// The path that the journal came from.
     pub source: String,
     /// The number of entries.
     pub entries: usize,
@@ -117,7 +117,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     let whole: Vec<Option<u8>> = whole.map(|(journal, _)| numbers.get(&journal.member).copied()).collect();
     let mut missing = missing(journals, &read, &numbers, &voters);
     let mut worst = judged.iter().map(|judged| judged.verdict).max().unwrap_or(Conclusion::Consistent);
-    // Otherwise a lease that only the missing members voted for would not show at all.
+    // Without this check, a lease that only the missing members voted for would not show at all.
     for voters in voters.iter().filter(|it| whole.iter().filter(|id| it.has(**id)).count() < it.blocking()) {
         let whose = match voters {
             Voters::All(_) => "members".to_owned(),

@@ -36,7 +36,7 @@ impl Voters {
         majority(self.len())
     }
 
-    /// How many of them it takes to have one in every majority.
+    /// The fewest voters that include a member of every majority.
     pub(crate) fn blocking(&self) -> usize {
         (self.len() + 1).saturating_sub(self.majority())
     }
@@ -52,7 +52,7 @@ pub(crate) struct Epoch {
     pub(crate) voters: Voters,
     /// The voters before a change that is not settled: leases may still rest on them.
     pub(crate) before: Option<Voters>,
-    /// Its ballots have rounds above this one.
+    /// The epoch's ballots have rounds above this one.
     pub(crate) floor: u64,
 }
 

@@ -21,7 +21,7 @@ const SUFFIX: &str = "jsonl";
 pub struct Journal {
     /// The journal's member. If several members have had the name, it is followed by the number: `lyon#2`.
     pub member: String,
-    /// Where it came from.
+    /// The path that the journal came from.
     pub source: String,
     /// The entries, oldest first.
     pub entries: Vec<Entry>,
@@ -116,7 +116,7 @@ pub fn read(arguments: &[String]) -> Result<Vec<Journal>, SourceError> {
     Ok(named.into_iter().flat_map(|(name, pieces)| namesakes(&name, pieces)).collect())
 }
 
-/// The journals of all members that have had one name. A successor may have a host of its own, or go on in
+/// The journals of all members that have had one name. A successor may have a host of its own, or continue in
 /// the same files.
 fn namesakes(name: &str, pieces: Vec<Piece>) -> Vec<Journal> {
     let first = pieces.iter().find_map(|piece| piece.id);
@@ -238,7 +238,8 @@ fn parse(file: &Path, from: impl BufRead) -> Result<Vec<Line>, SourceError> {
     if lines.is_empty() { Err(SourceError::NotALine(file.to_path_buf(), 1)) } else { Ok(lines) }
 }
 
-/// Stored lines have their fields in the order of their names, exported ones begin with the number.
+/// Whether `line` is in the stored form. Stored lines have their fields in alphabetical order, and exported
+/// ones begin with the number.
 fn is_stored(line: &str) -> bool {
     line.starts_with("{\"at\"") && line.ends_with("\"}")
 }

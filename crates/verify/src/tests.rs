@@ -26,7 +26,7 @@ struct Deployment {
     entries: [Vec<Entry>; 3],
     /// The error of each member's time of day.
     wall_off_ms: [i64; 3],
-    /// Whether they read one clock, as members on one machine do.
+    /// Whether all members read one clock, as on one machine.
     one_clock: bool,
 }
 
@@ -360,7 +360,7 @@ fn an_entry_that_was_written_late_is_no_overlap() {
     let mut d = Deployment::on_one_machine();
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
     d.acquire(LYON, 9000, "2.2", SECOND, &[LYON, TIEBREAK]);
-    // Paris gave it up at 900, and its disk stood still until 10 000.
+    // Paris gave the ticket up at 900, and its disk stalled until 10 000.
     let mut detail = json!({ "token": FIRST });
     d.set_deadline(PARIS, 3900, &mut detail);
     d.write(PARIS, 10_000, "relinquishing", Some("db"), detail);

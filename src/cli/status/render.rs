@@ -19,7 +19,7 @@ pub(super) struct Layout {
     pub(super) style: Style,
     /// The time, in the zone that start times are shown in.
     pub(super) now: Zoned,
-    /// Further problems are only counted.
+    /// The most problems to list. Further ones are only counted.
     pub(super) problems_max: usize,
     /// Whether the user has not chosen the tickets.
     pub(super) is_overview: bool,

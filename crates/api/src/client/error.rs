@@ -52,7 +52,7 @@ pub enum Error {
     Decode {
         /// Where the member is.
         member: String,
-        /// What is wrong with the reply.
+        /// The error from parsing the reply.
         source: serde_json::Error,
     },
     /// The member answered with an error status.

@@ -50,7 +50,7 @@ impl Plan {
             (Reach::Contained | Reach::Announcement, _) => true,
             (_, Some(level)) => level.parts().iter().any(|part| part.driver.has_subject_of(started)),
             (Reach::Host, None) => !self.levels.is_empty(),
-            // The other nodes of the cluster go on.
+            // A reset of this node leaves the cluster's other nodes running.
             (Reach::Cluster | Reach::Nodes, None) => false,
         }
     }

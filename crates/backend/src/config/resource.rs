@@ -50,13 +50,13 @@ pub struct Join {
 pub type Hook = Step;
 
 impl Resource {
-    /// Its single hooks.
+    /// The resource's individual hooks.
     pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
         let hooks = [&self.start, &self.stop, &self.status].into_iter().filter_map(Option::as_deref);
         hooks.flat_map(Hook::parts).filter(|hook| !hook.is_announcement()).chain(&self.announcements)
     }
 
-    /// Whether it has the same hooks and plan as `other`.
+    /// Whether the resource has the same hooks and plan as `other`.
     #[must_use]
     pub fn has_steps_of(&self, other: &Self) -> bool {
         let Self { start, announcements, stop, status, plan, failover_after: _, join: _ } = other;
@@ -114,8 +114,8 @@ impl Resource {
         steps.filter(|step| !step.is_announcement()).map(|step| &step.driver)
     }
 
-    /// Its programs that cannot be run, and its users that do not exist. `users` keeps the lookups. Blocks as
-    /// long as file systems and the name service do.
+    /// The resource's programs that cannot be run, and its users that do not exist. `users` caches the
+    /// lookups. Blocks as long as file systems and the name service do.
     pub(crate) fn unusable_programs<'r>(
         &'r self,
         users: &mut BTreeMap<&'r str, Option<UserError>>,
@@ -123,8 +123,8 @@ impl Resource {
         unusable(&Vec::from_iter(self.drivers()), users)
     }
 
-    /// Why this host could not run its hooks. A broken level or announcement does not count: it is a
-    /// configuration error, but the service would run. May block.
+    /// Why this host could not run the resource's hooks. A broken level or announcement does not count: it is
+    /// a configuration error, but the service would run. May block.
     #[must_use]
     pub fn why_unready(&self) -> Option<String> {
         let mut starts =
@@ -137,7 +137,7 @@ impl Resource {
             .or_else(|| starts.find_map(|step| step.with_levels(self.plan.drivers()).why_unready()))
     }
 
-    /// The drivers of its single hooks, then those of its single levels.
+    /// The drivers of the resource's individual hooks, then those of its individual levels.
     pub fn drivers(&self) -> impl Iterator<Item = &Driver> {
         self.hooks().map(|hook| &hook.driver).chain(self.plan.drivers())
     }

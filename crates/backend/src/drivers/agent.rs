@@ -34,7 +34,7 @@ pub const PLUGS_MAX: usize = 16;
 pub struct Agent {
     /// A bare name, or an absolute path.
     pub name: String,
-    /// Its options, without action, plug and secrets.
+    /// The agent's options, without action, plug and secrets.
     pub options: BTreeMap<String, String>,
     /// A file with further options, mostly secrets.
     pub options_file: Option<PathBuf>,

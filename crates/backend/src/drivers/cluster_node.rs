@@ -8,7 +8,7 @@ use crate::{Descriptor, HookSyntax, Keys, Reported, Settings, Verb};
 /// The cluster software of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterNode {
-    /// Its unit.
+    /// The unit that runs the node's cluster software.
     pub unit: UnitName,
 }
 

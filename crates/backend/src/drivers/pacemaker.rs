@@ -10,7 +10,7 @@ use crate::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings};
 /// A ticket in Pacemaker, and what counts as proof that its resources have stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pacemaker {
-    /// Its name in Pacemaker.
+    /// The ticket's name in Pacemaker.
     pub ticket: Name,
     /// Whether the resources' agents on this node are asked too.
     pub probe: bool,

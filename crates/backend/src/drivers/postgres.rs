@@ -24,9 +24,9 @@ pub const PROGRAM: &str = "sitegate-postgres";
 pub const PREREQUISITE: &str = "auto in-sync eq yes";
 
 const OWNER_DEFAULT: &str = "postgres";
-/// One WAL segment.
+/// The default lag limit: one WAL segment.
 const MAX_LAG_BYTES_DEFAULT: u64 = 16 << 20;
-/// What `pg_basebackup` accepts, in bytes a second.
+/// The rates that `pg_basebackup` accepts, in bytes a second.
 const RATES: RangeInclusive<u64> = (32 << 10)..=(1 << 30);
 const STANDBY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
@@ -49,7 +49,7 @@ pub struct Options {
     pub max_lag: Option<u64>,
     /// Whether commits wait for the standby however long it is away.
     pub is_strict: bool,
-    /// How long a standby may make no progress before the primary goes on without it.
+    /// How long a standby may make no progress before the primary continues without it.
     pub standby_timeout: Duration,
     /// Whether a diverged data directory may be overwritten without keeping a copy.
     pub discard_diverged: bool,
@@ -150,7 +150,7 @@ fn level_example(data_dir: &Path) -> String {
     )
 }
 
-/// Validates a data directory, and gives it its one spelling.
+/// Validates a data directory, and normalises its path.
 ///
 /// # Errors
 /// The path is relative, has `..` or control characters, or is too close to the root to be renamed.
@@ -273,8 +273,8 @@ pub struct PostgresBackend;
 impl Backend for PostgresBackend {
     type Settings = Postgres;
 
-    /// The server is handed to the containment between the two halves, so that the kill at the deadline
-    /// covers it from the moment that it is primary, and a refused start leaves the standby running.
+    /// Promotes the server. It is handed to the containment between the two halves, so that the kill at the
+    /// deadline covers it from the moment that it is primary, and a refused start leaves the standby running.
     fn start(&self, hook: &Postgres, mut attempt: Attempt) -> Outcome<()> {
         let hook = hook.clone();
         Box::pin(async move {
@@ -307,7 +307,7 @@ impl Backend for PostgresBackend {
         Box::pin(async { done.await.map(drop) })
     }
 
-    /// A standby does not count as running.
+    /// Reports whether a primary runs. A standby does not count as running.
     fn status(&self, hook: &Postgres, attempt: Attempt) -> Outcome<Presence> {
         let (command, shown) = hook.call("status", attempt.within);
         Box::pin(async { attempt.exit(command, shown).await?.try_into() })

@@ -21,7 +21,7 @@ use crate::{
 pub const PROGRAM: &str = "sitegate-replica";
 /// The names of the recipes that the program contains.
 pub const BUILT_IN: [&str; 2] = ["files", "mariadb"];
-/// How long a standby may make no progress before the primary goes on without it, by default.
+/// The default time that a standby may make no progress before the primary continues without it.
 pub const STANDBY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// A hook or level.
@@ -40,7 +40,7 @@ pub struct Options {
     pub recipe: String,
     /// In asynchronous mode, how old a standby's copy may be for it to take over. `None` in synchronous mode.
     pub max_lag: Option<Duration>,
-    /// How long a standby may make no progress before the primary goes on without it.
+    /// How long a standby may make no progress before the primary continues without it.
     pub standby_timeout: Duration,
     /// The recipe's own settings. They appear on command lines, so none may be a secret.
     pub settings: BTreeMap<String, String>,
@@ -167,7 +167,7 @@ impl Backend for ReplicaBackend {
         Box::pin(async { done.await.map(drop) })
     }
 
-    /// A standby does not count as running.
+    /// Reports whether a primary runs. A standby does not count as running.
     fn status(&self, hook: &Replica, attempt: Attempt) -> Outcome<Presence> {
         let run = hook.call("status", attempt);
         Box::pin(async { run.await?.try_into() })

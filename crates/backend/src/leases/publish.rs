@@ -63,7 +63,7 @@ impl Published {
         self.write()
     }
 
-    /// Publishes these and no others.
+    /// Publishes exactly these leases.
     ///
     /// # Errors
     /// As [`publish`](Self::publish).

@@ -10,9 +10,9 @@ use sitegate_host::sweep::NotSwept;
 /// A program that has run to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exited {
-    /// Its exit code.
+    /// The program's exit code.
     pub code: i32,
-    /// The end of its output.
+    /// The end of the program's output.
     pub tail: String,
 }
 
@@ -29,7 +29,7 @@ pub enum ProgramError {
     /// Processes of an earlier run would not die.
     #[error("an earlier run is still running: {0}")]
     EarlierRun(NotSwept),
-    /// Its standard input cannot be set up.
+    /// The program's standard input cannot be set up.
     #[error("cannot set up its standard input: {0}")]
     Input(io::Error),
     /// The daemon did not start the process that contains it.
@@ -38,9 +38,9 @@ pub enum ProgramError {
     /// The program ended without an exit code.
     #[error("{}", with_last_words(&.how.to_string(), .tail))]
     Aborted {
-        /// How it ended.
+        /// How the program ended.
         how: Abort,
-        /// The end of its output.
+        /// The end of the program's output.
         tail: String,
     },
     /// The program left processes that could not be killed.
@@ -65,7 +65,7 @@ pub enum Abort {
     /// The program could not be executed. The text is the keeper's report.
     #[error("{0}")]
     NotStarted(String),
-    /// Its keeper was killed before it could report.
+    /// The program's keeper was killed before it could report.
     #[error("was killed")]
     Killed,
     /// The program exceeded this time limit.

@@ -58,7 +58,7 @@ impl Role {
         Self::Trial { run, part }
     }
 
-    /// The name of its control group.
+    /// The name of the role's control group.
     pub fn name(self) -> String {
         match self {
             Self::Start(0) => "start".to_owned(),
@@ -89,7 +89,7 @@ impl Role {
         matches!(self, Self::Monitor | Self::Announce)
     }
 
-    /// Whether it belongs to a plan that is being carried out.
+    /// Whether the role belongs to a plan that is being carried out.
     pub fn of_plan(self) -> bool {
         matches!(self, Self::Level(_) | Self::Part { .. })
     }

@@ -30,7 +30,7 @@ const FORMAT: u32 = 1;
 pub struct Committed {
     /// This member as it was listed last. Its name does not identify it: a successor may have the same.
     pub me: Option<(MemberId, Profile)>,
-    /// The members, from their first change on.
+    /// The stored members, from their first change on.
     pub membership: Option<Arc<Membership>>,
     /// The text, from the first `config apply` on.
     pub revision: Option<Arc<Revision>>,

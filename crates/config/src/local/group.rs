@@ -39,7 +39,7 @@ impl SocketGroup {
             .map_err(|error| GroupError::Refused(self.0.clone(), error))
     }
 
-    /// `groups` is in the format of group(5).
+    /// This group's ID in `groups`, which is in the format of group(5).
     fn id_in(&self, groups: &str) -> Option<u32> {
         super::writers::id_in(groups, &self.0)
     }

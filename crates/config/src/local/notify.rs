@@ -76,14 +76,14 @@ impl fmt::Display for BodyFormat {
 pub enum Target {
     /// In `member.toml`.
     Url(Url),
-    /// In a file of its own.
+    /// The URL is in a separate file.
     File(PathBuf),
 }
 
 /// The URL of a webhook. Its path and query are often a secret, so it prints without them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Url {
-    /// Whether it begins with `https`.
+    /// Whether the URL begins with `https`.
     pub is_https: bool,
     /// The server.
     pub address: Address,

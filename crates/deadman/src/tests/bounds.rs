@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A small generator of its own: a test needs no better chance.
+/// A simple random number generator, which is good enough for a test.
 struct Chance(u64);
 
 impl Chance {

@@ -112,7 +112,7 @@ fn a_fence_answers_whoever_waits_for_a_program() {
 fn nothing_may_be_executed_from_the_deadline_on() {
     let mut shell = armed();
     shell.now.raw.0 += 60 * SECOND;
-    // Not even before the deadman has noticed.
+    // Nothing may be executed even before the deadman has noticed the deadline.
     assert!(!shell.may_exec(Token(10)));
     assert_eq!(shell.start(Token(10)), Err(Refusal::BeingFenced { fencing: Token(10) }));
 }

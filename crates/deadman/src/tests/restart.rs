@@ -1,5 +1,5 @@
-//! What was armed and not receipted is fenced, unless the same boot's deadline still lies ahead
-//! (docs/fencing.md, "Restarts of the fence daemon").
+//! After a restart, an armed resource without a receipt is fenced, unless its deadline of the same boot still
+//! lies ahead (docs/fencing.md, "Restarts of the fence daemon").
 
 use super::*;
 

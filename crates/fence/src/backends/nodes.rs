@@ -82,15 +82,15 @@ impl Backend for NodesBackend {
         }
     }
 
-    /// A silent node is left to the fence.
+    /// Stops the resource on the nodes. A silent node is left to the fence.
     fn stop(&self, _hook: &Nodes, attempt: Attempt) -> Outcome<()> {
         self.wait(attempt, |roll, now, ticket, _| {
             roll.is_stopping(now, ticket).then(|| "not every node has stopped it".to_owned())
         })
     }
 
-    /// Nothing runs on the seat. What runs on a node without being armed is found by that node's own
-    /// `status`.
+    /// Reports the seat's status, where nothing runs. A node's own `status` finds a resource that runs there
+    /// without being armed.
     fn status(&self, _hook: &Nodes, _attempt: Attempt) -> Outcome<Presence> {
         Box::pin(async { Ok(Presence::Stopped) })
     }

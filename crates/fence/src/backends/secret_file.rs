@@ -32,7 +32,7 @@ pub(super) enum SecretFileError {
     Open {
         /// The file.
         path: PathBuf,
-        /// Its mode.
+        /// The file's mode.
         mode: u32,
     },
     /// Another user owns the file.

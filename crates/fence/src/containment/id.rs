@@ -78,7 +78,7 @@ mod tests {
         fs::remove_file(&published).unwrap();
         fs::create_dir(dir.path().join("state.new")).unwrap();
         assert_eq!(own_id(&kept, &published).unwrap(), id);
-        // The same with a runtime directory that cannot be written either.
+        // The ID also survives if the runtime directory cannot be written either.
         fs::remove_file(&published).unwrap();
         fs::create_dir(dir.path().join("run.new")).unwrap();
         assert_eq!(own_id(&kept, &published).unwrap(), id);

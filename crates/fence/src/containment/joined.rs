@@ -43,7 +43,7 @@ pub enum JoinError {
     /// The daemon would kill itself.
     #[error("sitegate-fenced descends from it, and would be killed with it")]
     Ancestor,
-    /// Its descendants cannot be listed.
+    /// The process's descendants cannot be listed.
     #[error("cannot read /proc")]
     Unlisted(#[source] io::Error),
     /// Every search has found more descendants outside the control group.

@@ -85,7 +85,7 @@ pub(super) struct Core {
     pub(super) room: Room,
     pub(super) review: Review,
     pub(super) findings: Findings,
-    /// One permit, for the test of plans that runs.
+    /// A single permit, so that only one test of plans runs at a time.
     pub(super) testing: Arc<Semaphore>,
     pub(super) machine: Machine,
     pub(super) clusters: Clusters,
@@ -937,7 +937,7 @@ impl Core {
 
     /// Registers the client's process, so that any later fence kills it.
     fn register(&self, requester: Requester, resource: Name) -> Result<Joining, NotJoined> {
-        // The client is gone, so nobody gets this error.
+        // The client is gone, so this error is never delivered.
         let connected = self.clients.get(requester.client).ok_or(Refusal::NotArmed)?;
         let Peer { uid, process, .. } = connected.peer;
         if connected.joining {

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
 
-/// In the state directory. It is only a cache: a file that cannot be read counts as empty.
+/// The file's name in the state directory. It is only a cache: a file that cannot be read counts as empty.
 const FILE_NAME: &str = "accounts.json";
 
 /// The last answers of the name service. Clones share them.

@@ -1,6 +1,6 @@
 //! The output of programs that an earlier daemon started, and that still run.
 //!
-//! A keeper outlives its daemon, and keeps writing to a pipe that nobody reads. Opening that pipe through
+//! A keeper outlives its daemon, and keeps writing to a pipe without a reader. Opening that pipe through
 //! /proc makes this daemon its reader, with no help from the keeper, which may be of an earlier release.
 
 use std::ffi::OsStr;
@@ -79,7 +79,8 @@ fn is_inside(invocation: &Invocation, pid: i32) -> bool {
     invocation.cgroup.as_ref().is_some_and(|group| Cgroup::at(group).pids().contains(&pid))
 }
 
-/// Any user can give a process a keeper's name and mark, so its owner counts too.
+/// The invocation of a keeper that runs a `start` hook. Any user can give a process a keeper's name and mark,
+/// so its owner is checked too.
 fn start_invocation(Process { pid, .. }: Process, containment: &Containment) -> Option<Invocation> {
     if process::name(pid).as_bytes() != PROCESS_NAME.to_bytes() || process::user(pid)? != geteuid().as_raw() {
         return None;

@@ -17,7 +17,7 @@ impl Places {
     pub(super) async fn take(&self, resource: &Name, role: &str) -> OwnedMutexGuard<()> {
         let place = {
             let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            // Locks that nobody holds or waits for are dropped.
+            // Drop the locks that are neither held nor waited for.
             places.retain(|_, place| Arc::strong_count(place) > 1);
             Arc::clone(places.entry((resource.clone(), role.to_owned())).or_default())
         };

@@ -41,11 +41,11 @@ pub struct Watchdog {
 pub struct Description {
     /// Equal for all paths that lead to one device.
     pub id: PathBuf,
-    /// Whether it is a FIFO, which stands in for a device in tests.
+    /// Whether the file is a FIFO, which stands in for a device in tests.
     pub is_fifo: bool,
-    /// Whether it is counting down.
+    /// Whether the watchdog is counting down.
     pub running: Option<bool>,
-    /// Whether the magic close stops it: false with `nowayout`.
+    /// Whether the magic close stops the watchdog: false with `nowayout`.
     pub stoppable: Option<bool>,
     /// The shortest timeout that it accepts.
     pub timeout_min: Option<Duration>,
@@ -71,7 +71,7 @@ pub enum WatchdogError {
     Busy {
         /// The device's path.
         path: PathBuf,
-        /// That process, as far as it is visible.
+        /// The process that holds the device, as far as it is visible.
         holder: String,
     },
     /// The device does not support a timeout this short.
@@ -117,7 +117,7 @@ impl Watchdog {
     /// If there is no such device, or it cannot be opened.
     pub fn open(path: &Path) -> Result<Self, WatchdogError> {
         let description = describe(path)?;
-        // Neither a FIFO that nobody reads nor a faulty device may block the caller.
+        // Neither a FIFO without a reader nor a faulty device may block the caller.
         let flags = OFlags::NONBLOCK.bits().cast_signed();
         match OpenOptions::new().write(true).custom_flags(flags).open(path) {
             Ok(device) => Ok(Self { device, path: path.to_owned(), description }),

@@ -13,7 +13,7 @@ use toml::Spanned;
 pub struct List<T>(Spanned<Vec<Spanned<T>>>);
 
 impl<T> List<T> {
-    /// The items without their places.
+    /// The items without their spans.
     pub fn into_items(self) -> Vec<T> {
         self.0.into_inner().into_iter().map(Spanned::into_inner).collect()
     }

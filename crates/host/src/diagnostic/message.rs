@@ -55,7 +55,7 @@ impl Diagnostic {
         self
     }
 
-    /// As [`Self::hint`], where there may be none.
+    /// Like [`Self::hint`], for an optional hint.
     pub(super) fn with_advice(self, hint: Option<String>) -> Self {
         Self { hint: hint.map(|hint| sentence(&hint)), ..self }
     }
@@ -75,7 +75,7 @@ impl Diagnostic {
         self
     }
 
-    /// The file it is about.
+    /// The file that the diagnostic is about.
     pub fn file(&self) -> &Path {
         &self.file
     }

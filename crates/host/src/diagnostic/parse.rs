@@ -135,7 +135,7 @@ impl Source {
         lookalike::find(self, span.clone()).unwrap_or_else(|| Rejected::from_text(message).at(self, span))
     }
 
-    /// A missing key is shown at the head of its table, not over all of it.
+    /// The first line of `span`, so that a missing key is shown at the head of its table.
     fn first_line(&self, span: Range<usize>) -> Range<usize> {
         let rest = self.text().get(span.clone()).unwrap_or_default();
         span.start..span.start + rest.find('\n').unwrap_or(rest.len())

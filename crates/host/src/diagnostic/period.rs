@@ -18,17 +18,17 @@ pub const PERIOD_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 pub struct Period(Duration);
 
 impl Period {
-    /// From milliseconds. For defaults.
+    /// A period of `millis` milliseconds.
     pub const fn from_millis(millis: u64) -> Self {
         Self(Duration::from_millis(millis))
     }
 
-    /// From seconds. For defaults.
+    /// A period of `secs` seconds.
     pub const fn from_secs(secs: u64) -> Self {
         Self(Duration::from_secs(secs))
     }
 
-    /// As the standard library's type.
+    /// The period as a [`Duration`].
     pub const fn get(self) -> Duration {
         self.0
     }

@@ -69,7 +69,7 @@ pub(super) fn repeated_heading<T: DeserializeOwned>(
     is_list.then(|| needs_two_brackets(source, line.start + open..line.start + close + 1))
 }
 
-/// More levels than any configuration has.
+/// The limit on nested tables, above that of any real configuration.
 const DEPTH_MAX: usize = 8;
 
 fn needs_two_brackets(source: &Source, heading: Range<usize>) -> Diagnostic {

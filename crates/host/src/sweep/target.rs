@@ -16,6 +16,6 @@ pub struct Target {
     pub mark: String,
     /// Control groups all of whose processes belong to it.
     pub cgroups: Vec<Cgroup>,
-    /// Processes that belong to it whatever mark they bear.
+    /// Processes that belong to the target, whatever mark they bear.
     pub processes: BTreeSet<Process>,
 }

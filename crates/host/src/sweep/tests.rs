@@ -4,7 +4,7 @@ use std::process::{Child, Command, Stdio};
 use super::*;
 use crate::cgroup::Cgroup;
 
-/// Long enough for a busy laptop.
+/// The time limit for a kill, long enough for a busy laptop.
 const WITHIN: Duration = Duration::from_secs(10);
 
 fn mark(name: &str) -> String {
@@ -170,7 +170,7 @@ async fn an_overdue_kill_spares_the_control_groups_of_its_successors() {
     let sweeper = Sweeper::start().unwrap();
     let of_level = group.child("fence-2");
     of_level.create().unwrap();
-    // It fails if another test's process is in the middle of an exec, which changes nothing here.
+    // This kill fails if another test's process is in the middle of an exec, which does not matter here.
     let _ = sweeper.kill_before(Some("fence-"), target.clone(), Duration::ZERO).await;
     assert!(of_level.path().exists(), "the level has yet to join it");
 
@@ -183,7 +183,7 @@ async fn an_overdue_kill_spares_the_control_groups_of_its_successors() {
     level.wait().unwrap();
 }
 
-/// A queue that nobody reads stands in for a thread that hangs.
+/// A queue without a reader stands in for a thread that hangs.
 #[tokio::test]
 async fn a_thread_that_hangs_is_not_waited_for() {
     let (jobs, queue) = mpsc::channel(1);

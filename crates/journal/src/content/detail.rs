@@ -53,14 +53,14 @@ pub struct Changes {
 /// How far all other clocks leapt ahead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leap {
-    /// Nanoseconds.
+    /// The size of the clock's leap, in nanoseconds.
     pub leap_ns: u64,
 }
 
 /// The time between two heartbeats that a majority has answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
-    /// Nanoseconds.
+    /// The length of the gap, in nanoseconds.
     pub gap_ns: u64,
 }
 
@@ -87,7 +87,7 @@ pub struct Count {
 pub struct Command {
     /// The user or certificate.
     pub by: String,
-    /// Its name on the command line.
+    /// The command's name on the command line.
     pub command: String,
     /// The reason that was given; may be empty.
     pub reason: String,
@@ -136,7 +136,7 @@ pub struct Acquiring {
 /// Identifies a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenDetail {
-    /// Its token.
+    /// The lease's token.
     pub token: Token,
 }
 
@@ -179,13 +179,13 @@ impl From<Deadline> for Until {
 /// A lease that is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Armed {
-    /// When it ends if it is not renewed; none in journals of old versions.
+    /// When the lease ends unless it is renewed; none in journals of old versions.
     #[serde(flatten)]
     pub until: Option<Until>,
     /// The time until the deadline, in ms.
     #[serde(default)]
     pub remaining_ms: u64,
-    /// Its token.
+    /// The lease's token.
     pub token: Token,
 }
 
@@ -195,13 +195,13 @@ pub struct GivingUp {
     /// The deadline in force, which is the latest end of the lease.
     #[serde(flatten)]
     pub until: Option<Until>,
-    /// Its token.
+    /// The lease's token.
     pub token: Token,
     /// The reason; none in journals of old versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<GiveUp>,
-    /// Whether it only follows the ticket that it is held with. `why` is then `Vacate`, which earlier
-    /// versions can read.
+    /// Whether the ticket is only following its leader. `why` is then `Vacate`, which earlier versions can
+    /// read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
     /// Whether the host is about to be reset. `why` is then `Standby`, which earlier versions can read.
@@ -224,7 +224,7 @@ pub enum Wanted {
 pub struct Intent {
     /// An operator has attested that nothing runs under a token up to this one.
     pub attested: Option<Token>,
-    /// Who changed it last.
+    /// The user who changed the desired state last.
     #[serde(default)]
     pub by: String,
     /// Whether acquisition is paused.
@@ -252,10 +252,10 @@ pub struct Parked {
     pub remaining_ms: u64,
 }
 
-/// Who holds a ticket.
+/// The holders of a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holders {
-    /// Names of sites.
+    /// The names of the sites that hold the ticket.
     pub holders: Vec<String>,
 }
 
@@ -300,14 +300,14 @@ pub struct EpochDetail {
 /// One start of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Life {
-    /// Counts its starts.
+    /// The number of the member's starts.
     pub incarnation: Incarnation,
 }
 
 /// The drift of a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offset {
-    /// Parts per million.
+    /// The clock's deviation, in parts per million.
     pub ppm: i64,
 }
 
@@ -332,7 +332,7 @@ pub struct Problem {
     pub id: String,
     /// Identifies this occurrence on all members.
     pub occurrence: String,
-    /// The page and section of the manual that say what to do.
+    /// The page and section of the manual with the runbook.
     pub runbook: String,
     /// `critical` or `warning`.
     pub severity: String,

@@ -29,11 +29,11 @@ pub struct MemberList {
 /// One member of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedMember {
-    /// Its number, which is never used again.
+    /// The member's number, which is never used again.
     pub id: u8,
-    /// Its name, which a successor may have too.
+    /// The member's name, which a successor may have too.
     pub name: String,
-    /// Whether it votes.
+    /// Whether the member votes.
     pub state: MemberState,
 }
 
@@ -54,7 +54,7 @@ pub enum MemberState {
 /// A committed version of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configured {
-    /// Who applied it.
+    /// The user who applied the configuration.
     pub by: String,
     /// The reason that was given; may be empty.
     pub reason: String,

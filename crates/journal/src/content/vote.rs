@@ -34,7 +34,7 @@ pub struct Vote {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum Register {
-    /// Who holds a ticket.
+    /// The register with a ticket's holder.
     Ownership(String),
     /// A ticket's desired state.
     Intent(String),
@@ -108,7 +108,7 @@ pub enum Value {
         /// The lease's token.
         token: Token,
     },
-    /// Nobody holds the ticket.
+    /// The ticket has no holder.
     Free {
         /// Always null.
         holder: (),

@@ -26,14 +26,14 @@ const REFRESH_EVERY: Duration = Duration::from_secs(20);
 /// How long a status counts, if the seat does not write it again.
 const VALID_FOR: Duration = Duration::from_secs(45);
 const MANAGER: &str = "sitegate-controller";
-/// Kubernetes keeps the events of objects without a namespace there.
+/// The namespace in which Kubernetes keeps the events of cluster-wide objects.
 const EVENTS_NAMESPACE: &str = "default";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Shown {
     ticket: String,
-    /// Empty if the ticket is free.
+    /// The site that holds the ticket; empty if it is free.
     holder: String,
     /// The token, as a string, because Kubernetes has no unsigned 64-bit numbers.
     token: String,

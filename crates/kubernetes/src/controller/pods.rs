@@ -47,7 +47,7 @@ struct Known {
     is_gated: bool,
     is_deleted: bool,
     token: Option<String>,
-    /// Whether a scheduler has placed it, or has tried to.
+    /// Whether a scheduler has placed the pod, or has tried to.
     is_seen: bool,
     owner: Option<Owner>,
 }

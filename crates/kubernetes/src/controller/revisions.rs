@@ -1,5 +1,5 @@
-//! Which waiting pods have an old version. A rollout goes on only as pods become ready, which gated ones
-//! never do.
+//! Finds waiting pods of an old version. A rollout proceeds only as pods become ready, which gated ones never
+//! do.
 
 use std::collections::{BTreeMap, BTreeSet};
 

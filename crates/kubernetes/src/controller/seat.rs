@@ -92,7 +92,7 @@ pub(super) async fn leave(tickets: &Tickets, member: &sitegate_api::Client) -> R
                 .is_ok_and(|status| !status.summary.held.contains_key(&status.member))
         };
         until(HAND_OVER_WITHIN, holds_none).await;
-        // Kubelet cannot finish their deletion once the node pods are gone.
+        // Kubelet cannot finish deleting the gated pods once the node pods are gone.
         until(PODS_GONE_WITHIN, async || !has_placed_pods(&cluster, tickets).await.unwrap_or(false)).await;
         Ok(())
     };

@@ -20,7 +20,7 @@ pub(super) type Tickets = BTreeMap<String, BTreeSet<String>>;
 pub(super) enum Tenure {
     /// Pods may run under this token.
     Open(Token),
-    /// No pod may run, or go on running.
+    /// No pod may start or keep running.
     Over,
     /// The lease is about to open or end.
     Unsettled,

@@ -140,7 +140,7 @@ impl Publisher {
                 if !self.pods_dir.join(&pod).try_exists()?
                     && !Groups::find(&self.settings.cgroup_dir)?.exists(&pod)?
                 {
-                    // If a fence has just moved it, the next sweep finds it.
+                    // If a fence has just moved the volume, the next sweep finds it.
                     let _ = fs::remove_dir_all(volume);
                 }
             }

@@ -1,8 +1,8 @@
-//! The node pod's life. While something is armed, some fence daemon must run on the node, and kubelet cannot
-//! be relied on for that.
+//! The node pod's life cycle. While a ticket is armed, some fence daemon must run on the node, and kubelet
+//! cannot be relied on for that.
 //!
-//! In a rollout two pods share a node. The one at work holds `active.lock`. Its successor holds
-//! `successor.lock` while it waits for that, and counts as ready, so that Kubernetes goes on to end the
+//! In a rollout two pods share a node. The active one holds `active.lock`. Its successor holds
+//! `successor.lock` while it waits for that, and counts as ready, so that Kubernetes proceeds to end the
 //! first.
 
 use std::fs::{File, TryLockError};

@@ -33,7 +33,7 @@ pub(super) fn attributes_at(site: &str, attributes: &Attributes) -> Vec<Attribut
 /// `own`, unless the median of the members' clocks is clearly behind it. `ahead_ms` is how far each of them
 /// is ahead of this member's.
 pub(super) fn by_most_clocks(own: Date, mut ahead_ms: Vec<i64>) -> Date {
-    /// Less than this may be the delay of the measurement.
+    /// A clock difference below this, in ms, may be only the delay of the measurement.
     const NOISE_MS: i64 = 2000;
     ahead_ms.sort_unstable();
     let median = ahead_ms.get(ahead_ms.len().saturating_sub(1) / 2).filter(|ms| **ms < -NOISE_MS);

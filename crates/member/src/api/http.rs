@@ -21,7 +21,7 @@ use super::who::Who;
 const HEAD_WITHIN: Duration = Duration::from_secs(10);
 /// How much of a request is buffered, in bytes: its head must fit.
 const BUFFER_BYTES_MAX: usize = 16 * 1024;
-/// Headers of a request.
+/// The most headers of a request.
 const HEADERS_MAX: usize = 32;
 /// The longest body of a request, in bytes: a command with a long reason is far shorter.
 const BODY_BYTES_MAX: usize = 64 * 1024;

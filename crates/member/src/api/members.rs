@@ -152,7 +152,7 @@ async fn remove(series: &Series, member: MemberId, dry_run: bool) -> Result<Prog
     series.done(&format!("{name} {verb} removed"), voters(&after), dry_run).await
 }
 
-/// Two current members cannot share a name, so the old one leaves first.
+/// Replaces a member. Two current members cannot share a name, so the old one leaves first.
 async fn replace(series: &Series, old: MemberId, profile: Profile, dry_run: bool) -> Result<Progress, Stop> {
     let observed = series.voting().await?;
     series.may_change(&BTreeSet::from([old])).await?;

@@ -50,7 +50,7 @@ pub(super) async fn metrics(
     Ok(([(CONTENT_TYPE, prometheus_text::CONTENT_TYPE)], page))
 }
 
-/// Only the series of single tickets.
+/// Renders only the series of individual tickets.
 pub(super) async fn tickets(
     State(api): State<Arc<Api>>,
     ApiQuery(query): ApiQuery<TicketMetricsQuery>,
@@ -234,7 +234,8 @@ impl Page<'_> {
         })
     }
 
-    /// Every known id has its series, so that an alert can resolve and a graph has no gaps.
+    /// Writes the problems' series. Every known ID has one, so that an alert can resolve and a graph has no
+    /// gaps.
     fn problems(&mut self, problems: &[Problem]) -> fmt::Result {
         let known = ProblemId::KNOWN
             .iter()

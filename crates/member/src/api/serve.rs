@@ -21,7 +21,7 @@ use super::who::Who;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Only the daemon's user and group may connect.
 const SOCKET_MODE: u32 = 0o660;
-/// Anybody may connect. Each request is checked against the user that the kernel reports.
+/// The mode that lets any user connect. Each request is checked against the user that the kernel reports.
 const ATTRIBUTE_SOCKET_MODE: u32 = 0o666;
 
 /// The server of a Unix socket.

@@ -384,7 +384,7 @@ fn role(role: Option<Role>) -> sitegate_api::Role {
 }
 
 fn short(digest: &[u8; 32]) -> String {
-    /// As long as [`FormationDigest::short`].
+    /// The same length as [`FormationDigest::short`].
     const BYTES: usize = 6;
     digest[..BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -24,7 +24,7 @@ const LINES_WAITING_MAX: usize = 16;
 pub(super) struct Lines(mpsc::Sender<io::Result<Bytes>>);
 
 impl Lines {
-    /// Writes `value` as a line. False once nobody reads any more.
+    /// Writes `value` as a line. False once the client has disconnected.
     pub(super) async fn write<T: Serialize>(&self, value: &T) -> bool {
         let mut line =
             serde_json::to_vec(value).expect("what the API says has nothing that JSON cannot hold");
@@ -32,7 +32,7 @@ impl Lines {
         self.write_bytes(line).await
     }
 
-    /// Writes the first line of an accepted command, and its `notes`. False once nobody reads any more.
+    /// Writes the first line of an accepted command, and its `notes`. False once the client has disconnected.
     pub(super) async fn accept(&self, request: u64, notes: &[Progress]) -> bool {
         let mut is_read = self.write(&Progress::Accepted { request }).await;
         for note in notes {
@@ -41,7 +41,7 @@ impl Lines {
         is_read
     }
 
-    /// Writes a line that ends with its line feed. False once nobody reads any more.
+    /// Writes a line that ends with its line feed. False once the client has disconnected.
     pub(super) async fn write_bytes(&self, line: Vec<u8>) -> bool {
         self.0.send(Ok(line.into())).await.is_ok()
     }
@@ -68,13 +68,13 @@ impl Lines {
         });
     }
 
-    /// Writes a serialized line from a thread that may block. False once nobody reads any more.
+    /// Writes a serialized line from a thread that may block. False once the client has disconnected.
     pub(super) fn write_blocking(&self, mut line: String) -> bool {
         line.push('\n');
         self.0.blocking_send(Ok(line.into())).is_ok()
     }
 
-    /// Waits until nobody reads any more: the connection was closed.
+    /// Waits until the client has disconnected.
     pub(super) async fn closed(&self) {
         self.0.closed().await;
     }

@@ -36,7 +36,7 @@ impl Position {
         Self { incarnation: snapshot.view.life.incarnation.0, count: snapshot.position, outlook }
     }
 
-    /// The positions of earlier releases have no outlook.
+    /// Parses a watch position. Those of earlier releases have no outlook.
     fn parse(text: &str) -> Option<Self> {
         let numbers: Vec<u64> = text.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
         match numbers[..] {

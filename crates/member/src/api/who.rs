@@ -16,13 +16,13 @@ const CLAIM_BYTES_MAX: usize = 64;
 pub enum Who {
     /// A process of this host, identified by the kernel.
     Local {
-        /// Its user.
+        /// The caller's user ID.
         uid: u32,
     },
     /// A process of this host at the socket for attribute writers. It may do only what `[[attribute-writer]]`
     /// allows its user.
     AttributeWriter {
-        /// Its user.
+        /// The caller's user ID.
         uid: u32,
     },
     /// A process on another node of this site, with the site's own certificate. That certificate already lets
@@ -41,7 +41,7 @@ impl Who {
         matches!(self, Self::Local { .. } | Self::Node(_) | Self::Certificate(Principal::Operator(_)))
     }
 
-    /// Whether it is another member of the formation.
+    /// Whether the caller is another member of the formation.
     #[must_use]
     pub const fn is_member(&self) -> bool {
         matches!(self, Self::Certificate(Principal::Member(_)))

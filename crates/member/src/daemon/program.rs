@@ -11,7 +11,7 @@ use crate::site::SitePort;
 /// The parts that are specific to one daemon.
 #[derive(Clone, Copy, Debug)]
 pub struct Program {
-    /// Its name.
+    /// The program's name.
     pub name: &'static str,
     /// The text that `--version` prints after the name.
     pub version: &'static str,

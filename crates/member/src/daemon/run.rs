@@ -181,7 +181,7 @@ async fn live(
     };
     let server = bound
         .map_err(|e| failed(&e, "correct `socket` in member.toml, or the owner and mode of its directory"))?;
-    // Not fatal: the site's tickets matter more than the group's access.
+    // A failure is not fatal: the site's tickets matter more than the group's access.
     if let Some(Err(error)) = socket_group.map(|group| group.own(&socket)) {
         error!("{error}");
     }
@@ -349,8 +349,8 @@ impl Alive {
             member: Some(self.shared.names.name(self.shared.names.me())),
             formation: Some(formation.name.to_string()),
             members: formation.members.iter().map(|m| (m.name.to_string(), m.id.get())).collect(),
-            // Without it nobody can compare this member's clocks with another's; the rest of the entry is
-            // still valid.
+            // Without the clock's ID, this member's times cannot be compared with another's. The rest of the
+            // entry is still valid.
             clock: clock_id().ok(),
             max_clock_drift_ppm: Some(formation.max_clock_drift.ppm().into()),
         };

@@ -17,7 +17,7 @@ use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::DurableError;
 use sitegate_host::modes::PRIVATE_DIRECTORY;
 
-/// The state directory has subdirectories, and they have none.
+/// The deepest level to descend to: the state directory has subdirectories, and they have none.
 const DEPTH_MAX: usize = 2;
 const GROUP_BITS: u32 = 0o070;
 /// A right of other users, as a mode. The group's right is three bits to the left.
@@ -43,8 +43,8 @@ impl ServiceUser {
         }
     }
 
-    /// The user who has run the daemon for the configuration in `directory` since the boot. `None` if that is
-    /// root or nobody, or if this process is not root and so cannot grant anything.
+    /// The user who has run the daemon for the configuration in `directory` since the boot. `None` if there
+    /// is none or it is root, or if this process is not root and so cannot grant anything.
     #[must_use]
     pub fn of_daemon(directory: &Path) -> Option<Self> {
         Self::owner_of(&local_of(directory)?.runtime_dir)
@@ -114,8 +114,8 @@ impl ServiceUser {
         fs::set_permissions(path, Permissions::from_mode(found.mode() & !GROUP_BITS | right << 3))
     }
 
-    /// The user can write to these directories, so this works on descriptors, and follows neither symbolic
-    /// nor hard links.
+    /// Gives `file` and its contents to the user. The user can write to these directories, so this works on
+    /// descriptors, and follows neither symbolic nor hard links.
     fn take(self, file: BorrowedFd<'_>, depth: usize) -> io::Result<()> {
         let found = fstat(file)?;
         let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
@@ -159,7 +159,7 @@ fn named_files(local: Local) -> Vec<PathBuf> {
     files
 }
 
-/// `users` is in the format of passwd(5).
+/// The primary group of `uid` in `users`, which is in the format of passwd(5).
 fn group_of(uid: u32, users: &str) -> Option<u32> {
     users.lines().find_map(|line| {
         let mut ids = line.split(':').skip(2).map(|id| id.parse::<u32>().ok());

@@ -1,4 +1,4 @@
-//! The thread that commits: one turn at a time, while the loop goes on answering heartbeats.
+//! The thread that commits, one turn at a time, while the loop keeps answering heartbeats.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

@@ -146,7 +146,7 @@ pub(super) enum Cause {
 pub(super) struct Request {
     pub(super) version: u64,
     pub(super) is_revoke: bool,
-    /// Who and why, as from [`author`].
+    /// The request's user and reason, as [`author`] formats them.
     pub(super) author: String,
 }
 

@@ -106,7 +106,8 @@ impl Log {
     }
 }
 
-/// serde has no `Arc` without a feature that every package would be built with.
+/// Serialises the events by hand, because serde supports `Arc` only with a feature that every package would
+/// be built with.
 fn write_events<S: Serializer>(events: &Queue, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(events.iter().map(|(cursor, event)| (cursor, &**event)))
 }

@@ -28,7 +28,7 @@ impl Voted {
         Some(Self { key: key.clone(), register: register.clone(), renewed })
     }
 
-    /// Its entry in the journal, if it is worth one.
+    /// The register's entry in the journal, if it is worth one.
     #[must_use]
     pub fn describe(&self, names: &Names) -> Option<Draft> {
         let Self { key, register, renewed } = self;

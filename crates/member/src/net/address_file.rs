@@ -12,7 +12,7 @@ use sitegate_host::modes::PRIVATE_FILE;
 use tracing::warn;
 
 const FORMAT: u32 = 1;
-/// Far more than the names of 15 members need.
+/// The size limit of the file, far above what the names of 15 members need.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Addresses by name. Their ports mean nothing; the type is needed for the zones of IPv6.

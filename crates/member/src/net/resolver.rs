@@ -79,14 +79,14 @@ pub struct Unreached<E> {
 }
 
 impl Resolver {
-    /// For a program that connects once: it waits for as long as a lookup takes.
+    /// A resolver for a program that connects once. It waits for as long as a lookup takes.
     #[must_use]
     pub fn for_command() -> Self {
         Self::with_look_up(None, system)
     }
 
-    /// For a program that tries again and again: it does not wait for slow lookups, and keeps addresses in
-    /// `file`.
+    /// A resolver for a program that keeps retrying. It does not wait for slow lookups, and caches addresses
+    /// in `file`.
     #[must_use]
     pub fn for_daemon(file: PathBuf) -> Self {
         Self::with_look_up(Some(file), system)
@@ -204,7 +204,7 @@ impl Resolver {
                 }
             }
         };
-        // Not one of tokio's threads: a runtime waits for those before a command can exit.
+        // This is not one of tokio's threads, because a runtime waits for those before a command can exit.
         if let Err(error) = thread::Builder::new().name("lookup".into()).spawn(work) {
             record(&name, &state, Err(error));
         }
@@ -264,7 +264,7 @@ fn record(name: &str, state: &watch::Sender<Name>, found: io::Result<Vec<SocketA
             Err(error) => {
                 let text = error.to_string();
                 let why = text.trim_start_matches("failed to lookup address information: ");
-                // Without addresses, whoever connects reports the failure.
+                // Without addresses, the connecting task reports the failure.
                 if !state.addresses.is_empty()
                     && let Some(Tally { failures, for_s }) = state.repeats.failed(why, now.into_std())
                 {

@@ -19,7 +19,7 @@ pub enum Packets {
     /// At most [`PACKET_BYTES_SMALL`]. These pass a path that drops larger packets without sending an ICMP
     /// error.
     Small,
-    /// As large as the interfaces allow.
+    /// Packets as large as the interfaces allow.
     Full,
 }
 

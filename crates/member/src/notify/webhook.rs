@@ -78,7 +78,7 @@ pub(super) struct Prepared {
 }
 
 impl Prepared {
-    /// Blocks while it reads the files.
+    /// Prepares `webhook` for delivery. Blocks while it reads the files.
     pub(super) fn of(webhook: &Webhook) -> Result<Self, WebhookError> {
         let invalid = |file: &Path, why: &str| WebhookError::Invalid(file.to_owned(), why.to_owned());
         let url = match &webhook.target {
@@ -148,7 +148,7 @@ pub(super) async fn post(webhook: &Webhook, json: Vec<u8>, within: Duration) -> 
         let request = Request::post(&prepared.url.path_and_query).body(Full::new(Bytes::from(json)));
         let mut request = request.expect("the path comes from a valid URL");
         *request.headers_mut() = prepared.headers.clone();
-        // Not a task of its own, which would outlive the time limit. If the connection fails, so does the
+        // The connection is not a separate task, which would outlive the time limit. If it fails, so does the
         // request.
         let drive = async { (connection.await, std::future::pending::<()>().await) };
         let response = tokio::select! {

@@ -51,31 +51,32 @@ pub(super) struct Link {
 /// The state of the connections with one member.
 #[derive(Clone, Debug, Default)]
 pub struct LinkState {
-    /// The lanes on which we reach it.
+    /// The lanes on which this member reaches the peer.
     pub calling: BTreeMap<Lane, Calling>,
-    /// Whether it reaches us on the pulse lane.
+    /// Whether the peer reaches this member on the pulse lane.
     pub called: bool,
-    /// Since when we reach it, or it has stopped reaching us: the later of the two.
+    /// The later of two moments: when this member began to reach the peer, and when the peer stopped reaching
+    /// this member.
     pub one_way_since: Option<Instant>,
-    /// The digest of its formation file, as of its last hello or answer.
+    /// The digest of the peer's formation file, as of its last hello or answer.
     pub configuration: Option<[u8; 32]>,
-    /// From when to when its certificate is valid.
+    /// The validity of the peer's certificate.
     pub certificate: Option<crate::tls::Validity>,
     /// Why the two members refuse each other, if they do.
     pub refused: Option<String>,
     /// The member's versions, as of its last hello or answer.
     pub version: Option<Version>,
-    /// Set if the path to it drops large packets.
+    /// Set if the path to the peer drops large packets.
     pub black_hole: Option<BlackHole>,
-    /// When its last frame arrived, whether or not the loop has handled it.
+    /// When the peer's last frame arrived, whether or not the loop has handled it.
     pub heard: Option<Instant>,
     /// The fastest recent round trip.
     pub round_trip: Option<Duration>,
     /// Set if round trips exceed `rtt-max`.
     pub slowness: Option<Slowness>,
-    /// When a connection to it was last replaced because it had gone silent.
+    /// When a connection to the peer was last replaced because it had gone silent.
     pub replaced_silent: Option<Instant>,
-    /// Its last report.
+    /// The peer's last report.
     pub report: Option<Arc<PeerReport>>,
     /// The number of the connection that brought the report, and the boot of the member's host.
     pub report_source: (u64, u128),
@@ -151,7 +152,7 @@ impl LinkState {
             && self.one_way_since.is_some_and(|since| since.elapsed() > ONE_WAY_AFTER)
     }
 
-    /// Why we do not reach it, if so.
+    /// Why this member cannot reach the peer, if it cannot.
     #[must_use]
     pub fn failure(&self) -> Option<&str> {
         self.calling.values().find_map(|calling| match calling {
@@ -188,7 +189,7 @@ impl Link {
         }
     }
 
-    /// Ends its connections and tasks.
+    /// Ends the link's connections and tasks.
     pub(super) fn close(&self) {
         self.is_closed.send_replace(true);
     }

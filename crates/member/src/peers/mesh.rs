@@ -1,4 +1,4 @@
-//! All the other members, each on both lanes.
+//! The links to all other members, each on both lanes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -115,7 +115,7 @@ impl Peers {
         self.report.send_if_modified(|sent| sent.replace(Arc::clone(&report)) != Some(report));
     }
 
-    /// All round trips to each of the others, by name.
+    /// The round-trip times to each other member, by name.
     #[must_use]
     pub fn round_trips(&self) -> Vec<(String, Arc<Times<RoundTripScale>>)> {
         self.links.get().values().map(|link| (link.name.to_string(), Arc::clone(&link.histogram))).collect()

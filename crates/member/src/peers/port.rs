@@ -105,7 +105,7 @@ fn bind(address: SocketAddr, is_missing: bool) -> io::Result<TcpListener> {
         set_ipv6_v6only(&socket, !address.ip().is_unspecified())?;
     }
     if is_missing {
-        // It applies to IPv6 sockets too.
+        // `IP_FREEBIND` applies to IPv6 sockets too.
         set_ip_freebind(&socket, true)?;
     }
     repeat_soon(&socket);

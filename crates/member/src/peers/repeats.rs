@@ -27,7 +27,7 @@ pub struct Repeats {
 pub struct Tally {
     /// Failures so far.
     pub failures: u64,
-    /// Seconds since the first one.
+    /// Seconds since the first failure.
     pub for_s: u64,
 }
 

@@ -22,9 +22,9 @@ pub(super) struct RoundTrips(VecDeque<(Instant, Duration)>);
 /// How the round trips of a link are too slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slowness {
-    /// All of them exceed `rtt-max`.
+    /// All recent round trips exceed `rtt-max`.
     Always,
-    /// A third of them are late, as when packets are lost.
+    /// A third of the recent round trips are late, as when packets are lost.
     Often,
 }
 
@@ -51,7 +51,8 @@ impl RoundTrips {
         (late >= SAMPLES_MIN && late * 3 >= self.within(now, WINDOW).count()).then_some(Slowness::Often)
     }
 
-    /// Those that ended within `span`, newest first, and at least [`SAMPLES_MIN`] if there are so many.
+    /// The round trips that ended within `span`, newest first, and at least [`SAMPLES_MIN`] if there are so
+    /// many.
     fn within(&self, now: Instant, span: Duration) -> impl Iterator<Item = Duration> {
         let newest = self.0.iter().rev().enumerate();
         newest

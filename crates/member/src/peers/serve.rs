@@ -205,8 +205,8 @@ async fn answer_check(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Res
     Ok(())
 }
 
-/// A failure is ignored: frames that have arrived are still good, and reading finds the end of the
-/// connection.
+/// Replies to a probe. A failure is ignored: frames that have arrived are still good, and reading finds the
+/// end of the connection.
 async fn echo(stream: &mut (impl AsyncWrite + Unpin)) {
     let sent = async {
         stream.write_all(&ECHO).await?;
@@ -293,7 +293,7 @@ impl<'p> Served<'p> {
         }
     }
 
-    /// A bad report does not end the connection, which also carries votes.
+    /// Takes a peer's report. A bad report does not end the connection, which also carries votes.
     fn take_report(&self, message: &[u8]) {
         match crate::wire::decode_report(message) {
             Ok(report) => self.link.reported(report, self.number, self.greeted.boot),

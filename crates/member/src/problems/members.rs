@@ -51,7 +51,7 @@ pub(super) struct Attendance {
 struct Attending {
     /// Since when it is unreachable, and the Unix time in ms of the last contact.
     unreachable: Option<(Instant, u64)>,
-    /// When it ended its last absence; `None` if it was never reachable.
+    /// When the member ended its last absence; `None` if it was never reachable.
     back_since: Option<Instant>,
     is_absent: bool,
 }

@@ -54,7 +54,7 @@ pub struct Monitor {
     memory: Mutex<Memory>,
     /// `None` until the first assessment.
     pub(crate) outlook: watch::Sender<Option<Arc<Outlook>>>,
-    /// Set by a daemon as it starts.
+    /// The disk probe, which the daemon sets as it starts.
     pub(crate) disk: OnceLock<Arc<DiskProbe>>,
 }
 
@@ -491,7 +491,7 @@ fn merged<'p>(
     all.into_iter().map(problem).collect()
 }
 
-/// Lower is more urgent.
+/// The sort key of a problem. Lower is more urgent.
 fn urgency(problem: &ReportedProblem) -> (bool, usize) {
     let rank = ProblemId::KNOWN.iter().position(|id| *id == problem.id.as_str());
     (problem.severity != Severity::Critical, rank.unwrap_or(usize::MAX))

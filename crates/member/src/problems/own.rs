@@ -101,7 +101,8 @@ impl Own<'_> {
         Symptom::new(id, text).of_member(self.me.id)
     }
 
-    /// A quarantine is a symptom of the formation, because the other members see it for themselves.
+    /// The symptom of this member's standing. A quarantine is left to the formation's symptoms, because the
+    /// other members see it for themselves.
     pub(super) fn standing(&self) -> Option<Symptom> {
         let grace = match self.view.standing {
             StandingView::Voting | StandingView::Quarantined => return None,

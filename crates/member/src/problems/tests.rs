@@ -43,7 +43,7 @@ struct Node {
     certificate: Option<Validity>,
     clock_ahead_ms: i64,
     links: [LinkState; 3],
-    /// The second at which it last had a message from each member.
+    /// The second at which this member last had a message from each member.
     heard: [u64; 3],
     report: Option<Arc<PeerReport>>,
     problems: Vec<Problem>,

@@ -26,7 +26,7 @@ struct Tracked {
     first_seen: Instant,
     last_seen: Instant,
     started_ms: u64,
-    /// Set once the grace is over.
+    /// The problem's occurrence, which is set once the grace period is over.
     occurrence: Option<u64>,
 }
 

@@ -49,8 +49,8 @@ fn usable(old: &Configuration, committed: Committed, directory: &Path) -> Result
     Ok(new)
 }
 
-/// A new ticket must not be acquired without the hooks that member.toml has for it. All else in that file
-/// waits for a reload.
+/// Adds the hooks that member.toml has for new tickets, which must not be acquired without them. All else in
+/// that file waits for a reload.
 fn add_hooks(old: &Configuration, new: &mut Configuration, directory: &Path) {
     match Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)) {
         Ok(mut written) => {

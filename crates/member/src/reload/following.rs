@@ -24,7 +24,7 @@ pub(crate) struct Followed {
     version: u64,
 }
 
-/// Connects the loop, the reloader, and whoever waits for a change to take effect.
+/// Connects the loop, the reloader, and the requests that wait for a change to take effect.
 #[derive(Debug)]
 pub struct Following {
     reported: watch::Sender<Reported>,

@@ -18,7 +18,7 @@ use crate::event_loop::Handle;
 use crate::state::settings::roles;
 use crate::state::shared::Shared;
 
-/// In the state directory. Its first line has the version of its format.
+/// The file's name in the state directory. Its first line has the version of its format.
 const FILE: &str = "members";
 /// The advice for a formation.toml with another member list.
 pub const ADVICE: &str = "restore the [[member]] entries in formation.toml; addresses may change, but ids, names and roles may not. \
@@ -110,8 +110,8 @@ pub(crate) fn admit(
     Ok(record(state_dir, formation)?)
 }
 
-/// Earlier releases let administrators shorten the list. Such a formation goes on, if the last start had this
-/// very list.
+/// Whether the last start had this very member list. Earlier releases let administrators shorten the list,
+/// and such a formation must keep running.
 fn ran_with(journal: &Path, formation: &Formation) -> bool {
     let mut last = None;
     let read = read_all(journal, |line| {

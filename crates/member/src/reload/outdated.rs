@@ -15,7 +15,7 @@ pub(crate) const ADVICE: &str = "upgrade every member first; `sitegate member li
 #[error("`with` and `after` need a newer release of sitegate on {0}")]
 pub(crate) struct Outdated(String);
 
-/// Checks the other members by their last handshake. One that has not connected yet passes.
+/// Checks the other members by their last handshake. A member that has not connected yet passes.
 pub(crate) fn check(peers: &Peers, names: &Names) -> Result<(), Outdated> {
     let is_outdated = |(_, link): &(MemberId, LinkState)| {
         link.version.as_ref().is_some_and(|version| version.wire < VERSION_CONDITIONS)

@@ -20,7 +20,7 @@ pub struct SiteFacts {
     pub runnable: Option<BTreeMap<TicketName, Fencing>>,
     /// The tickets whose fence only kills their processes.
     pub unfenced: BTreeSet<TicketName>,
-    /// The tickets whose plan can reset the host, each with a clause that says when.
+    /// The tickets whose plan can reset the host, each with a clause that describes when.
     pub resetting: BTreeMap<TicketName, Arc<str>>,
     /// The names of the cluster's nodes that keep deadlines; empty if this is the only node.
     pub nodes: Vec<String>,

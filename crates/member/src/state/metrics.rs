@@ -113,7 +113,7 @@ const BUCKETS_MAX: usize = 12;
 
 /// The buckets of a histogram.
 pub trait Scale {
-    /// Their upper bounds, in microseconds.
+    /// The upper bounds of the buckets, in microseconds.
     const BOUNDS_US: &[u64];
 }
 

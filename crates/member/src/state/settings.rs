@@ -108,14 +108,14 @@ pub struct Fencing {
     pub within: Duration,
     /// Whether another node of the site may use a longer plan.
     pub unconfirmed: bool,
-    /// Whether they concern only this host.
+    /// Whether the fence plans concern only this host.
     pub is_local: bool,
     /// Whether an error of the configuration voids their receipts.
     pub is_void: bool,
 }
 
 impl Fencing {
-    /// How they fit a ticket's `acquire-after`; `None` if its takeover does not depend on that.
+    /// How the fence plans fit a ticket's `acquire-after`; `None` if its takeover does not depend on that.
     #[must_use]
     pub fn budget(self, terms: &Terms, formation: &Formation) -> Option<timing::FencingBudget> {
         (terms.takeover == sitegate_config::Takeover::Timed)

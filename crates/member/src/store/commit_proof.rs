@@ -68,7 +68,7 @@ impl CommitProof {
     /// Whether a disk with `lsn` commits has every commit.
     #[must_use]
     pub fn proves(&self, lsn: Lsn) -> bool {
-        /// Longer than any proof.
+        /// The most bytes to read, more than any proof has.
         const LENGTH_MAX: usize = 256;
         let mut text = [0_u8; LENGTH_MAX];
         let Ok(length) = self.file.read_at(&mut text, 0) else { return false };

@@ -31,18 +31,18 @@ pub struct Store {
     tally: Tally,
     /// Set after a failed commit: the state on disk is unknown.
     has_failed: bool,
-    /// Declared last, so that it is released last: closing a database writes to it.
+    /// The lock is declared last so that it is released last, since closing a database writes to it.
     pub(super) lock: Option<LockFile>,
 }
 
 /// A store that was just opened.
 #[derive(Debug)]
 pub struct Loaded {
-    /// Takes further commits.
+    /// The open store, which takes further commits.
     pub store: Store,
-    /// Its contents.
+    /// The store's contents.
     pub durable: Durable,
-    /// Its count of commits.
+    /// The store's count of commits.
     pub lsn: Lsn,
 }
 

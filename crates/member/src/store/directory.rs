@@ -163,7 +163,7 @@ fn migrate(old: File, file: &Path, owner: &Owner, fault_point: FaultPoint) -> Re
         Ok(loaded)
     };
     let loaded = replace().map_err(|error: OpenError| {
-        // Only to free the space: the next attempt replaces the file anyway.
+        // This only frees the space: the next attempt replaces the file anyway.
         let _ = fs::remove_file(&new);
         error.in_migration()
     })?;

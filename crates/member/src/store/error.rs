@@ -29,7 +29,7 @@ pub enum OpenError {
     OtherFormat {
         /// The file.
         file: PathBuf,
-        /// Its format.
+        /// The store's format.
         found: u32,
     },
     /// The store belongs to another member: a mistake in the set-up.

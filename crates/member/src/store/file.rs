@@ -20,7 +20,7 @@ const FIRST_BYTE: (Bound<u64>, Bound<u64>) = (Bound::Included(0), Bound::Exclude
 /// redb's own file backend, except that a reader's lock does not keep the daemon out: earlier releases left
 /// the file readable by all, and a descriptor outlives a change of the mode.
 ///
-/// The locks keep a second daemon out even if somebody has removed the lock file.
+/// The locks keep a second daemon out even if the lock file has been removed.
 #[derive(Debug)]
 pub(super) struct StoreFile {
     file: FileBackend,

@@ -20,7 +20,8 @@ pub(super) const BACKLOG: TableDefinition<&[u8], &[u8]> = TableDefinition::new("
 /// The first bytes of a file with a write-ahead log. The next byte is the format.
 pub(super) const MAGIC: &[u8; 15] = b"sitegate store\n";
 const FORMAT_LOG: u8 = 3;
-/// Such a file has one block for the header, 32 for the log, and then the database.
+/// The block size of a store of format 3. It has one block for the header, 32 for the log, and then the
+/// database.
 pub(super) const BLOCK_BYTES: usize = 4096;
 pub(super) const DATABASE_OFFSET: usize = (1 + 32) * BLOCK_BYTES;
 

@@ -25,7 +25,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The end of the name of a CA that is derived from booth's authfile.
 pub const BY_AUTHFILE: &str = "by booth's authfile";
 
-/// From when to when a certificate is valid.
+/// A certificate's period of validity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
     /// The first second.
@@ -126,7 +126,7 @@ pub fn fingerprint_of(der: &[u8]) -> Fingerprint {
 pub struct CertificateReport {
     /// The identity URI, or `ca`.
     pub subject: String,
-    /// How long it is valid.
+    /// The certificate's period of validity.
     pub validity: Validity,
     /// The certificate's fingerprint.
     pub fingerprint: Fingerprint,

@@ -21,7 +21,7 @@ pub fn is_tls(error: &io::Error) -> bool {
     error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<Error>)
 }
 
-/// As [`explain`], of an error of rustls itself.
+/// Like [`explain`], for an error of rustls itself.
 pub fn explain_tls(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(CertificateError::Other(other)) => {

@@ -1,4 +1,4 @@
-//! Certificates and keys from PEM files, with errors that say which file and what to do.
+//! Reads certificates and keys from PEM files. Errors name the file and give advice.
 
 use std::fs::File;
 use std::io::Read;
@@ -31,7 +31,7 @@ pub(super) fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'stati
     }
 }
 
-/// The private key of a file, which nobody but its owner and group may be able to read.
+/// The private key in a file that only its owner and group can read.
 pub(super) fn read_key(file: &Path) -> Result<PrivateKeyDer<'static>, ConfigError> {
     let text = read(file, Some(KEY_MODE_FORBIDDEN))?;
     // PKCS #8 has the word in its label, and OpenSSL's older format in a header.
@@ -56,7 +56,7 @@ pub(super) fn read_revoked(
     intermediates: &[CertificateDer<'_>],
 ) -> Result<Vec<(CertRevocationList<'static>, Fingerprint)>, ConfigError> {
     let text = read(file, None)?;
-    // Only their names are used: an intermediate CA does not become an anchor.
+    // Only the names of intermediate CAs are used. They do not become trust anchors.
     let intermediates: Vec<_> =
         intermediates.iter().filter_map(|der| anchor_from_trusted_cert(der).ok()).collect();
     let wrong = |cause: String| ConfigError::from(Diagnostic::of_file(file, cause).hint(HINT_CRL));

@@ -28,7 +28,7 @@ impl LiveTls {
         Arc::clone(&self.0.borrow())
     }
 
-    /// Puts `tls` in force. Open connections go on showing the certificate that they began with.
+    /// Puts `tls` in force. Open connections keep the certificate that they began with.
     pub fn swap(&self, tls: MemberTls) {
         self.0.send_replace(Arc::new(tls));
     }

@@ -43,7 +43,7 @@ impl Principal {
 }
 
 impl fmt::Display for Principal {
-    /// As in "operator alice".
+    /// Formats the principal as in "operator alice".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.kind(), self.name())
     }

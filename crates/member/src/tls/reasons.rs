@@ -44,7 +44,7 @@ pub(super) fn in_words(error: &Error) -> String {
         Error::BadDer | Error::BadDerTime | Error::TrailingData(_) | Error::MalformedExtensions => {
             "its encoding is malformed"
         }
-        // Only the name: the rest is a dump of webpki's structures.
+        // Keep only the error's name: the rest is a dump of webpki's structures.
         other => {
             let name: String = other.to_string().chars().take_while(char::is_ascii_alphanumeric).collect();
             return format!("X.509 validation failed with {name}");

@@ -19,7 +19,7 @@ pub(super) struct Trust {
     /// The revocation lists of the anchors and our own intermediate CAs. Several lists of one CA add up.
     /// Their signatures are verified with each chain.
     pub(super) revoked: Vec<CertRevocationList<'static>>,
-    /// The only formation to which others may belong.
+    /// The only formation to which peers may belong.
     pub(super) formation: FormationName,
     /// Whether a member or deputy whose certificate has expired is refused too.
     pub(super) strict_expiry: bool,
@@ -39,12 +39,12 @@ pub enum Role {
 pub struct Peer {
     /// The party's identity.
     pub principal: Principal,
-    /// The validity of its certificate. A member's may have expired, which callers must report.
+    /// The validity of the peer's certificate. A member's may have expired, which callers must report.
     pub validity: Validity,
 }
 
 impl Peer {
-    /// The state of its certificate's validity at `now`.
+    /// The state of the peer's certificate at `now`.
     pub fn standing(&self, now: SystemTime) -> Standing {
         self.validity.standing(now)
     }
@@ -68,9 +68,9 @@ pub enum CertificateRefusal {
     /// Another party has answered than the one that we meant to reach.
     #[error("expected {expected}, but the peer is {found}")]
     SomebodyElse {
-        /// Who answered.
+        /// The principal that has answered.
         found: Principal,
-        /// Whom we called.
+        /// The principal that this member has called.
         expected: Principal,
     },
     /// The certificate has expired, and its kind is not excused from that.

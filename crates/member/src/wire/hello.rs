@@ -77,7 +77,7 @@ pub enum HelloReply {
     Welcome {
         /// The version of the frames that follow.
         version: u16,
-        /// As in [`Hello`].
+        /// The digest of the formation file, as in [`Hello`].
         configuration: [u8; 32],
     },
     /// The caller is refused.
@@ -118,7 +118,7 @@ impl Extras {
 pub struct Sender {
     /// The sender's number.
     pub id: MemberId,
-    /// The rank of its membership; `None` while it has only its formation.toml.
+    /// The rank of the sender's membership; `None` while it has only its formation.toml.
     pub rank: Option<(u32, Epoch)>,
 }
 

@@ -14,7 +14,7 @@ mod problems;
 mod service;
 mod startup;
 mod storage;
-// The fuzz targets share its certificate authority.
+// The fuzz targets share this module's certificate authority.
 #[path = "../support/mod.rs"]
 mod support;
 mod tls;

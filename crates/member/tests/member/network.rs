@@ -197,7 +197,7 @@ mod slow {
             member.start()
         });
         paris.wait_for_log(&["cannot connect", "the peer refused the connection"]);
-        // Lets the failures go on for a while. The bounds below hold however long this takes.
+        // Lets the failures continue for a while. The bounds below hold however long this takes.
         sleep(Duration::from_secs(3));
         let attempts = proxy.with(|faults| faults.accepted) as u64;
         assert!(attempts < 100 + 4 * began.elapsed().as_secs(), "{attempts} attempts");

@@ -208,7 +208,7 @@ fn members_with_other_id_maps_refuse_each_other_loudly() {
     let files = &held.formation.members[1];
     let renumbered = formation_toml(&held.formation.members, "100ms").replace("id = 3", "id = 4");
     std::fs::write(files.directory.join("formation.toml"), renumbered).unwrap();
-    // With its old store it would not even start.
+    // With its old store, the member would not even start.
     std::fs::remove_dir_all(files.state_dir()).unwrap();
     assert!(files.run(&["init"]).0.success());
     let lyon = files.start();

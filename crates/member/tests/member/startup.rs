@@ -69,7 +69,7 @@ fn a_corrupt_store_is_never_a_first_boot() {
 #[test]
 fn a_state_directory_that_cannot_be_used_is_told() {
     let (_formation, paris) = paris();
-    // A file in its place.
+    // Put a file in the place of the state directory.
     std::fs::write(paris.state_dir(), "").unwrap();
     printed(paris.run(&["init"]), NO_STORE, &["cannot create the directory", "state", "hint:"]);
     printed(
@@ -100,7 +100,7 @@ fn a_second_daemon_is_told_who_the_first_is() {
     wait_for("the first to serve", || paris.api().try_get("/v1/status"));
     let holder = format!("is locked by process {}", first.pid());
     printed(paris.run(&[]), FAILED, &[&holder, "hint: only one daemon can use a state directory"]);
-    // The first one goes on.
+    // The first daemon keeps running.
     assert_eq!(first.get("/v1/status").json()["standing"], "unborn");
     assert_eq!(first.get("/healthz").status, 503);
 }

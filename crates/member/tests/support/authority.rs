@@ -19,7 +19,7 @@ pub struct Authority {
     /// Removes the directory in the end, if it is its own.
     _temporary: Option<TempDir>,
     issuer: Issuer<'static, KeyPair>,
-    /// Follows each certificate in its file: that of this CA in PEM, if it is an intermediate one.
+    /// The PEM that follows each certificate in its file: this CA's own, if it is an intermediate one.
     chain: String,
     /// The extended key usages of the certificates that it issues.
     pub usages: Vec<ExtendedKeyUsagePurpose>,

@@ -12,7 +12,7 @@ use sitegate_protocol::{
 
 type Armed = BTreeMap<TicketName, (Token, Deadline)>;
 
-/// Attaches it to a member.
+/// Attaches the stand-in fence daemon to a member.
 pub fn attach(mut port: SitePort) -> Router {
     tokio::spawn(async move {
         let file = port.shared.configuration.get().local.state_dir.join("armed");

@@ -111,7 +111,7 @@ impl Formation {
         self
     }
 
-    /// With more tickets, like the one that there is.
+    /// Adds more tickets, with the terms of the existing one.
     pub fn with_tickets(self, names: &[&str]) -> Self {
         let tickets: String = names.iter().map(|name| format!("[ticket.{name}]\n")).collect();
         for member in &self.members {
@@ -212,7 +212,7 @@ impl MemberFiles {
 }
 
 impl Daemon {
-    /// Its answer to `GET path`.
+    /// The daemon's reply to `GET path`.
     pub fn get(&self, path: &str) -> HttpReply {
         self.files.api().get(path)
     }
@@ -229,7 +229,7 @@ impl Daemon {
         }
     }
 
-    /// Gives a command and waits for its end: all lines of the answer.
+    /// Sends a command, waits for its end, and returns all lines of the reply.
     pub fn give(&self, command: &serde_json::Value) -> Vec<serde_json::Value> {
         let answer = self.files.api().post("/v1/commands", command);
         assert_eq!(answer.status, 200, "{}", answer.body);
@@ -268,7 +268,7 @@ impl Daemon {
         self.process.0.try_wait().unwrap()
     }
 
-    /// Waits for its end.
+    /// Waits for the daemon to exit.
     pub fn end(self) -> ExitStatus {
         self.process.wait()
     }
@@ -278,7 +278,7 @@ impl Daemon {
         self.process.stop()
     }
 
-    /// SIGKILL.
+    /// Kills the daemon with SIGKILL.
     pub fn kill(self) {
         self.process.kill();
     }

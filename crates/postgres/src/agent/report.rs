@@ -41,7 +41,7 @@ pub(super) struct AgentPass {
     /// Whether the problem would keep the server from being promoted.
     pub(super) is_unready: bool,
     pub(super) pending_restart: Option<String>,
-    /// Whether it is a standby that streams and answers queries.
+    /// Whether the server is a standby that streams and answers queries.
     pub(super) is_readable: bool,
     /// Whether the next pass should follow soon.
     pub(super) is_busy: bool,

@@ -59,11 +59,11 @@ struct Memory {
     /// Why the last comparison has not made it stream.
     trouble: Option<String>,
     rewinds: u32,
-    /// Whether it was cloned, and has not streamed since.
+    /// Whether the standby was cloned, and has not streamed since.
     is_cloned: bool,
     /// The replayed position, and since when.
     position: Option<(Lsn, Instant)>,
-    /// When it was last observed, if it was streaming then.
+    /// When the standby was last observed, if it was streaming then.
     streaming_at: Option<Instant>,
     bypassed_at: Option<Instant>,
     /// The cluster that a session has examined.

@@ -134,7 +134,7 @@ async fn wait_for_standby(session: &Session, within: Duration) -> Result<Sending
     }
 }
 
-/// Lets the archiver work its backlog off for as long as it gains. Both sites would recycle the rest.
+/// Lets the archiver reduce its backlog for as long as that shrinks. Both sites would recycle the rest.
 async fn drain_archive(server: &Server, session: &Session) -> Result<()> {
     let works = "SELECT current_setting('archive_mode') <> 'off' AND (last_failed_time > coalesce(last_archived_time, '-infinity')) IS NOT TRUE
                  FROM pg_stat_archiver";

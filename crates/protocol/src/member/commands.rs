@@ -668,7 +668,7 @@ impl Commands {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let claimant = cx.claimants(ticket).next().map(|(site, _)| site).filter(|_| !planted!(ClaimRevoked));
         if let (Command::Revoke(_) | Command::Forget(_), Some(site)) = (&pending.command, claimant) {
-            // It is a manual ticket by that site's file, or was until lately: no majority ends that.
+            // That site holds the ticket as a manual one, which no majority can revoke.
             return self.answer(cx, id, Reply::Refused(CommandRefusal::ClaimedBy(site)));
         }
         let holder = ownership.held().map(|t| t.site);

@@ -43,7 +43,7 @@ pub(super) struct Peer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct UnknownIdentity {
     pub(super) identity: Identity,
-    /// When its first frame arrived. `heard` is its latest.
+    /// When the first frame of this identity arrived. `heard` is its latest.
     pub(super) since: Now,
     pub(super) heard: Now,
 }

@@ -97,12 +97,12 @@ async fn refuse_unfit(server: &Server, marked: Option<u64>, is_forced: bool) -> 
     Ok(data_set)
 }
 
-/// Demotes the server, and closes the gate. The server goes on as the standby.
+/// Demotes the server, and closes the gate. The server keeps running as the standby.
 pub(super) async fn stop(instance: &Instance) -> Result<String> {
     let server = instance.server();
     let marks = instance.marks();
     let Some(token) = server.gate()? else { return Ok("the server is not primary".to_owned()) };
-    // Without the lock: writes may be waiting for a lost standby, and only the agent can end that.
+    // The lock is not taken: writes may be waiting for a lost standby, and only the agent can end that.
     if server.recipe.role(QUICK).await? == Role::Primary {
         server.recipe.run("demote", &[], SLOW).await?;
         if let Some(max_lag) = server.options.max_lag {

@@ -66,7 +66,7 @@ impl Recipe {
         self.variables.insert(variable.to_owned(), value.to_string());
     }
 
-    /// Its name for people.
+    /// The recipe's name in messages.
     pub(super) fn name(&self) -> String {
         Path::new(&self.program).file_name().unwrap_or_default().to_string_lossy().into_owned()
     }

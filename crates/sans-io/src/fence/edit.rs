@@ -10,7 +10,7 @@ use sitegate_deadman::State;
 pub struct Edit {
     /// The new steps might not stop what the old ones have started.
     pub loses_track: bool,
-    /// Fencing the resource takes longer.
+    /// Whether the edit makes fencing the resource take longer.
     pub is_longer: bool,
     /// The resource's own lease is known to leave enough time for that.
     pub fits_lease: bool,

@@ -1,4 +1,4 @@
-//! What it takes a fence daemon to set the deadlines of many resources: its loop, without its machine.
+//! The cost of setting the deadlines of many resources, in the fence daemon's loop alone.
 
 use sitegate_deadman::{Deadman, Lease, Record, Schedule};
 use sitegate_sans_io::FencePump;

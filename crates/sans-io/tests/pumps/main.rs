@@ -1,4 +1,4 @@
-//! What the pumps cost with thousands of tickets, counted in allocations and records.
+//! The cost of the pumps with thousands of tickets, counted in allocations and records.
 
 mod deadlines;
 mod renewal;

@@ -1,5 +1,5 @@
-//! What it takes to renew many tickets, and to take them over: three members without network, disks or
-//! clocks, whose fence daemons take every order.
+//! The cost of renewing many tickets, and of taking them over. It uses three members without network, disks
+//! or clocks, whose fence daemons accept every order.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -143,7 +143,7 @@ impl Formation {
         assert!(largest < Some(&(3 * 1024)), "a commit of {largest:?} records");
     }
 
-    /// Paris is told something, and everybody does what comes of it.
+    /// Delivers an event to paris, and lets all members handle the consequences.
     fn tell(&mut self, event: Event) {
         self.nodes[0].heard.push_back(event);
         self.settle();
@@ -164,7 +164,7 @@ impl Formation {
         }
     }
 
-    /// Everything that was said arrives, until nobody has anything to say.
+    /// Delivers all frames, until no member sends any more.
     fn settle(&mut self) {
         while self.nodes.iter_mut().any(|node| node.work(self.now)) {
             for from in 0..self.nodes.len() {

@@ -24,7 +24,7 @@ pub(super) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    /// `args` must be complete.
+    /// A draft for `args`, which must be complete.
     pub(super) fn new(args: &'a CreateArgs, timers: Timers) -> Self {
         let name = args.name.as_ref().expect("the arguments are complete");
         let is_manual = args.sites.len() + args.arbitrators.len() < MEMBERS_FOR_FAILOVER;

@@ -87,7 +87,8 @@ pub(crate) fn fitted<D>(
     refusal.filter(|_| args.failover_within.is_some()).map_or_else(relaxed, Err)
 }
 
-/// The drafts are made from the arguments, so a line number in them would not help.
+/// The failure for an invalid draft. Drafts are made from the arguments, so a line number in them would not
+/// help.
 pub(crate) fn invalid(error: &ConfigError) -> Failure {
     let first = &error.diagnostics()[0];
     Failure::new(Exit::Usage, first.cause()).maybe_hint(first.advice().map(str::to_owned))

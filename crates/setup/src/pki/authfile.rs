@@ -23,7 +23,8 @@ use super::files::FILE_BYTES_MAX;
 
 /// The salt of the derivation. Changing it changes every derived CA.
 const SALT: &[u8] = b"sitegate: CA by booth's authfile, 1";
-/// booth accepts 8 bytes. But any client is shown the certificates, and can try keys on them offline.
+/// The shortest key. booth accepts 8 bytes, but any client is shown the certificates, and can try keys on
+/// them offline.
 const KEY_BYTES_MIN: usize = 16;
 /// The start of the year, in seconds since 1970.
 const YEAR_2020: Duration = Duration::from_secs(1_577_836_800);

@@ -13,7 +13,7 @@ use super::error::PkiError;
 /// The largest certificate, key or revocation list that is read, in bytes. Daemons have the same limit.
 pub(super) const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Who may read a file.
+/// The users who may read a file.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Readers {
     /// Only the file's owner.

@@ -109,7 +109,7 @@ fn adapted(
     Ok(text)
 }
 
-/// More lines would only hide the first ones.
+/// The most settings to warn of. More lines would only hide the first ones.
 const DOUBTS_MAX: usize = 5;
 
 /// Removes the resource's DNS step, and returns whether it had one.

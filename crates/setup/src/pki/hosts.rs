@@ -49,7 +49,7 @@ impl Hosts {
         self.0.is_empty()
     }
 
-    /// Those of these hosts that `other` lacks.
+    /// The hosts in this set that `other` lacks.
     pub(super) fn missing_from(&self, other: &Self) -> Self {
         Self(&self.0 - &other.0)
     }

@@ -171,7 +171,7 @@ pub(super) fn rfc3339(time: SystemTime) -> String {
 }
 
 impl fmt::Display for Shown {
-    /// Several lines, with a newline at the end.
+    /// Prints the certificate in several lines, with a newline at the end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", one_line(&self.file.to_string_lossy()))?;
         writeln!(f, "  subject      {}", self.subject.as_deref().unwrap_or("no sitegate identity"))?;

@@ -140,7 +140,7 @@ impl Rehearsal {
     }
 }
 
-/// Those of `members` that have one of `hosts`.
+/// The `members` that have one of `hosts`.
 pub fn peers<'a>(members: &'a [Member], hosts: &'a [Host]) -> Vec<Peer<'a>> {
     let peer = |Member { name, addresses, .. }: &'a Member| {
         Some(Peer { name, addresses, host: hosts.iter().find(|host| host.member == *name)? })

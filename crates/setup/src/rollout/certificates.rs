@@ -46,8 +46,8 @@ fn renew(command: &PkiCommand, rollout: &Rollout<'_>) -> Result<(), Failure> {
         .try_for_each(|host| host.install_bundle(&bundles::read(&rollout.directory, host)?, Purpose::Renew))
 }
 
-/// A revocation is urgent, so a host that is down does not hold up the others. A member whose own certificate
-/// is revoked is left out.
+/// Revokes, and installs the list on the hosts. A revocation is urgent, so a host that is down does not hold
+/// up the others. A member whose own certificate is revoked is left out.
 fn revoke(command: &PkiCommand, rollout: &Rollout<'_>) -> Result<(), Failure> {
     let directory = &rollout.directory;
     run_here(command)?;

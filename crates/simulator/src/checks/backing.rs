@@ -52,8 +52,8 @@ pub(crate) fn is_backed(disk: &Durable, me: MemberId, header: &Header, body: &Bo
 }
 
 impl World {
-    /// Whether a recovery peer has recorded the incarnation of the member that it answers, so that nobody
-    /// counts that member's older incarnations any more. That is unnecessary if it knows an even later one.
+    /// Whether a recovery peer has recorded the incarnation of the member that it answers, so that the
+    /// member's older incarnations no longer count. That is unnecessary if it knows an even later one.
     fn has_written_down(&self, i: usize, to: usize, header: &Header) -> bool {
         let asker = self.nodes[to].id;
         let written = self.nodes[i].disk.durable.lives.get(&asker).map(|life| life.nonce);

@@ -40,8 +40,8 @@ impl World {
     // Bounds.
 
     /// The longest failover (docs/dev/protocol.md, "Inequalities"), from when its conditions hold until
-    /// another site holds the ticket. A holder that still sends takes half of E to find out that nobody
-    /// answers.
+    /// another site holds the ticket. A holder that still sends takes half of E to find out that it gets no
+    /// acks.
     pub(crate) fn failover_within(&self, expire: Span, acquire_after: Span, sends: bool) -> Time {
         let settings = &self.plan.settings;
         // The rank of the last remaining site, since the others may be resting after a failed check.

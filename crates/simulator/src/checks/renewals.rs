@@ -21,7 +21,7 @@ pub(super) struct Renewals {
 /// One site's running process, and the answers that justify its leases.
 struct Site {
     nonce: Option<Nonce>,
-    /// When it last handled an event.
+    /// When the site last handled an event.
     handled: Now,
     heartbeats: VecDeque<(u64, Now)>,
     /// When it first asked for a listing, by the number that the questions carried.

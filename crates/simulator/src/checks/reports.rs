@@ -89,8 +89,8 @@ impl World {
         }
     }
 
-    /// Whether a site may have taken the ticket with `--force`. It notifies nobody first, so a majority that
-    /// has the ticket as a leased one cannot know.
+    /// Whether a site may have taken the ticket with `--force`. It notifies no member first, so a majority
+    /// that has the ticket as a leased one cannot know.
     fn may_be_forced_unseen(&self, ticket: &TicketName) -> bool {
         self.may_be_leased(ticket) && self.checks.unasked.contains(ticket)
     }

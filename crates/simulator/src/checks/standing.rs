@@ -27,8 +27,8 @@ struct Memory {
     committed: u64,
     /// Whether its disk was restored or replaced, and it has not recovered yet.
     forgot: bool,
-    /// Whether it came back with another identity and has not voted since. The next field is when it had
-    /// recovered.
+    /// Whether the member came back with another identity and has not voted since. The next field is when it
+    /// had recovered.
     replaced: bool,
     recovered: Option<Time>,
     /// When the commit that runs began.

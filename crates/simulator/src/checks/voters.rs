@@ -79,7 +79,7 @@ impl Voters {
         (self.machines.0 & of.0).count_ones() as usize >= self.majority()
     }
 
-    /// In how many machines they differ from `other`.
+    /// The number of machines in which these voters differ from `other`.
     pub(super) const fn distance(self, other: Self) -> u32 {
         (self.machines.0 ^ other.machines.0).count_ones()
     }

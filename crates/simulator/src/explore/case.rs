@@ -8,9 +8,9 @@ use crate::script::{db, member};
 /// Where a world is explored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// The tests explore it, in a few seconds.
+    /// The tests explore the world, in a few seconds.
     Small,
-    /// Only `sitegate-explorer` explores it.
+    /// Only `sitegate-explorer` explores the world.
     Large,
 }
 
@@ -19,7 +19,7 @@ pub enum Size {
 pub struct Case<W> {
     /// The world.
     pub world: W,
-    /// Where it is explored.
+    /// Whether the tests explore the world too.
     pub size: Size,
     /// The number of distinct states. A change of the explored code may change it, and must then update it.
     pub states: u64,

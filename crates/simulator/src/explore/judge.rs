@@ -13,7 +13,7 @@ pub(crate) struct Judge {
     pub(super) proposals: BTreeMap<(Key, Ballot), (Shared<Value>, Tally)>,
     /// The newest lease under which a resource was started.
     pub(super) newest: Option<(Token, usize)>,
-    /// Whether a caller was told that the ticket is revoked and free.
+    /// Whether a caller has had the reply that the ticket is revoked and free.
     pub(super) revoked: bool,
 }
 

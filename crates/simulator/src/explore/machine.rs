@@ -147,7 +147,7 @@ impl Machine {
         self.process.as_ref().is_some_and(|p| p.pump.is_committing())
     }
 
-    /// Whether it votes, and has made up for what it may have forgotten.
+    /// Whether the member votes, and has recovered any state that it may have lost.
     pub(crate) fn is_voting(&self) -> bool {
         let votes = self.process.as_ref().is_some_and(|p| p.member().is_voting());
         votes && self.disk.durable.own.duty == Duty::None

@@ -89,8 +89,8 @@ impl<'a> Reacting<'a> {
         self.did.broken.get_or_insert((number, what));
     }
 
-    /// Pads the tick's events to the same number for every process. Abandoning a command that nobody has
-    /// given changes nothing but that count.
+    /// Pads the tick's events to the same number for every process. Abandoning an unknown command changes
+    /// nothing but that count.
     fn dusk(&mut self) {
         let Some(process) = &self.machine.process else { return };
         if process.pump.is_committing() || process.member().next_timeout().due(self.now) {
@@ -461,7 +461,8 @@ impl<'a> Reacting<'a> {
                 }
             }
             Directive::Start { run, token, .. } => {
-                // As in the process that is about to exec: only if the lease is published and lies ahead.
+                // Like the real process before its exec, check that the lease is published and has not
+                // expired.
                 let allowed = may_exec(&site.leases, &name, token, now).is_ok();
                 if allowed {
                     site.running = Some(token);

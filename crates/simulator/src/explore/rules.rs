@@ -11,10 +11,10 @@ use super::scene::{At, Scene, Way, insert};
 use super::shared::{Shared, hash_of};
 use super::world::{Fault, World};
 
-/// One thing that can happen.
+/// One possible event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Choice {
-    /// Nothing out of the ordinary; a late frame stays late.
+    /// No fault occurs, and a delayed frame stays delayed.
     Pass,
     Cut(usize, Way),
     Heal,

@@ -152,7 +152,7 @@ fn a_site_whose_fence_daemon_is_gone_acquires_nothing() {
     assert!(!s.noted(PARIS, |note| matches!(note, Note::Acquired(..))));
 }
 
-/// Otherwise a new member would wait for that support forever.
+/// Without this rule, a new member would wait forever for the support that the holder has stopped seeking.
 #[test]
 fn a_holder_that_was_suspended_still_wins_a_member_that_does_not_support_it() {
     let mut s = Stage::bootstrapped_with(frequent(vec![db()]));

@@ -24,8 +24,8 @@ fn says(frame: &Frame, is: impl Fn(&Body) -> bool) -> bool {
     frame.bodies.iter().any(is)
 }
 
-/// Otherwise the lease would be renewed for as long as the fence daemon is frozen, with nothing to fence the
-/// site.
+/// Without this rule, the lease would be renewed for as long as the fence daemon is frozen, with nothing to
+/// fence the site.
 #[test]
 fn a_site_whose_fence_daemon_does_not_answer_falls_silent() {
     let mut s = Stage::held();
@@ -52,8 +52,8 @@ fn beats(body: &Body) -> bool {
     pings(body) || matches!(body, Body::Heartbeat { .. })
 }
 
-/// Otherwise a site that is frozen repeatedly would renew its lease whenever it runs, and never manage to
-/// release it.
+/// Without this rule, a site that is frozen repeatedly would renew its lease whenever it runs, and never
+/// manage to release it.
 #[test]
 fn a_site_that_was_stopped_pings_until_a_commit_has_ended() {
     let mut s = Stage::held_with(quick());

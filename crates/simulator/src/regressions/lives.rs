@@ -114,7 +114,8 @@ fn a_member_that_recovers_is_not_told_to_start_again() {
     assert!(!s.noted(TIEBREAK, |note| *note == Note::RolledBack));
 }
 
-/// Otherwise a healthy member would restart its recovery, and never finish if two others were gone by then.
+/// Without this rule, a healthy member would restart its recovery, and never finish if two others were gone
+/// by then.
 #[test]
 fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
     let fourth = 3;

@@ -181,7 +181,7 @@ fn somebody_who_once_spoke_in_the_name_of_a_member_does_not_replace_it() {
     assert_eq!(s.answer(gone), Some(&Reply::Refused(CommandRefusal::NotQuarantined(id_of(TIEBREAK)))));
 }
 
-/// Otherwise the others would ignore it until it had restarted as often as they remember.
+/// Without this rule, the others would ignore the member until it had restarted as often as they remember.
 #[test]
 fn a_member_that_was_put_back_in_time_before_bootstrap_is_bootstrapped_all_the_same() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));

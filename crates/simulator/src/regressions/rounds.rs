@@ -49,7 +49,7 @@ fn a_release_that_only_others_accepted_is_finished() {
     assert!(s.world.commits < commits + 60, "and there is nothing more to say");
 }
 
-/// Otherwise a crash would leave a value under a ballot that the next incarnation may reuse.
+/// Without this rule, a crash would leave a value under a ballot that the next incarnation may reuse.
 #[test]
 fn a_proposal_does_not_leave_before_the_own_promise_is_durable() {
     let mut s = Stage::held();

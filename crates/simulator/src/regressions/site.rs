@@ -69,8 +69,8 @@ fn a_failback_that_comes_to_nothing_is_not_tried_again_at_once() {
     assert_eq!(given_up, 1, "once an hour at most");
 }
 
-/// Otherwise the fence daemon would seem to owe a reply forever, and the next network outage would end the
-/// lease.
+/// Without this rule, the fence daemon would seem to owe a reply forever, and the next network outage would
+/// end the lease.
 #[test]
 fn an_arming_that_a_fence_has_overtaken_is_not_waited_for() {
     let mut s = Stage::bootstrapped();
@@ -99,7 +99,7 @@ fn a_site_on_standby_releases_a_confirmed_lease_that_it_only_proposed() {
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
     s.wait_for(SECOND, "the others have voted", |s| s.written(LYON).is_some());
     s.world.deliver(PARIS, Event::Departing(true));
-    // A refusal ends its round.
+    // A refusal ends the round of paris.
     let key = Key::Ownership(db());
     let ballot = s.round(PARIS).expect("it proposes").ballot;
     for from in [LYON, TIEBREAK] {

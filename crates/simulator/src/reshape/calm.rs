@@ -175,7 +175,7 @@ impl World {
             );
         }
         self.coverage.met("members", &"Recovered");
-        // Only one returns: several could be a majority of the old epoch.
+        // Only one lost member returns, since several could be a majority of the old epoch.
         self.boot(dead[0]);
         self.restore_members();
     }

@@ -14,7 +14,7 @@ use super::line::Line;
 
 /// The interval between polls of the active node.
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// How long its answer may take. The text may be large.
+/// How long the seat's reply may take. The configuration may be large.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// Polls the active node, for ever. A failure is not logged: the task that keeps the deadlines reports an

@@ -47,7 +47,7 @@ pub(super) fn time_left(seat: &Status) -> Option<Duration> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Renewal {
     deadline: Deadline,
-    /// Their cohort on this node, if it consists of exactly these resources.
+    /// The resources' cohort on this node, if it consists of exactly these resources.
     pub(super) cohort: Option<CohortId>,
     tenures: Vec<(Name, Token)>,
 }

@@ -37,7 +37,7 @@ impl Cluster for Pacemaker {
 
     const TABLE: &'static str = "pacemaker";
 
-    /// The answer then has about 60 KB. Pacemaker's daemons accept 128 KiB.
+    /// The most leases in one answer, which then has about 60 KB. Pacemaker's daemons accept 128 KiB.
     const LEASES_MAX: usize = 2000;
 
     async fn read(&self, topic: Topic) -> Result<BTreeMap<String, String>, AttrdError> {

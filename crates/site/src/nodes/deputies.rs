@@ -58,7 +58,7 @@ impl Deputies {
         }
     }
 
-    /// What the deputy on `node` has last reported of its fence plans.
+    /// The fence plans that the deputy on `node` has last reported.
     pub(crate) fn plans(&self, node: &str) -> Option<PlanReport> {
         self.asked.lock().ok()?.get(node)?.plans
     }

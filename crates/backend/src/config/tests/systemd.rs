@@ -39,7 +39,7 @@ fn reads_the_units_for_which_a_kill_is_enough() {
     assert!(listing("db").unwrap_err().to_string().contains("not the name of a unit"));
 }
 
-/// Otherwise a receipt would claim that nothing runs, while systemd runs the unit.
+/// Without this rule, a receipt would claim that nothing runs while systemd runs the unit.
 #[test]
 fn what_systemd_starts_has_to_be_stopped_there() {
     let start = "start = { unit = \"db.target\", within = \"60s\" }";

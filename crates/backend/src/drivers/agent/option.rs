@@ -1,4 +1,4 @@
-//! Options of a fence agent as they are written.
+//! The syntax of a fence agent's options.
 
 use std::fmt;
 
@@ -46,10 +46,10 @@ pub enum OptionError {
     /// The option would choose the action.
     #[error("the option `{0}` is reserved: sitegate chooses the action itself")]
     Reserved(String),
-    /// Its name is malformed.
+    /// The option's name is malformed.
     #[error("an option name may contain only letters, digits, `_` and `-`, with no space before the `=`")]
     Name,
-    /// Its value could add another option.
+    /// The option's value could inject another option.
     #[error("the value contains a line break or another control character")]
     Value,
 }

@@ -181,7 +181,7 @@ impl fmt::Display for UnitName {
 /// Why a name cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnitNameError {
-    /// systemd would not accept it.
+    /// systemd would not accept the name.
     #[error("\"{}\" is not the name of a unit", .0.escape_debug())]
     Malformed(String),
     /// The unit is a slice, a scope or a device.

@@ -144,7 +144,7 @@ pub(super) struct AgentRuns {
     /// How many programs were run.
     parts: AtomicU32,
     until: Instant,
-    /// Its sender is dropped when the level or test is cancelled.
+    /// A channel whose sender is dropped when the level or test is cancelled.
     cancelled: watch::Receiver<()>,
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Claim {
 }
 
 impl Claim {
-    /// As the data of a TXT record: one string after its length.
+    /// The claim as the data of a TXT record: one string after its length.
     fn to_data(&self) -> Result<Vec<u8>, DnsError> {
         let text = format!("ticket={} token={}", self.ticket, self.token);
         Ok([&[u8::try_from(text.len()).map_err(|_| DnsError::TooLong)?][..], text.as_bytes()].concat())
@@ -102,7 +102,7 @@ struct Names {
 }
 
 impl Names {
-    /// The zone is the nearest name with an SOA record, from the name itself upwards.
+    /// Finds the zone: the nearest name with an SOA record, from the name itself upwards.
     fn find(server: &mut Server, settings: &Dns) -> Result<Self, DnsError> {
         let parse = |text: &str| text.parse::<DomainName>().map_err(|_| DnsError::TooLong);
         let name = parse(&settings.name)?;

@@ -11,7 +11,7 @@ use sitegate_host::format;
 use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
 use sitegate_types::roll::StoredRoll;
 
-/// The first line is this and the format. JSON follows.
+/// The start of the file's first line, which ends with the format. JSON follows.
 const HEADER: &str = "sitegate roll ";
 /// Format 2 has the newest tokens. A roll without any is written in format 1, which 0.2.0 reads.
 const FORMAT: u32 = 2;

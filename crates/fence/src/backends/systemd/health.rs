@@ -18,7 +18,8 @@ pub(super) async fn health(call: &Call, until: Instant) -> Result<Health, System
     Ok(judge(&timeout_at(until, snapshot).await.unwrap_or(Err(SystemdError::Silent))?))
 }
 
-/// The named unit has to be up, and so have the units that it or a target among its members starts.
+/// Judges a unit's health. The named unit has to be up, and so have the units that it or a target among its
+/// members starts.
 fn judge(Snapshot { root, found, table }: &Snapshot) -> Health {
     let starters: Vec<&String> =
         found.all.iter().filter(|name| *name == root || kind(name) == "target").collect();

@@ -41,7 +41,7 @@ impl Entry {
         }
     }
 
-    /// Any other text is a reason, so a damaged file proves nothing.
+    /// Parses a ledger file. Any unknown text counts as a reason for doubt, so a damaged file proves nothing.
     fn parse(text: &str) -> Self {
         let known =
             [Self::Started, Self::OwesTeardown, Self::Stopped].into_iter().find(|entry| entry.text() == text);

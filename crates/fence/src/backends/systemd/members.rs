@@ -20,7 +20,7 @@ pub(super) struct Unit {
     pub(super) sub: String,
     /// The number of the job that is queued for it, or 0.
     pub(super) job: u32,
-    /// Its control group, below the mount point; empty if it has none.
+    /// The unit's control group, below the mount point; empty if it has none.
     pub(super) cgroup: String,
     /// The command that systemd is running for it, beside its main process, or 0.
     pub(super) control_pid: u32,
@@ -44,12 +44,12 @@ impl Unit {
         self.load == "loaded"
     }
 
-    /// Whether it does not run. A state that is not known here counts as running.
+    /// Whether the unit is not running. An unknown state counts as running.
     pub(super) fn is_inactive(&self) -> bool {
         matches!(self.active.as_str(), "inactive" | "failed")
     }
 
-    /// Whether it neither runs nor is about to.
+    /// Whether the unit is neither running nor about to start.
     pub(super) fn is_down(&self) -> bool {
         self.is_inactive() && self.job == 0
     }

@@ -169,13 +169,13 @@ impl Properties {
         self.text("FragmentPath").into_iter().chain(self.names(&["DropInPaths"]))
     }
 
-    /// The ID of its last run, as in `$INVOCATION_ID`.
+    /// The ID of the unit's last run, as in `$INVOCATION_ID`.
     pub(super) fn invocation(&self) -> Option<String> {
         let digits = |byte: &Variant<'_>| u8::try_from(byte).ok().map(|byte| format!("{byte:02x}"));
         elements(self.get("InvocationID")?)?.map(digits).collect()
     }
 
-    /// How its main process ended, as in `$EXIT_CODE` and `$EXIT_STATUS`.
+    /// How the unit's main process ended, as in `$EXIT_CODE` and `$EXIT_STATUS`.
     pub(super) fn main_exit(&self) -> Option<(&'static str, String)> {
         let number = |name| i32::try_from(self.get(name)?).ok();
         let status = number("ExecMainStatus")?;

@@ -13,7 +13,7 @@ const SHELLS: &str = "sh bash dash";
 /// The settings that identify the processes of a service.
 #[derive(Debug)]
 pub(super) struct Service<'a> {
-    /// The program of its only `ExecStart=`, and the arguments.
+    /// The program and the arguments of the service's only `ExecStart=`.
     pub(super) main: &'a [String],
     /// `PIDFile=`; empty if it is not set.
     pub(super) pid_file: &'a str,
@@ -112,7 +112,7 @@ fn is_among(path: &str, names: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The script of a shell is the rest of the line.
+    /// Splits a command line into words. The script of a shell is the rest of the line.
     fn words(line: &str) -> Vec<String> {
         let count = if line.starts_with("/bin/sh -c") { 3 } else { usize::MAX };
         line.splitn(count, ' ').map(str::to_owned).collect()

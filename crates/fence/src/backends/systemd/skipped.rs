@@ -109,7 +109,7 @@ fn settings(
         commands(due),
         ("Description", format!("Stop commands of {}", unit.id).into()),
         ("Type", "oneshot".into()),
-        // Otherwise systemd would forget a success at once.
+        // Without this setting, systemd would forget a success at once.
         ("RemainAfterExit", true.into()),
         // The transient unit must also run during a shutdown.
         ("DefaultDependencies", false.into()),
@@ -121,7 +121,8 @@ fn settings(
     Some(own.chain(surroundings::settings(original, keys)?).collect())
 }
 
-/// `ExecStartEx` is new in systemd 243, which is also the first to show other prefixes than `-`.
+/// The property that sets these commands. `ExecStartEx` is new in systemd 243, which is also the first to
+/// show other prefixes than `-`.
 fn commands(lines: Vec<CommandLine>) -> (&'static str, Variant<'static>) {
     if lines.iter().flat_map(|(_, _, flags)| flags).any(|flag| flag != IGNORE_FAILURE) {
         return ("ExecStartEx", lines.into());

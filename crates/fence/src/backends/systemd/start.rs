@@ -85,8 +85,8 @@ enum Start {
     Failed(String),
 }
 
-/// The root must be up, and the units that it starts must be neither failed nor starting. A service that has
-/// finished its work counts as up.
+/// Judges a start. The root must be up, and the units that it starts must be neither failed nor starting. A
+/// service that has finished its work counts as up.
 fn judge(Snapshot { root, found, table }: &Snapshot) -> Start {
     let mut units = Vec::new();
     for name in &found.all {

@@ -265,7 +265,7 @@ impl<'a> Stopping<'a> {
             if let Some(left) = left(name, table, &self.groups, populated) {
                 round.left.push(left);
             } else if self.ledger.is_due(name, unit) {
-                // The next round settles it.
+                // The next round checks whether the unit is proven stopped.
                 round.left.push(match self.skipped.run(manager, unit).await {
                     Ok(Progress::Running) => {
                         format!("the ExecStop= of {name}, which systemd skipped, is still running")
@@ -292,7 +292,7 @@ impl<'a> Stopping<'a> {
             }
         }
         for unit in found.skipped.iter().map(|name| &table[name]).filter(|unit| !unit.is_down()) {
-            // systemd may be stopping it by its own dependencies.
+            // systemd may be stopping the unit through its own dependencies.
             let list = if unit.job == 0 { &mut round.unproven } else { &mut round.left };
             list.push(defects::skipped(unit));
         }

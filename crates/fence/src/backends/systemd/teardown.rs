@@ -23,8 +23,8 @@ pub(super) struct Teardown {
     pub(super) remains: bool,
     /// `KillMode=`, if it leaves processes running.
     pub(super) weak_kill_mode: Option<String>,
-    /// Whether the unit is unmounted lazily, so that its users can go on writing: `LazyUnmount=yes`, and
-    /// every automount.
+    /// Whether the unit is unmounted lazily, so that its users can keep writing: `LazyUnmount=yes`, and every
+    /// automount.
     pub(super) detaches: bool,
     /// Whether the unit is listed in `kill-is-enough`. All other fields are empty then.
     pub(super) kill_is_enough: bool,
@@ -35,14 +35,14 @@ pub(super) struct Teardown {
 pub(super) struct StopCommand {
     /// The setting that it belongs to.
     pub(super) setting: &'static str,
-    /// Its program. Arguments may be secret.
+    /// The command's program. Its arguments are left out, because they may be secret.
     pub(super) program: String,
     pub(super) outcome: Outcome,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// systemd has no record that it ended.
+    /// systemd has no record that the command ended.
     Unrecorded,
     /// The command exited in time, with a code that the unit accepts.
     Succeeded,
@@ -70,7 +70,7 @@ pub(super) enum Leftover {
 }
 
 impl Teardown {
-    /// Whether ending its processes is not enough.
+    /// Whether the unit needs more than the end of its processes to stop.
     pub(super) fn is_needed(&self) -> bool {
         !self.commands.is_empty() || self.detaches
     }

@@ -16,7 +16,7 @@ pub(crate) type Allowed = BTreeMap<Name, Duration>;
 /// The fencing time that a reload must not raise while a resource is armed or being fenced.
 #[derive(Debug)]
 pub(crate) struct Bound {
-    /// Nothing is armed or being fenced, so no site relies on the bound.
+    /// Whether nothing is armed or being fenced, so that no site relies on the bound.
     idle: bool,
     /// Whether the leases of all armed resources are known.
     known: bool,

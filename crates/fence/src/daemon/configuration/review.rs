@@ -44,7 +44,8 @@ impl Review {
         }
     }
 
-    /// A reload has checked the file itself.
+    /// Notes a successful reload, which has checked the new file. It ends the finding of a configuration
+    /// error.
     pub(crate) fn reloaded(&mut self, findings: &mut Findings) {
         self.doubts_file = false;
         self.due = Instant::now();

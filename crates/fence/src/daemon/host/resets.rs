@@ -20,7 +20,7 @@ use tracing::warn;
 
 use crate::daemon::socket::findings::Findings;
 
-/// In the state directory. Private, because failures quote the output of programs.
+/// The file's name in the state directory. It is private, because failures quote the output of programs.
 const FILE_NAME: &str = "resets.json";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -93,8 +93,8 @@ impl Resets {
         self.failures.insert(resource.clone(), why.to_owned());
     }
 
-    /// A level is about to reset the host, after `failed` others. The result is ready once that is on disk,
-    /// or cannot be.
+    /// Records that a level is about to reset the host, after `failed` others. The result is ready once the
+    /// record is on disk, or cannot be written.
     pub(crate) fn begin(
         &mut self,
         resource: &Name,
@@ -115,7 +115,7 @@ impl Resets {
         self.write()
     }
 
-    /// The fence of `resource` is over.
+    /// Notes that the fence of `resource` is over.
     pub(crate) fn receipted(&mut self, resource: &Name) {
         self.failures.remove(resource);
         if !self.blocks_reset(resource) && self.resets.remove(resource).is_some() {

@@ -207,7 +207,8 @@ fn objection(roll: &Roll, now: Now, names: &[String]) -> Option<String> {
     })
 }
 
-/// A ticket is open from the beginning of its `start` to the beginning of its `stop` or fence.
+/// The leases for the roll. A ticket is open from the beginning of its `start` to the beginning of its `stop`
+/// or fence.
 fn tenures(now: Now, config: &Config, pump: &Pump) -> BTreeMap<Name, Tenure> {
     let all_at_once =
         (config.resources.len() > config.concurrency.get()).then(|| config.all_fenced_within(None));

@@ -11,7 +11,7 @@ use sitegate_host::spawn::KernelError;
 use crate::containment::ContainmentError;
 use crate::watchdog::device::WatchdogError;
 
-/// Why the daemon could not start, or could not go on.
+/// Why the daemon could not start, or could not continue.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
     /// Another daemon uses the same directory.

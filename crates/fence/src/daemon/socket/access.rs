@@ -31,7 +31,7 @@ pub(crate) struct Gate(watch::Receiver<Allowed>);
 /// The requests that a client may make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rights {
-    /// All requests.
+    /// The client may make any request.
     Everything,
     /// Reading, watching, and joining the resources that list the client's user.
     Join,
@@ -71,7 +71,7 @@ impl Allowed {
         Self { everything: config.allow_uid.clone(), join: config.join_uid.clone() }
     }
 
-    /// Whether others than root and the daemon's own user may connect.
+    /// Whether users other than root and the daemon's own may connect.
     fn open(&self) -> bool {
         !self.everything.is_empty() || !self.join.is_empty()
     }

@@ -18,17 +18,17 @@ pub(crate) struct Client {
     pub(crate) watches: bool,
     /// Whether the client watches all resources, but without the events for arming, starting and stopping.
     pub(crate) quiet: bool,
-    /// Whether it has subscribed to the findings.
+    /// Whether the client has subscribed to the findings.
     pub(crate) follows_findings: bool,
     /// The resources whose new deadlines the client also receives.
     pub(crate) watched: BTreeSet<Name>,
     /// Whether the client's process is joining a resource.
     pub(crate) joining: bool,
-    /// Whether the test that it has asked for is under way.
+    /// Whether a test that the client has requested is in progress.
     pub(crate) testing: bool,
-    /// How many of its status and history queries are pending.
+    /// How many of the client's status and history queries are pending.
     pub(crate) reading: usize,
-    /// Whether it waits for the end of a reload.
+    /// Whether the client is waiting for the end of a reload.
     pub(crate) reloading: bool,
     finished: bool,
 }
@@ -113,7 +113,7 @@ impl Clients {
             return true;
         }
         warn!(?client, "disconnected a client that does not read its replies");
-        // Its session may have ended already.
+        // The client's session may have ended already.
         let _ = self.0.remove(&client).map(|connected| connected.cut.send(()));
         false
     }

@@ -165,7 +165,7 @@ impl Connection {
                         format!("the request is longer than {LINE_BYTES_MAX} bytes; closing the connection");
                     answer(&outbox, None, &Reply::Error { why }).await;
                 }
-                // Otherwise the client went away in the middle of a line, which is discarded.
+                // A partial line from a client that has disconnected is discarded.
                 return;
             }
             if !self.hand_over(&line, &outbox).await {

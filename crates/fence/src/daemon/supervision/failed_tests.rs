@@ -18,7 +18,7 @@ use tracing::warn;
 
 use crate::daemon::socket::findings::Findings;
 
-/// In the state directory. Private, because failures quote the output of programs.
+/// The file's name in the state directory. It is private, because failures quote the output of programs.
 const FILE_NAME: &str = "failed-tests.json";
 
 type Failures = BTreeMap<Name, Failure>;

@@ -40,7 +40,7 @@ const CHECKED: [Kind; 3] = [Kind::ServiceDown, Kind::StatusFails, Kind::Failover
 #[derive(Debug, Default)]
 pub(crate) struct Monitor {
     services: monitor::Monitor,
-    /// Dropping a sender cancels its check.
+    /// The running checks. Dropping a sender cancels its check.
     running: BTreeMap<Name, oneshot::Sender<()>>,
     /// The services whose last check has left processes that would not die. No check starts while they live,
     /// or they would pile up.

@@ -19,7 +19,7 @@ const PROBE_FILE: &str = "probe";
 pub(crate) struct Room {
     /// `None` while there is no room: then each review begins a probe.
     not_before: Option<Instant>,
-    /// Shared with the probe while that runs.
+    /// The result of the probe, which is shared with its thread.
     probe: Arc<OnceLock<Result<(), String>>>,
 }
 

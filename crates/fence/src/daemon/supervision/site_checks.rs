@@ -34,7 +34,7 @@ type Hook = (Vec<String>, Option<String>);
 #[derive(Debug)]
 pub(crate) struct SiteChecks {
     shared: Arc<Shared>,
-    /// Dropping a sender cancels its check.
+    /// The pending checks. Dropping a sender cancels its check.
     pending: BTreeMap<(ClientId, u64), oneshot::Sender<()>>,
 }
 
@@ -48,7 +48,7 @@ struct Shared {
 }
 
 impl SiteChecks {
-    /// For the `member.toml` beside `fenced_file`.
+    /// Runs the checks of the `member.toml` beside `fenced_file`.
     pub(crate) fn new(fenced_file: &Path) -> Self {
         let shared = Shared {
             member_file: fenced_file.with_file_name("member.toml"),
@@ -109,7 +109,7 @@ impl Shared {
             deadline: limit_from(leases::now(), within),
             predecessor: None,
         };
-        // For handlers that were written for booth.
+        // Handlers that were written for booth expect this variable.
         let input = Input::new(Vec::new(), [("BOOTH_TICKET".to_owned(), resource.to_string())].into());
         let run = Run {
             resource,

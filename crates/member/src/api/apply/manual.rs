@@ -1,5 +1,5 @@
-//! A site that misses a change of `manual` goes on by the other rules, and a quorum may not know what it
-//! does.
+//! Checks a change of `manual`. A site that misses such a change keeps following the other rules, and a
+//! quorum may not know what it does.
 
 use sitegate_api::{RefusalCode, Role};
 use sitegate_config::{FORMATION_FILE, Formation};

@@ -11,7 +11,7 @@ use crate::api::series::Stop;
 /// before it shrinks.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// Each change, and the same in words.
+    /// Each change, with its description.
     pub(super) changes: Vec<(MemberChange, String)>,
     /// The members that are new or have new addresses.
     pub(super) arriving: Vec<Profile>,
@@ -64,7 +64,7 @@ impl Plan {
     }
 }
 
-/// An id keeps its name and role, and is never used again.
+/// Checks that a member ID keeps its name and role, and is never used again.
 fn check_id(current: &Membership, id: MemberId, wanted: &Profile) -> Result<(), Stop> {
     let text = match (current.members.get(&id), current.retired.get(&id)) {
         (Some(entry), _) if entry.status == MemberStatus::Leaving => {

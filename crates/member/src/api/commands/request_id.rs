@@ -2,7 +2,7 @@
 
 use crate::api::error::ApiError;
 
-/// Never 0, which stands for none.
+/// A random request ID. It is never 0, which stands for none.
 pub(super) fn random() -> Result<u64, ApiError> {
     getrandom::u64().map(|random| random.max(1)).map_err(|error| {
         ApiError::internal(format!("the system provides no random numbers: {error}"), "check this machine")

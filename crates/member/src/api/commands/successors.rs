@@ -13,8 +13,8 @@ use super::messages::LOOK_EVERY;
 use super::stops::is_starting;
 use crate::api::state::Api;
 
-/// A takeover needs one round of votes. The command has succeeded without it, so a slow start is not waited
-/// for.
+/// How long to watch for a takeover, which needs one round of votes. The command has succeeded without it, so
+/// a slow start is not waited for.
 const WATCHED_FOR: Duration = Duration::from_secs(2);
 
 /// Adds to the final line of an attestation which sites have taken its tickets over.

@@ -42,7 +42,7 @@ pub(crate) async fn record_events(api: Arc<Api>) {
     let log: Log = saved.load().await.unwrap_or_default();
     api.shared.events.open(log);
     tokio::join!(
-        // First, so that it starts before the first event.
+        // This branch comes first, so that it starts before the first event.
         biased;
         notify::run(&api.shared),
         api.shared.events.keep_saved(&saved),

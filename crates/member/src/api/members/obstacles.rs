@@ -17,7 +17,8 @@ pub(in crate::api) const fn survives(voters: usize) -> usize {
     voters.saturating_sub(majority(voters))
 }
 
-/// As in "4 voters: survives the loss of 1". The voters that are `down` are lost already.
+/// Describes the fault tolerance, as in "4 voters: survives the loss of 1". The voters that are `down` are
+/// lost already.
 pub(in crate::api) fn tolerance(voters: usize, down: &[String]) -> String {
     let count = if voters == 1 { "1 voter".to_owned() } else { format!("{voters} voters") };
     let down_text =

@@ -247,7 +247,7 @@ impl Series {
             .or_else(|| self.lacks_quorum(observed))
     }
 
-    /// Those of `voters` that are members now, and are unreachable or in quarantine.
+    /// The `voters` that are members now, and are unreachable or in quarantine.
     pub(super) async fn down(&self, voters: &[String]) -> Result<Vec<String>, Stop> {
         let members = self.api.members(&self.api.look().await?).into_iter();
         let down = members.filter(|it| it.membership == Vote::Voter && (!it.reachable || it.quarantined));

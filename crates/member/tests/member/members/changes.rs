@@ -1,4 +1,4 @@
-//! Daemons follow the stored members and the committed text, whatever their files say.
+//! Daemons follow the stored members and the committed text, whatever their files contain.
 
 use std::fs;
 

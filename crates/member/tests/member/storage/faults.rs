@@ -10,7 +10,7 @@ use sitegate_protocol::Lsn;
 /// Commits of the workload: the records fill several pages, and the last commit leaves most of them as they
 /// are.
 const COMMITS: u64 = 18;
-/// Power cuts by chance at each point.
+/// The number of random power cuts at each point.
 const SEEDS: u64 = 1;
 
 /// How many operations the workload takes on a healthy disk.
@@ -32,7 +32,7 @@ fn struck(operation: u64, fault: Fault) -> (Disk, u64) {
         // A failed commit is final, even once the disk has recovered.
         assert_eq!(commit_until(&mut store, acknowledged, COMMITS), acknowledged);
     }
-    // As a process that is killed leaves it: nothing is tidied up.
+    // Leave the store as a killed process would, without closing it.
     std::mem::forget(store);
     (disk, acknowledged)
 }

@@ -45,13 +45,13 @@ pub(crate) struct Observed {
     pub(crate) is_start_due: bool,
     /// Whether processes of a postmaster that has ended are left.
     pub(crate) has_leftovers: bool,
-    /// Whether it is a primary that a revoke has shut down. `pg_upgrade` refuses a directory that was in
-    /// recovery.
+    /// Whether the server is a primary that a revoke has shut down. `pg_upgrade` refuses a directory that was
+    /// in recovery.
     pub(crate) may_rest: bool,
     pub(crate) is_foreign: bool,
-    /// Whether an operator has restored it from a backup.
+    /// Whether an operator has restored the server from a backup.
     pub(crate) is_restored: bool,
-    /// Whether it has yet to replay the WAL of a backup.
+    /// Whether the server has yet to replay the WAL of a backup.
     pub(crate) is_fresh_copy: bool,
     /// Whether its limits differ from those that it needs as this primary's standby.
     pub(crate) has_wrong_limits: bool,
@@ -189,15 +189,16 @@ pub(crate) struct Comparison {
     /// Whether a quorum has the mark `diverged` for this site.
     pub(crate) is_marked_diverged: bool,
     pub(crate) has_read_own_wal: bool,
-    /// Whether the WAL with its last checkpoint is missing. Such a server can neither start nor be rewound.
+    /// Whether the WAL with the server's last checkpoint is missing. Such a server can neither start nor be
+    /// rewound.
     pub(crate) lacks_own_checkpoint: bool,
     pub(crate) has_strayed: bool,
-    /// Whether it is pinned to another timeline than the primary's.
+    /// Whether the server is pinned to another timeline than the primary's.
     pub(crate) is_on_other_timeline: bool,
     /// Whether the primary has deleted the WAL after all that the standby has received.
     pub(crate) is_next_wal_deleted: bool,
     pub(crate) has_archive: bool,
-    /// Rewinds since it last streamed.
+    /// Rewinds since the server last streamed.
     pub(crate) rewinds: u32,
 }
 

@@ -19,7 +19,7 @@ use crate::value::Intent;
 /// A command that has not finished.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Pending {
-    /// A revoke is always [`Command::Revoke`] here, and has its terms in `revocation`.
+    /// The command. A revoke is always [`Command::Revoke`] here, and has its terms in `revocation`.
     pub(super) command: Command,
     pub(super) revocation: Revocation,
     pub(super) caller: Caller,
@@ -31,8 +31,8 @@ pub(super) struct Pending {
     pub(super) given: Now,
     /// The leases that an attestation covers: only those that were known when the command was given.
     pub(super) vouched: BTreeMap<TicketName, Token>,
-    /// For a move: the token and the version of the intent when it was given. The API has judged the stop of
-    /// that lease only.
+    /// For a move: the lease's token and the intent's version when the command was given. The API's check
+    /// before a voluntary stop covers only that lease.
     pub(super) judged: Option<(Token, u64)>,
     pub(super) readmission: Option<Readmission>,
     /// The version of the configuration that the command replaces.

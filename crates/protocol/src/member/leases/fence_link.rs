@@ -3,7 +3,7 @@
 use sitegate_mutant::planted;
 use sitegate_types::{Boot, Now, Raw, Span};
 
-/// A time before all others.
+/// A time before any clock reading.
 const EVER: Now = Now { boot: Boot(0), raw: Raw(0) };
 
 /// The connection to the fence daemon. Without it, nothing is acquired or renewed.

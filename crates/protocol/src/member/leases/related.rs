@@ -17,7 +17,7 @@ use crate::ownership::Takeover;
 use crate::timer::Soonest;
 use crate::value::Intent;
 
-/// A deadline after all others.
+/// A deadline after any clock reading.
 const UNBOUNDED: Deadline = Deadline { boot: Boot(u64::MAX), raw: Raw(u64::MAX) };
 
 /// A snapshot of the related tickets, taken while a site drives one ticket.

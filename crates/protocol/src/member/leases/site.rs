@@ -224,7 +224,8 @@ impl Site<'_> {
         if self.skips_stop(ticket) { FenceReason::Revoked } else { FenceReason::Release }
     }
 
-    /// A leader is fenced only after its followers, so `--no-stop` covers those too.
+    /// Whether the ticket is fenced without its `stop` hook. A leader is fenced only after its followers, so
+    /// `--no-stop` covers those too.
     fn skips_stop(&self, ticket: &TicketName) -> bool {
         let mut covering = self.cx.settings.dependencies.leaders(ticket).chain([ticket]);
         covering.any(|name| self.cx.intent(name).is_some_and(Intent::skips_stop))

@@ -58,7 +58,7 @@ pub(crate) struct Local {
     pub(crate) looked: Option<Boot>,
     /// After a failed failback: the earliest time for another.
     pub(crate) failback_at: Option<Boot>,
-    /// Since when a confirming round has been needed that nobody has requested.
+    /// Since when a confirming round has been needed that no command has requested.
     pub(crate) unsettled: Option<Now>,
     /// Since when the site has been resting after a failed health check.
     pub(crate) resting: Option<Now>,

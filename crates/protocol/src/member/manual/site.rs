@@ -26,7 +26,7 @@ use crate::settings::Twice;
 use crate::timer::Soonest;
 use crate::value::Claim;
 
-/// The fence daemon needs a deadline, so a manual ticket gets one that never comes.
+/// The deadline of a manual ticket. The fence daemon needs one, so it gets one that never comes.
 const FOR_GOOD: Span = Span::from_secs(10 * 365 * 86_400);
 
 /// This site's logic for one manual ticket. The ticket's local state is passed in, and no other ticket's is
@@ -606,7 +606,7 @@ impl ManualSite<'_> {
                 local.manual.stage = ManualStage::Idle;
                 self.disclaim(now, ticket);
             }
-            // A majority may have revoked the ticket since this site was told to take it.
+            // A majority may have revoked the ticket since this site was asked to take it.
             None if is_leased && !planted!(TakenBesideMajority) => {
                 self.stop_asking(now, ticket, local, &CommandRefusal::NotManual);
                 self.disclaim(now, ticket);

@@ -44,7 +44,7 @@ pub(crate) enum ManualStage {
         unasked: bool,
         /// The sites that have not yet confirmed that they do not hold the ticket.
         open: BTreeSet<MemberId>,
-        /// The newest token in their answers.
+        /// The newest token in the other sites' answers.
         last: Token,
         since: Boot,
         asked: Boot,

@@ -52,7 +52,7 @@ pub(crate) fn ask(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     }
     // A page in transit gets a few round trips before it is requested again.
     cx.timers.set_boot(Timer::Standing, now.boot.plus(cx.settings.timing.retry().times(2)));
-    // A sole voter has nobody to wait for.
+    // A sole voter has no peer to wait for.
     cx.settings.n() == 1 && try_finish(cx, acceptor, now)
 }
 
@@ -180,7 +180,7 @@ fn purged_since(cx: &Context, recovery: &Recovery) -> Vec<Key> {
         return Vec::new();
     };
     let is_gone = |(key, register): &(&Key, &Register)| {
-        // Only its site votes on a claim.
+        // A claim has only one voter: its site.
         matches!(key, Key::Ownership(_) | Key::Intent(_) | Key::Attributes(..))
             && register.accepted().is_some_and(|ours| ours.ballot.round() <= membership.floor)
             && recovery.register(key).all(|theirs| theirs.accepted().is_none())

@@ -9,10 +9,10 @@ use super::scene::{Coming, Job, Left, Request, Running, Scene, What};
 use super::world::{AHEAD, DeadmanWorld, INCARNATIONS, LIMIT, PAUSE, Planted, Start, TOKENS, deadline, now};
 use crate::programs::proof;
 
-/// One thing that can happen. Numbers are indices into the state's lists.
+/// One possible event. Numbers are indices into the state's lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Choice {
-    /// Time goes on to the next tick.
+    /// Time advances to the next tick.
     Pass,
     /// The daemon starts.
     Start,

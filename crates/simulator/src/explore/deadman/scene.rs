@@ -91,7 +91,7 @@ pub(crate) enum Request {
 }
 
 impl Job {
-    /// Whether it has come to its limit, and does not hang.
+    /// Whether the job has reached its time limit, and does not hang.
     pub(super) fn has_to_end(&self, tick: u16) -> bool {
         self.what != What::Stop && !self.hangs && self.by <= tick
     }

@@ -46,7 +46,7 @@ pub enum Planted {
 /// A small world of the deadman. [`worlds()`](super::worlds()) has those that are explored.
 #[derive(Clone, Debug)]
 pub struct DeadmanWorld {
-    /// Its name on the command line.
+    /// The world's name on the command line.
     pub name: &'static str,
     /// A description of the world.
     pub about: &'static str,

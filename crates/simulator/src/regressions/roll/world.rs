@@ -14,8 +14,8 @@ use crate::script::db;
 const STEP: Time = 20 * MS;
 const FAULTS_UNTIL: Time = 40 * SECOND;
 const CALM_FOR: Time = 30 * SECOND;
-/// Longer than a node may be silent, so that a node that is cut off is still running when it is declared
-/// silent.
+/// The lease. It is longer than a node may be silent, so that a node that is cut off is still running when it
+/// is declared silent.
 const EXPIRE: Time = 8 * SECOND;
 /// The duration of the seat's fence plan. Some nodes have longer plans.
 const FENCE_WITHIN: Time = SECOND;

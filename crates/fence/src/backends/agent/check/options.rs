@@ -10,7 +10,8 @@ use crate::backends::agent::metadata::Metadata;
 use crate::backends::agent::options::Options;
 
 impl OfLevel<'_> {
-    /// `secrets` is `None` if their file cannot be used. No option is then reported as missing.
+    /// Checks the level's options against the metadata. `secrets` is `None` if their file cannot be used. No
+    /// option is then reported as missing.
     pub(super) fn options(&mut self, metadata: &Metadata, secrets: Option<&Options>) {
         self.actions(metadata);
         self.plug(metadata);

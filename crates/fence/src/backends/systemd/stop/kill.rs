@@ -6,7 +6,7 @@ use sitegate_backend::drivers::systemd::kind;
 
 use crate::backends::systemd::members::Unit;
 
-/// How much of its limit a stop has used.
+/// How much of its time limit a stop has used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     /// The first half: starts may finish, and `ExecStop=` may end the unit's processes itself.

@@ -60,7 +60,7 @@ impl Site<'_> {
         let mode = known.standby.accepted.as_ref().and_then(|a| a.value.standby()).map(|s: &Standby| s.mode);
         let mode = mode.filter(|_| !planted!(StandbyIgnored));
         match round.aim {
-            // Choose it again, so that this site learns of it and waits.
+            // Choose the lease again, so that this site learns of it and waits.
             _ if found.held().is_some_and(|t| lost_hosts::is_predecessors_lease(self.cx, ticket, t)) => {
                 Some(found)
             }

@@ -54,8 +54,8 @@ impl Site<'_> {
         }
         let timing = self.cx.settings.timing;
         let rank = self.cx.settings.rank(ticket, None, self.cx.me());
-        // A round that nobody has requested waits a while, since the original proposer may still finish and
-        // announce its value.
+        // A round that no command has requested waits a while, since the original proposer may still finish
+        // and announce its value.
         let grace = timing.heartbeat.times(3);
         let asked = local.waiters.iter().map(|w| w.since.boot).min();
         let since = asked.unwrap_or_else(|| local.unsettled.get_or_insert(now).boot.plus(grace));
