@@ -31,7 +31,7 @@ pub struct PeerReport {
     pub fence_failing: usize,
     /// The member's links to the other members.
     pub links: Vec<ReportedLink>,
-    /// A digest of the names and tokens of the tickets that it holds. `services` is about exactly those.
+    /// A digest of the names and tokens of the tickets that the member holds, which `services` describes.
     pub holdings: u64,
     /// The services of the tickets that it holds.
     pub services: Runs<ServiceState>,

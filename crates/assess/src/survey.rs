@@ -45,9 +45,9 @@ pub struct Survey {
     pub leased: TicketSample,
     /// The leased tickets that this site cannot renew without a quorum.
     pub needs_quorum: TicketSample,
-    /// See [`Report::services`](crate::Report::services).
+    /// See [`PeerReport::services`](crate::PeerReport::services).
     pub services: Runs<ServiceState>,
-    /// See [`Report::refusals`](crate::Report::refusals).
+    /// See [`PeerReport::refusals`](crate::PeerReport::refusals).
     pub refusals: Runs<TicketRefusal>,
     /// See [`Readiness::unready`](crate::Readiness::unready).
     pub unready: Runs<()>,
@@ -69,7 +69,7 @@ pub struct Survey {
 #[derive(Debug, Default)]
 pub struct Holdings {
     pub(crate) tickets: TicketSample,
-    /// See [`Report::holdings`](crate::Report::holdings).
+    /// A digest of the names and tokens of the site's tickets, to compare with its report.
     pub digest: u64,
 }
 

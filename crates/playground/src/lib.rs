@@ -1,8 +1,8 @@
 //! `sitegate playground`: a whole formation on this machine, for trying and checking sitegate.
 //!
-//! A [`RootDirectory`](root) holds all configuration, and a [`Daemon`](daemon) is a supervised process. A
-//! [`Harness`](harness) combines both with an [`Observer`](observer) of the shared file. [`scenario`] runs
-//! failure scenarios on it, [`live`] displays it, and [`figures`] measures it.
+//! A `RootDirectory` holds all configuration, and a `Daemon` is a supervised process. A `Harness` combines
+//! both with an `Observer` of the shared file. The module `scenario` runs failure scenarios on it, `live`
+//! displays it, and `figures` measures it.
 
 use clap::Args;
 use clap::ValueEnum;

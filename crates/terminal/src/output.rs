@@ -52,10 +52,10 @@ pub fn print(text: &str) -> Result<(), Failure> {
     print_while_read(text).map(drop)
 }
 
-/// Like [`print`], for endless output. Returns false once the pipe is closed.
+/// Like [`print()`], for endless output. Returns false once the pipe is closed.
 ///
 /// # Errors
-/// As [`print`].
+/// As [`print()`].
 pub fn print_while_read(text: &str) -> Result<bool, Failure> {
     let mut out = Discarding::new(io::stdout().lock());
     let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());
@@ -65,7 +65,7 @@ pub fn print_while_read(text: &str) -> Result<bool, Failure> {
 /// Writes one indented JSON document.
 ///
 /// # Errors
-/// As [`print`].
+/// As [`print()`].
 pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     let json = serde_json::to_string_pretty(value).map_err(|error| not_json(&error))?;
     print(&format!("{json}\n"))
@@ -74,7 +74,7 @@ pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
 /// Writes one JSON document in one line.
 ///
 /// # Errors
-/// As [`print`].
+/// As [`print()`].
 pub fn print_json_line(value: &impl Serialize) -> Result<(), Failure> {
     let json = serde_json::to_string(value).map_err(|error| not_json(&error))?;
     print(&format!("{json}\n"))

@@ -109,7 +109,7 @@ impl Backend for DnsBackend {
     }
 }
 
-/// Carries out the [`Job`] in the argument after the subcommand. Prints the change, or the cause of the
+/// Carries out the `Job` in the argument after the subcommand. Prints the change, or the cause of the
 /// failure.
 #[must_use]
 pub fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {

@@ -112,7 +112,7 @@ fn succeed(
     attempt.succeed(call.command(), call.shown())
 }
 
-/// Carries out the [`Call`] in the arguments after the subcommand. Prints the result or the cause of the
+/// Carries out the `Call` in the arguments after the subcommand. Prints the result or the cause of the
 /// failure in one line.
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {

@@ -44,8 +44,8 @@ impl RoundTrips {
         if self.0.len() >= SAMPLES_MIN && self.within(now, SLOW_FOR).all(|took| took > rtt_max) {
             return Some(Slowness::Always);
         }
-        // One retransmission fits into the default `rtt-max`. Raising that still silences a link with much
-        // jitter.
+        // A round trip is late if it needed a retransmission, which the default `rtt-max` would still cover.
+        // The limit grows with `rtt-max`, so that raising it silences the warning for a jittery link.
         let limit = (rtt_max / 2).max(self.fastest()? + RETRANSMISSION);
         let late = self.within(now, WINDOW).filter(|took| *took > limit).count();
         (late >= SAMPLES_MIN && late * 3 >= self.within(now, WINDOW).count()).then_some(Slowness::Often)

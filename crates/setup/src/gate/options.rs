@@ -22,6 +22,7 @@ const HTTP_CHECK: &str = "http-check";
 
 /// The option that opens the health check for load balancers.
 #[derive(Clone, Copy, Debug, Args)]
+#[allow(rustdoc::broken_intra_doc_links, reason = "the help text has an IPv6 address in brackets")]
 pub struct BalancerArgs {
     /// Answer the health checks of load balancers at this address of each site [default: [::]:9930]
     #[arg(long, value_name = "IP:PORT", num_args = 0..=1, default_missing_value = "[::]:9930")]

@@ -139,7 +139,7 @@ impl World {
         }
     }
 
-    /// Expects `sites` to hold all tickets that they can, within the bound of the aftermath.
+    /// Expects `sites` to hold all tickets that they can, within the time allowed after the last fault.
     pub(crate) fn expect_held_by(&mut self, sites: &[usize], lame: usize) {
         let within = self.aftermath_within();
         let well = sites.to_vec();
