@@ -25,7 +25,7 @@ pub struct Conf {
     /// The tickets, in the order of the file.
     pub tickets: Vec<Ticket>,
     /// Every line with a setting.
-    pub(crate) setting_line: Vec<SettingLine>,
+    pub(crate) setting_lines: Vec<SettingLine>,
 }
 
 /// A member.
@@ -80,7 +80,7 @@ impl Conf {
     /// The path of the key that all members share.
     #[must_use]
     pub fn authfile(&self) -> Option<&str> {
-        self.setting_line
+        self.setting_lines
             .iter()
             .find(|setting_line| setting_line.key == "authfile")
             .map(|setting_line| setting_line.value.as_str())
@@ -127,7 +127,7 @@ impl<'s> Reading<'s> {
             port: PORT_DEFAULT,
             peers: Vec::new(),
             tickets: Vec::new(),
-            setting_line: Vec::new(),
+            setting_lines: Vec::new(),
         };
         Self {
             source,
@@ -154,7 +154,7 @@ impl<'s> Reading<'s> {
         let ticket = self.ticket.as_ref().and_then(|draft| draft.name.as_ref()).map(|(name, _)| name.clone());
         let key = entry.key.to_owned();
         let value = entry.value.to_owned();
-        self.conf.setting_line.push(SettingLine { line: entry.line, key, value, ticket });
+        self.conf.setting_lines.push(SettingLine { line: entry.line, key, value, ticket });
         Ok(())
     }
 

@@ -106,7 +106,7 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
     let ticket_of =
         |setting_line: &SettingLine| setting_line.ticket.as_ref().and_then(|name| by_name.get(name).copied());
     let became = conf
-        .setting_line
+        .setting_lines
         .iter()
         .map(|setting_line| became(setting_line, ticket_of(setting_line), conf, &named, &acquire_after))
         .collect();

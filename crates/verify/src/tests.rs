@@ -424,11 +424,12 @@ fn no_release_without_a_receipt() {
 }
 
 #[test]
-fn no_tenure_against_a_wish_that_a_voter_knew() {
+fn no_tenure_against_a_desired_state_that_a_voter_knew() {
     let mut d = moved();
     d.intent(TIEBREAK, 1500, 3, "revoked");
     d.acquire(PARIS, 2000, "3.1", 769, &ALL);
     assert!(kinds(&d.verify(&ALL, 0)).contains(&Kind::DesiredState));
+    assert_eq!(json!(Kind::DesiredState), "wish", "programs read this name");
     let mut granted = moved();
     granted.intent(TIEBREAK, 1500, 3, "revoked");
     granted.intent(TIEBREAK, 1600, 4, "managed");
