@@ -20,10 +20,9 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from lab import ROOT, suites
-from lab.rig import cluster_stack
+from lab.rig import cluster_stack, scene
 from lab.rig.call import OWN_PROCESSES, calling
 from lab.rig.machine import thaw_all
-from lab.rig.stalls import Stalls
 from lab.rig.times import PACEMAKER, PACEMAKER_MANY
 from lab.suite import Suite, absolute, has_programs
 
@@ -140,10 +139,8 @@ def inside(options: argparse.Namespace) -> int:
     threading.Thread(target=end_with_input, daemon=True).start()
     play = suite_of(options.suite).inside
     assert play
-    stalls = Stalls()
-    stalls.start()
     try:
-        verdict = play(options, ground, say) | {"stalled_s": round(stalls.longest_s, 2)}
+        verdict = scene.marked(play(options, ground, say))
     finally:
         thaw_all()
     (options.directory / "verdict.json").write_text(json.dumps(verdict, indent=1) + "\n")

@@ -1,10 +1,12 @@
 """Runs the whole lab, as root: python3 -m lab.whole DIRECTORY [RUN...]
 
-The runs take turns. Repeat the command to resume: it skips the runs that have passed with the same programs.
+The runs take turns. Repeat the command to resume: it skips the runs that have a result with the same programs. A run
+that has failed keeps its seed until it passes, and its files are never deleted.
 """
 
 import argparse
 import hashlib
+import itertools
 import os
 import random
 import shutil
@@ -15,6 +17,7 @@ import time
 from pathlib import Path
 
 from lab import ROOT
+from lab.judge.chance import may_repeat
 from lab.runner import NAMES, NEEDS, say, suite_of
 from lab.suite import absolute
 
@@ -67,20 +70,43 @@ def tool(name: str, directory: Path) -> Path:
 def play(name: str, suite: str, arguments: str, options: argparse.Namespace) -> bool:
     """Its output goes to NAME.log, and what it keeps to NAME/."""
     directory = options.directory / name
-    shutil.rmtree(directory, ignore_errors=True)
+    # The file exists from the start of a run until it has passed, so it also covers a run that was interrupted after a finding.
+    pending = options.directory / f"{name}.seed"
+    if pending.exists():
+        keep_evidence(name, options.directory)
+    else:
+        shutil.rmtree(directory, ignore_errors=True)
+        pending.write_text(str(random.randrange(10**6)))
     fields = {field for _, field, _, _ in string.Formatter().parse(arguments) if field in TOOLS}
     try:
         tools = {field: tool(field, options.tools) for field in fields}
     except subprocess.CalledProcessError as error:
         say(f"error: a tool for {name} cannot be fetched: {error}")
         return False
-    words = [word.format(seed=random.randrange(10**6), **tools) for word in arguments.split()]
+    words = [word.format(seed=pending.read_text(), **tools) for word in arguments.split()]
     line = [sys.executable, "-B", "-m", "lab", "--suite", suite, "--programs", str(options.programs), "--directory", str(directory), *words]
     # The linters' environment has Ansible.
     environment = os.environ | {"PATH": f"{os.environ['PATH']}:{ROOT}/target/lint/bin"}
     with open(options.directory / f"{name}.log", "w") as log:
         print(*line, file=log, flush=True)
-        return subprocess.run(line, cwd=ROOT, env=environment, stdout=log, stderr=log, check=False).returncode == 0
+        has_passed = subprocess.run(line, cwd=ROOT, env=environment, stdout=log, stderr=log, check=False).returncode == 0
+    if has_passed:
+        pending.unlink()
+    elif not may_repeat(directory):
+        (options.directory / f"{name}.failed").write_text(digest(options.programs))
+    return has_passed
+
+
+def keep_evidence(name: str, directory: Path) -> None:
+    """Moves the files of the last attempt to earlier/NAME.NUMBER/."""
+    kept = next(path for number in itertools.count(1) if not (path := directory / f"earlier/{name}.{number}").exists())
+    for file in filter(Path.exists, (directory / name, directory / f"{name}.log")):
+        kept.mkdir(parents=True, exist_ok=True)
+        file.rename(kept / file.name)
+
+
+def is_marked(file: Path, programs: str) -> bool:
+    return file.exists() and file.read_text() == programs
 
 
 def main() -> int:
@@ -102,7 +128,10 @@ def main() -> int:
     programs, failed = digest(options.programs), []
     for name in options.names or known:
         passed, began = options.directory / f"{name}.passed", time.monotonic()
-        if passed.exists() and passed.read_text() == programs:
+        if is_marked(mark := options.directory / f"{name}.failed", programs):
+            failed.append(name)
+            say(f"{name}: FAILED earlier with these programs; if you have repaired the lab itself, delete {mark}")
+        elif is_marked(passed, programs):
             say(f"{name}: passed earlier")
         elif play(name, *known[name], options):
             passed.write_text(programs)
@@ -110,7 +139,7 @@ def main() -> int:
         else:
             failed.append(name)
             say(f"{name}: FAILED; see {options.directory / name}.log")
-    say(f"failed: {', '.join(failed)}; repeat the command to run them again" if failed else "all runs have passed")
+    say(f"failed: {', '.join(failed)}; fix the causes, and repeat the command" if failed else "all runs have passed")
     return 1 if failed else 0
 
 

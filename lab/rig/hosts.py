@@ -15,7 +15,7 @@ from typing import Any
 from lab import GUEST
 from lab.judge import checker
 from lab.judge.history import Log, Tail, read_events, read_writes
-from lab.rig import packages, systemd
+from lab.rig import packages, scene, systemd
 from lab.rig.machine import until
 from lab.rig.network import Network, address, run
 
@@ -243,7 +243,8 @@ class HostsLab:
         """Runs the scenarios that the options name, and judges the shared file."""
         why = []
         try:
-            set_up(self)
+            with scene.setting():
+                set_up(self)
             for number in range(1, self.options.runs + 1):
                 for name in self.options.scenarios.split(","):
                     began = time.monotonic()

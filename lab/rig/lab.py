@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from lab.judge.picture import draw
 from lab.judge import checker
 from lab.faults import kinds as faults
-from lab.rig import names
+from lab.rig import names, scene
 from lab.faults import scenarios
 from lab.rig.booth import BoothFormation
 from lab.rig.etcd import EtcdFormation
@@ -114,6 +114,7 @@ class Lab:
             self.began = at
         return self.judged(work)
 
+    @scene.setting()
     def bring_up(self, place):
         self.formation.prepare()
         if self.options.watched:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.judge.history import Write
+from lab.rig import scene
 from lab.rig.machine import Machine, until
 from lab.suites.administrator.formation import DrawnFormation, Ticket
 from lab.suites.membership.lab import MembershipLab
@@ -57,6 +58,7 @@ class Desk(MembershipLab):
     def tell(self, line: str) -> None:
         self.story.append(f"{time.monotonic() - self.began:6.1f} {line}")
 
+    @scene.setting()
     def start(self) -> None:
         self.formation.prepare()
         for machine in (*self.machines.values(), *self.formation.nodes.values()):

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 from lab import GUEST
 from lab.judge import checker
 from lab.judge.history import Log, Tail, read_events, read_writes, writers_of
+from lab.rig import scene
 from lab.rig.machine import until
 from lab.rig.network import Network, address, run as must
 from lab.rig.pacemaker_node import PacemakerNode
@@ -255,7 +256,8 @@ class PacemakerLab:
         """Brings the formation up, does `work`, and revokes the ticket at the site that `work` returns."""
         why = []
         try:
-            self.bring_up()
+            with scene.setting():
+                self.bring_up()
             site = work()
             self.log("revoking")
             self.wish(site, "revoke", TICKET)

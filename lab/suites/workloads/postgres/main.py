@@ -6,6 +6,7 @@ from argparse import Namespace
 from pathlib import Path
 from typing import Any
 
+from lab.rig import scene
 from lab.rig.hosts import PATIENCE_S, Say, expect
 from lab.rig.machine import until
 from lab.rig.systemd import Failed
@@ -35,10 +36,11 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     passed: dict[str, list[dict[str, Any]]] = {name: [] for name in names}
     name = "the set-up"
     try:
-        lab.prepare()
-        if names not in (["manual"], ["availability"]):
-            lab.shorten(*(MEASURED_TIMERS if "beside-patroni" in names else TIMERS))
-        lab.start()
+        with scene.setting():
+            lab.prepare()
+            if names not in (["manual"], ["availability"]):
+                lab.shorten(*(MEASURED_TIMERS if "beside-patroni" in names else TIMERS))
+            lab.start()
         for lab.run_number in range(1, options.runs + 1):
             for name in names:
                 began, (primary, standby) = time.monotonic(), lab.heal()
