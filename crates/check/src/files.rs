@@ -54,10 +54,11 @@ impl Files {
         } else {
             Effective::of(written, &committed)
         });
+        let fenced = fence.as_ref().ok().and_then(Option::as_ref);
         let local = found.take(local).flatten().and_then(|file| {
             found.take(match &effective {
-                Some(effective) if !is_candidate => effective.local(&file, &committed),
-                _ => Local::parse(&file, effective.as_ref().map(|effective| &effective.formation)),
+                Some(effective) if !is_candidate => effective.local(&file, fenced, &committed),
+                _ => Local::parse_beside(&file, effective.as_ref().map(|it| &it.formation), fenced),
             })
         });
         let fence = found.take(fence).flatten();

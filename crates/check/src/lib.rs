@@ -60,7 +60,7 @@ pub fn check_sources(
     fenced: Option<&Source>,
 ) -> Result<Checked, ConfigError> {
     let formation = Formation::parse_candidate(formation)?;
-    let local = member.map(|file| Local::parse(file, Some(&formation))).transpose()?;
+    let local = member.map(|file| Local::parse_beside(file, Some(&formation), fenced)).transpose()?;
     let fence = fenced.map(parse_fenced).transpose()?;
     // The files may be for another host, and a workstation need not have every package.
     Ok(Host::new(&formation, local.as_ref(), fence.as_ref()).check().without(Topic::MissingPackage))

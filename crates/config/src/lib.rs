@@ -117,8 +117,9 @@ impl Configuration {
         let source = Source::read(&directory.join(FORMATION_FILE));
         let file = source.as_ref().ok().map(|source| source.text().into());
         let effective = diagnostics.take(Effective::of(source, &committed));
+        let fenced = Source::read(&directory.join(FENCED_FILE)).ok();
         let local = Source::read(&directory.join(MEMBER_FILE)).and_then(|source| match &effective {
-            Some(effective) => effective.local(&source, &committed),
+            Some(effective) => effective.local(&source, fenced.as_ref(), &committed),
             None => Local::parse(&source, None),
         });
         let local = diagnostics.take(local);

@@ -18,12 +18,14 @@ use super::names::{MemberName, WrittenTicket};
 
 mod group;
 mod hooks;
+mod known;
 mod notify;
 mod writers;
 
 pub use group::{GroupError, SocketGroup};
 use hooks::LocalTicketEntry;
 pub use hooks::{Check, Hook, LocalTicket};
+use known::KnownTickets;
 use notify::NotifySection;
 pub use notify::{BodyFormat, Notify, Target, Url, Webhook};
 use writers::WriterEntry;
@@ -121,19 +123,30 @@ impl Local {
 
     /// Reads and checks a member file, also against `formation` if there is one that could be read.
     pub fn parse(source: &Source, formation: Option<&Formation>) -> Result<Self, ConfigError> {
+        Self::parse_beside(source, formation, None)
+    }
+
+    /// Like [`Self::parse`], but also accepts hooks for tickets that only the host's `fenced.toml` has, as
+    /// while a ticket is added or removed.
+    pub fn parse_beside(
+        source: &Source,
+        formation: Option<&Formation>,
+        fenced: Option<&Source>,
+    ) -> Result<Self, ConfigError> {
         let source = &source.with_line_feeds();
         let file = LocalFile::parse(source)?;
         let mut diagnostics = Diagnostics::new();
         let me = formation.and_then(|formation| file.find_me(formation, source, &mut diagnostics));
-        file.resolve(source, me, formation, diagnostics)
+        file.resolve(source, me, &KnownTickets::new(formation, fenced), diagnostics)
     }
 
     /// Reads and checks the file of a member that knows who it is. Its hooks are checked against the tickets
-    /// of `formation`.
+    /// of `formation` and `fenced`.
     pub(super) fn parse_as(
         source: &Source,
         me: &Member,
         formation: Option<&Formation>,
+        fenced: Option<&Source>,
     ) -> Result<Self, ConfigError> {
         let source = &source.with_line_feeds();
         let file = LocalFile::parse(source)?;
@@ -143,7 +156,7 @@ impl Local {
             diagnostics
                 .add(Diagnostic::at(source, file.name.span(), cause).hint("correct `name` or `state-dir`"));
         }
-        file.resolve(source, Some(me), formation, diagnostics)
+        file.resolve(source, Some(me), &KnownTickets::new(formation, fenced), diagnostics)
     }
 }
 
@@ -209,7 +222,7 @@ impl LocalFile {
         self,
         source: &Source,
         me: Option<&Member>,
-        formation: Option<&Formation>,
+        known: &KnownTickets<'_>,
         mut diagnostics: Diagnostics,
     ) -> Result<Local, ConfigError> {
         if me.is_some_and(|me| me.role == Role::Arbitrator) {
@@ -232,7 +245,7 @@ impl LocalFile {
             runtime_dir,
             socket,
             socket_group: self.socket_group.map(Spanned::into_inner),
-            attribute_writers: resolve_writers(self.attribute_writer, formation, source, &mut diagnostics),
+            attribute_writers: resolve_writers(self.attribute_writer, known, source, &mut diagnostics),
             fence_socket,
             health_listen: resolve_health_listen(
                 self.health_listen.as_ref(),
@@ -250,7 +263,7 @@ impl LocalFile {
             },
             log: resolve_log(self.log, source, &mut diagnostics),
             notify: self.notify.resolve(source, &mut diagnostics),
-            tickets: resolve_tickets(self.ticket, formation, source, &mut diagnostics),
+            tickets: resolve_tickets(self.ticket, known, source, &mut diagnostics),
         };
         diagnostics.finish(Some(local))
     }
@@ -400,48 +413,25 @@ fn resolve_log(section: LogSection, source: &Source, diagnostics: &mut Diagnosti
 
 fn resolve_tickets(
     entries: BTreeMap<Spanned<WrittenTicket>, LocalTicketEntry>,
-    formation: Option<&Formation>,
+    known: &KnownTickets<'_>,
     source: &Source,
     diagnostics: &mut Diagnostics,
 ) -> BTreeMap<TicketName, LocalTicket> {
     let resolve = |(written, entry): (_, LocalTicketEntry)| {
-        (known_ticket(written, formation, source, diagnostics), entry.resolve(source, diagnostics))
+        (known.resolve(written, source, diagnostics), entry.resolve(source, diagnostics))
     };
     entries.into_iter().map(resolve).collect()
 }
 
 fn resolve_writers(
     entries: Vec<WriterEntry>,
-    formation: Option<&Formation>,
+    known: &KnownTickets<'_>,
     source: &Source,
     diagnostics: &mut Diagnostics,
 ) -> AttributeWriters {
     let mut writers = AttributeWriters::default();
     for WriterEntry { user, ticket } in entries {
-        writers.0.entry(user).or_default().insert(known_ticket(ticket, formation, source, diagnostics));
+        writers.0.entry(user).or_default().insert(known.resolve(ticket, source, diagnostics));
     }
     writers
-}
-
-/// The ticket that a table is about. It is a problem if `formation` lacks it.
-fn known_ticket(
-    written: Spanned<WrittenTicket>,
-    formation: Option<&Formation>,
-    source: &Source,
-    diagnostics: &mut Diagnostics,
-) -> TicketName {
-    let span = written.span();
-    let WrittenTicket(name) = written.into_inner();
-    // Each suggestion takes a search through all tickets.
-    let formation = formation.filter(|_| !diagnostics.is_full());
-    if let Some(formation) = formation.filter(|formation| !formation.tickets.contains_key(&name)) {
-        let known = formation.tickets.keys().map(TicketName::as_str);
-        let hint = match nearest(name.as_str(), known) {
-            Some(near) => format!("did you mean `{near}`?"),
-            None => format!("add [ticket.{name}] to formation.toml on every member, or remove this table"),
-        };
-        let cause = format!("formation.toml has no ticket `{name}`");
-        diagnostics.add(Diagnostic::at(source, span, cause).hint(hint));
-    }
-    name
 }

@@ -134,12 +134,8 @@ impl Formation {
         for (name, role, address) in &members {
             formation.set_up(name, name, role, address, &text);
         }
-        for (name, ..) in &members {
-            formation.wait_until_voting(name);
-        }
-        wait_for("the first grant", || {
-            (formation.run("paris", "grant db --site paris").code == Some(0)).then_some(())
-        });
+        formation.wait_until_ready();
+        formation.ok("paris", "grant db --site paris");
         formation
     }
 
@@ -277,6 +273,14 @@ impl Formation {
 
     pub fn wait_until(&self, host: &str, what: &str, holds: impl Fn(&Value) -> bool) {
         wait_for(what, || holds(&self.status(host)).then_some(()));
+    }
+
+    /// Waits until every running member votes, and reaches all members and its fence daemon.
+    pub fn wait_until_ready(&self) {
+        for host in self.daemons.keys() {
+            self.wait_until_voting(host);
+            self.wait_until(host, "the fence daemon", |status| status["fence"] != "down");
+        }
     }
 
     /// Waits until `host` votes and reaches all members.

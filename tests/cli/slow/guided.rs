@@ -158,11 +158,12 @@ fn a_workstation_asks_any_member_and_its_files_follow() {
     assert!(code == Some(3) && printed.contains("no member answers"), "{printed}");
 }
 
-/// Gives the site a plan for guided/jobs, as `--ssh` does. The plan that `ticket add` writes would reset this
-/// machine, so only the lab lets daemons load it.
+/// Gives the site a plan and a check for guided/jobs, as `--ssh` does. The plan that `ticket add` writes would
+/// reset this machine, so only the lab lets daemons load it.
 fn set_up_harmlessly(formation: &Formation, site: &str) {
     let resource = "start = { command = [\"/bin/true\", \"/bin/worker\"], within = \"5s\" }\nfence = []\nunfenced = true\n";
-    let edit = json!({ "ticket": "guided/jobs", "tables": { "subject": "/bin/worker", "resource": resource, "checks": "" } });
+    let checks = "check = { command = [\"/bin/true\"] }\n";
+    let edit = json!({ "ticket": "guided/jobs", "tables": { "subject": "/bin/worker", "resource": resource, "checks": checks } });
     formation.write("edit.json", &edit.to_string());
     let input = fs::File::open(formation.path("edit.json")).unwrap();
     assert!(formation.command(site, "ticket edit-site").stdin(input).status().unwrap().success());
@@ -170,13 +171,15 @@ fn set_up_harmlessly(formation: &Formation, site: &str) {
 
 #[test]
 fn a_ticket_is_added_site_by_site_and_removed_again() {
-    let formation = Formation::start();
+    let mut formation = Formation::start();
     let held = formation.db("paris");
     let before = fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap();
     let add = "ticket add guided/jobs --command /bin/worker";
     assert!(formation.ok("lyon", &format!("{add} --dry-run")).contains("would be added"));
     assert_eq!(fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap(), before);
     set_up_harmlessly(&formation, "lyon");
+    formation.restart_member("lyon", |_| ());
+    formation.wait_until_ready();
     let first = formation.ok("lyon", add);
     assert!(
         first.contains("within 30 s of losing a site") && first.contains("once it is set up at paris too"),

@@ -82,15 +82,22 @@ impl Effective {
         })
     }
 
-    /// Reads a member file against this formation.
+    /// Reads a member file against this formation and the host's `fenced.toml`.
     ///
     /// # Errors
     /// All faults of the file. Hooks of tickets that a committed text lacks are no fault: this host may have
     /// been down when they were removed.
-    pub fn local(&self, source: &Source, committed: &Committed) -> Result<Local, ConfigError> {
+    pub fn local(
+        &self,
+        source: &Source,
+        fenced: Option<&Source>,
+        committed: &Committed,
+    ) -> Result<Local, ConfigError> {
         match self.me(committed) {
-            Some(me) => Local::parse_as(source, &me, committed.revision.is_none().then_some(&self.formation)),
-            None => Local::parse(source, Some(&self.formation)),
+            Some(me) => {
+                Local::parse_as(source, &me, committed.revision.is_none().then_some(&self.formation), fenced)
+            }
+            None => Local::parse_beside(source, Some(&self.formation), fenced),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Checks whether this host could run with a configuration text before it is committed.
 
-use sitegate_config::{Configuration, FORMATION_FILE, Formation, Local, MEMBER_FILE};
+use sitegate_config::{Configuration, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Source};
 use tokio::task::{JoinError, spawn_blocking};
 
@@ -63,6 +63,7 @@ pub async fn check(shared: &Shared, text: String) -> Result<Vec<String>, Candida
 }
 
 fn check_files(files: &HostFiles, formation: Formation) -> Result<Vec<String>, ConfigError> {
-    let local = Local::parse(&Source::read(&files.directory.join(MEMBER_FILE))?, Some(&formation))?;
+    let [member, fenced] = [MEMBER_FILE, FENCED_FILE].map(|name| Source::read(&files.directory.join(name)));
+    let local = Local::parse_beside(&member?, Some(&formation), fenced.ok().as_ref())?;
     (files.check)(&files.directory, &Configuration::new(formation, local))
 }

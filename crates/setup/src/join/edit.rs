@@ -38,6 +38,10 @@ pub(crate) async fn edit_site(
         writes.extend((old.text() != new.text()).then(|| Write::over(&old, new.text().to_owned())));
     }
     let added = only_added(&resources, directory);
+    if !added.resources.is_empty() {
+        // Hooks are valid only beside their plan, also after a crash between the two writes.
+        writes.reverse();
+    }
     refuse_unless_ready(&added, true)?;
     refuse_without_curl(&local)?;
     if dry_run {
@@ -61,7 +65,7 @@ pub(crate) async fn edit_site(
         if is_running { reload(directory, true).map(drop) } else { Ok(()) }
     };
     if let Err(failure) = put_in_force() {
-        writes.iter().try_for_each(Write::undo).map_err(failed)?;
+        writes.iter().rev().try_for_each(Write::undo).map_err(failed)?;
         DropIns::of(directory, &load(fenced.file(), &registry())?).install()?;
         // One daemon may have taken the new files. The first failure is the one to report.
         let _ = is_running.then(|| reload(directory, true));

@@ -88,7 +88,6 @@ impl Installation {
         let file = choice.choose(FORMATION_FILE, bundle.formation_toml.as_ref(), overwrite_formation)?;
         let file = file.ok_or_else(|| missing(FORMATION_FILE))?;
         let effective = Effective::of(Ok(file.clone()), &committed)?;
-        let local = effective.local(&member_file, &committed)?;
         let me = effective.formation.member(&bundle.member).cloned().ok_or_else(|| {
             refused(format!("{} was removed from the formation", bundle.member), START_OVER)
         })?;
@@ -99,6 +98,7 @@ impl Installation {
                 Some(file.ok_or_else(|| missing(FENCED_FILE))?)
             }
         };
+        let local = effective.local(&member_file, fenced_file.as_ref(), &committed)?;
         let Choice { writes: configuration, mut kept, .. } = choice;
         // The CA goes first: it marks the host as this formation's.
         let mut writes = certificate_writes(bundle, &local.tls, &mut kept).map_err(failed)?;
