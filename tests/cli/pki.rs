@@ -344,6 +344,46 @@ fn a_replaced_certificate_is_revoked_without_its_successor() {
     );
 }
 
+/// The directory in which 0.2.0 has revoked the viewer `former`.
+fn revoked_by_serial_number() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    copy(directory.path(), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/b4542231/pki"), "pki");
+    fs::set_permissions(directory.path().join("pki/ca/ca.key"), fs::Permissions::from_mode(0o600)).unwrap();
+    directory
+}
+
+#[test]
+fn commands_warn_until_a_revocation_of_0_2_0_is_repeated() {
+    let directory = revoked_by_serial_number();
+    let pki = |line| pki(directory.path(), line).unwrap();
+    let repeat = "revoke --pki @/pki @/pki/viewer-former/former.pem";
+    for line in [
+        "show @/pki",
+        "show @/pki/paris/paris.pem",
+        "issue --pki @/pki --operator bob",
+        "renew --pki @/pki @/pki/operator-bob",
+        "revoke --pki @/pki @/pki/operator-bob",
+    ] {
+        let printed = pki(line);
+        assert!(printed.contains(repeat) && printed.matches("0.3.0").count() == 1, "{line}: {printed}");
+    }
+    let printed = pki(repeat);
+    assert!(printed.contains("former is revoked") && !printed.contains("0.3.0"), "{printed}");
+    // The revoked certificate's file is gone after two renewals.
+    for _ in 0..2 {
+        assert!(!pki("renew --pki @/pki @/pki/operator-bob").contains("0.3.0"));
+    }
+}
+
+#[test]
+fn a_revocation_of_0_2_0_is_found_without_its_certificate() {
+    let directory = revoked_by_serial_number();
+    let pki = |line| pki(directory.path(), line).unwrap();
+    fs::remove_dir_all(directory.path().join("pki/viewer-former")).unwrap();
+    assert!(pki("revoke --pki @/pki @/pki/operator-admin").contains("repeat the revocation"));
+    assert!(!pki("revoke --pki @/pki --viewer former").contains("repeat the revocation"));
+}
+
 #[test]
 fn a_renewal_keeps_the_lifetime() {
     let directory = initialised();

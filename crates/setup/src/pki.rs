@@ -22,6 +22,7 @@ mod revocation_list;
 mod revoke;
 mod setup;
 mod show;
+mod unrepeated;
 mod values;
 
 pub use authority::Authority;

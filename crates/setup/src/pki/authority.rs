@@ -29,6 +29,8 @@ const REVOKED_FILE: &str = "crl.pem";
 
 /// How far certificates are backdated, since the clocks of the hosts that check them may be behind.
 const BACKDATED: Duration = Duration::from_secs(3600);
+/// The length of a certificate's serial number. The number that revokes a whole name is longer.
+pub(super) const SERIAL_BYTES: usize = 16;
 
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -275,7 +277,7 @@ fn new_key() -> Result<KeyPair, PkiError> {
 
 /// 127 random bits, positive (RFC 5280 §4.1.2.2).
 fn new_serial() -> Result<SerialNumber, PkiError> {
-    let mut bytes = random::<16>()?;
+    let mut bytes = random::<SERIAL_BYTES>()?;
     bytes[0] = bytes[0] & 0x7f | 0x40;
     Ok(SerialNumber::from_slice(&bytes))
 }

@@ -266,6 +266,19 @@ pub(crate) struct Rollout<'a> {
 }
 
 impl PkiCommand {
+    /// The CA that this command works with, if it can be loaded.
+    fn authority(&self) -> Option<Authority> {
+        let load = |pki: &Path| Authority::load(pki).ok();
+        match self {
+            Self::Init(args) => load(&args.out),
+            Self::Issue(IssueArgs { directory, .. })
+            | Self::Renew(RenewArgs { directory, .. })
+            | Self::Revoke(RevokeArgs { directory, .. }) => load(&directory.pki),
+            // A path is the PKI directory, a certificate directory in it, or a file in that.
+            Self::Show(args) => args.paths.iter().flat_map(|path| path.ancestors().take(3)).find_map(load),
+        }
+    }
+
     /// The rollout for this command; `None` without `--ssh`.
     pub(crate) fn rollout(&self) -> Result<Option<Rollout<'_>>, PkiError> {
         let rollout = |ssh, pki: &Path, members| Rollout {
@@ -314,7 +327,9 @@ pub fn run(command: &PkiCommand, out: &mut dyn Write, talk: &mut dyn Write) -> R
         PkiCommand::Renew(args) => renew(args, out, talk),
         PkiCommand::Revoke(args) => revoke(args, out, talk),
         PkiCommand::Show(args) => print_shown(args, out),
-    }
+    }?;
+    let warnings = command.authority().map(|it| it.unrepeated_revocations()).unwrap_or_default();
+    warnings.iter().try_for_each(|warning| say(talk, warning))
 }
 
 const UNCHANGED: &str =

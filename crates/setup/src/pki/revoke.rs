@@ -19,7 +19,7 @@ use super::files::{self, Readers};
 use super::pack::{certificate_in, paths, place_of};
 use super::revocation_list::RevocationList;
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 /// The entries that revoke one name.
 #[derive(Clone, Debug)]
@@ -35,9 +35,9 @@ pub(super) struct Revocation {
 
 /// A certificate that this CA has signed.
 #[derive(PartialEq, Eq)]
-struct Signed {
-    serial: Vec<u8>,
-    not_before: SystemTime,
+pub(super) struct Signed {
+    pub(super) serial: Vec<u8>,
+    pub(super) not_before: SystemTime,
 }
 
 impl Authority {
@@ -73,15 +73,17 @@ impl Authority {
         Ok(revocation)
     }
 
-    /// Adds `revocation` to the list. Returns whether the list had its known certificates already.
+    /// Adds `revocation` to the list. Returns whether the list had its name and certificates already.
     pub(super) fn revoke(&self, revocation: &Revocation) -> Result<bool, PkiError> {
         let old = self.read_list()?;
         let mut new = old.clone();
         for serial in &revocation.serials {
             new.entries.entry(serial.clone()).or_insert_with(SystemTime::now);
         }
-        let was_listed = !revocation.serials.is_empty() && new.entries == old.entries;
-        new.add(self.serial_of_name(&revocation.principal), revocation.up_to);
+        let name = self.serial_of_name(&revocation.principal);
+        let was_listed =
+            !revocation.serials.is_empty() && new.entries == old.entries && old.entries.contains_key(&name);
+        new.add(name, revocation.up_to);
         self.replace_list(&old, &new).map(|()| was_listed)
     }
 
@@ -105,11 +107,11 @@ impl Authority {
         Ok(taken.map(|time| time + SECOND).fold(backdated_now(), SystemTime::max))
     }
 
-    fn serial_of_name(&self, principal: &Principal) -> Vec<u8> {
+    pub(super) fn serial_of_name(&self, principal: &Principal) -> Vec<u8> {
         serial_of_name(&Subject { formation: self.formation().clone(), principal: principal.clone() })
     }
 
-    fn current_file(&self, principal: &Principal) -> PathBuf {
+    pub(super) fn current_file(&self, principal: &Principal) -> PathBuf {
         let [_, cert, _] = paths(&place_of(self.pki(), principal), principal.name());
         cert
     }
@@ -123,7 +125,7 @@ impl Authority {
             .collect()
     }
 
-    fn signed(&self, file: &Path) -> Result<Signed, PkiError> {
+    pub(super) fn signed(&self, file: &Path) -> Result<Signed, PkiError> {
         let text = files::read(file, "pass a certificate in PEM form")?;
         let wrong = |cause: &str| {
             Diagnostic::of_file(file, cause)
@@ -143,7 +145,7 @@ impl Authority {
     }
 
     /// Reads the CA's list. If there is none yet, the result is empty and has number 0.
-    fn read_list(&self) -> Result<RevocationList, PkiError> {
+    pub(super) fn read_list(&self) -> Result<RevocationList, PkiError> {
         const RESTORE: &str = "restore the revocation list from a backup";
         let file = self.revoked_file();
         if !file.exists() {

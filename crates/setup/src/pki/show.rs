@@ -78,7 +78,7 @@ pub(super) fn show(path: &Path, now: SystemTime) -> Result<Vec<Shown>, PkiError>
     found.iter().map(|file| show_file(file, now)).collect()
 }
 
-fn entries(directory: &Path) -> Result<Vec<PathBuf>, PkiError> {
+pub(super) fn entries(directory: &Path) -> Result<Vec<PathBuf>, PkiError> {
     let entries = directory.read_dir().map_err(|error| {
         Diagnostic::of_file(directory, format!("cannot be read: {error}")).hint("check the path")
     })?;
