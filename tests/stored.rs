@@ -35,7 +35,7 @@ impl Release {
             Self(directory)
         };
         let all: Vec<Self> = stored.map(|entry| copy_of(entry.unwrap().path())).collect();
-        assert!(all.len() >= 4, "a release is missing");
+        assert!(all.len() >= 5, "a release is missing");
         all
     }
 
@@ -202,6 +202,16 @@ fn bundles_install() {
         let read = |name| fs::read(release.path(name)).unwrap();
         assert_eq!(read("joined/formation.toml"), read("tiebreak/formation.toml"));
         assert_eq!(read("joined/pki/tiebreak.key"), read("pki/tiebreak/tiebreak.key"));
+    }
+}
+
+#[test]
+fn a_bundle_without_a_certificate_restores_the_other_files() {
+    for release in Release::with("without-certificate.bundle") {
+        for bundle in ["tiebreak.bundle", "without-certificate.bundle"] {
+            release.sitegate(&["join", bundle, "--config", "joined", "--files-only", "--any-host"]);
+            fs::remove_file(release.path("joined/formation.toml")).expect("the bundle has installed it");
+        }
     }
 }
 

@@ -16,7 +16,7 @@ ROOT = HERE.parents[1]
 sys.path.append(str(ROOT))
 # The lab upgrades from an older release, which it builds with RELEASE=COMMIT and --build-only.
 LAST_RELEASE = os.environ.get("RELEASE") or (HERE / "last-release").read_text().strip()
-PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-fenced", "sitegate-deputy", "sitegate-postgres", "sitegate-runnable")
+PROGRAMS = ("sitegate", "sitegated", *(f"sitegate-{name}" for name in "arbitrator fenced deputy postgres replica runnable".split()))
 CARGO = os.environ.get("CARGO", "cargo")
 # Cargo runs this in place of rustc for the release's own packages. Their artifacts are named after its path, so they can share
 # a build directory with this tree: the dependencies are reused, and no package of one tree can pass for the other's.

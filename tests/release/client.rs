@@ -21,7 +21,7 @@ use sitegate_fence_client::wire::{
     Activity, Boot, CohortId, Deadline, Extension, Incarnation, Name, NameError, Notice, Now, Proof, Raw,
     Reason, Receipt, Refusal, Span, Token, Whose, is_foreign,
 };
-use sitegate_fence_client::{Client, ClientError, Event, Events, findings, roll};
+use sitegate_fence_client::{Client, ClientError, Event, Events, findings, roll, site};
 
 type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 
@@ -247,5 +247,13 @@ async fn nodes(socket: &Path, client: &Client, deadline: Deadline) -> Outcome {
         }
     }
     client.send_arm_again((db, token, deadline.later(deadline)), |reply: Result<Reply, ClientError>| ());
+    Ok(())
+}
+
+async fn for_the_site_daemon(client: &Client, request: site::Request, check: site::Check) -> Outcome {
+    let site::Check { number, resource, token, reason, command, program, user, within_ms } = check;
+    let _ = site::Predecessor { site: String::new(), proof: String::new() };
+    let site::Line { id, request } = site::Line { id: 1, request };
+    let _: Option<String> = client.run(request).await?;
     Ok(())
 }

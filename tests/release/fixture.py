@@ -8,7 +8,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from formation import DAEMONS, MEMBERS, Formation
+from formation import DAEMONS, MEMBERS, Formation, expect
 from upgrades import JOURNALS, fill
 
 KEPT = (
@@ -17,7 +17,9 @@ KEPT = (
     *(f"{member}/{file}" for member in MEMBERS for file in ("formation.toml", "member.toml")),
     *(f"paris/{file}" for file in ("fenced.toml", "state/store.redb", "state/members", "state/committed.json", "fence-state/journal")),
     *(f"paris/fence-run/{file}" for file in ("leases", "leases.d")),
+    "paris/fence-state/in-force",
     "tiebreak.bundle",
+    "without-certificate.bundle",
     "seat/fenced.toml",
     "seat/fence-state/roll",
     "reset/fence-state/resets.json",
@@ -57,6 +59,11 @@ def write_bundle(formation: Formation) -> None:
         'name = "tiebreak"\n[tls]\nca = "pki/ca.pem"\ncert = "pki/tiebreak.pem"\nkey = "pki/tiebreak.key"\n'
     )
     shutil.copy(home / "tiebreak/formation.toml", home)
+    # As on a second administrator's workstation.
+    aside = (home / "pki/tiebreak/tiebreak.key").rename(home / "aside")
+    formation.sitegate("bundle tiebreak")
+    (home / "tiebreak.bundle").rename(home / "without-certificate.bundle")
+    aside.rename(home / "pki/tiebreak/tiebreak.key")
     formation.sitegate("bundle tiebreak")
 
 
@@ -70,7 +77,10 @@ def write_roll(formation: Formation) -> None:
     )
     formation.spawn(("seat", "sitegate-fenced"))
     ask = functools.partial(formation.ask_fence_daemon, "seat")
-    formation.wait("the seat has a roll", lambda: ask(op="attest-nodes")["reply"] == "attested")
+    formation.wait("the seat answers", lambda: ask(op="status"))
+    # A seat takes no attestation in its first 10 s.
+    time.sleep(10.1)
+    expect(ask(op="attest-nodes")["reply"] == "attested", "the seat gets no roll")
     ask(op="arm", resource="web", token=257, deadline={clock: ns + 60 * 10**9 for clock, ns in ask(op="status")["now"].items()})
     report = {"node": {"name": "paris1", "identity": 7}, "seen": 0, "leaves": False, "tickets": {"web": {"enrol": 257}}}
     formation.wait("the node is enrolled", lambda: ask(op="report", **report).get("enrolled"))

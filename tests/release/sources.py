@@ -1,25 +1,45 @@
 """What the check reads from source code: the client crates' API, and the recorded bytes of the wire."""
 
+import re
 import subprocess
 from pathlib import Path
 
 from builds import HERE, LAST_RELEASE, ROOT, Build, git, released
 from formation import expect
 
-CRATES = ("sitegate_client", "sitegate_fence_client", "tokio")
+CRATES = ("sitegate_api", "sitegate_client", "sitegate_fence_client", "tokio")
 
 
 def compiles(directory: Path, build: Build) -> None:
-    """Type-checks client.rs and the release's example against the libraries of `build`, as a user's package would see them."""
+    """Type-checks programs for the release against the libraries of `build`, as a user's package would see them."""
     directory.mkdir()
     example = directory / "replicated.rs"
     example.write_text(released("crates/client/examples/replicated.rs"))
+    names = directory / "api_names.rs"
+    names.write_text(api_names())
     libraries = [f"--extern={crate}={build.libraries[crate]}" for crate in CRATES]
     libraries += [f"-Ldependency={path}" for path in {library.parent for library in build.libraries.values()}]
-    for program in (HERE / "client.rs", example):
+    for program in (HERE / "client.rs", HERE / "api.rs", example, names):
         command = ["rustc", "--edition=2024", "--emit=metadata", f"--out-dir={directory}", *libraries, str(program)]
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
         expect(done.returncode == 0, f"{program.name} does not compile:\n{done.stderr}")
+
+
+def api_names() -> str:
+    """A program that names every public field and variant of the release's `sitegate-api`."""
+    lines = []
+    for file in git("ls-tree", "-r", "--name-only", LAST_RELEASE, "crates/api/src").split():
+        text, module = released(file), "sitegate_api" + "::postgres" * file.endswith("/postgres.rs")
+        for name, body in re.findall(r"^pub struct (\w+) \{$(.*?)^\}", text, re.MULTILINE | re.DOTALL):
+            lines += [f"|it: {module}::{name}| it.{field}" for field in re.findall(r"^    pub (\w+):", body, re.MULTILINE)]
+        # The second form is that of `open_enum!`.
+        for pattern, indent in ((r"^pub enum (\w+) \{$(.*?)^\}", 4), (r"^open_enum! \{.*?^    (\w+) \{$(.*?)^\}", 8)):
+            for name, body in re.findall(pattern, text, re.MULTILINE | re.DOTALL):
+                variants = re.findall(rf"^ {{{indent}}}([A-Z]\w*)", body, re.MULTILINE)
+                lines += [f"|it| matches!(it, {module}::{name}::{variant} {{ .. }})" for variant in variants]
+    for sample in ("it.holder", "Command::Grant", "Progress::Done"):
+        expect(any(sample in line for line in lines), f"cannot find {sample} in the source of the last release")
+    return "fn main() {\n" + "".join(f"    let _ = {line};\n" for line in lines) + "}\n"
 
 
 def wire_is_recorded() -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from formation import DAEMONS, LEASED, MANUAL, MEMBERS, SITES, Formation, expect
+from lab.rig.text import replaced
 
 # What a member reports of a ticket from its store.
 STORED = ("ticket", "holder", "token", "wanted", "preferred", "paused", "intent_version", "intent_by", "intent_reason")
@@ -35,7 +36,7 @@ def rolling_alone(formation: Formation, old: Path, new: Path, order: Sequence[st
     """The same for a holder that runs alone. After the upgrade it still needs no quorum."""
     for member in MEMBERS:
         file = formation.directory / member / "formation.toml"
-        file.write_text(file.read_text().replace('[ticket."db"]\n', '[ticket."db"]\nwithout-quorum = "run-if-alone"\n'))
+        file.write_text(replaced(file.read_text(), '[ticket."db"]\n', '[ticket."db"]\nwithout-quorum = "run-if-alone"\n'))
     formation.start(dict.fromkeys(DAEMONS, old))
     formation.grant_db("paris")
     formation.sitegate("pause db")
@@ -139,7 +140,7 @@ def fill(formation: Formation) -> None:
     for command in commands:
         formation.sitegate(command)
     with open(formation.directory / "paris/member.toml", "r+") as file:
-        text = file.read().replace("[tls]\n", '[tls]\ncrl = "../pki/ca/crl.pem"\n')
+        text = replaced(file.read(), "[tls]\n", '[tls]\ncrl = "../pki/ca/crl.pem"\n')
         file.seek(0)
         file.write(text)
     formation.wait("all members know the same", lambda: all(known(formation, member) == known(formation, "paris") for member in MEMBERS))

@@ -86,6 +86,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_file_of_release_2bdd22b1_opens() {
+        let host = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/stored/2bdd22b1/paris"));
+        let stored = Definition::read(&host.join("fence-state")).unwrap().unwrap();
+        assert_eq!(stored.text, std::fs::read_to_string(host.join("fenced.toml")).unwrap());
+    }
+
+    #[test]
     fn format_1_opens_and_a_later_one_is_named() {
         let dir = tempfile::tempdir().unwrap();
         assert!(Definition::read(dir.path()).unwrap().is_none());

@@ -19,7 +19,7 @@ from lab.suites.kubernetes.scenarios import BOTH, FAILOVER_AFTER_S, runtime_clas
 UPGRADE = "helm --kube-context {0} upgrade sitegate ./charts/sitegate -f {0}.values.yaml --namespace sitegate "
 # The lease and the default plan, with the margins of both.
 FAILOVER_S = EXPIRE_S + 20
-LAST_RELEASE = "b4542231"
+LAST_RELEASE = (ROOT / "tests/release/last-release").read_text().strip()
 SEAT = "app.kubernetes.io/component=seat"
 FOREIGN_POD = """kind: Pod
 apiVersion: v1
