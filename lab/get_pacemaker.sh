@@ -9,13 +9,7 @@ if [ -n "$(ls -A "$stack" 2>/dev/null)" ]; then
     echo "error: $stack is not empty" >&2
     exit 2
 fi
-codename=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-# shellcheck disable=SC2016 # apt expands the variable.
-mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' "Release: $codename" "Component: main" | sed -n 1p)
-if [ -z "$mirror" ]; then
-    echo "error: apt has no Debian mirror for $codename" >&2
-    exit 2
-fi
+mirror=$("$(dirname "$0")/debian_mirror.sh")
 
 state=$(mktemp -d)
 trap 'rm -rf "$state"' EXIT

@@ -33,7 +33,8 @@ END_S_MAX = 20
 NEEDS = {"ip": "iproute2", "nft": "nftables", "unshare": "util-linux", "losetup": "mount", "mkfs.ext4": "e2fsprogs"}
 # What the rig reads, whether or not a suite offers it.
 RIG_DEFAULTS = {"sut": "sitegate", "runs": 1, "faults": 0, "beside": 0} | dict.fromkeys(
-    "booth cluster_stack fencing kinds latency loss_for many no_key package pretend previous release scenario scenarios watched".split()
+    "booth cluster_stack fencing host_root kinds latency loss_for many no_key package pretend previous release scenario scenarios "
+    "watched".split()
 )
 
 
@@ -89,6 +90,11 @@ def main() -> int:
     if options.cluster_stack and (problem := cluster_stack.problem(options.cluster_stack)):
         say(f"error: {problem}")
         return 2
+    if options.host_root:
+        if not (options.host_root / "usr/lib/systemd/systemd").exists():
+            say(f"error: {options.host_root} has no systemd: run `lab/get_debian.sh {options.host_root}` first")
+            return 2
+        os.environ["LAB_HOST_ROOT"] = str(options.host_root)
     directory = options.directory or Path(tempfile.mkdtemp(prefix="sitegate-lab-", dir="/tmp"))
     directory.mkdir(parents=True, exist_ok=True)
     directory.chmod(0o755)

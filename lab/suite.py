@@ -82,6 +82,7 @@ PREVIOUS = path("--previous", "the older .deb for upgrades, if not the same")
 RELEASE = path("--release", "the programs of 3b42b4c: RELEASE=3b42b4c python3 tests/release --build-only")
 BOOTH = path("--booth", "where boothd and booth are: see lab/get_booth.sh")
 NO_KEY = switch("--no-key", "booth without its authfile")
+HOST_ROOT = path("--host-root", "hosts boot from the Debian in there: see lab/get_debian.sh")
 STACK = path("--cluster-stack", "clusters run the Pacemaker and pcs in there: see lab/get_pacemaker.sh")
 
 SYSTEMD_NEEDS = {"systemctl": "systemd", "dbus-daemon": "dbus", "pgrep": "procps"}

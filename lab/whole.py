@@ -24,6 +24,7 @@ from lab.suite import absolute
 # The shell line that fills the directory $0 with each tool, and the tool's path in there.
 TOOLS = {
     "booth": ('lab/get_booth.sh "$0"', ""),
+    "debian": ('lab/get_debian.sh "$0"', ""),
     "kubernetes": ('lab/get_kubernetes.sh "$0"', ""),
     "last_release": ('ln -s "$(python3 tests/release --build-only | tail -n 1)" "$0"', ""),
     "pacemaker": ('lab/get_pacemaker.sh "$0"', ""),

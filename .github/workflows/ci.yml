@@ -43,6 +43,8 @@ jobs:
           # The release check builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.step == 'kubernetes' || matrix.step == 'lint'
       - name: Prepare the container
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
@@ -51,5 +53,6 @@ jobs:
           apt-get install --yes --no-install-recommends npm
       - name: Run the step
         env:
+          NO_SKIPS: "1"
           STEP: ${{ matrix.step }}
         run: bash .ci/run "$STEP"

@@ -19,6 +19,8 @@ start)
     fi
     ;;
 stop)
+    # Corosync is stopped separately, after Pacemaker.
+    [ -e $state ] || exit 0
     if [ $daemon = dlm_controld ]; then
         killall dlm_lock || true
         until [ -z "$(ls /sys/kernel/dlm)" ]; do dlm_tool leave lab || sleep 1; done

@@ -14,6 +14,7 @@ from lab.rig.hosts import PATIENCE_S, WRITER, Host, HostsLab, Say
 from lab.rig.machine import until
 from lab.rig.network import Network, address
 from lab.rig.page import Page
+from lab.rig.text import expect_count
 
 SITES = ("paris", "lyon")
 INSTALL, OPERATIONS = (Page(ROOT / "docs" / name) for name in ("install.md", "operations.md"))
@@ -73,6 +74,10 @@ class InstallLab(HostsLab):
             raise RuntimeError(f"{prompt} {command}: expected exit {exit_code} and {says!r}, got exit {done.returncode}: {said[-1500:]}")
         return said
 
+    def adapted(self, command: str) -> str:
+        """A command of the manual, for the versions on these hosts."""
+        return command
+
     def follow(self, page: Page, has: str, changes: dict[str, str] | None = None) -> str:
         """Types the commands of a block, with `changes` to their text. Consecutive `join`s each get a terminal."""
         said: list[str] = []
@@ -82,8 +87,12 @@ class InstallLab(HostsLab):
             self.on_each(list(joins), lambda host: said.append(self.do(f"root@{host.name}#", joins[host])))
             joins.clear()
 
-        for prompt, written in page.commands(has):
-            command = written
+        commands = page.commands(has)
+        block = "\n".join(command for _, command in commands)
+        for old in changes or {}:
+            expect_count(block.count(old), 1, old, block)
+        for prompt, written in commands:
+            command = self.adapted(written)
             for old, new in (changes or {}).items():
                 command = command.replace(old, new)
             if command.startswith("sitegate join"):

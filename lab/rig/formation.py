@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 from lab import GUEST
+from lab.rig import ready
 from lab.rig.machine import DISK_MIB, LARGE_DISK_MIB, PYTHON, Machine, until
 from lab.rig.names import host
 from lab.rig.network import address, run
@@ -141,7 +142,7 @@ class Formation:
     def start(self, offsets):
         for name in self.machines:
             self.start_one(name, offsets())
-        until("all members vote", lambda: all(map(self.is_well, self.machines)), COMMAND_S_MAX)
+        until("all members are ready", self.is_ready, COMMAND_S_MAX)
 
     def start_one(self, name, offsets):
         machine = self.machines[name]
@@ -179,16 +180,21 @@ class Formation:
         return machine.run(self.program("sitegate"), *arguments, "--socket", machine.directory / "run/member.sock",
                            timeout=timeout)
 
-    def is_well(self, name):
-        """It answers, votes, and reaches everybody."""
+    def status(self, name):
+        """Empty if it does not answer."""
         try:
             answer = self.ask(name, "status", "--json", timeout=5)
         except subprocess.TimeoutExpired:
-            return False
-        if answer.returncode != 0:
-            return False
-        status = json.loads(answer.stdout)
-        return status["standing"] == "voting" and status["fence"] in ("up", "none")
+            return {}
+        return json.loads(answer.stdout) if answer.returncode == 0 else {}
+
+    def is_well(self, name):
+        """It answers, votes, and reaches its fence daemon."""
+        status = self.status(name)
+        return status.get("standing") == "voting" and status["fence"] in ("up", "none")
+
+    def is_ready(self):
+        return all(ready.is_ready(self.status(name)) for name in self.machines)
 
     def grant(self, ticket, site):
         return self.wish(site, "grant", ticket, "--site", site)

@@ -18,10 +18,12 @@ from lab.judge.history import Log, Tail, read_events, read_writes
 from lab.rig import packages, scene, systemd
 from lab.rig.machine import until
 from lab.rig.network import Network, address, run
+from lab.rig.ready import is_ready
+from lab.rig.text import replaced, substituted
 
 PATIENCE_S = 90
 # The shared directory is at /srv/lab on every machine.
-BOOT = systemd.BOOT.replace("mkdir -p run/before", 'mkdir -p srv/lab run/writers run/before\nmount --bind "$3" srv/lab')
+BOOT = replaced(systemd.BOOT, "mkdir -p run/before", 'mkdir -p srv/lab run/writers run/before\nmount --bind "$3" srv/lab')
 Say = Callable[[str], None]
 WRITER = "/usr/bin/python3 -SEsB /srv/lab/writer.py /srv/lab/writes $SITEGATE_TICKET $SITEGATE_SITE $SITEGATE_TOKEN"
 
@@ -76,8 +78,12 @@ class Host(systemd.Machine):
             raise RuntimeError(f"{self.name} has been reset")
         return super().run("nsenter", "-t", "1", "-n", "env", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", *command, check=check, timeout=timeout)
 
-    def status(self) -> dict[str, Any]:
-        shown = self.run("sitegate", "status", "--json", check=False)
+    def edit(self, path: str, pattern: str, new: str, count: int = 1) -> None:
+        """Replaces a regular expression in a file of the running machine."""
+        self.run("sh", "-c", 'printf %s "$1" >"$0"', path, substituted(self.run("cat", path).stdout, pattern, new, count))
+
+    def status(self, *variables: str) -> dict[str, Any]:
+        shown = self.run(*variables, "sitegate", "status", "--json", check=False)
         return json.loads(shown.stdout) if shown.stdout.startswith("{") else {}
 
     def is_well(self) -> bool:
@@ -220,14 +226,15 @@ class HostsLab:
             time.sleep(0.1)
 
     def move(self, site: str, *tickets: str) -> None:
-        """Retries, since lyon may not have reconnected yet to a member that has just started."""
+        self.expect_ready()
         lyon = self.hosts["lyon"]
+        if elsewhere := [ticket for ticket in tickets if lyon.ticket(ticket).get("holder") != site]:
+            lyon.run("sitegate", "move", *elsewhere, "--to", site)
 
-        def is_moved() -> bool:
-            elsewhere = [ticket for ticket in tickets if lyon.ticket(ticket).get("holder") != site]
-            return not elsewhere or lyon.run("sitegate", "move", *elsewhere, "--to", site, check=False).returncode == 0
-
-        until(f"{', '.join(tickets)} moved to {site}", is_moved, PATIENCE_S)
+    def expect_ready(self, *variables: str) -> None:
+        """Both sites are ready for a command. `variables`, as NAME=VALUE, can select an instance."""
+        for host in (self.nodes(site)[0] for site in ("paris", "lyon")):
+            until(f"{host.name} is ready", lambda host=host: is_ready(host.status(*variables)), PATIENCE_S)
 
     def expect_well(self) -> None:
         for site in ("paris", "lyon"):

@@ -3,7 +3,6 @@
 import contextlib
 import http.client
 import json
-import re
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
@@ -15,6 +14,7 @@ from lab.rig import names
 from lab.rig.formation import Formation
 from lab.rig.lab import Lab
 from lab.rig.machine import Machine, until
+from lab.rig.text import replaced, substituted
 from lab.rig.times import DEFAULTS
 
 Json = dict[str, Any]
@@ -29,12 +29,12 @@ class MonitoredFormation(Formation):
     has_names = True
 
     def formation_toml(self) -> str:
-        return re.sub(r"(?m)^(rtt-max|expire|takeover-limit) = .*\n", "", super().formation_toml())
+        return substituted(super().formation_toml(), r"^(rtt-max|expire|takeover-limit) = .*\n", "", 3)
 
     def fenced_toml(self, machine: Machine) -> str:
         status = json.dumps(["/bin/sh", str(GUEST / "status.sh"), str(machine.writers)])
         text: str = super().fenced_toml(machine)
-        return text.replace("\nstop = ", f'\nstatus = {{ command = {status}, within = "5s" }}\nstop = ')
+        return replaced(text, "\nstop = ", f'\nstatus = {{ command = {status}, within = "5s" }}\nstop = ', len(self.tickets))
 
     def plan(self, machine: Machine, level: str) -> str:
         """One level, which fails while the file `fail-1` exists."""

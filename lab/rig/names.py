@@ -1,12 +1,12 @@
 """Host names for the members of `chaos`: two name servers on the stranger's node, which the machines ask through the C library."""
 
-import re
 import subprocess
 from pathlib import Path
 
 from lab import GUEST
 from lab.rig.machine import PYTHON
 from lab.rig.network import Network, address, mac, run
+from lab.rig.text import substituted
 
 SERVERS = (address(53), address(54))
 
@@ -33,7 +33,7 @@ def serve(network: Network, nodes: dict[str, int], ground: Path) -> None:
                  "dev", "eth0", "nud", "permanent"])
     start_helper(network, network.nodes, "name_server.py", ",".join(SERVERS),
                  *(f"{host(name)}={address(node)}" for name, node in nodes.items()))
-    switch = re.sub(r"(?m)^hosts:.*", "hosts: files dns", Path("/etc/nsswitch.conf").read_text())
+    switch = substituted(Path("/etc/nsswitch.conf").read_text(), "^hosts:.*", "hosts: files dns")
     for file, text in {"resolv.conf": "".join(f"nameserver {server}\n" for server in SERVERS), "nsswitch.conf": switch}.items():
         (ground / file).write_text(text)
         run(["mount", "--bind", str(ground / file), f"/etc/{file}"])

@@ -1,4 +1,4 @@
-"""A machine whose PID 1 is a real systemd, in namespaces of its own and on a copy-on-write view of this machine's root."""
+"""A machine whose PID 1 is a real systemd, in namespaces of its own and on a copy-on-write view of `host_root`."""
 
 import fcntl
 import json
@@ -18,7 +18,8 @@ set -e
 mount --make-rprivate /
 hostname "$1"
 mkdir -p "$2/upper" "$2/work" "$2/root"
-mount -t overlay overlay -o "lowerdir=${LAB_CLUSTER_STACK:+$LAB_CLUSTER_STACK:}/,upperdir=$2/upper,workdir=$2/work" "$2/root"
+mount -t overlay overlay \\
+    -o "lowerdir=${LAB_CLUSTER_STACK:+$LAB_CLUSTER_STACK:}${LAB_HOST_ROOT:-}/,upperdir=$2/upper,workdir=$2/work" "$2/root"
 cd "$2/root"
 mount -t proc proc proc
 mount --rbind /dev dev
@@ -39,6 +40,11 @@ container=lab exec /lib/systemd/systemd --system --unit=multi-user.target
 
 class Failed(Exception):
     """Something that should hold does not."""
+
+
+def host_root() -> Path:
+    """The directory that machines boot from: this machine's root, or the one from `--host-root`."""
+    return Path(os.environ.get("LAB_HOST_ROOT", "/"))
 
 
 def until(what: str, condition: Callable[[], Any], patience_s: float = PATIENCE_S) -> Any:

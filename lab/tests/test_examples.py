@@ -11,6 +11,7 @@ from pathlib import Path
 
 from lab import ROOT
 from lab.rig.page import Page
+from lab.rig.text import replaced
 
 CLIENTS, FENCING = (Page(ROOT / "docs" / name) for name in ("clients.md", "fencing.md"))
 
@@ -41,8 +42,8 @@ class Examples(unittest.TestCase):
         (self.directory / "provider.conf").write_text('header = "Authorization: Bearer secret"\n')
         with HTTPServer(("127.0.0.1", 0), Provider) as server:
             server.calls, server.status, server.timeout = [], status, 60
-            text = CLIENTS.block("toml", host).replace("/etc/sitegate", str(self.directory))
-            text = text.replace(f"https://{host}", f"http://127.0.0.1:{server.server_port}")
+            text = replaced(CLIENTS.block("toml", host), "/etc/sitegate", str(self.directory))
+            text = replaced(text, f"https://{host}", f"http://127.0.0.1:{server.server_port}")
             serving = threading.Thread(target=server.handle_request)
             serving.start()
             command = tomllib.loads(text)["resource"]["db"]["then"][0]["start"]["announce"]
@@ -61,8 +62,8 @@ class Examples(unittest.TestCase):
 
     def test_only_an_unconfirmed_holder_is_powered_off_and_a_dead_switch_stops_nothing(self):
         (self.directory / "paris").write_text("action=off\n")
-        script = FENCING.block("sh", "fence_ipmilan").replace("/etc/sitegate/power", str(self.directory))
-        script = script.replace("fence_ipmilan", "sh -c 'cat; exit 1'")
+        script = replaced(FENCING.block("sh", "fence_ipmilan"), "/etc/sitegate/power", str(self.directory))
+        script = replaced(script, "fence_ipmilan", "sh -c 'cat; exit 1'")
         for proof, site, printed in [
             ("expired", "lyon", "action=off\nparis may still be on\n"),
             ("receipt", "lyon", ""),

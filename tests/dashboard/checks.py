@@ -7,6 +7,8 @@ from pathlib import Path
 from playwright.sync_api import Locator, Page, expect
 from stage import LAPTOP, PHONE, Stage, stage
 
+from lab.rig.text import substituted
+
 MARKUP = '<img/src=x><b id="injected">&amp;</b>'
 # With db and web, more than one page.
 SPARE = [f"x{number:02}" for number in range(20)]
@@ -131,7 +133,7 @@ failover-after = "10m"
 """
     # New hooks come into force only while the ticket is elsewhere.
     scene.crowd.wish("move", "web", "--to", "paris")
-    file.write_text(re.sub(r'(\[resource\."?web"?\]\n)', lambda found: found[1] + hooks, file.read_text()))
+    file.write_text(substituted(file.read_text(), r'\[resource\."?web"?\]\n', r"\g<0>" + hooks))
     scene.crowd.run("sitegate", "reload", "--socket", scene.crowd.socket("lyon"))
     scene.crowd.wish("move", "web", "--to", "lyon")
     dead.touch()

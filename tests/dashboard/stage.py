@@ -1,5 +1,6 @@
 """A formation of real daemons, a dashboard that asks paris with an operator's certificate, and a browser."""
 
+import json
 import shutil
 import subprocess
 import tempfile
@@ -14,6 +15,7 @@ from playwright.sync_api import Page, expect, sync_playwright
 from lab.rig.crowd import Crowd
 from lab.rig.loopback import MEMBERS
 from lab.rig.machine import until
+from lab.rig.ready import is_ready
 
 # Generous, for a loaded machine. Nothing waits this long unless it fails.
 PATIENCE_S = 90
@@ -40,12 +42,8 @@ class Stage:
         return url
 
     def grant(self, ticket: str, site: str) -> None:
-        def succeeds() -> bool:
-            command = [self.crowd.programs / "sitegate", "grant", ticket, "--site", site, "--socket", self.crowd.socket(site)]
-            return subprocess.run(command, capture_output=True).returncode == 0
-
-        # A site refuses until it has reached its fence daemon.
-        until(f"{site} holds {ticket}", succeeds, PATIENCE_S)
+        until(f"{site} is ready", lambda: is_ready(json.loads(self.crowd.get(site, "/v1/status?limit=1"))), PATIENCE_S)
+        self.crowd.run("sitegate", "grant", ticket, "--site", site, "--socket", self.crowd.socket(site))
 
 
 @contextmanager

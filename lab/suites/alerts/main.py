@@ -19,6 +19,7 @@ from lab.rig import names
 from lab.rig.machine import until
 from lab.rig.monitored import HOLDER, OTHER_SITE, Json, MonitoredLab
 from lab.rig.network import address, run
+from lab.rig.text import replaced
 
 CONF = ROOT / "conf"
 # As in the shipped files.
@@ -46,7 +47,7 @@ class Monitoring:
         shutil.copytree(CONF / "prometheus", self.etc)
         shutil.copytree(pki / "viewer-prometheus", self.etc / "sitegate")
         configuration = self.etc / "prometheus.yml"
-        configuration.write_text(configuration.read_text().replace(".example.net", names.host("")))
+        configuration.write_text(replaced(configuration.read_text(), ".example.net", names.host(""), 3))
         run(["promtool", "check", "config", "--lint-fatal", str(configuration)])
         run(["promtool", "test", "rules", str(self.etc / "sitegate-rules.test.yml")])
 

@@ -18,6 +18,7 @@ from lab import GUEST, ROOT
 from lab.rig import packages
 from lab.rig.hosts import Host, HostsLab, Say
 from lab.rig.network import address, run
+from lab.rig.text import substituted
 
 PLAYBOOK_S_MAX = 900
 CONTROL = "control"
@@ -142,7 +143,7 @@ class AnsibleLab(HostsLab):
             package = next(self.packages.glob(f"{name}_*.deb"))
             run(["dpkg-deb", "--raw-extract", str(package), str(tree)])
             control = tree / "DEBIAN/control"
-            control.write_text(re.sub(r"(?m)^Version: .*", f"Version: {version}", control.read_text()))
+            control.write_text(substituted(control.read_text(), "^Version: .*", f"Version: {version}"))
             if broken and (tree / "usr/sbin" / broken).exists():
                 shutil.copy("/bin/false", tree / "usr/sbin" / broken)
             run(["dpkg-deb", "-Znone", "--build", str(tree), str(out)])

@@ -13,6 +13,7 @@ from typing import Any
 from lab import GUEST
 from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, start
 from lab.rig.machine import until
+from lab.rig.text import replaced
 from lab.suites.ansible.keys import expect_only_own_keys
 from lab.suites.ansible.lab import AnsibleLab
 from lab.suites.pacemaker.stops import corosync_conf
@@ -95,11 +96,8 @@ def set_up_clusters(lab: AnsibleLab) -> None:
     lab.members = {**{node: {"sitegate_member": "paris"} for node in ("paris1", "paris2")}, "lyon": {}, "tiebreak": ARBITRATOR}
     lab.variables = {**VARIABLES, "sitegate_fence_within": "15s", "sitegate_tickets": {"db": {"pacemaker": "mydb", "site": "paris"}}}
     # Until it is gated, mydb runs at both sites, as a database does before it has a geo cluster. It then writes to no shared file.
-    agent = (
-        (GUEST / "ocf_writer.sh")
-        .read_text()
-        .replace('--quiet) || return "$OCF_ERR_GENERIC"', "--quiet) || OCF_RESKEY_writes=/dev/null token=0")
-    )
+    agent = (GUEST / "ocf_writer.sh").read_text()
+    agent = replaced(agent, '--quiet) || return "$OCF_ERR_GENERIC"', "--quiet) || OCF_RESKEY_writes=/dev/null token=0")
     for node in (*lab.nodes("paris"), lab.hosts["lyon"]):
         node.put("/etc/corosync/corosync.conf", corosync_conf(node.site, [each for each in lab.nodes(node.site) if each.name != "paris3"]))
         node.put("/usr/lib/ocf/resource.d/lab/Writer", agent, 0o755)

@@ -17,6 +17,7 @@ from lab.judge.history import Log, Tail, writers_of
 from lab.rig.machine import until
 from lab.rig.network import Network, address, mac, run as must
 from lab.rig.pacemaker_node import PacemakerNode
+from lab.rig.text import replaced
 
 TICKET, RESOURCE, DAEMON = "db", "r_db", "booth"
 SITES, ARBITRATOR = ("paris", "lyon"), "tiebreak"
@@ -92,8 +93,9 @@ class Sitegate:
 
     def change_plan(self, site):
         plan = self.members / site / "fenced.toml"
-        text = plan.read_text().replace('{ driver = "reboot" }', f'{{ driver = "command", command = ["{GUEST}/last_resort.sh", "{self.members / site}"], within = "1s" }}')
-        text = text.replace("fence = [", "last-level-may-fail = true\nfence = [")
+        plans = plan.read_text().count("\n[resource.")
+        text = replaced(plan.read_text(), '{ driver = "reboot" }', f'{{ driver = "command", command = ["{GUEST}/last_resort.sh", "{self.members / site}"], within = "1s" }}', plans)
+        text = replaced(text, "fence = [", "last-level-may-fail = true\nfence = [", plans)
         # There is no systemd here.
         plan.write_text(f'containment = "tree"\n{text}')
 

@@ -3,12 +3,14 @@
 They test sitegate only. Each starts with the ticket granted to nobody.
 """
 
+import json
 import shutil
-import subprocess
 from collections.abc import Callable
 
 from lab.rig.machine import until
 from lab.rig.network import address, run
+from lab.rig.ready import is_ready
+from lab.rig.text import substituted
 from lab.suites.booth.sites import ACTED_S, AGENT, ARBITRATOR, COMMAND_S_MAX, DAEMON, PLACES, SITES, STOP_WITHIN_S, TICKET, BoothSites
 
 PARIS, LYON = (address(PLACES[site]) for site in SITES)
@@ -47,7 +49,8 @@ def hawk(sites: BoothSites) -> None:
     """Hawk's command lines, as its user."""
     listing = (*AS_HAWK, "booth", "client", "list", "2>/dev/null")
     expect("socket-group", refused(sites, "paris", *listing))
-    sites.do("paris", "sed", "-i", "s/^# socket-group/socket-group/", "/etc/sitegate/member.toml")
+    member = substituted(sites.nodes["paris"].run("cat", "/etc/sitegate/member.toml").stdout, "^# socket-group", "socket-group")
+    sites.do("paris", "tee", "/etc/sitegate/member.toml", feed=member)
     sites.do("paris", "crm", "-w", "resource", "restart", DAEMON)
     until("paris has restarted", lambda: sites.is_started("paris"), COMMAND_S_MAX)
     for site in SITES:
@@ -171,11 +174,12 @@ def second_instance(sites: BoothSites) -> None:
         feed = 'primitive second ocf:pacemaker:booth-site params config=/etc/booth/second.conf args="-l /run/second.pid"\n'
         sites.do(site, "crm", "-w", "configure", "load", "update", "-", feed=feed)
 
-    def is_granted() -> bool:
-        done: subprocess.CompletedProcess[str] = sites.nodes["paris"].run("booth", "grant", "-c", "second")
-        return done.returncode == 0
+    def is_second_ready() -> bool:
+        shown = sites.nodes["paris"].run("env", f"SITEGATE_CONFIG={SECOND}", "sitegate", "status", "--json")
+        return is_ready(json.loads(shown.stdout or "{}"))
 
-    until("the second instance grants its ticket", is_granted, COMMAND_S_MAX)
+    until("the second instance is ready", is_second_ready, COMMAND_S_MAX)
+    sites.do("paris", "booth", "grant", "-c", "second")
     for ticket, name in ((TICKET, "booth"), (SECOND_TICKET, "second")):
         expect(f'booth-cfg-name="{name}"', sites.do("paris", "crm_ticket", "--ticket", ticket, "--query-xml"))
     expect(f"ticket: {SECOND_TICKET}, leader: {PARIS}", sites.do(ARBITRATOR, "booth", "list", "-c", "second"))

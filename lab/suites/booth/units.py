@@ -8,8 +8,7 @@ from argparse import Namespace
 from pathlib import Path
 from typing import Any
 
-from lab.rig.hosts import PATIENCE_S, WRITER, HostsLab, Say
-from lab.rig.machine import until
+from lab.rig.hosts import WRITER, HostsLab, Say
 from lab.rig.network import address
 from lab.suites.booth.tools import AS_HAWK
 
@@ -49,8 +48,11 @@ def set_up(lab: HostsLab) -> None:
 
 def template_units(lab: HostsLab) -> None:
     paris, lyon = lab.hosts["paris"], lab.hosts["lyon"]
-    until("job is granted", lambda: lyon.run(*AS_HAWK, "booth", "grant", "job", check=False).returncode == 0, PATIENCE_S)
-    until("db is granted", lambda: paris.run("booth", "grant", "-c", "second", check=False).returncode == 0, PATIENCE_S)
+    second = f"SITEGATE_CONFIG={DIRECTORIES['db']}"
+    lab.expect_ready()
+    lab.expect_ready(second)
+    lyon.run(*AS_HAWK, "booth", "grant", "job")
+    paris.run("booth", "grant", "-c", "second")
     lab.expect_at("site1")
     token = lab.expect_at("lyon", "job")
     for unit in ("sitegate-arbitrator", "sitegate-arbitrator@second"):
@@ -66,8 +68,8 @@ def template_units(lab: HostsLab) -> None:
     if paris.is_active("db") or not paris.is_well() or lab.expect_at("lyon", "job") != token:
         raise RuntimeError("stopping the second instance left db running, or disturbed the first")
     paris.run("systemctl", "start", "booth@second")
-    move = ("env", f"SITEGATE_CONFIG={DIRECTORIES['db']}", "sitegate", "move", "db", "--to", "site1")
-    until("db moves back", lambda: lyon.run(*move, check=False).returncode == 0, PATIENCE_S)
+    lab.expect_ready(second)
+    lyon.run("env", second, "sitegate", "move", "db", "--to", "site1")
     lab.expect_at("site1")
     # A removal stops the tickets of every instance, and leaves no daemon behind.
     paris.run("dpkg", "--remove", "sitegate-booth", "sitegate")

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from lab import GUEST
+from lab.rig.text import replaced
 from lab.suites.clusters.software import SOFTWARE
 from lab.suites.vm import image
 from lab.suites.vm.guest import Guest, Wrong, expect, wait_for
@@ -56,9 +57,7 @@ class Cluster:
         output("ip", "link", "add", "br0", "address", "02:00:00:00:00:09", "type", "bridge")
         output("ip", "address", "add", f"{ADDRESSES['tiebreak']}/24", "dev", "br0")
         output("ip", "link", "set", "br0", "up")
-        members = [f"--{'site' if len(name) == 1 else 'arbitrator'}={name}={ADDRESSES[name]}" for name in ("a", "b", "tiebreak")]
-        create = ["create", "lab", *members, "--node-tickets", self.unit, "--expire", "12s", "--json", "--dir", str(self.desk)]
-        output(self.programs / "sitegate", *create)
+        self.create()
         (own := self.directory / "tiebreak").mkdir()
         (own / "pki").symlink_to(self.desk / "pki/tiebreak")
         (own / "formation.toml").write_text((self.desk / "formation.toml").read_text())
@@ -76,6 +75,20 @@ class Cluster:
             self.gate("grant", f"node/{name}", "--site", name, "--timeout", "2m")
         self.settle()
 
+    def create(self) -> None:
+        members = [f"--{'site' if len(name) == 1 else 'arbitrator'}={name}={ADDRESSES[name]}" for name in ("a", "b", "tiebreak")]
+        create = ["create", "lab", *members, "--node-tickets", self.unit, "--expire", "12s", "--json", "--dir", str(self.desk)]
+        output(self.programs / "sitegate", *create)
+
+    def files_of(self, name: str) -> dict[str, str]:
+        """A guest's configuration. Without systemd, the hook `status` has to be a command."""
+        status = 'status = { command = ["/usr/bin/systemctl", "is-active"]'
+        return {
+            "formation.toml": (self.desk / "formation.toml").read_text(),
+            "member.toml": self.host_file(name, "member.toml"),
+            "fenced.toml": replaced(self.host_file(name, "fenced.toml"), f'status = {{ unit = "{self.unit}"', status),
+        }
+
     def host_file(self, name: str, file: str) -> str:
         return (self.desk / "hosts" / name / file).read_text()
 
@@ -92,14 +105,8 @@ class Cluster:
         guest = self.guests[name]
         guest.boot()
         guest.run(f"{PREPARE.format(name=name, address=ADDRESSES[name])}; {self.software.prepare}".replace("\n", "; "))
-        # Without systemd, the hook `status` has to be a command.
-        fenced = self.host_file(name, "fenced.toml").replace(f'unit = "{self.unit}"', 'command = ["/usr/bin/systemctl", "is-active"]')
-        files = {
-            "sitegate/formation.toml": (self.desk / "formation.toml").read_text(),
-            "sitegate/member.toml": self.host_file(name, "member.toml"),
-            "sitegate/fenced.toml": fenced,
-            "corosync/corosync.conf": corosync_conf(list(self.guests)),
-        }
+        files = {f"sitegate/{file}": text for file, text in self.files_of(name).items()}
+        files["corosync/corosync.conf"] = corosync_conf(list(self.guests))
         for path, text in files.items():
             put(guest, f"/etc/{path}", text.encode())
         for file in (self.desk / "pki" / name).iterdir():

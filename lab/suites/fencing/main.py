@@ -133,9 +133,8 @@ def rounds(lab):
         lab.log("heal", kind=lab.options.fencing, id="scenario")
         if lab.options.many:
             return
-        until(f"{HOLDER} is well", lambda: lab.formation.is_well(HOLDER), lab.bound_s)
-        # A member that has just been cut off may not reach everybody yet, and lyon takes the ticket back then.
-        lab.for_all(lambda ticket: until(f"{ticket} is moved back", lambda: moved_back(lab, ticket), lab.bound_s))
+        until("all members are ready", lab.formation.is_ready, lab.bound_s)
+        lab.for_all(lambda ticket: moved_back(lab, ticket))
         moved = time.monotonic()
         until(f"{HOLDER} holds everything again", lambda: all_at(lab, HOLDER, moved), lab.bound_s)
 
@@ -144,7 +143,8 @@ def moved_back(lab, ticket):
     began = lab.log("move", ticket=ticket, to=HOLDER)
     done, said = lab.formation.move(ticket, HOLDER, OTHER)
     lab.log("moved", ticket=ticket, to=HOLDER, began=began, done=done, said=said[-200:])
-    return done
+    if not done:
+        raise RuntimeError(f"{ticket} is not moved back: {said}")
 
 
 def all_at(lab, site, after):

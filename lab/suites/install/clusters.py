@@ -8,11 +8,16 @@ from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
+from lab.rig.text import replaced, substituted
 from lab.suites.pacemaker.stops import corosync_conf
 
 CLUSTERS = Page(ROOT / "docs/clusters.md")
 NODES = ("a", "b")
-NO_WATCHDOG = "sed -i '/^.watchdog.$/,+1d' hosts/*/fenced.toml"
+
+
+def remove_watchdogs(lab: InstallLab) -> None:
+    for file in lab.shared.glob("desk/hosts/*/fenced.toml"):
+        file.write_text(substituted(file.read_text(), r"^\[watchdog\]\n.*\n", ""))
 
 
 def both_online(node: Host) -> None:
@@ -36,7 +41,8 @@ def set_up(lab: InstallLab) -> list[Host]:
     (_, create), *grants = CLUSTERS.commands("--node-tickets pacemaker")
     create = f"{create} --expire 8s"
     lab.do("$", create, 1, "there is no watchdog")
-    lab.do("$", f"{create.replace('--ssh', '')} && {NO_WATCHDOG}")
+    lab.do("$", replaced(create, "--ssh", ""))
+    remove_watchdogs(lab)
     expect("kill-is-enough" not in lab.do("$", "sitegate bundle --ssh"), "a plan without a `systemd` level gets no advice about one")
     for _, grant in grants:
         lab.do("$", grant)

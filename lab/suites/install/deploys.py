@@ -79,8 +79,8 @@ def with_failing_stop(lab: InstallLab) -> None:
 
     lab.say("  the operator declares the stop command unimportant")
     for site in SITES:
-        listed = 's/unit = "job.service", within = "8s"/&, kill-is-enough = ["job.service"]/'
-        lab.do(f"root@{site}#", f"sed -i '{listed}' /etc/sitegate/fenced.toml && sitegate reload")
+        lab.hosts[site].edit("/etc/sitegate/fenced.toml", 'unit = "job.service", within = "8s"', r'\g<0>, kill-is-enough = ["job.service"]')
+        lab.do(f"root@{site}#", "sitegate reload")
     deploy(lab, "job", GOOD, "/bin/false")
     until("the service runs again", lambda: len(active_at(lab, "job")) == 1, PATIENCE_S)
     lab.do("$", "sitegate revoke job && sitegate ticket remove job --ssh")

@@ -17,6 +17,7 @@ from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, expect, start
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
+from lab.rig.text import replaced
 from lab.suites.install.clusters import NODES, node_tickets
 from lab.suites.install.deploys import bad_deploy
 from lab.suites.install.outages import Outages, put_state_on_a_disk
@@ -183,7 +184,7 @@ def by_hand(lab: InstallLab) -> None:
     (lab.shared / "desk/formation.toml").write_text(INSTALL.block("toml", "[[member]]"))
     lab.follow(INSTALL, "pki init")
     for name in (*SITES, "tiebreak"):
-        lab.write(name, "/etc/sitegate/member.toml", INSTALL.block("toml", "[tls]").replace("paris", name))
+        lab.write(name, "/etc/sitegate/member.toml", replaced(INSTALL.block("toml", "[tls]"), "paris", name, 3))
     for site in SITES:
         lab.write(site, "/etc/sitegate/fenced.toml", INSTALL.block("toml", "[resource.db]"))
     checked = lab.follow(INSTALL, "sitegate init")

@@ -11,6 +11,7 @@ from lab.rig.hosts import PATIENCE_S, WRITER, expect
 from lab.rig.machine import until
 from lab.rig.network import Network, address
 from lab.rig.page import Page
+from lab.rig.text import replaced
 from lab.suites.workloads.postgres.lab import PostgresLab
 
 TEAM, CLIENTS = (Page(ROOT / "docs" / name) for name in ("team.md", "clients.md"))
@@ -51,7 +52,7 @@ class Team:
                 host.run("sh", "-ec", 'printf %s "$0" >/etc/ssh/sshd_config.d/team.conf; systemctl restart ssh', settings)
         for site in SITES:
             lab.write(site, "/etc/systemd/system/app.service", APP)
-        config = SSH_CONFIG.replace("LogLevel ERROR\n", "") + TEAM.block("text", "ProxyJump")
+        config = replaced(SSH_CONFIG, "LogLevel ERROR\n", "") + TEAM.block("text", "ProxyJump")
         for user in PASSWORDS:
             lab.desk.run("sh", "-c", f'printf %s "$0" >/home/{user}/.ssh/config', config)
         lab.network.drop("firewall", [rule for name in MEMBERS for rule in Network.one_way(lab.desk.place, lab.hosts[name].place)])
@@ -59,16 +60,16 @@ class Team:
     def set_up(self) -> None:
         commands = [command for _, command in TEAM.commands("sitegate create")]
         expect(len(commands) <= 5, "the set-up takes at most five commands")
-        create = commands[0].replace("/health", "/hostname")
+        create = replaced(self.lab.adapted(commands[0]), "/health", "/hostname")
         self.type("ann", create, "^C", exit_code=130)
         self.type("ann", create + " --dry-run", "wrong", PASSWORDS["ann"], says="sudo has refused")
         self.with_sudo("ann", create, says="does not replicate")
         for command in commands[1:]:
             self.type("ann", command)
         self.lab.expect_at("paris", "app")
-        balancer = CLIENTS.block("haproxy", "httpchk").replace("5432", "8080").replace("/db", "/app")
+        balancer = replaced(replaced(CLIENTS.block("haproxy", "httpchk"), "5432", "8080", 3), "/db", "/app")
         for example, site in (("192.0.2.1", "paris"), ("198.51.100.1", "lyon")):
-            balancer = balancer.replace(example, address(self.lab.hosts[site].place))
+            balancer = replaced(balancer, example, address(self.lab.hosts[site].place))
         self.bastion.run("sh", "-ec", 'printf %s "$0" >/run/balancer.cfg; systemd-run haproxy -f /run/balancer.cfg', balancer)
         self.expect_served_by("paris")
 

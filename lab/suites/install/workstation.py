@@ -5,6 +5,7 @@ from lab.rig.bare_hosts import INSTALL, OPERATIONS, SITES, InstallLab
 from lab.rig.hosts import PATIENCE_S, expect
 from lab.rig.machine import until
 from lab.rig.page import Page
+from lab.rig.text import replaced
 
 RUNBOOKS = Page(ROOT / "docs/runbooks.md")
 # It ends the command that has run it, right after the first login that changes a host.
@@ -19,7 +20,7 @@ echo 'ann ALL=(ALL) NOPASSWD: /usr/sbin/sitegate' >/etc/sudoers.d/ann"""
 
 
 def interrupt_and_repeat(lab: InstallLab, page: Page, has: str) -> None:
-    command = page.commands(has)[0][1].replace("nginx", "web")
+    command = replaced(page.commands(has)[0][1], "nginx", "web", has.count("ticket add"))
     lab.do("$", f"{command} --dry-run")
     lab.do("$", f"PATH=$PWD/interrupting:$PATH {command} || exit", 137)
     lab.do("$", command)
@@ -42,7 +43,7 @@ def day_two(lab: InstallLab) -> None:
     (lab.shared / "desk/interrupting/ssh").chmod(0o755)
 
     create = INSTALL.commands("sitegate create acme")[0][1]
-    lab.do("$", create.replace("tiebreak.example", "typo.example"), 1, "no host was changed")
+    lab.do("$", replaced(create, "tiebreak.example", "typo.example"), 1, "no host was changed")
     interrupt_and_repeat(lab, INSTALL, "sitegate create acme")
     lab.follow(INSTALL, "grant db")
     token = lab.expect_at("paris")

@@ -11,6 +11,7 @@ from lab import GUEST
 from lab.rig.hosts import BOOT, PATIENCE_S, Host, HostsLab
 from lab.rig.machine import until
 from lab.rig.network import address, run
+from lab.rig.text import replaced
 
 TOOLS, SERVICE_ADDRESS = "/opt/kubernetes", "10.96.0.1"
 PAUSE_IMAGE, SHOP_IMAGE = "localhost/pause:1", "registry.example.net/shop:1"
@@ -45,9 +46,9 @@ def boot_script(tools: Path) -> str:
         "[ ! -e dev/kmsg ] || mount --bind dev/null dev/kmsg",
         *(f"f=$(mktemp -p run) && echo {value} >$f && mount --bind $f proc/sys/{name}" for name, value in SYSCTLS.items()),
     ]
-    script: str = BOOT.replace(cgroups, "\n".join(hybrid) if hierarchies() else cgroups)
-    script = script.replace("pivot_root", "\n".join([*more, "pivot_root"]))
-    return script.replace("container=lab", "mount --make-rshared /\ncontainer=lab")
+    script = replaced(BOOT, cgroups, "\n".join(hybrid) if hierarchies() else cgroups)
+    script = replaced(script, "pivot_root", "\n".join([*more, "pivot_root"]))
+    return replaced(script, "container=lab", "mount --make-rshared /\ncontainer=lab")
 
 
 class ClusterHost(Host):

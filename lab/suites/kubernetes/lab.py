@@ -17,6 +17,7 @@ from lab.rig.hosts import PATIENCE_S, Host, Say, expect
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
+from lab.rig.text import replaced
 from lab.suites.kubernetes.cluster import Cluster, ClusterHost, build_images
 from lab.suites.kubernetes.downtime import TICKETS, Downtime
 from lab.suites.kubernetes.receipts import NODE_SOCKET, SEAT_SOCKET, Receipts, boot_time
@@ -73,11 +74,12 @@ class KubernetesLab(InstallLab):
     def add_ledger(self) -> None:
         desk = self.shared / "desk"
         for path in [desk / "formation.toml", *desk.glob("hosts/[pl]*/**/*.toml")]:
-            text = path.read_text()
+            text, is_formation = path.read_text(), path.name == "formation.toml"
             if table := re.search(r"^\[(ticket|resource)\.shop\]\n(?:(?!\[).*\n)*", text, re.MULTILINE):
-                more = 'takeover = "confirmed"\n' * (path.name == "formation.toml")
-                text += "\n" + table[0].replace(".shop]", ".ledger]").replace("trust-silence = true, ", "") + more
-            path.write_text(text.replace("[ticket-defaults]\n", "[ticket-defaults]\ntakeover-limit = 1000\n"))
+                more = 'takeover = "confirmed"\n' * is_formation
+                ledger = replaced(table[0], ".shop]", ".ledger]")
+                text += "\n" + replaced(ledger, "trust-silence = true, ", "", ledger.count('driver = "nodes"')) + more
+            path.write_text(replaced(text, "[ticket-defaults]\n", "[ticket-defaults]\ntakeover-limit = 1000\n", int(is_formation)))
         self.do("$", "sitegate bundle && scp tiebreak.bundle root@tiebreak:")
 
     def deployment(self, site: str, ticket: str, name: str = "") -> dict[str, Any]:
@@ -103,16 +105,13 @@ class KubernetesLab(InstallLab):
         self.tiebreak.run("sitegate", *arguments)
 
     def bring(self, ticket: str, site: str) -> None:
-        """Repeats `move` until it succeeds."""
-
-        def has_moved() -> bool:
-            began, was_there = boot_time(), self.ticket(ticket).get("holder") == site
-            code: int = self.tiebreak.run("sitegate", "move", ticket, "--to", site, check=False).returncode
-            if code == 0 and not was_there:
-                self.downtime.command(["move", ticket], began)
-            return code == 0
-
-        until(f"{ticket} moves to {site}", has_moved, 2 * PATIENCE_S)
+        """Waits until the site is ready, and moves the ticket there. Only a dry run shows the result of the cluster's own check."""
+        move = ("move", ticket, "--to", site)
+        rehearsal = ("sitegate", *move, "--dry-run")
+        until(f"{site} is ready for {ticket}", lambda: self.tiebreak.run(*rehearsal, check=False).returncode == 0, 2 * PATIENCE_S)
+        if self.ticket(ticket).get("holder") != site:
+            self.downtime.command(move[:2], boot_time())
+        self.tiebreak.run("sitegate", *move)
 
     def ticket(self, name: str) -> dict[str, Any]:
         return dict(json.loads(self.tiebreak.out("sitegate", "status", name, "--json", check=False))["tickets"][0])

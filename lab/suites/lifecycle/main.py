@@ -201,8 +201,9 @@ def reinstall(lab: HostsLab, has_lost_store: bool = False) -> None:
     if has_lost_store:
         paris(lab).run("sitegate", "init")
         paris(lab).run("systemctl", "start", *DAEMONS)
-        readmit = ("sitegate", "member", "readmit", "paris")
-        until("paris is readmitted", lambda: lab.hosts["lyon"].run(*readmit, check=False).returncode == 0, PATIENCE_S)
+        lyon = lab.hosts["lyon"]
+        until("lyon sees the new identity", lambda: any(member["quarantined"] for member in lyon.status()["members"]), PATIENCE_S)
+        lyon.run("sitegate", "member", "readmit", "paris")
     back(lab)
 
 

@@ -5,7 +5,6 @@ page's `$` from a machine beside the others. What the ticket gates writes to the
 """
 
 import json
-import re
 import shutil
 import subprocess
 import threading
@@ -19,13 +18,13 @@ from lab.rig.machine import until
 from lab.rig.network import Network, address
 from lab.rig.pacemaker_node import PacemakerNode
 from lab.rig.page import Page
+from lab.rig.text import replaced
+from lab.suites.manual.files import files_of
 
 GUIDE = "docs/pacemaker.md"
 TICKET, RESOURCE = "db", "mydb"
 SITES = {"paris": ("paris1", "paris2"), "lyon": ("lyon1", "lyon2")}
 ARBITRATOR, DESK = "tiebreak", "desk"
-# Shorter than the README's, with time enough for Pacemaker to move the seat.
-EXPIRE = "20s"
 PASSWORD = "lab"
 COMMAND_S_MAX = 120
 PROGRAMS = ("sitegate", "sitegated", "sitegate-fenced", "sitegate-deputy", "sitegate-runnable", "sitegate-arbitrator")
@@ -159,34 +158,29 @@ class ManualLab:
                 said += [self.do(node, command) for node in nodes]
         return "\n".join(said)
 
-    def write(self, node, path, text, append=False):
-        self.do(node, f"cat {'>>' if append else '>'}{path} <<'END'\n{text}\nEND")
+    def write(self, node, path, text):
+        self.do(node, f"cat >{path} <<'END'\n{text}\nEND")
 
     def set_up(self):
         readme, page = "docs/install.md", GUIDE
-        toml = self.pages[readme].block("toml", "[[member]]")
-        for site, nodes in self.sites.items():
-            toml = toml.replace(f'"{site}.example.net"', ", ".join(f'"{node}"' for node in nodes))
-        (self.shared / "desk/formation.toml").write_text(re.sub(r'expire = "\w+"', f'expire = "{EXPIRE}"', toml))
+        (self.shared / "desk/formation.toml").write_text(files_of(ARBITRATOR, self.sites)["formation.toml"])
         self.follow(readme, "conf/systemd/{sitegated")
         self.follow(readme, "pki init")
         for name in (*self.sites, ARBITRATOR):
             node = self.sites.get(name, [name])[0]
-            self.write(node, "/etc/sitegate/member.toml", self.pages[readme].block("toml", "[tls]").replace("paris", name))
+            self.write(node, "/etc/sitegate/member.toml", files_of(name, self.sites)["member.toml"])
         self.say("docs/install.md is followed up to fenced.toml")
         self.follow(page, "pcs constraint ticket add", "paris1")
         self.follow(page, "crm configure rsc_ticket", "lyon1")
         for first, _ in self.sites.values():
             self.nodes[first].must("pcs", "resource", "enable", RESOURCE)
-        for first, second in self.sites.values():
-            self.write(first, "/etc/sitegate/fenced.toml", self.pages[page].block("toml", "[resource.db]"))
-            self.write(first, "/etc/sitegate/fenced.toml", self.pages[page].block("toml", "[pacemaker]"), append=True)
-            self.write(first, "/etc/sitegate/member.toml", self.pages[page].block("toml", "before-acquire"), append=True)
+        for site, (first, _) in self.sites.items():
+            self.write(first, "/etc/sitegate/fenced.toml", files_of(site, self.sites)["fenced.toml"])
             self.follow(page, "scp -rp /etc/sitegate", first)
             self.follow(page, "scp -rp /var/lib/sitegate", first)
         for site in self.sites:
             commands = self.pages[page].commands("ssh root@$node mkdir")
-            self.do(None, commands[0][1].replace("paris", site))
+            self.do(None, replaced(commands[0][1], "paris", site, 2))
         for node in (node for nodes in self.sites.values() for node in nodes):
             self.follow(page, "enable --now sitegate-fenced sitegate-deputy", node)
         self.follow(page, "sitegate-arbitrator init", ARBITRATOR)

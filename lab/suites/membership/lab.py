@@ -18,11 +18,13 @@ from lab.rig.formation import NICE, Formation
 from lab.rig.lab import Lab
 from lab.rig.machine import Machine, until
 from lab.rig.network import address, run
+from lab.rig.ready import has_lost, is_ready
 
 # How long one attempt of a command may take, and all attempts together.
 ATTEMPT_S, CHANGE_S_MAX = 20, 150
 # Done, refused, no member answered, unfinished.
 CLEAN_EXITS = (0, 1, 3, 4)
+REFUSED = 1
 # A fault begins at most so long after the step that it disturbs: a removal takes a moment, and a promotion most of a lease.
 FAULT_AFTER_LEASES_MAX = (0.3, 1.0)
 
@@ -49,7 +51,7 @@ class MembershipLab(Lab):
         self.ground = ground
         # The hosts of the current members.
         self.hosts = list(self.machines)
-        self.refusals = 0
+        self.refusals = self.faults_begun = self.faults_healed = 0
         self.took_s: dict[str, float] = {}
 
     # Commands.
@@ -69,9 +71,14 @@ class MembershipLab(Lab):
         return answer
 
     def insist(self, *arguments: str, without: str = "", evacuate: str = "") -> None:
-        """Repeats a command at any member but `without` until it is done. Tickets that stand in its way are moved to `evacuate`."""
+        """Gives a command at any member but `without`, and resumes it until it is done. Tickets in its way are moved to `evacuate`.
+
+        Any other refusal is a finding, unless the lab has struck a member meanwhile.
+        """
         limit = time.monotonic() + CHANGE_S_MAX
         while True:
+            faults = self.faults_healed
+            self.expect_ready(without)
             host = self.chance.choice([host for host in self.hosts if host != without])
             answer = self.attempt(host, *arguments)
             if answer.returncode == 0:
@@ -81,7 +88,22 @@ class MembershipLab(Lab):
                 raise TimeoutError(f"{' '.join(arguments)}: not done within {CHANGE_S_MAX} s: {answer.stderr.strip()[-400:]}")
             if evacuate and " holds " in answer.stderr:
                 self.move_all(evacuate)
+            elif answer.returncode == REFUSED and self.faults_begun == faults:
+                raise RuntimeError(f"{' '.join(arguments)} is refused: {answer.stderr.strip()[-400:]}")
             self.watch_for(0.5)
+
+    def expect_ready(self, without: str = "") -> None:
+        """The members that are up reach each other. During a fault, commands are meant to meet it."""
+        hosts = [host for host in self.hosts if host != without and self.machines[host].init]
+        peers = [self.formation.member_of(host) for host in hosts]
+
+        def are_ready() -> bool:
+            return self.faults_begun > self.faults_healed or all(is_ready(self.status(host), peers) for host in hosts)
+
+        until("the members are ready", are_ready, CHANGE_S_MAX)
+
+    def expect_lost(self, dead: list[str]) -> None:
+        until("the dead are missed", lambda: all(has_lost(self.status(host), dead) for host in self.hosts), CHANGE_S_MAX)
 
     def move_all(self, host: str) -> None:
         site, began = self.formation.member_of(host), time.monotonic()
@@ -171,6 +193,7 @@ class MembershipLab(Lab):
 
     def hurt(self, kind: str, host: str, for_s: float) -> None:
         machine, daemon = self.machines[host], self.formation.daemon(host)
+        self.faults_begun += 1
         self.log("begin", kind=kind, id=kind, member=host, for_s=for_s)
         if kind == "partition":
             self.network.drop(kind, self.network.cut_in(machine.node) + self.network.cut_out(machine.node))
@@ -179,6 +202,7 @@ class MembershipLab(Lab):
         time.sleep(for_s)
         self.network.heal(kind)
         machine.start(daemon)
+        self.faults_healed += 1
         self.log("heal", kind=kind, id=kind)
 
     def recover_all(self) -> None:

@@ -63,6 +63,7 @@ def recovered(lab: MembershipLab) -> None:
     for host in ("paris", "tiebreak"):
         lab.machines[host].power_off()
     lab.hosts = ["lyon"]
+    lab.expect_lost(["paris", "tiebreak"])
     lab.insist("recover", "--dead", "paris,tiebreak", "--reason", "the lab has destroyed them", "--yes-they-are-gone-for-good")
     if lab.holders() != ["paris"]:
         raise RuntimeError("a ticket was acquired before anybody had resumed it")

@@ -8,6 +8,7 @@ from typing import Any
 from lab.rig.machine import until
 from lab.rig.network import address, run
 from lab.rig.pacemaker_node import PacemakerNode
+from lab.rig.text import replaced
 from lab.suites.membership.lab import with_verify
 from lab.suites.pacemaker.lab import COMMAND_S_MAX, TICKET, PacemakerLab
 from lab.suites.pacemaker.scenarios import kept, time_the_move
@@ -38,7 +39,7 @@ def replace_the_others(lab: PacemakerLab) -> None:
     add(lab, "paris", "rome", "site", 6)
     lab.wish("paris", "member", "remove", "lyon")
     text = lab.ground / "new.toml"
-    text.write_text(lab.ask("paris", "config", "show").stdout.replace("takeover-limit = 1000000", "takeover-limit = 999999"))
+    text.write_text(replaced(lab.ask("paris", "config", "show").stdout, "takeover-limit = 1000000", "takeover-limit = 999999"))
     lab.wish("paris", "config", "apply", str(text))
     copy = lab.ground / other.name / "state/committed.json"
     until("the other node has the text", lambda: copy.exists() and "999999" in copy.read_text())

@@ -9,6 +9,7 @@ from functools import partial
 from lab import GUEST
 from lab.rig.machine import until
 from lab.rig.network import address, mac
+from lab.rig.text import replaced
 from lab.suites.pacemaker.lab import COMMAND_S_MAX, RESOURCE, SPARE, TICKET
 
 # The CIB's `expires`, and with it what the ticket gates, is brought up to date within this.
@@ -231,7 +232,7 @@ def line_cut(lab):
     seat.must("ip", "address", "add", f"{second}/24", "dev", "eth0")
     formation = lab.ground / cut.name / "formation.toml"
     before = formation.read_text()
-    formation.write_text(before.replace(f'"{first}"', f'"{first}", "{second}"'))
+    formation.write_text(replaced(before, f'"{first}"', f'"{first}", "{second}"'))
     lab.network.drop("line", [f"ether saddr {mac(cut.place)} ip daddr {first} tcp dport 9929 drop"])
     lab.hold(4 * lab.times.expire_s)
     lab.network.heal("line")
@@ -343,7 +344,7 @@ def started_by_hand(lab):
     files = {node: lab.ground / node.name / "fenced.toml" for node in lab.clusters["paris"]}
     before = {node: file.read_text() for node, file in files.items()}
     for node, file in files.items():
-        file.write_text(before[node].replace('driver = "pacemaker", ', 'driver = "pacemaker", probe = true, '))
+        file.write_text(replaced(before[node], 'driver = "pacemaker", ', 'driver = "pacemaker", probe = true, ', before[node].count('"pacemaker"')))
         node.signal_all("sitegate-fenced", signal.SIGHUP)
     idle.must("crm_resource", "--force-start", "--force", "--resource", RESOURCE)
     until("it runs there", lambda: runs_on(idle), COMMAND_S_MAX)

@@ -1,6 +1,6 @@
 """The level `systemd` under a real systemd."""
 
-from lab.suite import SYSTEMD_NEEDS, Ci, Suite
+from lab.suite import HOST_ROOT, SYSTEMD_NEEDS, Ci, Suite
 from lab.suites.systemd import main
 
 IN_CI = (
@@ -12,6 +12,7 @@ IN_CI = (
 SUITE = Suite(
     main.run,
     scenarios=main.NAMES,
+    options=[HOST_ROOT],
     needs=SYSTEMD_NEEDS,
     ci=[Ci("systemd", "systemd", f"--scenarios {IN_CI}")],
 )

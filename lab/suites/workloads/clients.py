@@ -18,6 +18,7 @@ from lab.rig.hosts import PATIENCE_S, WRITER, HostsLab, Say
 from lab.rig.machine import until
 from lab.rig.network import Network, address, mac
 from lab.rig.page import Page
+from lab.rig.text import replaced
 from lab.rig.times import Times
 from lab.suites.lifecycle.main import DAEMONS
 
@@ -64,7 +65,7 @@ class ClientsLab(HostsLab):
         for site in SITES:
             host = self.hosts[site]
             steps = FENCING.block("toml", "resource.db.then") + BALANCING.block("toml", "dns =")
-            self.write(site, "/etc/sitegate/fenced.toml", self.addressed(steps.replace("192.0.2.1", address(host.place))))
+            self.write(site, "/etc/sitegate/fenced.toml", self.addressed(steps, tiebreak="203.0.113.53", **{site: "192.0.2.1"}))
             self.write(site, "/etc/sitegate/dns.key", key)
             member = host.run("cat", "/etc/sitegate/member.toml").stdout
             self.write(site, "/etc/sitegate/member.toml", BALANCING.block("toml", "health-listen") + member + AS_DAEMON)
@@ -82,10 +83,10 @@ class ClientsLab(HostsLab):
         """A file of a machine that runs. Its overlay does not notice changes from outside."""
         self.hosts[host].run("sh", "-c", 'umask 077; printf %s "$1" >"$0"', path, text)
 
-    def addressed(self, text: str) -> str:
-        """`text` with the lab's addresses for those in the manual."""
-        for written, host in {"192.0.2.1:": "paris", "198.51.100.1:": "lyon", '203.0.113.53"': "tiebreak"}.items():
-            text = text.replace(written, address(self.hosts[host].place) + written[-1])
+    def addressed(self, text: str, **examples: str) -> str:
+        """`text` with each host's address in place of its example from the manual."""
+        for host, example in examples.items():
+            text = replaced(text, example, address(self.hosts[host].place))
         return text
 
     def start_edge(self) -> str:
@@ -95,7 +96,8 @@ class ClientsLab(HostsLab):
         edge.run("sh", "-c", BALANCING.commands("tsig-keygen")[0][1])
         self.write(edge.name, "/etc/bind/lab.conf", NAMED_OPTIONS + BALANCING.block("bind", "update-policy"))
         self.write(edge.name, "/var/lib/bind/example.com.zone", ZONE)
-        self.write(edge.name, "/etc/haproxy/lab.cfg", "global\n    maxconn 100\n" + self.addressed(BALANCING.block("haproxy", "httpchk")))
+        balancer = self.addressed(BALANCING.block("haproxy", "httpchk"), paris="192.0.2.1", lyon="198.51.100.1")
+        self.write(edge.name, "/etc/haproxy/lab.cfg", "global\n    maxconn 100\n" + balancer)
         for name, command in {
             "lab-named": "/usr/sbin/named -g -n 1 -c /etc/bind/lab.conf",
             "lab-haproxy": "/usr/sbin/haproxy -db -f /etc/haproxy/lab.cfg",

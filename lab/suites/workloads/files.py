@@ -10,6 +10,7 @@ from lab.rig.bare_hosts import INSTALL, MYDB, SITES, InstallLab
 from lab.rig.hosts import PATIENCE_S, Say, expect
 from lab.rig.machine import until
 from lab.rig.page import Page
+from lab.rig.text import replaced
 
 MANUAL = Page(ROOT / "docs/files.md")
 
@@ -17,7 +18,7 @@ MANUAL = Page(ROOT / "docs/files.md")
 def set_up(lab: InstallLab) -> None:
     lab.boot()
     for site in SITES:
-        lab.write(site, "/etc/systemd/system/app.service", MYDB.replace("db.env", "app.env"))
+        lab.write(site, "/etc/systemd/system/app.service", replaced(MYDB, "db.env", "app.env"))
     lab.follow(INSTALL, "dpkg --install")
     lab.follow(MANUAL, "ssh-keygen")
     lab.follow(MANUAL, "sitegate create")

@@ -13,13 +13,15 @@ from typing import Any, NamedTuple
 
 from lab import ROOT
 from lab.rig import systemd
-from lab.rig.bare_hosts import INSTALL, SITES, InstallLab
+from lab.rig.bare_hosts import DESK, INSTALL, SITES, InstallLab
 from lab.rig.hosts import PATIENCE_S, Host, Say, expect
 from lab.rig.machine import until
 from lab.rig.network import Network, address
 from lab.rig.page import Page
+from lab.rig.ready import has_lost
 
 MANUAL = Page(ROOT / "docs/mariadb.md")
+FENCED = "/etc/sitegate/fenced.toml"
 SCHEMA = (
     "CREATE DATABASE lab; CREATE TABLE lab.rows_ (id BIGINT PRIMARY KEY); "
     "CREATE USER client IDENTIFIED BY 'client'; GRANT INSERT ON lab.* TO client"
@@ -46,13 +48,19 @@ class MariadbLab(InstallLab):
 
     def set_up(self) -> None:
         self.boot()
+        self.install_servers()
+        self.prepare_replication()
+        self.follow(MANUAL, "sitegate create")
+
+    def install_servers(self) -> None:
         fresh = "rm -rf /var/lib/mysql/*; mariadb-install-db --user=mysql --skip-test-db; systemctl enable --now mariadb"
         self.on_each(self.sites, lambda host: host.run("sh", "-ec", f"install -d -o mysql /run/mysqld; {fresh}"))
         self.on_each([*self.sites, self.tiebreak], lambda host: host.run("rm", "-f", "/var/lib/man-db/auto-update"))
         self.follow(INSTALL, "dpkg --install")
+
+    def prepare_replication(self) -> None:
         (self.shared / "desk/60-sitegate.cnf").write_text(MANUAL.block("ini", "read_only"))
         self.follow(MANUAL, "mariadb.password")
-        self.follow(MANUAL, "sitegate create")
 
     def write_at(self, host: Host) -> None:
         """Each site has a client of its own, which no partition cuts off."""
@@ -67,13 +75,15 @@ class MariadbLab(InstallLab):
 
     def shorten(self) -> None:
         for host in self.sites:
-            level = 's/recipe = "mariadb"/&, standby-timeout = "3s"/; s/"reboot" }/"reboot", within = "300ms" }/'
-            host.run("sed", "-i", f'{level}; s/^failover-after = .*/failover-after = "2s"/', "/etc/sitegate/fenced.toml")
+            host.edit(FENCED, 'recipe = "mariadb"', r'\g<0>, standby-timeout = "3s"')
+            host.edit(FENCED, '"reboot" }', '"reboot", within = "300ms" }')
+            host.edit(FENCED, "^failover-after = .*", 'failover-after = "2s"')
             host.run("sitegate", "reload")
-        timers = f's/^expire = .*/expire = "{EXPIRE_S}s"\\ntakeover-limit = 1000/'
-        timers += f'; s/^acquire-after = .*/acquire-after = "{ACQUIRE_AFTER_S}s"/'
-        timers += '; s/^formation = .*/&\\nheartbeat = "400ms"\\nrtt-max = "100ms"/'
-        self.do("$", f"sitegate config show | sed '{timers}' >short.toml; sitegate config apply short.toml")
+        self.do("$", "sitegate config show >short.toml")
+        self.desk.edit(short := f"{DESK}/short.toml", "^expire = .*", f'expire = "{EXPIRE_S}s"\ntakeover-limit = 1000')
+        self.desk.edit(short, "^acquire-after = .*", f'acquire-after = "{ACQUIRE_AFTER_S}s"')
+        self.desk.edit(short, "^formation = .*", '\\g<0>\nheartbeat = "400ms"\nrtt-max = "100ms"')
+        self.do("$", "sitegate config apply short.toml")
 
     def cut(self, one: Host, *others: Host) -> None:
         rules = [rule for other in others for rule in Network.one_way(one.place, other.place) + Network.one_way(other.place, one.place)]
@@ -161,8 +171,8 @@ def repair(lab: MariadbLab) -> dict[str, Any]:
     lab.do("$", f"sitegate replica reinit db --site {standby.name}")
     lab.heal()
     lose_lone_primary(lab, primary, standby)
-    attest = ["sitegate", "attest-dead", primary.name, "--reason", "off", "--yes-i-have-seen-it-dead", "--no-wait"]
-    until("the primary is attested dead", lambda: lab.tiebreak.run(*attest, check=False).returncode == 0, PATIENCE_S)
+    until("the primary is missed", lambda: all(has_lost(host.status(), [primary.name]) for host in (standby, lab.tiebreak)), PATIENCE_S)
+    lab.tiebreak.run("sitegate", "attest-dead", primary.name, "--reason", "off", "--yes-i-have-seen-it-dead", "--no-wait")
     lab.do("$", f"sitegate replica force db --to {standby.name} --yes-lose-commits")
     expect(lab.heal()[0] is standby, "the forced standby stays primary")
     lost, kept = lab.lost(standby), primary.out("sh", "-c", "cat /var/lib/mysql.diverged-*")

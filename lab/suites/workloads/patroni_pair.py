@@ -16,6 +16,7 @@ from lab.rig.bare_hosts import SITES, InstallLab
 from lab.rig.hosts import PATIENCE_S, Host, Say, expect
 from lab.rig.machine import until
 from lab.rig.network import PREFIX, Network, address
+from lab.rig.text import replaced
 from lab.suites.install.clusters import CLUSTERS
 from lab.suites.workloads.postgres.commits import SCHEMA, Client, overlaps
 from lab.suites.workloads.postgres.patroni import API_PORT, enable
@@ -97,7 +98,7 @@ class PairLab(InstallLab):
     def type_manual(self) -> None:
         self.follow(CLUSTERS, "--patroni", {" --ssh": f" --ssh --expire {EXPIRE_S}s"})
         settings = self.shared / "desk/patroni.conf"
-        settings.write_text(settings.read_text().replace("[hosts]\nparis =\nlyon =\n", CLUSTERS.block("ini", "[hosts]")))
+        settings.write_text(replaced(settings.read_text(), "[hosts]\nparis =\nlyon =\n", CLUSTERS.block("ini", "[hosts]")))
         key, value = CLUSTERS.block("yaml", "pre_promote").splitlines()[1].strip().split(": ")
         for host in self.servers:
             self.configure(host, **{key: value})

@@ -12,7 +12,7 @@ from lab.rig.bare_hosts import InstallLab
 from lab.rig.hosts import PATIENCE_S, Host, Say, expect
 from lab.rig.machine import until
 from lab.rig.network import Network, address
-from lab.suites.install.clusters import CLUSTERS, NO_WATCHDOG, NODES
+from lab.suites.install.clusters import CLUSTERS, NODES, remove_watchdogs
 
 UNIT = "rabbitmq-server.service"
 SETTINGS = """loopback_users = none
@@ -46,7 +46,7 @@ class RabbitLab(InstallLab):
             self.write(node.name, f"/etc/systemd/system/{UNIT}.d/sitegate.conf", CLUSTERS.block("ini", "KillSignal"))
             node.run("systemctl", "daemon-reload")
         self.follow(CLUSTERS, "follow-chair")
-        self.do("$", NO_WATCHDOG)
+        remove_watchdogs(self)
         self.follow(CLUSTERS, "grant chair")
         self.expect_whole()
 

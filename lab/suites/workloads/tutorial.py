@@ -25,7 +25,7 @@ def tutorial(lab: PostgresLab) -> dict[str, Any]:
     for name, language in FILES.items():
         (lab.shared / "desk" / name).write_text(TUTORIAL.block(language, ""))
     lab.follow(TUTORIAL, "scp visits")
-    lab.follow(TUTORIAL, "sitegate create", lab.changes)
+    lab.follow(TUTORIAL, "sitegate create")
     visit("visit 1 at paris")
     visit("visit 2 at paris")
     lab.hosts["paris"].end()

@@ -69,7 +69,9 @@ fn running() -> (Fixture, Vec<Process>, [[Process; 2]; 2]) {
     // The store is older than this plan, so no roll was created with it.
     fixture.wait_for_log("paris", &["roll-incomplete", "missing"]);
     let attest = "fence attest-nodes --fenced-socket paris/frun/fenced.sock --all";
-    wait_for("a new roll", || (run(&fixture, attest).0 == Some(0)).then_some(()));
+    // A seat takes no attestation in its first 10 s, and nothing shows when those are over.
+    std::thread::sleep(std::time::Duration::from_millis(10_100));
+    assert_eq!(run(&fixture, attest).0, Some(0));
     assert_eq!(fixture.grant("paris")["event"], "done");
     wait_for("both nodes to start", || NODES.iter().all(|node| runs(&fixture, node)).then_some(()));
     (fixture, daemons, nodes)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
+from lab.rig.text import replaced
 from lab.suites.workloads.postgres.lab import MANUAL, PostgresLab
 from lab.suites.workloads.postgres.scenarios import CLONED, REWOUND, Figures, Scenario, delete_kept, diverge
 from lab.suites.workloads.postgres.setups import as_postgres, restarted_with
@@ -34,7 +35,7 @@ def backed_up(lab: PostgresLab) -> Iterator[None]:
     pgbackrest(lab, primary, "stanza-create")
     stall = "archive_command = 'while [ -e /tmp/stalled ]; do sleep 1; done; "
     try:
-        with restarted_with(lab, MANUAL.block("ini", "archive-push").replace("archive_command = '", stall)):
+        with restarted_with(lab, replaced(MANUAL.block("ini", "archive-push"), "archive_command = '", stall)):
             pgbackrest(lab, primary, "backup")
             yield
     finally:
@@ -110,7 +111,7 @@ def point_in_time(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
         target = lab.sql(standby, "SELECT now()")
         lab.sql(standby, "DROP TABLE precious", *SWITCH)
         lab.heal()
-        lab.follow(MANUAL, "--type=time", {**lab.changes, "2030-01-31 12:00:00+00": target})
+        lab.follow(MANUAL, "--type=time", {"2030-01-31 12:00:00+00": target})
         until("replay pauses", lambda: lab.psql(paris, "SELECT pg_get_wal_replay_pause_state()").stdout == "paused\n", PATIENCE_S)
         lab.do("root@paris#", "sitegate grant db --site paris")
         expect(lab.forgive(paris) and lab.sql(paris, "TABLE precious") == "1", "the pair is back at the target")

@@ -10,7 +10,7 @@ from lab.rig.bare_hosts import SITES
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.suites.workloads.postgres.commits import Client, overlaps
-from lab.suites.workloads.postgres.lab import MANUAL, VERSION, PostgresLab
+from lab.suites.workloads.postgres.lab import MANUAL, PostgresLab
 from lab.suites.workloads.postgres.patroni import Patroni
 from lab.suites.workloads.postgres.scenarios import Figures
 
@@ -77,7 +77,7 @@ class Series:
 
 def tune(lab: PostgresLab) -> None:
     """Gives the formation the plans and the timers that `create` writes with `--failover-within`."""
-    create = MANUAL.commands("sitegate create")[0][1].replace(f"/{VERSION}/", f"/{lab.version}/")
+    create = lab.adapted(MANUAL.commands("sitegate create")[0][1])
     lab.do("$", f"{create} --failover-within {TUNED} --dir tuned")
     for site in SITES:
         lab.do("$", f"scp tuned/hosts/{site}/fenced.toml root@{site}:/etc/sitegate/")

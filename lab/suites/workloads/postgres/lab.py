@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import re
 import subprocess
 import time
@@ -16,6 +17,8 @@ from lab.rig.hosts import PATIENCE_S, Host, Say, expect
 from lab.rig.machine import until
 from lab.rig.network import PREFIX, Network, address
 from lab.rig.page import Page
+from lab.rig.systemd import host_root
+from lab.rig.text import substituted
 from lab.suites.workloads.postgres.commits import SCHEMA, Client, Commit, overlaps
 
 MANUAL = Page(ROOT / "docs/postgresql.md")
@@ -33,13 +36,12 @@ class PostgresLab(InstallLab):
         programs = options.postgres and subprocess.run(
             [options.postgres / "bin/postgres", "-V"], capture_output=True, text=True, check=True
         )
-        self.version: str = re.findall(r"\d+", programs.stdout)[0] if programs else VERSION
+        self.version: str = re.findall(r"\d+", programs.stdout)[0] if programs else max(os.listdir(host_root() / "usr/lib/postgresql"))
         self.data, self.etc, self.bin = (
             f"/var/lib/postgresql/{self.version}/main",
             f"/etc/postgresql/{self.version}/main",
             f"/usr/lib/postgresql/{self.version}/bin",
         )
-        self.changes = {f"/{VERSION}/": f"/{self.version}/", f" {VERSION} main": f" {self.version} main"}
         self.client: Client | None = None
         self.run_number, self.scenario_began = 0, time.time()
         # The rows that a scenario was allowed to lose.
@@ -47,15 +49,21 @@ class PostgresLab(InstallLab):
 
     # Set-up.
 
+    def adapted(self, command: str) -> str:
+        return re.sub(rf"(?<=/){VERSION}(?=/)|(?<= ){VERSION}(?= main)", self.version, command)
+
     def prepare(self) -> None:
         """Fresh hosts, and the manual up to the bundles."""
         self.boot()
         self.prepare_servers()
-        self.follow(MANUAL, "sitegate create", self.changes)
+        self.follow(MANUAL, "sitegate create")
 
     def prepare_servers(self) -> None:
         """The manual up to `create`."""
+        self.install_servers()
+        self.prepare_replication()
 
+    def install_servers(self) -> None:
         def install_postgresql(host: Host) -> None:
             host.run("sh", "-c", "rm -rf /etc/postgresql/* /var/lib/postgresql/*")
             if self.options.postgres:
@@ -66,10 +74,12 @@ class PostgresLab(InstallLab):
         self.on_each(self.sites, install_postgresql)
         self.on_each([*self.sites, self.tiebreak], lambda host: host.run("rm", "-f", "/var/lib/man-db/auto-update"))
         self.follow(INSTALL, "dpkg --install")
+
+    def prepare_replication(self) -> None:
         (self.shared / "desk/sitegate.conf").write_text(MANUAL.block("ini", "wal_log_hints"))
         (self.shared / "desk/hba.conf").write_text(MANUAL.block("text", "hostssl") + f"host postgres client {PREFIX}.0/24 trust\n")
         for has in ("postgres.password", "/unused"):
-            self.follow(MANUAL, has, self.changes)
+            self.follow(MANUAL, has)
 
     def shorten(self, expire_s: int, acquire_after_s: int) -> None:
         """Replaces the timers that `create` has written, and lets the ticket fail over any number of times."""
@@ -78,8 +88,7 @@ class PostgresLab(InstallLab):
         def edit(path: Path, replacements: dict[str, str]) -> None:
             text = path.read_text()
             for pattern, new in replacements.items():
-                text, count = re.subn(pattern, new, text, flags=re.MULTILINE)
-                expect(count == 1, f"{path.name} has one match of {pattern}")
+                text = substituted(text, pattern, new)
             path.write_text(text)
 
         timers = {
@@ -210,17 +219,17 @@ class PostgresLab(InstallLab):
     @contextlib.contextmanager
     def configured(self, keys: str) -> Iterator[None]:
         """With further keys in the level at both sites."""
-        self.reconfigure(f's|standby-timeout = "2s"|&, {keys}|')
+        self.reconfigure('standby-timeout = "2s"', rf"\g<0>, {keys}")
         try:
             yield
         finally:
             self.heal()
-            self.reconfigure(r's|\(standby-timeout = "2s"\).* }|\1 }|')
+            self.reconfigure('(standby-timeout = "2s").* }', r"\1 }")
 
-    def reconfigure(self, script: str) -> None:
+    def reconfigure(self, pattern: str, new: str) -> None:
         for host in self.sites:
             agent = host.main_pid("sitegate-postgres")
-            host.run("sed", "-i", script, FENCED)
+            host.edit(FENCED, pattern, new)
             host.run("sitegate", "reload")
             until(
                 "the agent has restarted",

@@ -107,19 +107,15 @@ def move_to_dead(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 def start_on_hung(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """Without `before-acquire`, a standby that hangs gets the ticket. It must not disqualify the site that works."""
-    standby.run("sh", "-c", "sed -i.whole /^before-acquire/d /etc/sitegate/member.toml && sitegate reload")
-    answers = []
-
-    def is_tried() -> bool:
-        """A check that has failed still counts for two seconds."""
-        answers.append(lab.tiebreak.run("sitegate", "move", "db", "--to", standby.name, check=False))
-        return "before-acquire" not in answers[-1].stderr
-
+    standby.run("cp", "-p", "/etc/sitegate/member.toml", "/etc/sitegate/member.toml.whole")
+    standby.edit("/etc/sitegate/member.toml", "^before-acquire.*", "")
+    standby.run("sitegate", "reload")
     try:
+        # A check that has failed still counts for two seconds.
+        until("the standby is ready", lambda: lab.may_move_to(standby), PATIENCE_S)
         lab.signal(standby, "STOP", "bin/postgres")
-        until("the move is tried", is_tried, PATIENCE_S)
-        said = answers[-1].stdout + answers[-1].stderr
-        expect(answers[-1].returncode == 7 and "does not answer" in said, f"the move exits with 7 and names the cause: {said}")
+        said = lab.move_to(standby, 7)
+        expect("does not answer" in said, f"the move names the cause: {said}")
         lab.expect_writes(primary)
     finally:
         standby.run("sh", "-c", "mv /etc/sitegate/member.toml.whole /etc/sitegate/member.toml && sitegate reload")
@@ -340,11 +336,8 @@ def interrupted_rewind(lab: PostgresLab, primary: Host, standby: Host) -> Figure
         lab.bin,
         stalling,
     )
-    primary.run(
-        "sh",
-        "-c",
-        'chmod 755 /opt/bin/pg_rewind && sed -i.whole "s|standby-timeout|bin-dir = \\"/opt/bin\\", &|" /etc/sitegate/fenced.toml',
-    )
+    primary.run("sh", "-c", "chmod 755 /opt/bin/pg_rewind && cp -p /etc/sitegate/fenced.toml /etc/sitegate/fenced.toml.whole")
+    primary.edit("/etc/sitegate/fenced.toml", "standby-timeout =", 'bin-dir = "/opt/bin", standby-timeout =')
     clones = lab.logged(primary, CLONED)
     diverge(lab, primary, standby)
     primary.boot()
@@ -453,7 +446,7 @@ def async_failover(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 def lag_limit(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """Beyond the limit, the standby does not take over. Until the quorum has stored that, commits wait."""
     with lab.configured(ASYNC):
-        lab.reconfigure('s/standby-timeout = "2s"/standby-timeout = "2m"/')
+        lab.reconfigure('standby-timeout = "2s"', 'standby-timeout = "2m"')
         lab.heal()
         lab.signal(standby, "STOP", "walreceiver")
         lab.write_wal(primary, 1)
@@ -468,7 +461,7 @@ def lag_limit(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
         primary.end()
         lab.expect_no_takeover(standby)
         lab.heal()
-        lab.reconfigure('s/standby-timeout = "2m"/standby-timeout = "2s"/')
+        lab.reconfigure('standby-timeout = "2m"', 'standby-timeout = "2s"')
     return None
 
 

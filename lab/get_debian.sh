@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Installs Debian 13 into a directory, for `python3 -m lab --host-root DIRECTORY`. Needs root and mmdebstrap.
+#
+#   get_debian.sh DIRECTORY [PACKAGE…]
+set -euo pipefail
+root=$(realpath -m "${1:?usage: get_debian.sh DIRECTORY [PACKAGE…]}")
+if [ -n "$(ls -A "$root" 2>/dev/null)" ]; then
+    echo "error: $root is not empty" >&2
+    exit 2
+fi
+mirror=$("$(dirname "$0")/debian_mirror.sh")
+host=(systemd-sysv dbus libpam-systemd openssh-server python3 procps iproute2 sudo curl)
+workloads=(postgresql mariadb-server rsync haproxy mediawiki apache2 libapache2-mod-php php-pgsql php-mysql php-apcu)
+# The lab creates PostgreSQL's clusters itself. The masked units would configure the kernel, which the hosts share with this machine.
+# shellcheck disable=SC2016 # mmdebstrap passes the directory to each hook.
+unshare --mount --pid --uts --ipc --fork --kill-child --mount-proc mmdebstrap --quiet --mode=root --variant=apt \
+    --include="${host[*]} ${workloads[*]} ${*:2}" --dpkgopt=force-unsafe-io \
+    --setup-hook='echo "create_main_cluster = false" | install -D -m 644 /dev/stdin "$1/etc/postgresql-common/createcluster.d/lab.conf"' \
+    --customize-hook='chroot "$1" systemctl mask systemd-sysctl systemd-binfmt systemd-modules-load' \
+    trixie "$root" "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main"
