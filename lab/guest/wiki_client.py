@@ -1,0 +1,89 @@
+"""A user of the wiki behind this host's load balancer.
+
+    wiki_client.py LOG NAME    edits and uploads in turn, and appends each request to LOG as a line of JSON
+    wiki_client.py LOG         prints the acknowledged edits and uploads of LOG that the wiki no longer has
+"""
+
+import http.client
+import json
+import sys
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+API = "http://127.0.0.1/mediawiki/api.php"
+EVERY_S, GIVES_UP_S, LIFE_S = 1, 15, 4 * 3600
+BOUNDARY = "end-of-field"
+# The CSRF token of anonymous users.
+TOKEN = "+\\"
+
+
+def call(**fields: str) -> Any:
+    lines = []
+    for key, value in {"format": "json", **fields}.items():
+        filename = '; filename="upload"' if key == "file" else ""
+        lines += [f"--{BOUNDARY}", f'Content-Disposition: form-data; name="{key}"{filename}', "", value]
+    body = "\r\n".join([*lines, f"--{BOUNDARY}--", ""]).encode()
+    request = urllib.request.Request(API, body, {"Content-Type": f"multipart/form-data; boundary={BOUNDARY}"})
+    with urllib.request.urlopen(request, timeout=GIVES_UP_S) as response:
+        return json.load(response)
+
+
+def change(action: str, **fields: str) -> str:
+    """Returns the error, which is empty if the wiki has acknowledged the change."""
+    try:
+        answer = call(action=action, **fields, token=TOKEN)
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        return repr(error)
+    return "" if answer.get(action, {}).get("result") == "Success" else json.dumps(answer)
+
+
+def work(log: Path, user: str) -> None:
+    end, number = time.monotonic() + LIFE_S, 0
+    while (sent := time.monotonic()) < end:
+        number += 1
+        if number % 2:
+            name = f"{user}-{number}"
+            error = change("edit", title=user, text=name, summary=name)
+        else:
+            name = f"{user}-{number}.txt"
+            error = change("upload", filename=name, file=name, ignorewarnings="1")
+        with log.open("a") as file:
+            file.write(json.dumps([name, sent, time.monotonic(), error[:200]]) + "\n")
+        time.sleep(max(0, sent + EVERY_S - time.monotonic()))
+
+
+def listed(kind: str, **fields: str) -> Iterator[Any]:
+    position = {"continue": ""}
+    while position:
+        answer = call(action="query", list=kind, **fields, **position)
+        yield from answer["query"][kind]
+        position = answer.get("continue")
+
+
+def content(url: str) -> str | None:
+    try:
+        with urllib.request.urlopen(url, timeout=GIVES_UP_S) as response:
+            return str(response.read().decode())
+    except urllib.error.HTTPError as error:
+        if error.code != 404:
+            raise
+        return None
+
+
+def audit(log: Path) -> None:
+    acknowledged = {name for name, _, _, error in map(json.loads, log.read_text().split("\n")[:-1]) if not error}
+    pages = listed("allrevisions", arvprop="comment", arvnamespace="0", arvlimit="max")
+    edits = {revision["comment"] for page in pages for revision in page["revisions"]}
+    uploads = {file["name"] for file in listed("allimages", aiprop="url", ailimit="max") if content(file["url"]) == file["name"]}
+    print(*acknowledged - edits - uploads)
+
+
+if __name__ == "__main__":
+    if sys.argv[2:]:
+        work(Path(sys.argv[1]), sys.argv[2])
+    else:
+        audit(Path(sys.argv[1]))

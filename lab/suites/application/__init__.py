@@ -1,0 +1,21 @@
+"""MediaWiki with its database, its uploads and a load balancer, judged by its clients."""
+
+from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, option, path, switch
+from lab.suites.application import databases, events, main
+
+SUITE = Suite(
+    main.run,
+    main.inside,
+    events.EVENTS,
+    [
+        HOST_ROOT,
+        PACKAGE,
+        path("--previous", "the .deb that `upgrade` begins with, if not one built from the last release"),
+        option("--runs", "how often each event happens", type=int, default=1),
+        option("--database", "the wiki's database", choices=list(databases.DATABASES), default="postgresql"),
+        switch("--real-size", "1 GB in the database, 100 000 files, and a round trip of 30 ms between the sites"),
+    ],
+    HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap"},
+    [Ci("application", "application", "--scenarios move,power-cut --package {package} --host-root {scratch}/debian")],
+    whole=[f"--host-root {{debian}} --database {name}{size}" for size in ("", " --real-size") for name in databases.DATABASES],
+)

@@ -1,0 +1,41 @@
+"""What differs between the wiki's two databases."""
+
+from typing import NamedTuple
+
+from lab.suites.workloads.mariadb import MariadbLab
+from lab.suites.workloads.postgres.lab import VERSION, PostgresLab
+
+
+class Database(NamedTuple):
+    # It installs the servers, and prepares them as the manual says.
+    lab: type[PostgresLab] | type[MariadbLab]
+    # MediaWiki's name for it.
+    driver: str
+    # The option of `sitegate create`.
+    option: str
+    # Shell lines for the primary's host.
+    create: str
+    add_gigabyte: str
+    kill_backend: str
+
+
+PSQL = "runuser -u postgres -- psql -v ON_ERROR_STOP=1"
+DATABASES = {
+    "postgresql": Database(
+        PostgresLab,
+        "postgres",
+        f"--postgres /var/lib/postgresql/{VERSION}/main",
+        create=f"""{PSQL} -c "CREATE USER wiki PASSWORD 'wiki'" -c "CREATE DATABASE wiki OWNER wiki" """,
+        add_gigabyte=f'{PSQL} wiki -c "CREATE TABLE old_text AS SELECT id, repeat(md5(id::text), 31) FROM generate_series(1, 1000000) id"',
+        kill_backend=rf"printf '%s\n' 'SELECT pg_backend_pid() AS pid \gset' '\setenv PID :pid' '\! kill -KILL $PID' | {PSQL}",
+    ),
+    "mariadb": Database(
+        MariadbLab,
+        "mysql",
+        "--mariadb",
+        create="""mariadb -e "CREATE DATABASE wiki; GRANT ALL ON wiki.* TO wiki@localhost IDENTIFIED BY 'wiki'" """,
+        add_gigabyte='mariadb wiki -e "CREATE TABLE old_text (PRIMARY KEY (seq)) SELECT seq, REPEAT(MD5(seq), 31) t FROM seq_1_to_1000000"',
+        # Its sessions are threads of one process.
+        kill_backend="systemctl kill --signal=KILL mariadb",
+    ),
+}

@@ -1,0 +1,93 @@
+"""What the clients have seen of an event, and whether that is acceptable."""
+
+import itertools
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+OK, CRITICAL = 0, 2
+# So long without an acknowledgement is an outage, even if no request fails.
+STALL_S = 3
+# Each client sends once a second, so the ends of an outage are known no better.
+MARGIN_S = 1
+SERVED_AFTER_REQUESTS = 4
+
+
+class Request(NamedTuple):
+    # USER-NUMBER for an edit, and USER-NUMBER.txt for an upload.
+    name: str
+    sent: float
+    ended: float
+    error: str
+
+
+class Health(NamedTuple):
+    asked: float
+    answered: float
+    code: int
+    text: str
+
+
+@dataclass
+class Record:
+    requests: list[Request] = field(default_factory=list)
+    health: list[Health] = field(default_factory=list)
+    lost: set[str] = field(default_factory=set)
+    resets: list[str] = field(default_factory=list)
+    acts: list[str] = field(default_factory=list)
+
+
+class Figures(NamedTuple):
+    """The measurements of an event, or their limits."""
+
+    failed_requests: float = 0
+    longest_wait_s: float = 0
+    lost_edits: float = 0
+    lost_uploads: float = 0
+    resets: float = 0
+    operator_acts: float = 0
+    health_wrong_s: float = 0
+
+
+def is_served(requests: Sequence[Request], users: Collection[str], since: float) -> bool:
+    """Whether the latest requests of every user were all sent after `since`, and acknowledged."""
+    recent = [it for it in requests if it.sent > since]
+    latest = ([it for it in recent if it.name.startswith(user)][-SERVED_AFTER_REQUESTS:] for user in users)
+    return all(sum(not it.error for it in own) == SERVED_AFTER_REQUESTS for own in latest)
+
+
+def measure(record: Record) -> Figures:
+    failed = [it for it in record.requests if it.error]
+    waits = list(itertools.pairwise(sorted(it.ended for it in record.requests if not it.error)))
+    outages = [(begin, end) for begin, end in waits if end - begin > STALL_S or any(begin < it.ended < end for it in failed)]
+
+    def is_wrong(health: Health) -> bool:
+        """OK during an outage, or CRITICAL outside of one."""
+        if health.code == OK:
+            return any(begin + MARGIN_S < health.asked and health.answered < end - MARGIN_S for begin, end in outages)
+        may_be_down = any(begin - MARGIN_S < health.answered and health.asked < end + MARGIN_S for begin, end in outages)
+        return health.code == CRITICAL and not may_be_down
+
+    uploads = sum(name.endswith(".txt") for name in record.lost)
+    return Figures(
+        failed_requests=len(failed),
+        longest_wait_s=round(max(end - begin for begin, end in waits), 1),
+        lost_edits=len(record.lost) - uploads,
+        lost_uploads=uploads,
+        resets=len(record.resets),
+        operator_acts=len(record.acts),
+        health_wrong_s=sum(map(is_wrong, record.health)),
+    )
+
+
+def excesses(figures: Figures, limits: Figures) -> dict[str, str]:
+    compared = zip(Figures._fields, figures, limits, strict=True)
+    return {name: f"{name} is {value}, and its limit {limit}" for name, value, limit in compared if value > limit}
+
+
+def complaints(runs: Sequence[Figures], limits: Figures, known: Collection[str]) -> list[str]:
+    """`known` names the figures in which the event is known to fail. It excuses no others."""
+    found = [excess for figures in runs for excess in excesses(figures, limits).items()]
+    if known and runs and not found:
+        return ["it passes now, so remove it from the known failures"]
+    return [text for name, text in found if name not in known]

@@ -1,0 +1,87 @@
+"""The events follow each other in one formation. `upgrade` has its own, which the last release creates."""
+
+import json
+import subprocess
+from argparse import Namespace
+from collections.abc import Callable
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from lab.judge.verdict import read_verdict
+from lab.rig import packages, scene, systemd
+from lab.rig.hosts import chosen
+from lab.suite import Say, Verdict
+from lab.suites.application import set_up
+from lab.suites.application.events import EVENTS
+from lab.suites.application.judge import Figures, complaints, excesses, measure
+from lab.suites.application.known import known_failures
+from lab.suites.application.wiki import Wiki
+
+HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s")
+
+
+def play(wiki: Wiki, name: str, kept: Path) -> Figures:
+    with wiki.recording() as record:
+        EVENTS[name].happen(wiki, *wiki.holder_and_standby())
+        wiki.restore_service()
+        wiki.restore_standby()
+    kept.write_text(json.dumps(asdict(record), default=sorted))
+    return measure(record)
+
+
+def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
+    wiki, why, name = Wiki(options, ground, say), [], "the set-up"
+    measured: dict[str, list[Figures]] = {name: [] for name in options.events}
+    try:
+        with scene.setting():
+            set_up.install(wiki)
+        set_up.protect(wiki)
+        wiki.start_clients()
+        for number in range(1, options.runs + 1):
+            for name, runs in measured.items():
+                runs.append(play(wiki, name, options.directory / f"{name}-{number}.json"))
+                say(f"run {number}: {name}: {runs[-1]}")
+    except (RuntimeError, TimeoutError, subprocess.SubprocessError, systemd.Failed) as error:
+        why.append(f"{name}: {error}")
+        if wiki.lab.tiebreak.is_running():
+            say(wiki.lab.tiebreak.out("sitegate", "status", check=False))
+    wiki.lab.save_logs()
+    rows = []
+    for name, runs in measured.items():
+        limits, known = EVENTS[name].limits, known_failures(options.database, options.real_size).get(name, set())
+        why += [f"{name}: {text}" for text in complaints(runs, limits, known)]
+        for figures in runs:
+            exceeded = excesses(figures, limits).keys()
+            result = "FAILED" if exceeded - known else "known failure" if exceeded else "ok"
+            rows.append({"event": name, **figures._asdict(), "result": result})
+    return {"ok": not why, "why": why, "events": rows}
+
+
+def table(rows: list[dict[str, Any]]) -> str:
+    head = ("Event", *HEADINGS, "Result")
+    lines = [head, ["---"] * len(head), *([str(cell) for cell in row.values()] for row in rows)]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    return "\n".join(f"| {' | '.join(map(str.ljust, line, widths))} |" for line in lines)
+
+
+def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:
+    if not (names := chosen(options, list(EVENTS), say)):
+        return 2
+    if not (systemd.host_root() / "usr/share/mediawiki").exists():
+        say("error: the hosts lack MediaWiki: run `lab/get_debian.sh DIRECTORY`, and pass --host-root DIRECTORY")
+        return 2
+    say(f"events: {', '.join(names)}, in {directory}")
+    package = options.package or packages.build(options.programs, directory / "packages")
+    parts: dict[str, dict[str, Any]] = {}
+    if ordinary := [name for name in names if name != "upgrade"]:
+        parts["events"] = {"events": ordinary, "package": package}
+    if "upgrade" in names:
+        previous = options.previous or packages.of_last_release(directory / "previous")
+        parts["upgrade"] = {"events": ["upgrade"], "package": previous, "upgrade_to": package, "runs": 1}
+    ended = wait((spawn(options, directory / part, 3, postgres=None, **own) for part, own in parts.items()), 1)
+    verdicts = [read_verdict(directory / part, ended) for part in parts]
+    why, rows = ([it for verdict in verdicts for it in verdict.get(key, [])] for key in ("why", "events"))
+    text = "\n".join([table(rows), "NOT OK" if why else "ok", *why])
+    print(json.dumps({"ok": not why, "why": why, "events": rows}) if options.json else text)
+    return 1 if why else 0

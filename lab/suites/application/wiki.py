@@ -1,0 +1,154 @@
+"""The wiki's hosts, its clients, and its operator."""
+
+import contextlib
+import json
+import re
+import shutil
+import signal
+import subprocess
+import threading
+import time
+from argparse import Namespace
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from lab import GUEST
+from lab.rig.hosts import PATIENCE_S, Host, Say
+from lab.rig.machine import until
+from lab.rig.ready import is_ready
+from lab.suites.application.databases import DATABASES
+from lab.suites.application.judge import Health, Record, Request, is_served
+
+UPLOADS = "/var/lib/mediawiki/images"
+CLIENT, USERS = ("python3", "/srv/lab/wiki_client.py", "/srv/lab/requests.jsonl"), ("First", "Second", "Third")
+# An operator steps in when the wiki has been down for so long.
+PAGED_AFTER_S = 60
+
+
+class Wiki:
+    def __init__(self, options: Namespace, ground: Path, say: Say) -> None:
+        self.database = DATABASES[options.database]
+        self.lab = self.database.lab(options, ground, say)
+        self.members = [*self.lab.sites, self.lab.tiebreak]
+        # For anything that copies the data.
+        self.patience_s = PATIENCE_S * (6 if options.real_size else 2)
+        self.record = Record()
+        self.switched_off: set[Host] = set()
+        self.lost: set[str] = set()
+
+    def shell(self, host: Host, line: str) -> None:
+        host.run("sh", "-ec", line, timeout=self.patience_s)
+
+    def holder_and_standby(self) -> tuple[Host, Host]:
+        paris, lyon = self.lab.sites
+        return (paris, lyon) if self.lab.tiebreak.ticket("db")["holder"] == paris.name else (lyon, paris)
+
+    # The clients.
+
+    def start_clients(self) -> None:
+        shutil.copy(GUEST / "wiki_client.py", self.lab.shared)
+        (self.lab.shared / "requests.jsonl").touch()
+        for user in USERS:
+            self.lab.desk.run("systemd-run", *CLIENT, user)
+        self.expect_served(PATIENCE_S)
+
+    def requests(self) -> list[Request]:
+        return [Request(*json.loads(line)) for line in (self.lab.shared / "requests.jsonl").read_text().split("\n")[:-1]]
+
+    def expect_served(self, within_s: float) -> None:
+        since = time.monotonic()
+
+        def has_served() -> bool:
+            time.sleep(0.5)
+            return is_served(self.requests(), USERS, since)
+
+        until("the wiki serves all clients", has_served, within_s)
+
+    @contextlib.contextmanager
+    def recording(self) -> Iterator[Record]:
+        record = self.record = Record()
+        began, is_over = time.monotonic(), threading.Event()
+        with ThreadPoolExecutor() as pool:
+            watchers = [pool.submit(watch, is_over) for watch in (self.poll_health, self.boot_reset_hosts)]
+            try:
+                yield record
+            finally:
+                is_over.set()
+        for watcher in watchers:
+            watcher.result()
+        requests = self.requests()
+        last_before = max(it.ended for it in requests if it.ended < began and not it.error)
+        record.requests = [it for it in requests if it.ended >= last_before]
+        record.lost = set(self.lab.desk.out(*CLIENT, timeout=self.patience_s).split()) - self.lost
+        self.lost |= record.lost
+
+    def poll_health(self, is_over: threading.Event) -> None:
+        """Once a second, at the arbitrator unless that is off."""
+        while not is_over.wait(1 - time.monotonic() % 1):
+            host = self.lab.sites[0] if self.lab.tiebreak in self.switched_off else self.lab.tiebreak
+            # The host may go off during the call.
+            with contextlib.suppress(RuntimeError, subprocess.TimeoutExpired):
+                asked, done = time.monotonic(), host.run("sitegate", "health", check=False)
+                self.record.health.append(Health(asked, time.monotonic(), done.returncode, done.stdout.partition("|")[0].strip()))
+
+    # Power.
+
+    def boot_reset_hosts(self, is_over: threading.Event) -> None:
+        while not is_over.wait(0.5):
+            for host in self.members:
+                if not host.is_running() and host not in self.switched_off:
+                    self.record.resets.append(host.name)
+                    host.end()
+                    host.boot()
+
+    @contextlib.contextmanager
+    def off(self, host: Host, is_orderly: bool) -> Iterator[None]:
+        """An orderly reboot is a power-off and a boot, since only then does the exit code tell it from a reset."""
+        self.switched_off.add(host)
+        if is_orderly:
+            host.shut_down()
+            until(f"{host.name} is off", lambda: not host.is_running(), self.patience_s)
+            if host.outer.returncode == -signal.SIGHUP:
+                self.record.resets.append(host.name)
+        host.end()
+        yield
+        host.boot()
+        self.switched_off.remove(host)
+
+    # The operator.
+
+    def intervene(self, prompt: str, command: str) -> None:
+        """An act that the event itself does not call for."""
+        self.record.acts.append(f"{prompt} {command}")
+        self.lab.do(prompt, command)
+
+    def restore_service(self) -> None:
+        try:
+            self.expect_served(PAGED_AFTER_S)
+        except TimeoutError:
+            self.lab.do("$", "sitegate status")
+            self.intervene("$", f"sitegate move db --to {self.holder_and_standby()[1].name}")
+            self.expect_served(self.patience_s)
+
+    def restore_standby(self) -> None:
+        """Waits until `health` is OK and both replicas are in sync, and does what the problems ask for meanwhile."""
+        done: set[tuple[str, str]] = set()
+
+        def is_whole() -> bool:
+            time.sleep(1)
+            status = self.lab.tiebreak.status()
+            problems = status.get("problems", [])
+            for act in {act for problem in problems for act in remedies(problem)} - done:
+                done.add(act)
+                self.intervene(*act)
+            servers = [(it["role"], it["in_sync"]) for pair in status.get("databases", []) for it in pair["servers"]]
+            return is_ready(status) and servers.count(("standby", "yes")) == 2 and not problems
+
+        until("the standby is ready, and no problem is left", is_whole, self.patience_s)
+
+
+def remedies(problem: dict[str, str]) -> list[tuple[str, str]]:
+    """The prompts and commands that a problem's text asks for."""
+    copies = [("$", command) for command in re.findall(r"`(sitegate \w+ reinit [^`]*)`", problem["text"])]
+    return copies + [(f"root@{problem['member']}#", f"rm -r {path}") for path in re.findall(r"/\S+\.diverged[-\w]*", problem["text"])]

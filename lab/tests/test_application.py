@@ -1,0 +1,35 @@
+"""The judge of the suite `application`."""
+
+import unittest
+
+from lab.suites.application.judge import CRITICAL, OK, Figures, Health, Record, Request, complaints, is_served, measure
+
+
+def requests(seconds, failing=(), user="First"):
+    return [Request(f"{user}-{at}", at - 0.1, at, "503" * (at in failing)) for at in seconds]
+
+
+def health(code, *seconds):
+    return [Health(at, at + 0.1, code, "") for at in seconds]
+
+
+class Judge(unittest.TestCase):
+    def test_health_is_wrong_if_ok_in_an_outage_or_critical_outside(self):
+        polls = health(OK, 5, 9.5, 12, 13, 25) + health(CRITICAL, 15, 20.5, 27) + health(1, 3, 16)
+        record = Record(requests(range(30), range(10, 20)), polls, {"First-1", "First-2.txt", "First-4.txt"}, ["lyon"])
+        self.assertEqual(measure(record), Figures(10, 11, lost_edits=1, lost_uploads=2, resets=1, health_wrong_s=3))
+
+    def test_a_stall_without_a_failure_is_an_outage(self):
+        self.assertEqual(measure(Record(requests([0, 1, 9]), health(OK, 5))), Figures(longest_wait_s=8, health_wrong_s=1))
+
+    def test_the_wiki_is_not_served_while_one_client_waits_or_fails(self):
+        for second, expected in ((requests(range(9), [], "Second"), True), (requests(range(9), [7], "Second"), False), ([], False)):
+            self.assertEqual(is_served(requests(range(9)) + second, ["First", "Second"], 2), expected)
+
+    def test_a_known_failure_excuses_only_its_figures_and_must_still_fail(self):
+        def judged(**figures):
+            return complaints([Figures(**figures)], Figures(), {"failed_requests"})
+
+        self.assertEqual(judged(failed_requests=3), [])
+        self.assertEqual(judged(failed_requests=3, lost_edits=1), ["lost_edits is 1, and its limit 0"])
+        self.assertIn("passes now", judged()[0])
