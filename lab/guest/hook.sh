@@ -5,6 +5,8 @@
 # does is no fault of its own. DIRECTORY has a file for each writer: TICKET.TOKEN.pid, and TICKET.TOKEN.asked while a start is queued.
 [ "$1" = stop ] && signal=TERM || signal=KILL
 cd "$2" || exit 1
+# Set by the fault in which nothing can be stopped.
+[ ! -e stuck ] || exit 1
 # Set by the scenario in which the local cluster is slow.
 [ "$1" = stop ] && [ -e slow ] && sleep 3
 # What is queued first, so that nothing starts behind our back (init.py looks again after it has made the pid known).

@@ -2,11 +2,10 @@
 
 from lab.suites.administrator import commands, edits, members
 from lab.suites.administrator.desk import Desk, Violation
-from lab.suites.administrator.formation import TIMES
 from lab.suites.administrator.judges import NOTICED_WITHIN_S, TRUE_COMMANDS, TRUE_HEALTH, kept, watch
 
 # Longer than any lease that the administrator sets, so that a holder which needs a quorum would stop.
-CUT_S = 2 * TIMES.expire_s
+CUT_LEASES = 2
 
 
 def candidates(desk: Desk) -> list[tuple[str, str]]:
@@ -45,7 +44,7 @@ def cut_off(desk: Desk, name: str, holder: str) -> None:
     desk.network.drop("alone", desk.network.cut_in(node) + desk.network.cut_out(node))
     # The others cannot know whether the tickets of that site still run.
     granted, desk.granted = desk.granted, {}
-    watch(desk, CUT_S)
+    watch(desk, CUT_LEASES * desk.options.times.expire_s)
     host = dice.choice([host for host in desk.hosts if host != holder])
     if dice.random() < 0.5:
         change_timers(desk, but=holder)
@@ -56,7 +55,7 @@ def cut_off(desk: Desk, name: str, holder: str) -> None:
     for site in desk.site_names():
         desk.type(host, "online", desk.formation.member_of(site), "--no-wait")
     desk.type(host, "resume", name, "--no-wait")
-    watch(desk, CUT_S + TIMES.acquire_after_s)
+    watch(desk, CUT_LEASES * desk.options.times.expire_s + desk.options.times.acquire_after_s)
     desk.network.heal("alone")
     desk.log("heal", kind="partition", id="alone")
     desk.granted = granted
@@ -73,5 +72,5 @@ def run_alone(desk: Desk) -> None:
         change(desk)
         leave_alone(desk, name, holder)
     cut_off(desk, name, holder)
-    watch(desk, CUT_S)
+    watch(desk, CUT_LEASES * desk.options.times.expire_s)
     kept(desk, before, desk.picture(), (), "a partition of the lone holder")

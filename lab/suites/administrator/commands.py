@@ -29,6 +29,10 @@ def give(desk: Desk, verb: str, name: str, site: str) -> Command:
     return Command(words, lambda _, at: desk.runs_at(name, site, at), {name, *desk.followers(name)}, name)
 
 
+def could_move(desk: Desk, name: str, site: str) -> bool:
+    return desk.ask(site, *give(desk, "move", name, site).words, "--dry-run").returncode == 0
+
+
 def revoke(desk: Desk, name: str) -> Command:
     def has_stopped(_: str, at: float) -> bool:
         desk.watch_for(0.3)
@@ -99,7 +103,8 @@ def carry_out(desk: Desk, command: Command, host: str, interrupt_s: float = 0) -
     for stopped in command.stops:
         desk.log("move", ticket=stopped)
     done = desk.type(host, *command.words, *TIMEOUT, interrupt_s=interrupt_s)
-    if command.grants and done.returncode == 0:
+    # A ticket whose start has failed is granted all the same, so `health` must not be OK while it is down.
+    if command.grants and done.returncode in (0, FAILED):
         desk.granted[name] = time.monotonic()
     elif command.grants and done.returncode == REFUSED and was_granted:
         desk.granted[name] = was_granted

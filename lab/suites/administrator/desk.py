@@ -46,6 +46,8 @@ class Desk(MembershipLab):
         self.granted: dict[str, float] = {}
         # Whether the members have changed. The network has room for one change.
         self.has_changed = False
+        # The hosts that have reset themselves, in order.
+        self.resets: list[str] = []
         self.receipts: set[tuple[str, str, int, float]] = set()
 
     def liking(self, kind: str) -> float:
@@ -115,11 +117,14 @@ class Desk(MembershipLab):
         return next((ticket for ticket in self.status(host).get("tickets", []) if ticket["ticket"] == name), {})
 
     def terms(self, name: str) -> dict[str, Any]:
-        """A ticket's own keys in the configuration that is in force."""
-        return dict(tomllib.loads(self.ask(self.hosts[0], "config", "show").stdout).get("ticket", {}).get(name, {}))
+        """A ticket's keys in the configuration that is in force."""
+        formation = tomllib.loads(self.ask(self.hosts[0], "config", "show").stdout)
+        return dict(formation.get("ticket-defaults", {}) | formation.get("ticket", {}).get(name, {}))
 
     def followers(self, name: str) -> set[str]:
-        return {other for other, ticket in self.drawn.items() if ticket.terms.get("with") == name}
+        """Those of its followers too."""
+        direct = {other for other, ticket in self.drawn.items() if ticket.terms.get("with") == name}
+        return direct.union(*map(self.followers, direct))
 
     # What the services write.
 
@@ -128,6 +133,7 @@ class Desk(MembershipLab):
         self.tail.read_on()
         for machine in (machine for host in self.hosts for machine in self.formation.site(host)):
             if machine.init and machine.outer.poll() is not None:
+                self.resets.append(machine.name)
                 self.log("reset", member=machine.name)
                 self.tell(f"# {machine.name} has reset itself")
                 until("its disk is let go", lambda machine=machine: not machine.loops())

@@ -6,7 +6,6 @@ import time
 from lab.judge.history import read_writes
 from lab.suites.administrator.commands import REFUSED
 from lab.suites.administrator.desk import Desk, Violation
-from lab.suites.administrator.formation import TIMES
 from lab.suites.administrator.judges import NO_HARM, TRUE_COMMANDS, kept, watch
 
 
@@ -17,7 +16,7 @@ def drill(desk: Desk) -> None:
     name = dice.choice(running)
     holder, stays, began = before[name][0], dice.random() < 0.4, time.monotonic()
     mishap = dice.choices(("", "Ctrl-C", "power cut"), (3, 1, 1))[0]
-    after_s = dice.uniform(0.2, TIMES.expire_s + TIMES.acquire_after_s)
+    after_s = dice.uniform(0.2, desk.options.times.expire_s + desk.options.times.acquire_after_s)
     victim = desk.machines[dice.choice([host for host in desk.hosts if host != holder])]
     cut = threading.Timer(after_s, victim.power_off)
     if mishap == "power cut":

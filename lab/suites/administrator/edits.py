@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from lab.rig.text import expect_count, replaced, substituted
 from lab.suites.administrator.commands import TIMEOUT
 from lab.suites.administrator.desk import Desk, Violation
 from lab.suites.administrator.formation import READY, STEP, resource_toml
@@ -19,6 +20,7 @@ def with_key(table: str, key: str, value: str) -> Edit:
     """Without a value, the key is removed."""
 
     def edit(text: str) -> str:
+        expect_count(text.count(f"[{table}]\n"), 1, table, text)
         head, heading, rest = text.partition(f"[{table}]\n")
         body = re.split(r"(?m)^(?=\[)", rest, maxsplit=1)
         return head + heading + f"{key} = {value}\n" * bool(value) + re.sub(rf"(?m)^{key} = .*\n", "", body[0]) + "".join(body[1:])
@@ -118,24 +120,29 @@ def roll_back(desk: Desk) -> None:
         raise Violation(NO_HARM, f"after a rollback, {lost[0]} runs nowhere")
 
 
+def reboot_within(limit: str) -> Edit:
+    return lambda text: substituted(text, '"syscall"[^}]*', f'"syscall", within = "{limit}" ', text.count('"reboot"'))
+
+
 PLAN_EDITS: dict[str, Edit] = {
-    "a shorter reboot level": lambda text: text.replace('"300ms"', '"250ms"'),
-    "a plan that outlasts acquire-after": lambda text: text.replace('"syscall", within = "', '"syscall", within = "9'),
-    "monitor-every": lambda text: text.replace('monitor-every = "500ms"', 'monitor-every = "700ms"'),
-    "a typo": lambda text: text.replace("fence =", "fenc =", 1),
-    "another runtime-dir": lambda text: text.replace('"fenced-run"', '"fenced-run2"'),
+    "a shorter reboot level": reboot_within("250ms"),
+    "a plan that outlasts acquire-after": reboot_within("19s"),
+    "monitor-every": lambda text: 'monitor-every = "700ms"\n' + substituted(text, "^monitor-every.*\n", "", text.count("monitor-every =")),
+    "a typo": lambda text: substituted(text, r"(?s)\A(.*?)^fence =", r"\1fenc ="),
+    "another runtime-dir": lambda text: replaced(text, '"fenced-run', '"fenced-run2'),
 }
 
 
 def draw_plan_edit(desk: Desk, host: str, name: str) -> tuple[str, Edit]:
     machine, ticket = desk.machines[host], desk.drawn[name]
-    if name != "db" or host in desk.formation.seats or desk.dice.random() >= 0.6:
+    if name != "db" or desk.options.is_created or host in desk.formation.seats or desk.dice.random() >= 0.6:
         return desk.dice.choice(sorted(PLAN_EDITS.items()))
     # Whatever has been started under the old steps must still be fenced.
     resources = [name] if f"={STEP}" in (machine.directory / "fenced.toml").read_text() else [name, STEP]
     table = resource_toml(machine, name, replace(ticket, resources=resources))
     ticket.resources = [name]
-    return f"db has the steps {resources}", lambda text: re.sub(r"(?s)\n\[resource\.db\]\n.*?(?=\n\[resource|\Z)", lambda _: table, text)
+    pattern = r"(?s)\n\[resource\.db\]\n.*?(?=\n\[resource|\Z)"
+    return f"db has the steps {resources}", lambda text: substituted(text, pattern, table.replace("\\", r"\\"))
 
 
 def edit_fenced(desk: Desk) -> None:

@@ -1,4 +1,4 @@
-"""One fault at a time, sometimes with a command meanwhile."""
+"""One fault or two at a time, sometimes with a command meanwhile."""
 
 import contextlib
 import time
@@ -12,11 +12,12 @@ from lab.suites.administrator import commands, edits
 from lab.suites.administrator.desk import Desk, Picture, Violation
 from lab.suites.administrator.expectation import Facts
 from lab.suites.administrator.judges import NO_HARM, NOTICED_WITHIN_S, TRUE_HEALTH, kept, no_needless_second, watch
-from lab.suites.administrator.troubles import BRIEF, DOWN, OF_HOSTS, OF_NODES, OF_SERVICES, WEIGHTS
+from lab.suites.administrator.troubles import BRIEF, DOWN, FURTHER, OF_HOSTS, OF_NODES, OF_SERVICES, WEIGHTS
 
 LENGTHS_S = (0.5, 2, 8, NOTICED_WITHIN_S + 3)
 # From the ticket to its start hook.
 START_S = 2
+DRAWS_MAX = 20
 
 
 def forecasts(desk: Desk, before: Picture) -> dict[str, dict[str, Any]]:
@@ -47,34 +48,65 @@ def still_held(desk: Desk, paused: list[str]) -> None:
             raise Violation(NO_HARM, f"{name} was given up although it is paused, so that no site can take it")
 
 
+def kinds_of(desk: Desk) -> dict[str, Callable[..., Any]]:
+    return OF_HOSTS | (OF_NODES if set(desk.formation.seats) & set(desk.hosts) else {}) | ({} if desk.options.basic else FURTHER)
+
+
+def draw_kind(desk: Desk) -> str:
+    kinds = list(kinds_of(desk))
+    return desk.dice.choices(kinds, [WEIGHTS.get(kind, 1) * desk.liking(kind) for kind in kinds])[0]
+
+
+def hosts_of(detail: dict[str, Any]) -> set[str]:
+    return set(detail.get("members") or [detail["member"]])
+
+
+@contextlib.contextmanager
+def suffering(desk: Desk, kind: str, **detail: object) -> Iterator[dict[str, Any]]:
+    """A fault, which draws whatever `detail` leaves open."""
+    fault = kinds_of(desk)[kind](desk, desk.dice, f"fault{len(desk.story)}")
+    fault.detail |= detail
+    desk.tell(f"# {kind}: {fault.detail}")
+    desk.log("begin", kind=kind, id=fault.key, **fault.detail)
+    fault.begin()
+    yield fault.detail
+    fault.heal()
+    desk.log("heal", kind=kind, id=fault.key)
+    desk.tell(f"# {kind} ends")
+
+
+def strike_twice(desk: Desk) -> None:
+    """A second host fails before the first is repaired. Tickets may stop, but `health` must stay true."""
+    with suffering(desk, draw_kind(desk)) as first:
+        watch(desk, desk.dice.choice(LENGTHS_S))
+        drawn = ((kind := draw_kind(desk), kinds_of(desk)[kind](desk, desk.dice, "").detail) for _ in range(DRAWS_MAX))
+        if second := next((it for it in drawn if not hosts_of(it[1]) & hosts_of(first)), None):
+            with suffering(desk, second[0], **second[1]):
+                watch(desk, desk.dice.choice(LENGTHS_S))
+        watch(desk, desk.dice.choice(LENGTHS_S))
+
+
 def strike(desk: Desk, restore: Callable[[Desk], None], kind: str = "", member: str = "", has_command: bool = True) -> None:
     """The kind of fault and its member are drawn unless they are given."""
     dice, before = desk.dice, desk.settled()
     promised = {*must_fail_over(desk, before), *forecasts(desk, before)}
     paused = [it["ticket"] for it in desk.status(desk.hosts[0]).get("tickets", []) if it["paused"] and it["holder"]]
-    kinds = OF_HOSTS | (OF_NODES if set(desk.formation.seats) & set(desk.hosts) else {})
-    kind = kind or dice.choices(list(kinds), [WEIGHTS.get(kind, 1) * desk.liking(kind) for kind in kinds])[0]
-    fault = kinds[kind](desk, dice, f"fault{len(desk.story)}")
-    fault.detail |= {"member": member} if member else {}
-    struck = set(fault.detail.get("members") or [fault.detail["member"]])
-    exposed = set() if kind in BRIEF else {name for name in desk.drawn if before.get(name, ("",))[0] in struck}
-    desk.tell(f"# {kind}: {fault.detail}")
-    since = desk.log("begin", kind=kind, id=fault.key, **fault.detail)
-    fault.begin()
-    command = commands.draw(desk, before) if has_command and dice.random() < 0.5 else None
-    if command:
-        watch(desk, dice.uniform(0, 2))
-        host = dice.choice(desk.up())
-        done = commands.carry_out(desk, command, host)
-        # The fault may undo at once what the command has done at its host.
-        if not struck & {host, command.words[-2]} and kind != "service-dies":
-            commands.expect_true(desk, command, host, done)
-    watch(desk, length_s := dice.choice(LENGTHS_S))
-    if kind in DOWN and length_s > NOTICED_WITHIN_S / 2:
-        edits.true_tolerance(desk, fault.detail["member"])
-    fault.heal()
-    desk.log("heal", kind=kind, id=fault.key)
-    desk.tell("# the fault ends")
+    kind = kind or draw_kind(desk)
+    since = time.monotonic()
+    with suffering(desk, kind, **({"member": member} if member else {})) as detail:
+        struck = hosts_of(detail)
+        exposed = set() if kind in BRIEF else {name for name in desk.drawn if before.get(name, ("",))[0] in struck}
+        command = commands.draw(desk, before) if has_command and dice.random() < 0.5 else None
+        if command:
+            watch(desk, dice.uniform(0, 2))
+            host = dice.choice(desk.up())
+            done = commands.carry_out(desk, command, host)
+            # The fault may undo at once what the command has done at its host.
+            if not struck & {host, command.words[-2]} and kind != "service-dies":
+                commands.expect_true(desk, command, host, done)
+        watch(desk, length_s := dice.choice(LENGTHS_S))
+        if kind in DOWN and length_s > NOTICED_WITHIN_S / 2:
+            edits.true_tolerance(desk, detail["member"])
     watch(desk, 2)
     if not command:
         kept(desk, before, desk.picture(), exposed, kind)

@@ -129,8 +129,10 @@ class DrawnFormation(ChangingFormation):
         return text
 
     def head(self, host: str) -> str:
-        text = f'site = "{self.member_of(host)}"\nstate-dir = "disk/fenced-state"\nruntime-dir = "fenced-run"\n'
-        return text + 'kill-within = "200ms"\ncontainment = "tree"\nmonitor-every = "500ms"\n'
+        return self.paths(host) + 'kill-within = "200ms"\nmonitor-every = "500ms"\n'
+
+    def paths(self, host: str) -> str:
+        return f'site = "{self.member_of(host)}"\nstate-dir = "disk/fenced-state"\nruntime-dir = "fenced-run"\ncontainment = "tree"\n'
 
 
 def plans(machine: Machine, tickets: dict[str, Ticket]) -> str:
@@ -138,7 +140,7 @@ def plans(machine: Machine, tickets: dict[str, Ticket]) -> str:
 
 
 def resource_toml(machine: Machine, name: str, ticket: Ticket) -> str:
-    """While the host has a file `broken`, no start succeeds."""
+    """While the host has a file `broken`, no start succeeds. With a file `stuck`, only a reset stops anything."""
 
     def command(resource: str, *words: object) -> str:
         return "command = " + json.dumps(["/usr/bin/env", f"SITEGATE_TICKET={resource}", *map(str, words)])

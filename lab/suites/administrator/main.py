@@ -12,8 +12,10 @@ from typing import Any
 from lab.judge.verdict import read_verdict
 from lab.suite import Say, Verdict
 from lab.suites.administrator import alone, commands, drills, edits, faults, judges, members, obstacles, tickets, upgrades, workstations
+from lab.suites.administrator.created import CreatedDesk, create
 from lab.suites.administrator.desk import Desk, Violation
 from lab.suites.administrator.formation import TIMES, draw_roles, draw_tickets
+from lab.suites.administrator.maintenance import maintain
 from lab.suites.administrator.remedies import grant_somewhere, let_sites_take, restore
 
 SHOWN_MAX = 25
@@ -41,6 +43,11 @@ def add_ticket(desk: Desk) -> None:
 
 def fault(desk: Desk) -> None:
     faults.strike(desk, restore)
+
+
+def two_faults(desk: Desk) -> None:
+    faults.strike_twice(desk)
+    restore(desk)
 
 
 def forecast(desk: Desk) -> None:
@@ -89,6 +96,7 @@ ACTS = {
     run_alone: 10,
     workstations.work_at_once: 6,
 }
+ALL_ACTS = ACTS | {obstruct: 50, two_faults: 20, maintain: 12}
 
 
 def play(desk: Desk, count: int) -> None:
@@ -96,10 +104,11 @@ def play(desk: Desk, count: int) -> None:
     # Any site may be the first holder, a seat too.
     sites = desk.dice.sample(desk.site_names(), len(desk.site_names()))
     for name in desk.drawn:
-        if not desk.comes_true(lambda name=name: grant_somewhere(desk, "paris", name, among=sites), 20):
+        if not grant_somewhere(desk, "paris", name, among=sites[:1]):
             raise RuntimeError(f"the set-up: {name} is not granted")
     upgrades.upgrade_all(desk, restore)
-    acts = desk.dice.choices(list(ACTS), [weight * desk.liking(act.__name__) ** 0.5 for act, weight in ACTS.items()], k=count)
+    known = ACTS if desk.options.basic else ALL_ACTS
+    acts = desk.dice.choices(list(known), [weight * desk.liking(act.__name__) ** 0.5 for act, weight in known.items()], k=count)
     if desk.dice.random() < 0.4:
         acts.insert(desk.dice.randrange(count), change_members)
     for act in acts:
@@ -124,7 +133,10 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     options.members = len(options.roles)
     is_mixed = options.last_release and dice.random() < 0.25
     options.outdated = dice.sample(sorted(options.roles), dice.randint(1, options.members)) if is_mixed else []
-    desk, why = Desk(options, ground, say), []
+    options.is_created = not options.basic and not options.seats and not is_mixed and dice.random() < 0.6
+    if options.is_created:
+        create(options, ground, dice)
+    desk, why = (CreatedDesk if options.is_created else Desk)(options, ground, say), []
     try:
         play(desk, options.acts)
     except (Violation, RuntimeError, OSError, subprocess.SubprocessError) as error:

@@ -1,6 +1,7 @@
 """Changes of the members. A formation goes through one of them."""
 
 from lab.rig.network import address
+from lab.rig.text import replaced
 from lab.suites.administrator import edits
 from lab.suites.administrator.desk import Desk, Violation
 from lab.suites.administrator.judges import WAY_OUT, kept
@@ -62,7 +63,7 @@ def readdress(desk: Desk) -> None:
     old, new = address(machine.node), address(machine.node + 100)
     desk.tell(f"# tiebreak gets the address {new}")
     machine.run("ip", "address", "add", f"{new}/24", "dev", "eth0")
-    edits.apply(desk, lambda text: text.replace(f'"{old}', f'"{new}'), f"{old} becomes {new}")
+    edits.apply(desk, lambda text: replaced(text, f'"{old}', f'"{new}'), f"{old} becomes {new}")
     kept(desk, before, desk.settled(), (), "a new address")
 
 
@@ -75,7 +76,8 @@ def recover(desk: Desk) -> None:
         forget(desk, host)
     desk.granted.clear()
     command = ["recover", "--dead", ",".join(dead), "--reason", "fire", "--yes-they-are-gone-for-good"]
-    if not desk.comes_true(lambda: desk.attempt(alive[0], *command).returncode == 0, 30):
+    desk.expect_lost(dead)
+    if desk.attempt(alive[0], *command).returncode != 0:
         raise Violation(WAY_OUT, "`recover` does not succeed")
 
 

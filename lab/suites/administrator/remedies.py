@@ -94,6 +94,9 @@ def readmit(desk: Desk, host: str, _: Problem) -> None:
 def test_plans(desk: Desk, *_: object) -> None:
     for site in desk.site_names():
         desk.type(site, "fence", "test")
+        # After a reset, only a test of the ticket itself counts.
+        for name in desk.drawn if site in desk.resets else ():
+            desk.type(site, "fence", "test", name)
 
 
 def attest(desk: Desk, host: str, problem: Problem) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 from lab.faults.fault import Fault
 from lab.faults.kinds import KINDS
-from lab.faults.machine import DiskFrozen
+from lab.faults.machine import DiskFrozen, DiskFull
 from lab.rig.machine import Machine
 from lab.suites.administrator.formation import NODE_DAEMONS, RUN_KIB
 
@@ -38,11 +38,17 @@ class ServiceDies(AtRunner):
 
 
 class StartFails(AtRunner):
+    file = "broken"
+
     def begin(self) -> None:
-        (self.machine.writers / "broken").touch()
+        (self.machine.writers / self.file).touch()
 
     def heal(self) -> None:
-        (self.machine.writers / "broken").unlink(missing_ok=True)
+        (self.machine.writers / self.file).unlink(missing_ok=True)
+
+
+class StopFails(StartFails):
+    file = "stuck"
 
 
 class Signal(Fault):
@@ -81,6 +87,13 @@ class DiskHangs(DiskFrozen):
 
     def heal(self) -> None:
         self.machine.thaw()
+
+
+class DiskFills(DiskFull):
+    """Freeing the space restarts no daemon either."""
+
+    def heal(self) -> None:
+        self.machine.empty()
 
 
 class AtNode(AtRunner):
@@ -126,10 +139,12 @@ OF_NODES: dict[str, Callable[..., Any]] = {
     "node-reboots": NodeReboots,
     "kill-at-node": NodeDaemonKilled,
 }
+# Without --basic, these add to the others or replace them.
+FURTHER: dict[str, Callable[..., Any]] = {"stop-fails": StopFails, "disk-full": DiskFills}
 WEIGHTS = {"service-dies": 5, "start-fails": 2, "signal": 2, "power-cut": 2} | dict.fromkeys(OF_NODES, 5)
 # A member is down for as long as these last.
 DOWN = ("down-sitegated", "down-arbitrator", "power-cut")
 # These cost no ticket at all.
-BRIEF = ("kill-sitegated", "kill-fenced", "kill-both", "kill-at-node", "signal", "start-fails")
+BRIEF = ("kill-sitegated", "kill-fenced", "kill-both", "kill-at-node", "signal", "start-fails", "stop-fails")
 # These end the service and leave the lease, so only `failover-after` moves the ticket.
 OF_SERVICES = ("service-dies", "node-silent", "node-off", "node-reboots")
