@@ -14,6 +14,7 @@ from lab.suites.administrator.judges import NO_HARM, NOTICED_WITHIN_S, OK, TRUE_
 
 # Given the ticket and the site that might run it next. Remedies clear whatever it leaves behind.
 Obstacle = Callable[[Desk, str, str], contextlib.AbstractContextManager[object]]
+Event = Callable[[Desk, Picture, list[str], str, str], None]
 
 
 def fault_at_target(kind: str) -> Obstacle:
@@ -135,7 +136,8 @@ def obstruct(desk: Desk) -> None:
         return
     target = dice.choice(idle)
     # A pause is meant to prevent failovers, so it is not combined with the loss of the holder.
-    pairs = [(fault_at_target("start-fails"), move), (fault_at_target("run-full"), dice.choice((move, lose_holder)))]
+    pairs: list[tuple[Obstacle, Event]] = [(fault_at_target("start-fails"), move)]
+    pairs.append((fault_at_target("run-full"), dice.choice((move, lose_holder))))
     if target in desk.formation.seats:
         pairs += [(fault_at_target("node-off"), event) for event in (move, lose_holder)]
     if desk.followers(name):
