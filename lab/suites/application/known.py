@@ -6,9 +6,21 @@ MOVE = {"failed_requests", "health_wrong_s"}
 STRANDED = {"longest_wait_s", "operator_acts", "health_wrong_s"}
 # The former primary keeps a copy of all files, which an operator has to delete.
 KEPT_COPY = {"operator_acts"}
-ALWAYS = {"move": MOVE, "reboot-holder": MOVE, "reboot-both": MOVE | STRANDED, "power-cut": KEPT_COPY, "web-server-broken": STRANDED}
+ALWAYS = {
+    "move": MOVE,
+    "reboot-holder": MOVE,
+    "reboot-both": MOVE | STRANDED,
+    "power-cut": KEPT_COPY,
+    "web-server-broken": STRANDED,
+    # A restart of `sitegated` takes the site out of the load balancer.
+    "upgrade": {"failed_requests"},
+}
+# A standby with 100 000 files does not stay within the default, so the set-up raises it as docs/files.md says.
+MAX_LAG_AT_REAL_SIZE = "3m"
 
 
 def known_failures(database: str, is_real_size: bool) -> dict[str, set[str]]:
     """For each event, the figures that may exceed their limits."""
-    return ALWAYS
+    # These wait for the last copy of the files. A killed MariaDB fails over, although systemd would restart it.
+    slow = ["move", "reboot-holder"] * (is_real_size or database == "mariadb") + ["backend-killed"] * (database == "mariadb")
+    return ALWAYS | {name: ALWAYS.get(name, set()) | {"longest_wait_s"} for name in slow}

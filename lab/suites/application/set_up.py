@@ -2,6 +2,7 @@
 
 from lab.rig.bare_hosts import DESK, SITES
 from lab.rig.text import replaced
+from lab.suites.application.known import MAX_LAG_AT_REAL_SIZE
 from lab.suites.application.wiki import UPLOADS, Wiki
 from lab.suites.workloads import files
 from lab.suites.workloads.tutorial import TUTORIAL
@@ -49,6 +50,9 @@ def protect(wiki: Wiki) -> None:
     members = " ".join(f"--site {site}={site}.example.net" for site in SITES) + " --arbitrator tiebreak=tiebreak.example.net"
     tickets = f"--ticket db {wiki.database.option} --ticket files --files {UPLOADS} --with db --ticket web --unit apache2 --with files"
     lab.do("$", lab.adapted(f"sitegate create acme {members} {tickets} --health-listen --ssh"))
+    for site in SITES if lab.options.real_size else ():
+        lab.hosts[site].edit("/etc/sitegate/fenced.toml", 'max-lag = "30s"', f'max-lag = "{MAX_LAG_AT_REAL_SIZE}"')
+        lab.do(f"root@{site}#", "sitegate reload")
     lab.do("$", "sitegate grant db files web --site paris")
     # On the clients' host, so that a reboot of the arbitrator does not take it down.
     balancer = replaced(replaced(TUTORIAL.block("haproxy", "httpchk"), ":8080", ":80", 2), "/tickets/app", "/tickets/web")
