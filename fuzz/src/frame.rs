@@ -165,7 +165,12 @@ impl Paris {
             2 => Command::Move(db, member(2)),
             _ => Command::Readmit(member(3)),
         };
-        let caller = Caller { who: "operator".into(), reason: String::new(), request: u64::from(how) + 1 };
+        let caller = Caller {
+            who: "operator".into(),
+            reason: String::new(),
+            request: u64::from(how) + 1,
+            ..Caller::default()
+        };
         self.handle(Event::Command(CommandId(how.into()), command, caller));
     }
 

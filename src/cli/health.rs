@@ -103,7 +103,7 @@ impl Health {
         let verdict = FormationHealth::of(status);
         let next = next_act(status, Timestamp::now()).map(|act| format!("; next: {act}")).unwrap_or_default();
         let text = match &verdict.problems[..] {
-            [] => counts(status),
+            [] => verdict.headline(status),
             [first, rest @ ..] => {
                 let more =
                     (!rest.is_empty()).then(|| format!(" (and {})", counted(rest.len(), "more problem")));

@@ -45,9 +45,13 @@ pub(super) struct FormationHealth {
 impl FormationHealth {
     pub(super) fn of(status: &Status) -> Self {
         let mut problems = status.problems.clone().unwrap_or_else(|| infer_problems(status));
-        problems.sort_by_key(|problem| State::of(problem) != State::Critical);
+        // These explain why no site could take over, so they come before that consequence.
+        let causes = [ProblemId::PostgresDegraded, ProblemId::ReplicaDegraded, ProblemId::CannotAcquire];
+        problems
+            .sort_by_key(|problem| (State::of(problem) != State::Critical, !causes.contains(&problem.id)));
+        let without_problems = if status.summary.unsettled.is_some() { State::Warning } else { State::Ok };
         let critical = problems.iter().filter(|problem| State::of(problem) == State::Critical).count();
-        Self { state: problems.first().map_or(State::Ok, State::of), problems, critical }
+        Self { state: problems.first().map_or(without_problems, State::of), problems, critical }
     }
 
     pub(super) const fn warnings(&self) -> usize {
@@ -56,7 +60,8 @@ impl FormationHealth {
 
     /// The gist of the worst problem, or else the counts of tickets and members.
     pub(super) fn headline(&self, status: &Status) -> String {
-        self.problems.first().map_or_else(|| counts(status), Problem::headline)
+        let unsettled = status.summary.unsettled.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+        self.problems.first().map_or_else(|| unsettled + &counts(status), Problem::headline)
     }
 }
 

@@ -182,7 +182,7 @@ mod slow {
         client.start(db(), Token(1)).await.unwrap().unwrap_err();
         assert!(findings.are(&[Kind::StartFailed]).await.ends_with("no disk"));
         client.fence(db(), Token(1), revoked()).await.unwrap();
-        findings.are(&[]).await;
-        assert_eq!(findings.begun, [Kind::StartFailed]);
+        findings.are(&[Kind::LastStartFailed]).await;
+        assert_eq!(findings.begun, [Kind::StartFailed, Kind::LastStartFailed]);
     }
 }

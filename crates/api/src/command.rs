@@ -249,6 +249,9 @@ pub struct SiteVerdict {
     /// When giving those tickets up would reset the site's host, as clauses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub resets: BTreeSet<String>,
+    /// Whether the site would overlook a copy of one of those services that is started by hand.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sees_only_own_starts: bool,
 }
 
 /// The query of `GET /v1/starts`.

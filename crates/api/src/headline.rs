@@ -69,6 +69,7 @@ const fn words(id: &ProblemId) -> Option<&'static str> {
         ProblemId::PostgresDegraded => "the PostgreSQL pair of {ticket} is degraded",
         ProblemId::RollIncomplete => "{member} cannot prove that its nodes have stopped a ticket",
         ProblemId::ConfigError => "the configuration of {member} has an error",
+        ProblemId::StartFailed => "the last start of {ticket} at {member} has failed",
         ProblemId::StopFails => "{member} cannot stop {ticket}",
         ProblemId::PlanBroken => "the fence plan of {ticket} at {member} can no longer run",
         ProblemId::Other(_) => return None,

@@ -145,11 +145,13 @@ open_enum! {
         ConfigError = "config-error",
         /// The fence plan in force for a held ticket is an old one that can no longer run.
         PlanBroken = "plan-broken",
-        /// A site cannot stop a ticket's service. It keeps the ticket, because the ticket has already reset
-        /// another host.
+        /// A site cannot stop a ticket's service. It keeps the ticket, because no other site would take over
+        /// after a reset.
         StopFails = "stop-fails",
         /// A daemon has refused its last reload, so its files are not in force.
         ReloadRefused = "reload-refused",
+        /// A site has given a ticket up because its start has failed there.
+        StartFailed = "start-failed",
     }
 }
 

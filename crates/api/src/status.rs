@@ -86,6 +86,10 @@ pub struct Summary {
     /// members omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<usize>,
+    /// Why a granted ticket does not run, or could not fail over, at this moment. Unlike a problem, this has no
+    /// grace period. Older members omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsettled: Option<String>,
     /// How many tickets have no holder.
     pub free: usize,
     /// How many of the free tickets should be held.

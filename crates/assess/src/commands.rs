@@ -40,7 +40,10 @@ impl Stop {
     /// ticket.
     #[must_use]
     pub const fn is_safe(&self) -> bool {
-        matches!(self.then, Outcome::Starts(Start { route: Route::Receipt(_) | Route::Lease(_), .. }))
+        matches!(
+            self.then,
+            Outcome::Starts(Start { route: Route::Receipt(_) | Route::Lease(_), is_unready: false, .. })
+        )
     }
 }
 
@@ -117,12 +120,10 @@ impl Facts<'_> {
             self.intents.contains_key(needed)
                 || (matches!(self.settle(needed), Outcome::Runs(_)) && !is_starting(needed))
         };
-        let refusal = match self.hindrance(ticket, site, Occasion::Held) {
-            Some(why @ Hindrance::NotReady) => return Err(hindered(site, why)),
+        let hindrance = self.hindrance(ticket, site, Occasion::Held);
+        let refusal = match hindrance.filter(|why| why.is_firm() || !self.is_forced) {
+            Some(why @ (Hindrance::NotReady | Hindrance::WasReset)) => return Err(hindered(site, why)),
             Some(why) => why.refusal(),
-            None if self.rests(site, ticket) && !self.rules().may_end_rest(ticket, site) => {
-                TicketRefusal::Resting
-            }
             None if !self.settings.dependencies.needs(ticket).after.iter().all(has_started) => {
                 TicketRefusal::Dependency
             }
@@ -138,22 +139,20 @@ impl Facts<'_> {
         if outcome == Outcome::Runs(site) {
             return Ok(Route::Stays);
         }
-        match (self.hindrance(ticket, site, Occasion::Granted), outcome) {
-            (Some(why @ Hindrance::NotReady), _) => Err(hindered(site, why)),
+        match (self.hindrance(ticket, site, Occasion::Granted).filter(Hindrance::is_firm), outcome) {
+            (Some(why @ Hindrance::WasReset), _) => Err(hindered(site, why)),
             (Some(why), _) => Err(why.of_command(site).into()),
             (None, Outcome::Starts(start)) if start.site == site => Ok(start.route),
             (None, Outcome::Runs(other) | Outcome::Starts(Start { site: other, .. })) => {
                 Err(CommandRefusal::WentTo(other).into())
             }
-            (None, Outcome::Nowhere(obstacle)) => match obstacle {
+            (None, Outcome::Nowhere(obstacle)) => match *obstacle.root() {
                 Obstacle::NoReceipt(holder, _) => Ok(Route::Receipt(holder)),
                 Obstacle::Unconfirmed { holder, .. } => Ok(Route::Attestation(holder)),
-                Obstacle::Waits(_, why) => match *why {
-                    Obstacle::NoReceipt(holder, _) => Ok(Route::Receipt(holder)),
-                    Obstacle::Unconfirmed { holder, .. } => Ok(Route::Attestation(holder)),
-                    _ => Err(CommandRefusal::Unwilling(site, TicketRefusal::Dependency).into()),
-                },
-                obstacle => Err(Objection::Blocked(obstacle)),
+                _ if matches!(obstacle, Obstacle::Waits(..)) => {
+                    Err(CommandRefusal::Unwilling(site, TicketRefusal::Dependency).into())
+                }
+                _ => Err(Objection::Blocked(obstacle)),
             },
         }
     }
@@ -167,7 +166,7 @@ impl Facts<'_> {
         site: MemberId,
     ) -> Result<Route, Objection> {
         let claims = self.ticket(ticket).into_iter().flat_map(|it| &it.view.claims);
-        let other_holder = claims.map(|(holder, _)| *holder).find(|holder| *holder != site);
+        let others: Vec<_> = claims.map(|(holder, _)| *holder).filter(|holder| *holder != site).collect();
         let holder = self.ownership(ticket).held().map(|tenancy| tenancy.site);
         let silent = self.settings.sites().find(|site| {
             let state = self.state(*site, ticket);
@@ -175,17 +174,20 @@ impl Facts<'_> {
         });
         // The holder acquires nothing, so it runs no check.
         let counts = |why: &Hindrance| {
-            *why != Hindrance::NotReady
-                && (holder != Some(site) || why.refusal() != TicketRefusal::CheckFailed)
+            why.is_firm() && (holder != Some(site) || why.refusal() != TicketRefusal::CheckFailed)
         };
         let hindrance = self.hindrance(ticket, site, Occasion::Granted).filter(counts);
-        Ok(match (command, other_holder, silent) {
+        Ok(match (command, others.first().copied(), silent) {
             (Command::Move(..), ..) if holder.is_none() => Err(CommandRefusal::NotHeld),
             _ if let Some(why) = hindrance => Err(why.of_manual(site)),
             (_, None, _) if holder == Some(site) => Ok(Route::Stays),
             (Command::GrantUnasked(..), other, _) => Ok(other.map_or(Route::Free, Route::Forced)),
             (Command::Move(..), _, Some(silent)) => Err(CommandRefusal::Unreachable(silent)),
-            (Command::Move(..), Some(other), None) if holder != Some(site) => Ok(Route::Receipt(other)),
+            (Command::Move(..), Some(other), None) if holder != Some(site) => {
+                // A move stops only one of two holders.
+                let second = others.iter().find(|it| Some(**it) != holder);
+                second.map_or(Ok(Route::Receipt(other)), |it| Err(CommandRefusal::ClaimedBy(*it)))
+            }
             (_, Some(other), _) => Err(CommandRefusal::ClaimedBy(other)),
             (_, None, Some(silent)) => Err(CommandRefusal::Unanswered(silent)),
             (_, None, None) => Ok(Route::Free),

@@ -21,6 +21,8 @@ pub struct Facts<'f> {
     read: Option<(&'f TicketName, &'f Ticket)>,
     /// The checks that have just failed. If this is set, all others count as passed.
     failed_checks: Option<BTreeSet<(MemberId, TicketName)>>,
+    /// Whether a command may give a ticket to a site that is not ready.
+    pub(crate) is_forced: bool,
     /// The desired states that commands would write.
     pub(crate) intents: BTreeMap<TicketName, Intent>,
     /// The manual tickets that commands would give to a site.
@@ -36,6 +38,8 @@ pub enum Change<'f> {
     Standby(MemberId, StandbyMode),
     /// An operator revokes a leased ticket.
     Revoked(&'f TicketName),
+    /// Whether the operator has passed `--force`.
+    Forced(bool),
     /// These settings come into force.
     Settings(&'f Settings),
     /// A quorum knows more about this ticket than the snapshot does.
@@ -56,6 +60,7 @@ impl<'f> Facts<'f> {
             standby: None,
             read: None,
             failed_checks: None,
+            is_forced: false,
             intents: BTreeMap::new(),
             claims: BTreeMap::new(),
         }
@@ -68,6 +73,7 @@ impl<'f> Facts<'f> {
             Change::Lost(member) => self.lost = Some(member),
             Change::Standby(site, mode) => self.standby = Some((site, mode)),
             Change::Revoked(ticket) => drop(self.intents.insert(ticket.clone(), Intent::initial())),
+            Change::Forced(is_forced) => self.is_forced = is_forced,
             Change::Settings(settings) => self.settings = settings,
             Change::Read(name, ticket) => self.read = Some((name, ticket)),
             Change::Checked(failed) => self.failed_checks = Some(failed),
@@ -113,28 +119,6 @@ impl<'f> Facts<'f> {
         let is_here = |name: &&TicketName| self.ownership(name).held().is_some_and(|it| it.site == view.me);
         let group = self.settings.dependencies.with_followers(ticket).filter(is_here);
         group.filter_map(|name| SiteState::reviewed(self.settings, &view.reviews, name).no_receipt()).min()
-    }
-
-    /// Why a failed stop of `ticket` must not reset this host: the ticket has reset another, or may have. A
-    /// host that is still rebooting cannot report that, so a silent site counts if the ticket has failed over
-    /// since an operator's last command.
-    #[must_use]
-    pub fn reason_to_spare_host(&self, ticket: &TicketName) -> Option<String> {
-        let version = self.intent(ticket).map_or(0, |intent| intent.version);
-        let has_failed_over = self.ownership(ticket).takeovers().under(version).count > 0;
-        let others = self
-            .settings
-            .sites()
-            .filter(|site| *site != self.settings.me && !self.settings.excludes(ticket, *site));
-        let others: Vec<_> = others.filter_map(|site| self.prospects.member(site)).collect();
-        if let Some(site) = others.iter().find(|site| site.was_reset_by(ticket)) {
-            return Some(format!("it has reset {} already", site.name));
-        }
-        let silent = others.iter().find(|site| {
-            let is_known = site.is_reachable && site.reports && !site.state.lacks_fence;
-            !is_known && has_failed_over
-        })?;
-        Some(format!("it may have reset {}, which has not reported since", silent.name))
     }
 
     pub(crate) fn ticket(&self, name: &TicketName) -> Option<&'f Ticket> {

@@ -1,10 +1,10 @@
 //! Forecasts the failover of a ticket whose holder fails.
 
 use sitegate_api::Forecast;
-use sitegate_protocol::{MemberId, Now, Registers, Span, TicketName};
+use sitegate_protocol::{Hindrance, Intent, MemberId, Now, Registers, Span, TicketName, Wanted};
 
 use crate::facts::{Change, Facts};
-use crate::settle::{Obstacle, Outcome};
+use crate::settle::{Obstacle, Outcome, Start};
 
 impl Facts<'_> {
     /// The holder of `ticket`, and where the ticket runs if that site is lost; `None` unless a current member
@@ -15,10 +15,47 @@ impl Facts<'_> {
         Some((holder, self.clone().with(Change::Lost(holder)).settle(ticket)))
     }
 
+    /// Why no ready site would start `ticket` if its holder were lost.
+    fn failover_obstacle(&self, ticket: &TicketName) -> Option<Obstacle> {
+        let unready = match self.failover(ticket)?.1 {
+            Outcome::Starts(Start { site, is_unready: true, .. }) => site,
+            Outcome::Nowhere(Obstacle::Unconfirmed { successor, .. })
+                if self.state(successor, ticket).is_unready =>
+            {
+                successor
+            }
+            Outcome::Nowhere(obstacle) => return Some(obstacle),
+            Outcome::Starts(_) | Outcome::Runs(_) => return None,
+        };
+        Some(Obstacle::Hindered(vec![(unready, Hindrance::NotReady)]))
+    }
+
+    /// Why a failed stop of `ticket` must not reset this host: a reset must buy a failover (docs/resets.md).
+    #[must_use]
+    pub fn reason_to_spare_host(&self, ticket: &TicketName) -> Option<String> {
+        // A revoke is judged as if the ticket and its leaders were still granted.
+        let mut granted = self.clone();
+        for name in self.settings.dependencies.leaders(ticket).chain([ticket]) {
+            if let Some(intent) = self.intent(name).filter(|it| it.wanted == Wanted::Revoked) {
+                let wanted = Wanted::Managed { preferred: None };
+                granted.intents.insert(name.clone(), Intent { wanted, ..intent.clone() });
+            }
+        }
+        // Whoever revokes the ticket of a single site, such as a node ticket, relies on the whole plan.
+        self.settings
+            .sites()
+            .find(|site| *site != self.settings.me && !self.settings.excludes(ticket, *site))?;
+        // The receipt after the reset confirms the takeover.
+        let obstacle = granted
+            .failover_obstacle(ticket)
+            .filter(|it| !matches!(it.root(), Obstacle::Unconfirmed { .. }))?;
+        Some(format!("no site would take over: {}", self.prospects.describe(&obstacle)))
+    }
+
     /// Why `ticket` would not fail over, if that is a fault. It is no fault if the configuration or an
     /// operator has asked for it, or if another problem already covers it.
     pub(crate) fn failover_fault(&self, ticket: &TicketName) -> Option<Obstacle> {
-        let (_, Outcome::Nowhere(obstacle)) = self.failover(ticket)? else { return None };
+        let obstacle = self.failover_obstacle(ticket)?;
         let is_fault = match &obstacle {
             Obstacle::Revoked
             | Obstacle::Manual
@@ -58,6 +95,10 @@ impl Facts<'_> {
             ..Forecast::default()
         };
         match outcome {
+            Outcome::Starts(Start { site, is_unready: true, .. }) => {
+                forecast.successor = Some(self.prospects.name(site).to_owned());
+                forecast.obstacle = Some(self.prospects.describe_hindrance(site, &Hindrance::NotReady));
+            }
             Outcome::Starts(start) => {
                 let timing = self.settings.timing;
                 let tickets = self.settings.tickets.len();

@@ -98,6 +98,39 @@ impl Outlook {
         })
     }
 
+    /// The first reason why a granted ticket does not run, or could not fail over, at this moment. Unlike a
+    /// problem, it has no grace period.
+    pub fn why_unsettled(&self, snapshot: &Snapshot) -> Option<String> {
+        let facts = self.facts(snapshot);
+        let granted = || snapshot.tickets.into_iter().filter(|(_, it)| it.is_granted() && it.view.listed);
+        let of_running = |(name, ticket): (&TicketName, &Arc<Ticket>)| match facts.settle(name) {
+            Outcome::Runs(_) if self.runs(name, ticket) => None,
+            Outcome::Runs(site) if self.service(name, ticket) == Some(ServiceState::Starting) => {
+                Some(format!("{name} is starting at {}", self.prospects.name(site)))
+            }
+            Outcome::Runs(site) => {
+                Some(format!("{name} is not known to run at {}", self.prospects.name(site)))
+            }
+            Outcome::Starts(start) => {
+                Some(format!("{name} is on its way to {}", self.prospects.name(start.site)))
+            }
+            Outcome::Nowhere(why) => {
+                Some(format!("{name} has no site to run at: {}", self.prospects.describe(&why)))
+            }
+        };
+        let of_failover = |(name, _)| {
+            Some(format!(
+                "no site could take {name} over now: {}",
+                self.prospects.describe(&facts.failover_fault(name)?)
+            ))
+        };
+        let settling = self.prospects.members.iter().find(|it| it.is_settling && granted().next().is_some());
+        granted()
+            .find_map(of_running)
+            .or_else(|| granted().find_map(of_failover))
+            .or_else(|| Some(format!("{} has only just connected", settling?.name)))
+    }
+
     /// Why the service is down at the holder, if it is.
     pub fn why_service_down(&self, name: &TicketName, ticket: &Ticket) -> Option<String> {
         let holder = ticket.view.ownership.held()?.site;

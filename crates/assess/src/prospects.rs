@@ -15,7 +15,7 @@ use crate::seen::Seen;
 pub struct Prospects {
     /// The configuration in force.
     pub settings: Arc<Settings>,
-    members: Vec<Participant>,
+    pub(crate) members: Vec<Participant>,
     /// Whether this member reaches a quorum.
     pub(crate) has_quorum: bool,
     /// The time at which the ages of attributes are judged. It advances whenever one of them gets too old.
@@ -32,6 +32,10 @@ pub(crate) struct Participant {
     pub(crate) is_relayed: bool,
     /// Whether the member cannot renew its leases.
     pub(crate) is_silent: bool,
+    /// Whether the member has an unknown identity, as after a reinstallation.
+    pub(crate) is_quarantined: bool,
+    /// Whether the member is back, but its report is not believed yet.
+    pub(crate) is_settling: bool,
     /// Whether the member's vote is available.
     pub(crate) votes: bool,
     /// Whether the member's report is current.
@@ -45,6 +49,8 @@ pub(crate) struct Participant {
     pub(crate) state: SiteState,
     refusals: Runs<TicketRefusal>,
     readiness: Readiness,
+    /// The tickets that its problems `start-failed` name.
+    failed_starts: Vec<TicketName>,
     /// The text of its problem `roll-incomplete`, which names the silent nodes.
     pub(crate) roll_problem: Option<String>,
 }
@@ -124,6 +130,8 @@ impl Participant {
                 || report.is_some_and(|it| it.suspension.is_some()),
             votes: member.is_voter() && member.voter().lack().is_none(),
             reports: report.is_some(),
+            is_quarantined: member.status.quarantined,
+            is_settling: report.is_none() && member.readiness().is_some(),
             spare_votes: quorum.spare(),
             missing_votes: quorum.missing.iter().filter_map(|(it, _)| MemberId::new(it.id)).collect(),
             standby: match member.status.standby {
@@ -142,6 +150,10 @@ impl Participant {
             },
             refusals: report.map(|report| report.refusals.clone()).unwrap_or_default(),
             readiness,
+            failed_starts: (report.into_iter().flat_map(|report| &report.problems))
+                .filter(|it| it.id == ProblemId::StartFailed)
+                .filter_map(|it| it.ticket.clone())
+                .collect(),
             roll_problem: problem(&[ProblemId::RollIncomplete]).map(|it| it.text.clone()),
         }
     }
@@ -153,14 +165,11 @@ impl Participant {
             lacks_plan: refusal == Some(&TicketRefusal::NotConfigured),
             fails_check: refusal == Some(&TicketRefusal::CheckFailed),
             is_unready: self.state.is_unready || self.readiness.unready.get(ticket).is_some(),
+            was_reset: self.readiness.resets.get(ticket).is_some(),
+            has_failed_start: self.failed_starts.contains(ticket),
             plan_fault: self.readiness.plan_faults.get(ticket).copied(),
             ..self.state
         }
-    }
-
-    /// Whether the member reports that a failed stop of `ticket` has reset its host.
-    pub(crate) fn was_reset_by(&self, ticket: &TicketName) -> bool {
-        self.readiness.resets.get(ticket).is_some()
     }
 
     /// Whether the member rests after a failure of `ticket`.

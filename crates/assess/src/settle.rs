@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use sitegate_mutant::planted;
 use sitegate_protocol::{
-    GiveUp, Hindrance, Intent, MemberId, NoReceipt, Occasion, Registers, Takeover, Tenancy, TicketName,
-    Wanted,
+    GiveUp, Hindrance, Intent, MemberId, NoReceipt, Occasion, Registers, SiteState, Takeover, Tenancy,
+    TicketName, Wanted,
 };
 
 use crate::facts::Facts;
@@ -34,6 +34,8 @@ pub struct Start {
     pub rank: u8,
     /// How the ticket becomes free.
     pub route: Route,
+    /// Whether the site is not ready. It tries nevertheless, but its start may fail.
+    pub is_unready: bool,
     /// A ticket that has to start first.
     pub awaits: Option<TicketName>,
 }
@@ -107,6 +109,13 @@ enum Fate {
 /// The outcomes of the tickets that one answer has followed.
 type Followed = BTreeMap<TicketName, Option<Outcome>>;
 
+impl Obstacle {
+    /// The obstacle itself, or that of the ticket which it waits for.
+    pub(crate) fn root(&self) -> &Self {
+        if let Self::Waits(_, why) = self { why } else { self }
+    }
+}
+
 impl Outcome {
     /// The site that runs the ticket in the end.
     #[must_use]
@@ -167,7 +176,7 @@ impl Facts<'_> {
                 return Err(Obstacle::NoReceipt(holder, why));
             }
             let route = holder.map_or(Route::Free, Route::Receipt);
-            return Ok(Outcome::Starts(Start { site, rank: 0, route, awaits: None }));
+            return Ok(Outcome::Starts(Start { site, rank: 0, route, is_unready: false, awaits: None }));
         }
         let holder = holder.ok_or(Obstacle::Revoked)?;
         let state = self.state(holder, ticket);
@@ -217,7 +226,9 @@ impl Facts<'_> {
                 Some(Outcome::Runs(_)) | None => {}
             }
         }
-        Ok(Outcome::Starts(Start { site, rank, route, awaits: awaits.cloned() }))
+        let has_unready_leader = matches!(leader, Some((_, Outcome::Starts(Start { is_unready: true, .. }))));
+        let is_unready = self.state(site, ticket).is_unready || has_unready_leader;
+        Ok(Outcome::Starts(Start { site, rank, route, is_unready, awaits: awaits.cloned() }))
     }
 
     fn is_attested(&self, ticket: &TicketName, tenancy: &Tenancy) -> bool {
@@ -281,7 +292,7 @@ impl Facts<'_> {
             .sites()
             .filter(|site| !self.settings.excludes(ticket, *site))
             .all(|it| Some(it) == self.lost);
-        match self.hindrance(ticket, site, self.occasion(ticket, intent, site)) {
+        match self.firm_hindrance(ticket, intent, site) {
             Some(_) if is_pinned => Err(Obstacle::NoOtherSite),
             Some(why) => Err(Obstacle::Follows(leader.clone(), site, Box::new(why))),
             None if !self.has_quorum(site) => Err(self.no_quorum(site, None)),
@@ -289,8 +300,9 @@ impl Facts<'_> {
         }
     }
 
-    fn occasion(&self, ticket: &TicketName, intent: &Intent, site: MemberId) -> Occasion {
-        Occasion::of(intent, site, self.ownership(ticket).token(), self.rests(site, ticket))
+    fn firm_hindrance(&self, ticket: &TicketName, intent: &Intent, site: MemberId) -> Option<Hindrance> {
+        let occasion = Occasion::of(intent, site, self.ownership(ticket).token(), self.rests(site, ticket));
+        self.hindrance(ticket, site, occasion).filter(Hindrance::is_firm)
     }
 
     /// The site that acquires a ticket without a leader, and its rank.
@@ -320,15 +332,14 @@ impl Facts<'_> {
         if !self.prospects.has_quorum {
             return Err(Obstacle::Isolated);
         }
-        let hindrance = |site| self.hindrance(ticket, site, self.occasion(ticket, intent, site));
+        let hindrance = |site| self.firm_hindrance(ticket, intent, site);
         let preferred = intent.wanted.preferred().flatten();
         let ranked = allowed().filter(|site| hindrance(*site).is_none());
         let ranked = ranked.map(|site| {
-            let rests = self.rests(site, ticket);
-            let returns = !rests
-                && intent.displaces(site, self.ownership(ticket).token())
-                && preferred.is_some_and(|target| hindrance(target).is_some());
-            (site, if returns { 0 } else { self.settings.candidate_rank(ticket, preferred, site, rests) })
+            let returns = intent.displaces(site, self.ownership(ticket).token())
+                && preferred.and_then(hindrance).is_some_and(|why| why != Hindrance::Unreachable);
+            let state = SiteState { is_resting: self.rests(site, ticket), ..self.state(site, ticket) };
+            (site, self.rules().rank(ticket, preferred, site, state, returns))
         });
         match ranked.min_by_key(|(site, rank)| (!self.has_quorum(*site), *rank)) {
             None => {

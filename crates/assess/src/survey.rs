@@ -23,6 +23,8 @@ use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 
 /// How long a granted ticket may be free without a problem. It is briefly free during every grant and move.
 const FREE_GRACE: Duration = Duration::from_secs(5);
+/// How long a ticket that depends on others may be free. A move that takes longer is no better than a failover.
+const DEPENDENT_GRACE: Duration = Duration::from_secs(30);
 /// How long a granted ticket may be free if no site can start it. The service may have been down long before
 /// this member saw that.
 const STRANDED_GRACE: Duration = Duration::from_secs(1);
@@ -216,9 +218,11 @@ impl Surveyor<'_> {
                 });
             }
             _ if !is_stopped => {}
-            Some(tenancy) if ticket.needs_confirmation() => found.unconfirmed.add(|| {
+            Some(tenancy) if self.awaits_attestation(name, ticket) => found.unconfirmed.add(|| {
                 let holder = self.prospects.name(tenancy.site);
-                let why = if ticket.has_no_deadline() {
+                let why = if self.is_replaced(tenancy) {
+                    format!("{holder} has lost its state, and cannot prove that the ticket has stopped")
+                } else if ticket.has_no_deadline() {
                     format!("{holder} is unreachable, and may still run it alone")
                 } else {
                     format!(
@@ -231,6 +235,8 @@ impl Surveyor<'_> {
                 );
                 of_lease(ProblemId::TakeoverUnconfirmed, text, name, ticket).of_member(tenancy.site)
             }),
+            // The holder may run it alone, and `holder-unreachable` covers that.
+            Some(tenancy) if ticket.has_no_deadline() && !self.is_replaced(tenancy) => {}
             _ => found.not_running.add(|| {
                 let text = format!(
                     "{name} is not running anywhere: {}",
@@ -239,6 +245,8 @@ impl Surveyor<'_> {
                 let grace = match self.facts().settle(name) {
                     _ if has_expired || ticket.is_paused() => Duration::ZERO,
                     Outcome::Nowhere(_) => STRANDED_GRACE,
+                    // It waits for other tickets to stop and start, which have problems of their own.
+                    _ if !self.prospects.settings.dependencies.needs(name).is_empty() => DEPENDENT_GRACE,
                     _ => FREE_GRACE,
                 };
                 of_lease(ProblemId::TicketNotRunning, text, name, ticket).after(grace)
@@ -283,11 +291,23 @@ impl Surveyor<'_> {
         Some((format!("{why}; run `sitegate explain {name}`"), grace))
     }
 
+    /// Whether the holder is back with an unknown identity, and so knows nothing of its lease.
+    fn is_replaced(&self, tenancy: &Tenancy) -> bool {
+        self.prospects.member(tenancy.site).is_some_and(|it| it.is_quarantined)
+    }
+
+    /// Whether a site would take over after an attestation. Scripts power the holder off for that.
+    fn awaits_attestation(&self, name: &TicketName, ticket: &Ticket) -> bool {
+        let is_unconfirmed = |why: &Obstacle| matches!(why.root(), Obstacle::Unconfirmed { .. });
+        ticket.needs_confirmation()
+            && matches!(self.facts().failover(name), Some((_, Outcome::Nowhere(why))) if is_unconfirmed(&why))
+    }
+
     /// Whether the lease has certainly ended. A member without quorum cannot know: the holder may be renewing
     /// with the others.
     fn has_expired(&self, ticket: &Ticket, tenancy: &Tenancy, survey: &mut Survey) -> bool {
         let is_silent = self.prospects.member(tenancy.site).is_some_and(|holder| holder.is_silent);
-        if !is_silent || !ticket.is_granted() || !self.prospects.has_quorum {
+        if !(is_silent || self.is_replaced(tenancy)) || !ticket.is_granted() || !self.prospects.has_quorum {
             return false;
         }
         let guard =

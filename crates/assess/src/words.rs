@@ -1,5 +1,6 @@
 //! Obstacles and outcomes in words. Each is a clause, without a capital or a full stop.
 
+use sitegate_api::postgres::IN_SYNC;
 use sitegate_protocol::{Hindrance, MemberId, NoReceipt};
 
 use crate::prospects::Prospects;
@@ -18,6 +19,10 @@ fn hindered(why: &Hindrance) -> String {
         Hindrance::Departed => "has handed its tickets over (`sitegate site leave`, or a shutdown)",
         Hindrance::NoFence => "has no working fence daemon",
         Hindrance::NotConfigured => "has no usable fence plan for the ticket",
+        Hindrance::WasReset => {
+            "was reset by a failed stop of the ticket; run `sitegate fence test TICKET` there"
+        }
+        Hindrance::Unmet(it, _) if it.name == IN_SYNC => "has no standby that is in sync",
         Hindrance::Unmet(it, _) => {
             return format!("does not meet the prerequisite on the attribute `{}`", it.name);
         }
@@ -94,6 +99,12 @@ impl Prospects {
     pub fn describe_outcome(&self, outcome: &Outcome) -> String {
         match outcome {
             Outcome::Runs(site) => format!("{} keeps it", self.name(*site)),
+            Outcome::Starts(Start { site, is_unready: true, .. }) => {
+                format!(
+                    "its start may fail, because {}",
+                    self.describe_hindrance(*site, &Hindrance::NotReady)
+                )
+            }
             Outcome::Starts(Start { site, route: Route::Unproven(holder), .. }) => format!(
                 "{}; {} starts it once the lease has expired",
                 self.describe(&Obstacle::NoReceipt(*holder, NoReceipt::Nodes)),

@@ -73,6 +73,9 @@ pub struct Descriptor {
     /// The keys of its hooks and levels whose values cannot be secret, with spaces between them. A report
     /// hides all others.
     pub public_keys: &'static str,
+    /// Whether the fence daemon repeats the level's test every few seconds. That test must be cheap, ask only
+    /// this host, and run none of the user's programs.
+    pub is_tested_regularly: bool,
     /// Where the resource runs.
     pub reach: Reach,
     /// The effect of a level.
@@ -89,6 +92,7 @@ impl Descriptor {
             hook: None,
             hook_keys: &[],
             public_keys: "",
+            is_tested_regularly: false,
             reach: Reach::Host,
             effect: Effect::StopsResource,
         }

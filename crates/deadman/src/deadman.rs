@@ -720,6 +720,23 @@ impl Deadman {
         }
     }
 
+    /// Gives the level that runs as `run` more time. The caller must know that the plan still ends in time.
+    pub fn prolong(&mut self, name: &Name, run: RunId, by: Span) {
+        if let Some(Resource { tenure: Tenure::Fencing(fence), .. }) = self.touch(name)
+            && let FenceStep::Level { run: current, until, .. } = &mut fence.step
+            && *current == run
+        {
+            *until = Deadline { boot: until.boot.plus(by), raw: until.raw.plus(by) };
+        }
+        self.set_timers();
+    }
+
+    /// Whether a plan may have to wait for another, because there are more resources than run at once.
+    #[must_use]
+    pub fn may_queue(&self) -> bool {
+        self.resources.len() > self.plans.at_once
+    }
+
     /// Fails a step of a fence that has timed out, or starts the plan over after its pause.
     fn overrun(&mut self, now: Now, name: &Name) {
         let Some(fence) = self.fence_of(name) else { return };

@@ -73,9 +73,15 @@ pub enum Kind {
     NotReady,
     /// The fence of this token waits only for nodes that do not contact the seat.
     AwaitsNodes,
-    /// The plan has failed before its reset level. The site keeps the ticket, because the ticket has already
-    /// reset another host.
+    /// The plan has failed before its reset level. The site keeps the ticket, because no other site would
+    /// take over.
     StopFails,
+    /// The resource was fenced after a failed start. This lasts until it is started or its plan is tested.
+    LastStartFailed,
+    /// The plan of this token has succeeded, but its receipt cannot be stored.
+    ReceiptNotStored,
+    /// The resource runs, but a regular test has found that its plan would fail.
+    PlanWouldFail,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

@@ -117,7 +117,7 @@ pub enum Errand {
 }
 
 /// The user and the reason of a command.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Caller {
     /// The user or certificate.
     pub who: String,
@@ -125,6 +125,9 @@ pub struct Caller {
     pub reason: String,
     /// An id chosen by the relaying member. Retries of one command share it.
     pub request: u64,
+    /// Whether a move goes on although its site is not ready. It concerns only the member that was asked.
+    #[serde(skip)]
+    pub overrides_unready: bool,
 }
 
 /// The progress of a command.

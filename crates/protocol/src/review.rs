@@ -21,12 +21,14 @@ pub struct Reviews {
 pub struct Review {
     /// Whether a start would fail, for instance for lack of a node or a program.
     pub is_unready: bool,
+    /// Whether the last start has failed, and no operator has tested the plan since.
+    pub has_failed_start: bool,
     /// Whether a failed stop has reset this host, and no operator has tested the plan since.
     pub has_reset_host: bool,
     /// Why a fence would end without a receipt.
     pub no_receipt: Option<NoReceipt>,
-    /// The token whose fence waits only for nodes that do not contact the seat.
-    pub awaits_silent_nodes: Option<Token>,
+    /// The token whose fence lacks only a proof that will not come: a silent node's, or a stored receipt.
+    pub awaits_expiry: Option<Token>,
 }
 
 /// Why a holder could not prove that it has stopped a ticket.

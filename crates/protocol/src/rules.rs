@@ -56,6 +56,12 @@ pub struct SiteState {
     pub lacks_plan: bool,
     /// The site's self-test has failed.
     pub is_unready: bool,
+    /// The site's last start of the ticket has failed, and no fence test has passed there since.
+    pub has_failed_start: bool,
+    /// The site has recently handed the ticket over after a failure.
+    pub is_resting: bool,
+    /// A failed stop of the ticket has reset the site's host, and no fence test has passed there since.
+    pub was_reset: bool,
     /// The site's `before-acquire` check fails.
     pub fails_check: bool,
     /// Why the site's fence plan would give no valid receipt.
@@ -84,6 +90,8 @@ pub enum Hindrance {
     Departed,
     /// The fence daemon does not answer.
     NoFence,
+    /// A failed stop of the ticket has reset the site's host.
+    WasReset,
     /// The formation or the fence daemon does not know the ticket.
     NotConfigured,
     /// The site does not meet this prerequisite, which tests this attribute.
@@ -110,6 +118,8 @@ impl SiteState {
         Self {
             lacks_plan: !settings.local.contains_key(ticket),
             is_unready: reviews.cannot_arm || review.is_unready || is_void,
+            has_failed_start: review.has_failed_start,
+            was_reset: review.has_reset_host,
             plan_fault: is_void.then_some(NoReceipt::VoidPlan).or(review.no_receipt),
             ..Self::default()
         }
@@ -124,11 +134,20 @@ impl SiteState {
 }
 
 impl Hindrance {
+    /// Whether this keeps the site from trying at all. Not being ready only refuses planned stops, and ranks
+    /// the site last.
+    #[must_use]
+    pub const fn is_firm(&self) -> bool {
+        !matches!(self, Self::NotReady)
+    }
+
     /// The reason as a site sends it to another member.
     #[must_use]
     pub const fn refusal(&self) -> TicketRefusal {
         match self {
-            Self::NotASite | Self::Excluded | Self::NotConfigured => TicketRefusal::NotConfigured,
+            Self::NotASite | Self::Excluded | Self::NotConfigured | Self::WasReset => {
+                TicketRefusal::NotConfigured
+            }
             Self::Standby | Self::Membership | Self::Departed => TicketRefusal::Standby,
             Self::Unreachable | Self::NotVoting | Self::Disk => TicketRefusal::NotVoting,
             Self::NoFence => TicketRefusal::NoFence,
@@ -194,10 +213,36 @@ impl<'r> Rules<'r> {
         let when = |holds: bool, why| holds.then_some(why);
         when(self.settings().excludes(ticket, site), Hindrance::Excluded)
             .or_else(|| self.site_hindrance(site, SiteState { is_unready: false, ..state }))
+            .or_else(|| when(state.was_reset, Hindrance::WasReset))
             .or_else(|| when(state.lacks_plan, Hindrance::NotConfigured))
             .or_else(|| self.unmet(ticket, site, occasion))
-            .or_else(|| when(state.is_unready, Hindrance::NotReady))
             .or_else(|| when(state.fails_check, Hindrance::CheckFailed))
+            .or_else(|| when(state.is_unready, Hindrance::NotReady))
+    }
+
+    /// The rank of `site` among the candidates for `ticket`, from 0. A site whose start is in doubt comes after
+    /// all others, unless a command has just given it the ticket. Any other site comes first if it `returns`:
+    /// it has released the ticket for a site that now refuses it.
+    #[must_use]
+    pub fn rank(
+        self,
+        ticket: &TicketName,
+        preferred: Option<MemberId>,
+        site: MemberId,
+        state: SiteState,
+        returns: bool,
+    ) -> u8 {
+        let last = self.registers.ownership(ticket).token();
+        let is_given = self.registers.intent(ticket).is_some_and(|it| it.gives(site, last));
+        let is_in_doubt = state.is_resting || ((state.is_unready || state.has_failed_start) && !is_given);
+        let usual = self.settings().rank(ticket, preferred, site);
+        match () {
+            () if is_in_doubt => {
+                usual.saturating_add(u8::try_from(self.settings().sites().count()).unwrap_or(u8::MAX))
+            }
+            () if returns => 0,
+            () => usual,
+        }
     }
 
     /// Why `site` could start no ticket at all.

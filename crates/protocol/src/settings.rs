@@ -307,19 +307,6 @@ impl Settings {
         u8::try_from(rank).unwrap_or(u8::MAX)
     }
 
-    /// Like [`Self::rank`], but a `resting` site comes after every site that is not resting.
-    #[must_use]
-    pub fn candidate_rank(
-        &self,
-        ticket: &TicketName,
-        preferred: Option<MemberId>,
-        site: MemberId,
-        resting: bool,
-    ) -> u8 {
-        let behind = if resting { u8::try_from(self.sites().count()).unwrap_or(u8::MAX) } else { 0 };
-        self.rank(ticket, preferred, site).saturating_add(behind)
-    }
-
     /// The `takeover-limit` of `ticket`.
     pub(crate) fn takeover_limit(&self, ticket: &TicketName) -> u32 {
         self.tickets

@@ -6,6 +6,7 @@ mod asker;
 mod edit;
 mod hand_over;
 mod publication;
+mod slack;
 #[cfg(test)]
 mod tests;
 mod waiting;
@@ -33,6 +34,7 @@ use sitegate_types::{
 use self::action::no_receipt;
 use self::hand_over::{Failure, HandOver};
 use self::publication::{Held, Publication};
+use self::slack::Slack;
 use self::waiting::{Awaited, Waiting};
 
 /// The capacity that the action queue keeps when idle. Bursts that involve all tickets are rare.
@@ -71,6 +73,7 @@ pub struct FencePump<A> {
     /// Kills whose success would prove nothing, each with the reason.
     unproven: BTreeMap<RunId, String>,
     hand_over: HandOver,
+    slack: Slack,
     actions: VecDeque<FenceAction<A>>,
 }
 
@@ -86,6 +89,7 @@ impl<A: Asker> FencePump<A> {
             store_failed: None,
             unproven: BTreeMap::new(),
             hand_over: HandOver::default(),
+            slack: Slack::default(),
             actions: VecDeque::new(),
         }
     }
@@ -212,14 +216,24 @@ impl<A: Asker> FencePump<A> {
     }
 
     /// Notes that a failure of the level `run`, whose limit is `within`, would reset the site's only host. If
-    /// the fence is voluntary, the site may use that time to hand its other tickets over.
-    pub fn precedes_reset(&mut self, now: Now, resource: &Name, run: RunId, within: Span) {
+    /// the fence is voluntary, the site may use that time to hand its other tickets over. Returns the time
+    /// that the level gets beyond its limit.
+    pub fn precedes_reset(&mut self, now: Now, resource: &Name, run: RunId, within: Span) -> Span {
         let state = self.view(resource).map(|view| view.state);
         if matches!(state, Some(State::Fencing { rounds: 0, reason, .. }) if reason.is_voluntary())
             && !planted!(ResetWithoutHandOver)
         {
             self.hand_over.level_begins(run, now.after(within));
         }
+        let slack = self.slack.spend(resource);
+        self.deadman.prolong(resource, run, slack);
+        slack
+    }
+
+    /// By how much the running fence of `resource` may outlast its plan.
+    #[must_use]
+    pub fn extra_time(&self, resource: &Name) -> Span {
+        self.slack.of(resource)
     }
 
     /// Reports the result of a kill, level, `start` or `stop`.
@@ -319,6 +333,7 @@ impl<A: Asker> FencePump<A> {
         for notice in acts.notices {
             let notice = self.brought_up_to_date(notice);
             self.hand_over.notice(&notice);
+            self.slack.notice(&notice);
             for (asker, answer) in self.waiting.settle(&notice) {
                 self.publication.hold(Held::Reply(asker, answer));
             }
@@ -472,6 +487,7 @@ impl<A: Asker> FencePump<A> {
         if !self.waiting.has_room(asker.client()) {
             return self.turn_away(asker);
         }
+        self.slack.fence_begins(now, (&resource, token), &reason, &self.deadman);
         let result = self.deadman.fence(now, &resource, token, reason);
         let receipted = self.deadman.view(&resource).is_some_and(|view| {
             let covers =

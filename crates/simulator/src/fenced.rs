@@ -123,4 +123,6 @@ struct Supervision {
     monitor: sitegate_sans_io::monitor::Monitor,
     failovers: BTreeMap<Name, Token>,
     resets: std::collections::BTreeSet<Name>,
+    /// Findings whose causes are not simulated.
+    injected: Vec<sitegate_sans_io::site::SiteFault>,
 }

@@ -37,6 +37,8 @@ pub(crate) struct Node {
     pub(crate) ill_until: Time,
     /// In scenes: the check before acquiring always fails until this time.
     pub(crate) unready_until: Time,
+    /// Whether every `start` hook fails here.
+    pub(crate) fails_starts: bool,
     /// Administrators' changes to this machine.
     pub(crate) edits: Edits,
 }

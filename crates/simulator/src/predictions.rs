@@ -10,6 +10,7 @@ use sitegate_assess::{Change, Facts, Objection, Obstacle, Outcome, Route};
 use sitegate_protocol::{
     Command, Done, Event, MemberId, Registers, Reply, Settings, StandbyMode, TicketName, Token,
 };
+use sitegate_sans_io::site::SiteFault;
 
 use crate::checks::progress::ARMING;
 use crate::clock::{MS, SECOND, Time};
@@ -84,6 +85,7 @@ impl World {
         self.dead = None;
         for i in 0..self.nodes.len() {
             self.nodes[i].unready_until = 0;
+            self.inject_findings(i, Vec::new());
             if matches!(trial, Trial::Exclude(..)) {
                 self.deliver(i, Event::Reload(Arc::new(self.settings_in_use(i))));
             }
@@ -111,13 +113,18 @@ impl World {
         let via = self.draw_live();
         let (i, site) = self.draw_site();
         let ticket = self.rng.pick(&self.plan.tickets).clone();
-        match self.rng.range(0, 7) {
+        match self.rng.range(0, 10) {
             0 => drop(self.command(via, Command::Standby(site, StandbyMode::Keep))),
             1 => drop(self.command(via, Command::Pause(ticket))),
             2 => drop(self.command(via, Command::Revoke(ticket))),
             3 if self.plan.settings.prerequisites(&ticket).is_empty() => {}
             3 => drop(self.command(via, state(ticket, site, Some(OFF)))),
             4 => self.nodes[i].unready_until = Time::MAX,
+            // A holder has none of these findings.
+            5..8 if self.holder(&ticket).is_some_and(|(holder, _)| holder == i) => {}
+            5 => self.inject_findings(i, vec![SiteFault::NotReady(ticket)]),
+            6 => self.inject_findings(i, vec![SiteFault::StartFailed(ticket)]),
+            7 => self.inject_findings(i, vec![SiteFault::ResetHost(ticket)]),
             _ if self.dead.is_none() && self.nodes.len() > 2 => {
                 self.power_off(via);
                 self.dead = Some(via);

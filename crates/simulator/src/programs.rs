@@ -34,11 +34,13 @@ impl World {
                 if self.hangs(i, &resource, level) {
                     return; // it hangs until the deadman kills it and its children
                 }
-                let within = self.plan.fence.stretched(self.nodes[i].edits.long_plan).levels[level];
+                let mut within = self.plan.fence.stretched(self.nodes[i].edits.long_plan).levels[level];
                 let now = self.nodes[i].now(self.time);
                 if self.is_last(level + 1) && (self.is_stuck(i) || is_staged) {
                     let pump = self.nodes[i].fence.pump.iter_mut();
-                    pump.for_each(|pump| pump.precedes_reset(now, &resource, run, Span::from_nanos(within)));
+                    within += pump
+                        .map(|it| it.precedes_reset(now, &resource, run, Span::from_nanos(within)).as_nanos())
+                        .sum::<u64>();
                 }
                 (
                     if is_staged { MS } else { self.fence_time(i, within) },
@@ -89,7 +91,8 @@ impl World {
             self.checks_started(i, name, token, before);
         }
         // A failed hook leaves behind the processes that it has started.
-        let fails = allowed && (self.time < self.starts_fail_until || self.hook_fails(i, 3));
+        let fails = allowed
+            && (self.time < self.starts_fail_until || self.nodes[i].fails_starts || self.hook_fails(i, 3));
         let failed = if fails { Some("failed") } else { (!allowed).then_some("lease withdrawn") };
         let ended = Fencing::Started(run, name.clone(), failed.map(str::to_owned));
         self.on_fencing(i, generation, ended);

@@ -201,7 +201,8 @@ impl Stage {
     /// Issues a command that the observer does not check.
     fn ask_unseen(&mut self, via: usize, command: Command) -> CommandId {
         let id = CommandId(1_000_000);
-        let caller = Caller { who: "operator".into(), reason: "it is dead".into(), request: 77 };
+        let caller =
+            Caller { who: "operator".into(), reason: "it is dead".into(), request: 77, ..Caller::default() };
         self.world.deliver(via, Event::Command(id, command, caller));
         id
     }

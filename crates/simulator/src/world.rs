@@ -194,6 +194,7 @@ impl World {
                 slow_disk: Slow::default(),
                 ill_until: 0,
                 unready_until: 0,
+                fails_starts: false,
                 edits: Edits::default(),
             })
             .collect();

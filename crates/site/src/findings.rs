@@ -126,8 +126,13 @@ impl FenceFindings {
                 Kind::ResetHost => SiteFault::ResetHost(ticket.clone()?),
                 Kind::StopFails => SiteFault::NoReceipt(ticket.clone()?, NoReceipt::StopFails),
                 Kind::NoReceipt => SiteFault::NoReceipt(ticket.clone()?, NoReceipt::Nodes),
-                Kind::PlanBroken => SiteFault::NoReceipt(ticket.clone()?, NoReceipt::BrokenPlan),
-                Kind::AwaitsNodes => SiteFault::AwaitsNodes(ticket.clone()?, found.token?),
+                Kind::LastStartFailed => SiteFault::StartFailed(ticket.clone()?),
+                Kind::PlanBroken | Kind::PlanWouldFail => {
+                    SiteFault::NoReceipt(ticket.clone()?, NoReceipt::BrokenPlan)
+                }
+                Kind::AwaitsNodes | Kind::ReceiptNotStored => {
+                    SiteFault::AwaitsExpiry(ticket.clone()?, found.token?)
+                }
                 Kind::FailoverDue => SiteFault::FailoverDue(ticket.clone()?, found.token?),
                 _ => return None,
             })
@@ -193,9 +198,15 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         ),
         Kind::RunsWithoutTicket => (
             ProblemId::RunsWithoutTicket,
-            format!("{name} was found running at {site} without its ticket, and fencing was started: {why}"),
+            format!("{name} was found running at {site} without its ticket: {why}"),
         ),
-        Kind::TestFailed => (
+        Kind::LastStartFailed => (
+            ProblemId::StartFailed,
+            format!(
+                "the last start of {name} at {site} has failed; repair it, then run `sitegate fence test {name}` there: {why}"
+            ),
+        ),
+        Kind::TestFailed | Kind::PlanWouldFail => (
             ProblemId::FenceTestFailed,
             format!("the fence plan of {name} at {site} failed its last test: {why}"),
         ),

@@ -459,6 +459,10 @@ impl SiteLoop {
         runnable.retain(|name, _| self.blocked.binary_search(name).is_err());
         self.port.shared.set_site(SiteFacts {
             unfenced: unfenced.collect(),
+            sees_only_own_starts: (status.resources.iter())
+                .filter(|it| it.plan.levels.first().is_some_and(|level| level == "process"))
+                .map(|it| it.name.clone())
+                .collect(),
             resetting: resetting(status),
             runnable: Some(runnable),
             nodes: status.nodes.clone(),

@@ -1,4 +1,4 @@
-//! Keeps one ticket from resetting one host after another (docs/resets.md).
+//! Spares this host a reset that would buy no failover (docs/resets.md).
 //!
 //! A site renews its lease until the protocol learns that the stop has ended. So that news is held back for
 //! as long as the fence would reset this host. If the lease is lost meanwhile, the whole plan runs as ever.

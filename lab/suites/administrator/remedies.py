@@ -124,6 +124,7 @@ REMEDIES: dict[str, Remedy] = {
     "member-not-voting": readmit,
     "cannot-acquire": test_plans,
     "fence-test-failed": test_plans,
+    "start-failed": test_plans,
     "config-differs": agree,
     "config-file-outdated": refresh_files,
 }

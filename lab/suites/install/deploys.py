@@ -53,6 +53,9 @@ def with_kill(lab: InstallLab) -> None:
 
     until("every site has tried the typo", has_failed_everywhere, 2 * PATIENCE_S)
     deploy(lab, "app", GOOD, stop)
+    until("the service runs again", lambda: lab.tiebreak.ticket("app").get("service") == "running", PATIENCE_S)
+    for site in SITES:
+        lab.do(f"root@{site}#", "sitegate fence test app")
     lab.expect_healthy()
     expect(not reset(lab), "no host was reset")
     lab.do("$", "sitegate revoke app && sitegate ticket remove app --ssh")
@@ -66,15 +69,17 @@ def with_failing_stop(lab: InstallLab) -> None:
     expect("job" not in lab.hosts["lyon"].out("cat", "/etc/sitegate/fenced.toml"), "the choice comes before any change")
     lab.do("$", f"{add} && sitegate grant job --site lyon --wait-started", says="--accept-reset")
 
+    # Otherwise a reset of paris would buy a failover too.
+    lab.do("$", "sitegate standby rome")
     deploy(lab, "job", TYPO, "/bin/false")
     lab.do("root@lyon#", "systemctl restart job || true")
-    until("the next site keeps the ticket", lambda: "it may have reset lyon" in problems(lab), 2 * PATIENCE_S)
+    until("the next site keeps the ticket", lambda: "stop-fails" in problems(lab), 2 * PATIENCE_S)
     expect(reset(lab) == ["lyon"], "one host was reset")
     lyon = lab.hosts["lyon"]
     lyon.end()
     lyon.boot()
     lyon.run("systemctl", "start", "ssh")
-    until("lyon reports its reset", lambda: "it has reset lyon already" in problems(lab), PATIENCE_S)
+    until("lyon reports its reset", lambda: "lyon was reset by a failed stop" in problems(lab), PATIENCE_S)
     expect(not reset(lab), "no other host was reset")
 
     lab.say("  the operator declares the stop command unimportant")
@@ -83,7 +88,7 @@ def with_failing_stop(lab: InstallLab) -> None:
         lab.do(f"root@{site}#", "sitegate reload")
     deploy(lab, "job", GOOD, "/bin/false")
     until("the service runs again", lambda: len(active_at(lab, "job")) == 1, PATIENCE_S)
-    lab.do("$", "sitegate revoke job && sitegate ticket remove job --ssh")
+    lab.do("$", "sitegate revoke job && sitegate ticket remove job --ssh && sitegate online rome")
     lab.expect_healthy()
 
 

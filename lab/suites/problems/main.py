@@ -139,7 +139,8 @@ def healthy(lab: MonitoredLab, verdict: Json) -> None:
         answer = lab.formation.ask(lab.chance.choice(sorted(lab.machines)), "health")
         if not done:
             verdict["why"].append(f"{ticket} does not move to {target}: {said}")
-        if answer.returncode != 0:
+        # The member may not have heard of the start yet. That is a warning, but no problem.
+        if "critical=0;;0;0 warnings=0;" not in answer.stdout:
             verdict["why"].append(f"`sitegate health` exits with {answer.returncode}: {answer.stdout}{answer.stderr}")
     watch.end()
     verdict.update(seconds=round(time.monotonic() - watch.began), moves=moves, answers=watch.answers)

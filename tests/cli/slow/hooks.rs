@@ -82,7 +82,7 @@ fn an_unmanaged_service_is_restarted_only_after_resume() {
     assert_eq!(read(&formation, "paris/starts"), "\n");
     formation.ok("lyon", "resume db");
     assert!(!formation.ok("lyon", "attr list db --site paris").contains("unmanaged"));
-    formation.wait_until("lyon", "the failover", |status| status["tickets"][0]["holder"] == "lyon");
+    wait_for("the restart at paris", || (read(&formation, "paris/starts") == "\n\n").then_some(()));
 }
 
 #[test]

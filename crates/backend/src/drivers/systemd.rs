@@ -23,6 +23,7 @@ impl Settings for Systemd {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "unit", example: "\"….service\"" }),
         public_keys: "unit kill-is-enough",
+        is_tested_regularly: true,
         ..Descriptor::new("systemd", &["unit", "kill-is-enough"])
     };
 

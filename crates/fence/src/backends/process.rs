@@ -101,7 +101,11 @@ impl Backend for ProcessBackend {
     fn monitor(&self, _hook: &Settings, attempt: Attempt) -> Outcome<Health> {
         let is_running = self.clone().find_running(attempt);
         Box::pin(async {
-            Ok(if is_running.await? { Health::Up } else { Health::Down("the command has ended".to_owned()) })
+            Ok(if is_running.await? {
+                Health::Up
+            } else {
+                Health::Down("the command has ended; its output is in the log of sitegate-fenced".to_owned())
+            })
         })
     }
 

@@ -273,9 +273,11 @@ impl Core {
                 let resets = |level| {
                     levels.get(level).is_some_and(|it: &Level| it.driver.descriptor().restarts_machine())
                 };
+                let mut within = levels[level].within;
                 // In a cluster, the site outlives this host.
                 if resets(level + 1) && !has_restarted && !config.roster.is_shared() {
-                    self.pump.precedes_reset(leases::now(), &resource, run, span(levels[level].within));
+                    let extra = self.pump.precedes_reset(leases::now(), &resource, run, span(within));
+                    within += std::time::Duration::from_nanos(extra.as_nanos());
                 }
                 let boot = match (resets(level), has_restarted) {
                     (true, false) => {
@@ -284,7 +286,7 @@ impl Core {
                     (true, true) => Boot::HasEnded,
                     (false, _) => Boot::Irrelevant,
                 };
-                self.runs.level(job(run, resource, token), level, reason, boot, &mut switches);
+                self.runs.level(job(run, resource, token), (level, within), reason, boot, &mut switches);
             }
             Directive::Start { run, resource, token, deadline } => match &config.resources[&resource].start {
                 Some(hook) => self.runs.start(job(run, resource, token), hook, deadline),
@@ -344,6 +346,9 @@ impl Core {
             connected.testing = false;
         }
         self.failed_tests.end(&resources, &mut self.findings);
+        for tested in resources.iter().filter(|it| !self.failed_tests.has_failed(&it.name)) {
+            self.findings.end(&[Kind::LastStartFailed], Some(&tested.name));
+        }
         self.resets.test_ends(|name| self.failed_tests.has_failed(name), &mut self.findings);
         self.reply(requester, &Reply::Tested { resources });
     }
@@ -372,13 +377,14 @@ impl Core {
 
     fn notice(&mut self, notice: &Notice) {
         match notice {
-            Notice::Receipt(_) => {
-                self.findings.end(&[Kind::ResetDue, Kind::AwaitsNodes], Some(notice.resource()))
-            }
+            Notice::Receipt(_) => self
+                .findings
+                .end(&[Kind::ResetDue, Kind::AwaitsNodes, Kind::ReceiptNotStored], Some(notice.resource())),
             Notice::FenceFailed { .. } => self.findings.end(&[Kind::ResetDue], Some(notice.resource())),
-            Notice::Armed { .. } => self.findings.end(&[Kind::NotReady], Some(notice.resource())),
             _ => false,
         };
+        self.readiness.notice(notice, &mut self.findings);
+        self.status_checks.notice(notice, &self.plans.config);
         if let Notice::Receipt(receipt) = notice {
             self.watchdog.spare(&receipt.resource);
             self.resets.receipted(&receipt.resource);
@@ -513,7 +519,16 @@ impl Core {
         self.review.step(&self.plans, &self.pump, &self.runs.done);
         self.roll.review(&self.plans.config, &self.pump, &mut self.findings);
         if self.machine.role.is_seat {
-            self.readiness.step(&self.plans.config, &self.pump, &self.runs.done);
+            let launcher = self.runs.launcher(self.site.get());
+            self.readiness.step(&self.plans.config, &self.pump, &launcher, &self.runs.done);
+            self.status_checks.repeat_lagging(&self.plans.config, &self.pump, &launcher, &self.runs.done);
+        }
+        if let Some(why) = self.pump.store_failed() {
+            for (name, view) in self.pump.deadman().views() {
+                if let State::Fencing { token, phase: sitegate_deadman::Phase::Recording, .. } = view.state {
+                    self.findings.begin(Kind::ReceiptNotStored, Some(name), Some(token), why);
+                }
+            }
         }
         self.room.review(&self.plans.config.runtime_dir, &mut self.findings);
         self.publish_findings();

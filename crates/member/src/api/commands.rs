@@ -104,6 +104,8 @@ pub(super) async fn give(
     lines.keep_alive_if_asked(&headers);
     let all: Vec<&Command> =
         if many.is_empty() { vec![&command] } else { many.iter().map(|(_, it)| it).collect() };
+    let caller =
+        Caller { overrides_unready: asked.force && stops::has_unready_target(&api, &all).await?, ..caller };
     let refusal = unmanaged::before(&api, &asked, &all, (&caller, until)).await?;
     let notes = match refusal.map_or(stops::judge(&api, &asked, &all).await?, Err) {
         Ok(notes) => notes,
@@ -165,7 +167,7 @@ pub(super) fn caller(
         return Err(ApiError::bad_request(error, "shorten the reason"));
     }
     let request = request.filter(|request| *request != 0).map_or_else(random, Ok)?;
-    Ok(Caller { who: who.recorded(headers), reason, request })
+    Ok(Caller { who: who.recorded(headers), reason, request, ..Caller::default() })
 }
 
 /// When the caller stops waiting.
@@ -380,7 +382,7 @@ impl Api {
 
     /// Submits a command without progress reports, and waits for its only reply; `None` after a timeout.
     pub(super) async fn ask_once(&self, command: Command) -> Result<Option<Reply>, ApiError> {
-        let caller = Caller { who: String::new(), reason: String::new(), request: 0 };
+        let caller = Caller::default();
         let (id, mut replies) = self.begin(command, caller).await?;
         let mut open = Unanswered(Some((self.handle.clone(), id)));
         let reply = timeout(ASK_WITHIN, replies.recv()).await.ok().flatten();

@@ -553,7 +553,7 @@ impl Explainer {
 fn failover(forecast: &Forecast, holder: &str) -> NextStep {
     let mut what = format!("{}.", forecast.describe(holder).trim_end_matches('.'));
     if forecast.holder_unreachable_ms.is_none() {
-        what.replace_range(..1, "I");
+        what[..1].make_ascii_uppercase();
     }
     NextStep { what, in_ms: forecast.holder_unreachable_ms.and(forecast.within_ms) }
 }

@@ -112,7 +112,9 @@ pub(super) fn remedy(api: &Api, stop: &Stop) -> String {
             format!("correct what `sitegate check` reports at {holder}, and run `sitegate reload` there")
         }
         NoReceipt::BrokenPlan => {
-            format!("put the old programs back, or run `sitegate reload --replace-plan {ticket}` at {holder}")
+            format!(
+                "repair what `sitegate fence test {ticket}` reports at {holder}, or see `sitegate reload --replace-plan {ticket}`"
+            )
         }
         NoReceipt::StopFails => format!("see the problem `stop-fails` of {holder}"),
         NoReceipt::Unstated => format!("clear the problems of {holder}"),

@@ -337,7 +337,8 @@ impl Api {
     }
 }
 
-fn summary(snapshot: &Snapshot, names: &Names, running: Option<usize>) -> Summary {
+fn summary(snapshot: &Snapshot, names: &Names, running: Option<(usize, Option<String>)>) -> Summary {
+    let (running, unsettled) = running.unzip();
     let Counts { holders, armed, paused, failing, .. } = &snapshot.counts;
     let held: BTreeMap<String, usize> = holders
         .iter()
@@ -353,6 +354,7 @@ fn summary(snapshot: &Snapshot, names: &Names, running: Option<usize>) -> Summar
         held,
         armed: *armed,
         running,
+        unsettled: unsettled.flatten(),
         unserved: snapshot.not_running(),
         paused: *paused,
         fence_failing: *failing,

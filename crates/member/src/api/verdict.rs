@@ -73,6 +73,7 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
             let plan = facts.runnable.as_ref().and_then(|plans| plans.get(name));
             let within_ms = plan.and_then(|plan| u64::try_from(plan.within.as_millis()).ok());
             verdict.fence_within_ms = verdict.fence_within_ms.max(within_ms);
+            verdict.sees_only_own_starts |= facts.sees_only_own_starts.contains(name);
             verdict.resets.extend(facts.resetting.get(name).map(ToString::to_string));
             if let Some(why) =
                 model.own_lack_of_receipt(name).filter(|_| asked.command == Kind::Move && !is_new_site)
@@ -90,10 +91,8 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
         }
         let has_check = settings.local.get(name).is_some_and(|local| local.check.is_some());
         let is_final = |why: &TicketRefusal| match why {
-            // A grant ends the rest that follows a failed health check.
-            TicketRefusal::Resting => {
-                asked.command != Kind::Grant && !(has_check && model.rules().may_end_rest(name, names.me()))
-            }
+            // A grant or a move ends the rest that follows a failed health check.
+            TicketRefusal::Resting => false,
             // The caller tests `never` itself, perhaps by a new configuration.
             TicketRefusal::NotConfigured => !settings.local.contains_key(name),
             _ => true,

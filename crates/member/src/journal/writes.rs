@@ -44,7 +44,7 @@ mod tests {
         let mut writes = AttributeWrites::default();
         let mut is_recorded = |name: &str, reason: &str, now| {
             let change = Change { name: name.into(), value: None, at: Date(0), only_if: OnlyIf::default() };
-            let caller = Caller { who: "job".into(), reason: reason.into(), request: 1 };
+            let caller = Caller { who: "job".into(), reason: reason.into(), request: 1, ..Caller::default() };
             writes.is_recorded(&Command::Attribute(db.clone(), site, change), &caller, now)
         };
         assert_eq!((0..360).filter(|_| is_recorded("lag", "", began)).count(), usize::from(RECORDED_MAX));

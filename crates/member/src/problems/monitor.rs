@@ -48,6 +48,9 @@ const ROUND_TRIP_STEP_US: u32 = 5000;
 /// How many earlier outlooks are kept for watches that resume, and for how long.
 const OUTLOOKS_KEPT: (usize, Duration) = (16, Duration::from_secs(30));
 
+/// How many tickets run, and the result of [`Outlook::why_unsettled`].
+type Running = (usize, Option<String>);
+
 /// Assesses the formation. See the module `problems`.
 #[derive(Debug, Default)]
 pub struct Monitor {
@@ -110,7 +113,7 @@ struct Memory {
     dns: Option<(Instant, (String, String))>,
     unused: (Weak<Configuration>, Vec<String>),
     /// A snapshot position and an outlook's generation, and how many tickets ran then.
-    running: Option<((u64, u64), usize)>,
+    running: Option<((u64, u64), Running)>,
 }
 
 /// The inputs of the last survey.
@@ -138,15 +141,17 @@ impl Monitor {
         earlier.into_iter().chain(self.outlook()).find(|outlook| outlook.generation == generation)
     }
 
-    /// How many tickets run. Counting visits them all, so the result is kept until something changes.
-    pub(crate) fn running(&self, snapshot: &Snapshot) -> Option<usize> {
+    /// Counting visits all tickets, so the result is kept until something changes.
+    pub(crate) fn running(&self, snapshot: &Snapshot) -> Option<Running> {
         let outlook = self.outlook()?;
         let key = (snapshot.position, outlook.generation);
-        let kept = self.memory().running;
-        let count =
-            || snapshot.tickets.into_iter().filter(|(name, ticket)| outlook.runs(name, ticket)).count();
+        let kept = self.memory().running.take();
+        let count = || {
+            let running = snapshot.tickets.into_iter().filter(|(name, ticket)| outlook.runs(name, ticket));
+            (running.count(), outlook.why_unsettled(snapshot))
+        };
         let running = kept.filter(|(of, _)| *of == key).map_or_else(count, |(_, running)| running);
-        self.memory().running = Some((key, running));
+        self.memory().running = Some((key, running.clone()));
         Some(running)
     }
 

@@ -266,6 +266,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("fence-test-failed", |it| it.nodes[LYON].find(ProblemId::FenceTestFailed, Some(db()))),
     ("config-error", |it| it.nodes[LYON].find(ProblemId::ConfigError, None)),
     ("stop-fails", |it| it.nodes[PARIS].find(ProblemId::StopFails, Some(db()))),
+    ("start-failed", |it| it.nodes[LYON].find(ProblemId::StartFailed, Some(db()))),
     ("plan-broken", |it| it.nodes[PARIS].find(ProblemId::PlanBroken, Some(db()))),
     ("deputy-silent", |it| it.nodes[LYON].find(ProblemId::DeputySilent, None)),
     ("no-failover-target cannot-acquire", |it| it.nodes[LYON].find(ProblemId::CannotAcquire, None)),
@@ -577,4 +578,54 @@ fn a_manual_ticket_needs_no_renewals() {
         paris.snapshot.view.suspension = Some(suspension);
         assert_eq!(world.after(8)[PARIS].contains("renewals-suspended"), manual.is_none(), "{suspension:?}");
     }
+}
+
+#[test]
+fn a_host_resets_only_if_another_site_would_take_over() {
+    fn want(world: &mut World, intent: Intent) {
+        world.put(&TicketView { intent: Some(Arc::new(intent)), ..held(example::tenancy()) });
+    }
+    let cases: [(&str, Fault, bool); 5] = [
+        ("a ready standby", |_| {}, true),
+        ("revoked", |it| want(it, Intent { wanted: Wanted::Revoked, ..granted() }), true),
+        (
+            "confirmed",
+            |it| it.put(&held(Tenancy { takeover: Takeover::Confirmed, ..example::tenancy() })),
+            true,
+        ),
+        ("paused", |it| want(it, Intent { paused: true, ..granted() }), false),
+        ("a dead standby", |it| it.dead = Some(LYON), false),
+    ];
+    for (case, fault, resets) in cases {
+        let mut world = World::new();
+        fault(&mut world);
+        world.after(10);
+        let Node { monitor, snapshot, .. } = &world.nodes[PARIS];
+        let reason = monitor.outlook().unwrap().facts(snapshot).reason_to_spare_host(&db());
+        assert_eq!(reason.is_none(), resets, "{case}: {reason:?}");
+    }
+}
+
+#[test]
+fn a_ticket_between_two_sites_is_unsettled_before_it_is_a_problem() {
+    let mut world = World::new();
+    let running = |world: &World| world.nodes[LYON].monitor.running(&world.nodes[LYON].snapshot).unwrap();
+    world.after(5);
+    assert_eq!(running(&world), (1, None));
+    world.put(&free(granted()));
+    assert_eq!(running(&world), (0, Some("db is on its way to paris".into())));
+    assert_eq!(world.after(1), [""; 3]);
+}
+
+#[test]
+fn no_attestation_is_asked_for_unless_a_site_could_then_take_over() {
+    let mut world = World::new();
+    world.put(&held(Tenancy { takeover: Takeover::Confirmed, ..example::tenancy() }));
+    world.nodes[LYON].status.standby = Some(Standby::Keep);
+    world.dead = Some(PARIS);
+    let problems = &world.after(80)[TIEBREAK];
+    assert!(
+        problems.contains("ticket-not-running") && !problems.contains("takeover-unconfirmed"),
+        "{problems}"
+    );
 }

@@ -20,6 +20,8 @@ pub struct SiteFacts {
     pub runnable: Option<BTreeMap<TicketName, Fencing>>,
     /// The tickets whose fence only kills their processes.
     pub unfenced: BTreeSet<TicketName>,
+    /// The tickets whose plan fences only the processes that sitegate has started.
+    pub sees_only_own_starts: BTreeSet<TicketName>,
     /// The tickets whose plan can reset the host, each with a clause that describes when.
     pub resetting: BTreeMap<TicketName, Arc<str>>,
     /// The names of the cluster's nodes that keep deadlines; empty if this is the only node.

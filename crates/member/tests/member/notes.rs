@@ -183,7 +183,12 @@ fn what_is_written_down_stays_what_it_is() {
     lines.extend(
         Voted::of(&records()[1], nothing).and_then(|voted| voted.describe(&names)).as_ref().map(line),
     );
-    let caller = |reason: &str| Caller { who: "alice".into(), reason: reason.into(), request: u64::MAX };
+    let caller = |reason: &str| Caller {
+        who: "alice".into(),
+        reason: reason.into(),
+        request: u64::MAX,
+        ..Caller::default()
+    };
     for command in commands() {
         lines.push(line(&describe_command(&command, &caller("drill"), &names)));
     }

@@ -373,7 +373,12 @@ impl Commands {
             _ => false,
         };
         let (&id, pending) = self.pending.iter_mut().find(|(_, pending)| asked(pending))?;
-        if let Some(refusal) = refusal {
+        // The move itself ends a rest. A site that is not ready answers like one whose check fails.
+        let is_overridden = |why| {
+            why == TicketRefusal::Resting
+                || (why == TicketRefusal::CheckFailed && pending.caller.overrides_unready)
+        };
+        if let Some(refusal) = refusal.filter(|why| !is_overridden(*why)) {
             self.answer(cx, id, Reply::Refused(CommandRefusal::Unwilling(from, refusal)));
             return None;
         }

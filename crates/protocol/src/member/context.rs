@@ -300,7 +300,7 @@ impl Context {
         fence_up: bool,
         occasion: Occasion,
     ) -> Option<Hindrance> {
-        self.hindrance(now, ticket, fence_up, occasion).filter(|why| *why != Hindrance::NotReady)
+        self.hindrance(now, ticket, fence_up, occasion).filter(Hindrance::is_firm)
     }
 
     /// Whether `ballot` is so far above this register's promise that its proposer must be faulty.

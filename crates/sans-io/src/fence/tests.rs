@@ -1,4 +1,4 @@
-//! Tests of the fence pump with a hung or failing runtime directory or disk.
+//! Tests of the fence pump with a slow proof, or a hung or failing runtime directory or disk.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -34,7 +34,10 @@ fn at(ms: u64) -> Now {
 
 /// A pump whose only resource, `db`, is fenced by a kill alone.
 fn pump() -> FencePump<Somebody> {
-    let schedule = Schedule { kill_within_ns: KILL.as_nanos(), level_within_ns: vec![] };
+    pump_with(Schedule { kill_within_ns: KILL.as_nanos(), level_within_ns: vec![] })
+}
+
+fn pump_with(schedule: Schedule) -> FencePump<Somebody> {
     let schedules = [(db(), schedule)].into();
     let mut pump = FencePump::new(Deadman::recover(at(0), 1, schedules, BTreeMap::new(), &Leases::new()));
     work(&mut pump, at(0), true);
@@ -156,4 +159,33 @@ fn a_daemon_starts_anew_only_when_that_fences_nothing_and_begins_no_plan_again()
     assert!(!pump.is_settled(), "the lease is withdrawn, and the receipt not written");
     work(&mut pump, at(101), true);
     assert!(pump.is_settled());
+}
+
+#[test]
+fn only_a_clean_stop_gives_the_proof_the_rest_of_the_lease() {
+    let limit = Span::from_secs(1);
+    for (stop, reason, extra) in
+        [(Ok(()), "release", 8), (Ok(()), "revoke", 0), (Err("it hangs"), "release", 0)]
+    {
+        let schedule =
+            Schedule { kill_within_ns: KILL.as_nanos(), level_within_ns: vec![limit.as_nanos(); 2] };
+        let mut pump = pump_with(schedule);
+        let now = at(2000);
+        let begun = |pump: &mut FencePump<Somebody>| {
+            let run = |action| if let FenceAction::Begin(it) = action { Some(it.run()) } else { None };
+            work(pump, now, true).into_iter().find_map(run).unwrap()
+        };
+        armed(&mut pump);
+        pump.stop(now, Somebody(1), db(), Token(5));
+        let run = begun(&mut pump);
+        pump.ended(now, &db(), run, End::Stop(stop.map_err(sitegate_deadman::ActionError::new)));
+        pump.fence(now, Somebody(2), db(), Token(5), Reason::new(reason).unwrap());
+        let run = begun(&mut pump);
+        pump.ended(now, &db(), run, killed());
+        let run = begun(&mut pump);
+        let left = |pump: &FencePump<Somebody>| pump.deadman().next_timeout().unwrap().remaining(now);
+        let usual = left(&pump);
+        assert_eq!(pump.precedes_reset(now, &db(), run, limit), Span::from_secs(extra), "{stop:?} {reason}");
+        assert_eq!(left(&pump), usual.plus(Span::from_secs(extra)));
+    }
 }

@@ -11,12 +11,14 @@ pub enum SiteFault {
     ResetDue,
     /// A start of the ticket would fail.
     NotReady(TicketName),
+    /// The last start of the ticket has failed.
+    StartFailed(TicketName),
     /// A failed stop of the ticket has reset this host.
     ResetHost(TicketName),
     /// A fence of the ticket would end without a receipt.
     NoReceipt(TicketName, NoReceipt),
-    /// The fence of this token waits only for nodes that do not contact the seat.
-    AwaitsNodes(TicketName, Token),
+    /// The fence of this token lacks only a proof that will not come: a silent node's, or a stored receipt.
+    AwaitsExpiry(TicketName, Token),
     /// The service has been down for its `failover-after`.
     FailoverDue(TicketName, Token),
 }
@@ -30,13 +32,14 @@ pub(super) fn sort(findings: impl IntoIterator<Item = SiteFault>) -> (Reviews, T
             SiteFault::CannotArm => reviews.cannot_arm = true,
             SiteFault::ResetDue => reviews.is_reset_due = true,
             SiteFault::NotReady(ticket) => reviews.tickets.or_default(ticket).is_unready = true,
+            SiteFault::StartFailed(ticket) => reviews.tickets.or_default(ticket).has_failed_start = true,
             SiteFault::ResetHost(ticket) => reviews.tickets.or_default(ticket).has_reset_host = true,
             SiteFault::NoReceipt(ticket, why) => {
                 let known = &mut reviews.tickets.or_default(ticket).no_receipt;
                 *known = Some(known.map_or(why, |known| known.min(why)));
             }
-            SiteFault::AwaitsNodes(ticket, token) => {
-                reviews.tickets.or_default(ticket).awaits_silent_nodes = Some(token);
+            SiteFault::AwaitsExpiry(ticket, token) => {
+                reviews.tickets.or_default(ticket).awaits_expiry = Some(token);
             }
             SiteFault::FailoverDue(ticket, token) => drop(failovers.insert(ticket, token)),
         }

@@ -277,7 +277,7 @@ fn member(number: u8) -> MemberId {
 }
 
 fn caller() -> Caller {
-    Caller { who: "test".into(), reason: String::new(), request: 0 }
+    Caller { who: "test".into(), reason: String::new(), request: 0, ..Caller::default() }
 }
 
 fn settings(me: MemberId, tickets: usize) -> Settings {

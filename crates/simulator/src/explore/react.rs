@@ -66,7 +66,12 @@ impl<'a> Reacting<'a> {
             Input::Wake => {}
             Input::Frame(frame) => self.arrive(frame),
             Input::Command(number, command) => {
-                let caller = Caller { who: "operator".into(), reason: String::new(), request: *number };
+                let caller = Caller {
+                    who: "operator".into(),
+                    reason: String::new(),
+                    request: *number,
+                    ..Caller::default()
+                };
                 self.offer(Event::Command(CommandId(*number), command.clone(), caller));
             }
         }

@@ -97,9 +97,17 @@ impl World {
 
     /// The fence daemon's current findings.
     pub(crate) fn findings(&self, i: usize) -> Vec<SiteFault> {
-        let Supervision { failovers, resets, .. } = &self.nodes[i].fence.supervision;
+        let Supervision { failovers, resets, injected, .. } = &self.nodes[i].fence.supervision;
         let failovers = failovers.iter().map(|(name, token)| SiteFault::FailoverDue(name.clone(), *token));
-        failovers.chain(resets.first().map(|_| SiteFault::ResetDue)).collect()
+        failovers.chain(resets.first().map(|_| SiteFault::ResetDue)).chain(injected.clone()).collect()
+    }
+
+    /// Replaces the injected findings of `i`.
+    pub(crate) fn inject_findings(&mut self, i: usize, findings: Vec<SiteFault>) {
+        if self.nodes[i].fence.supervision.injected != findings {
+            self.nodes[i].fence.supervision.injected = findings;
+            self.report_findings(i);
+        }
     }
 
     fn report_findings(&mut self, i: usize) {

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sitegate_api::{Bar, MemberStatus, Standby};
+use sitegate_api::{Bar, MemberStatus, ProblemId, Severity, Standby};
 use sitegate_assess::{
-    OwnServices, PeerReport, Prospects, Readiness, ReportedLink, Seen, Snapshot, Surveyor, example,
+    OwnServices, PeerReport, Prospects, Readiness, ReportedLink, ReportedProblem, Seen, Snapshot, Surveyor,
+    example,
 };
 use sitegate_protocol::{Date, MemberId, StandbyMode, View};
 
@@ -88,7 +89,20 @@ impl World {
             round_trip_us: None,
             presence: None,
         };
+        let failed = prospects.settings.tickets.keys().filter(|it| view.reviews.of(it).has_failed_start);
+        let problems = failed.map(|ticket| ReportedProblem {
+            id: ProblemId::StartFailed,
+            severity: Severity::Warning,
+            ticket: Some(ticket.clone()),
+            member: Some(view.me),
+            started_ms: 0,
+            occurrence: 0,
+            is_summary: false,
+            handover_after_ms: None,
+            text: String::new(),
+        });
         Some(PeerReport {
+            problems: problems.collect(),
             fence_up: view.fence_up,
             suspension: view.suspension.map(|_| Bar::Unheard),
             departing: view.departing,
@@ -96,6 +110,7 @@ impl World {
             refusals: survey.refusals,
             readiness: Readiness {
                 unready: survey.unready,
+                resets: survey.resets,
                 plan_faults: survey.plan_faults,
                 ..Readiness::default()
             },

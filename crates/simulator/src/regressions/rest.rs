@@ -1,6 +1,6 @@
 //! A site that has handed a ticket over after a failed health check.
 
-use sitegate_protocol::{CommandRefusal, Done, Note, Span, TicketRefusal};
+use sitegate_protocol::{Change, Date, Done, Note, OnlyIf, Span, UNMANAGED};
 
 use super::*;
 
@@ -29,12 +29,51 @@ fn usual() -> Plan {
 }
 
 #[test]
-fn a_rest_survives_a_restart() {
+fn a_rest_survives_a_restart_but_not_a_move() {
     let mut s = handed_over(without_check(usual()));
     s.restart_member(PARIS);
     s.run(60 * SECOND);
-    let refusal = CommandRefusal::Unwilling(id_of(PARIS), TicketRefusal::Resting);
-    assert_eq!(s.finish(TIEBREAK, Command::Move(db(), id_of(PARIS))), Reply::Refused(refusal));
+    assert!(rests(&s, PARIS));
+    s.finish(TIEBREAK, Command::Move(db(), id_of(PARIS)));
+    assert_eq!(s.holder(), Some(PARIS));
+}
+
+#[test]
+fn a_site_that_cannot_start_yields_to_one_that_rests() {
+    let mut s = handed_over(without_check(usual()));
+    s.world.nodes[LYON].fails_starts = true;
+    fall_ill(&mut s, LYON);
+    s.wait_for(8 * SECOND, "paris runs it again", |s| s.runs_at(PARIS));
+}
+
+#[test]
+fn a_service_that_is_broken_everywhere_changes_sites_ever_more_rarely() {
+    let mut s = handed_over(without_check(usual()));
+    let takeovers = s.ownership(TIEBREAK).takeovers().count;
+    s.world.nodes.iter_mut().for_each(|node| node.fails_starts = true);
+    fall_ill(&mut s, LYON);
+    let mut tokens = std::collections::BTreeSet::new();
+    for _ in 0..3000 {
+        s.run(100 * MS);
+        tokens.insert(s.ownership(TIEBREAK).token());
+    }
+    assert!((4..16).contains(&tokens.len()), "{tokens:?}");
+    assert_eq!(s.ownership(TIEBREAK).takeovers().count, takeovers);
+}
+
+#[test]
+fn a_service_that_was_unmanaged_resumes_where_it_last_ran() {
+    let mut s = handed_over(without_check(usual()));
+    let value = Some(s.ownership(LYON).token().0.to_string());
+    let change = Change { name: UNMANAGED.into(), value, at: Date(0), only_if: OnlyIf::NONE };
+    s.finish(LYON, Command::Attribute(db(), id_of(LYON), change));
+    s.finish(LYON, Command::Pause(db()));
+    s.isolate(LYON, 20 * SECOND);
+    s.run(40 * SECOND);
+    assert_eq!(s.holder(), None);
+    s.finish(TIEBREAK, Command::Resume(db()));
+    s.run(10 * SECOND);
+    assert_eq!(s.holder(), Some(LYON));
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl Stage {
 }
 
 #[test]
-fn the_last_holder_resumes_at_once_if_the_target_of_a_move_drops_out() {
+fn the_last_holder_resumes_if_the_target_of_a_move_drops_out() {
     for dies in [false, true] {
         let mut s = Stage::with_replica();
         let first = s.token(PARIS);
@@ -70,8 +70,34 @@ fn the_last_holder_resumes_at_once_if_the_target_of_a_move_drops_out() {
             s.find(LYON, &[SiteFault::ResetDue]);
         }
         s.wait_for(10 * SECOND, "paris releases", |s| s.ownership(PARIS).held().is_none());
-        let limit = if dies { 3 * SECOND } else { SECOND };
+        // A silent site keeps its head start, and the time for its check.
+        let limit = if dies { 16 * SECOND } else { SECOND };
         s.wait_for(limit, "paris resumes", |s| s.token(PARIS) > first && s.runs_at(PARIS));
+    }
+}
+
+#[test]
+fn a_move_needs_no_link_between_the_sites() {
+    let mut s = Stage::with_replica();
+    s.isolate_from(PARIS, LYON, 100 * SECOND);
+    s.run(10 * SECOND);
+    s.finish(TIEBREAK, Command::Move(db(), id_of(LYON)));
+    assert_eq!(s.holder(), Some(LYON));
+}
+
+#[test]
+fn only_a_forced_move_goes_to_a_site_that_is_not_ready() {
+    for overrides_unready in [false, true] {
+        let mut s = Stage::with_replica();
+        s.find(LYON, &[SiteFault::NotReady(db())]);
+        s.run(SECOND);
+        let caller = Caller { request: 77, overrides_unready, ..Caller::default() };
+        s.world.deliver(
+            TIEBREAK,
+            Event::Command(CommandId(1_000_000), Command::Move(db(), id_of(LYON)), caller),
+        );
+        s.run(20 * SECOND);
+        assert_eq!(s.holder(), Some(if overrides_unready { LYON } else { PARIS }));
     }
 }
 
@@ -150,11 +176,11 @@ fn only_a_timed_holder_stops_renewing_for_a_silent_node() {
             "a plan that is still running is waited for"
         );
         s.world.nodes[PARIS].fence.running.clear();
-        let own = SiteFault::AwaitsNodes(db(), s.ownership(PARIS).token());
-        s.find(PARIS, &[SiteFault::AwaitsNodes(silent.clone(), token)]);
+        let own = SiteFault::AwaitsExpiry(db(), s.ownership(PARIS).token());
+        s.find(PARIS, &[SiteFault::AwaitsExpiry(silent.clone(), token)]);
         s.run(SECOND);
         assert_ne!(s.state(PARIS), LocalState::Stopping, "the leader goes on to its own fence");
-        s.find(PARIS, &[SiteFault::AwaitsNodes(silent.clone(), token), own]);
+        s.find(PARIS, &[SiteFault::AwaitsExpiry(silent.clone(), token), own]);
         s.run(12 * SECOND);
         assert_eq!(s.token(LYON).is_some(), takeover == Takeover::Timed, "{silent}");
     }

@@ -186,7 +186,7 @@ impl World {
         self.trace(via, || format!("command {id:?} {command:?}"));
         let request = self.rng.next();
         self.record_access(id, &command, request);
-        let caller = Caller { who: "simulator".into(), reason: String::new(), request };
+        let caller = Caller { who: "simulator".into(), reason: String::new(), request, ..Caller::default() };
         self.deliver(via, Event::Command(id, command, caller));
         Some(id)
     }

@@ -37,12 +37,18 @@ fn judge(Snapshot { root, found, table }: &Snapshot) -> Health {
 }
 
 fn of_unit(unit: &Unit, is_root: bool) -> Health {
-    let state = format!("{} is {} ({})", unit.id, unit.active, unit.sub);
+    let exit = unit.main_exit.as_ref().filter(|_| unit.teardown.failure.is_some());
+    let exit = exit.map(|(how, status)| format!(", {how} with {status}; see `journalctl -u {}`", unit.id));
+    let state = format!("{} is {} ({}){}", unit.id, unit.active, unit.sub, exit.unwrap_or_default());
+    let has_succeeded =
+        unit.main_exit.as_ref().is_some_and(|(how, _)| *how == "exited") && unit.teardown.failure.is_none();
     match unit.active.as_str() {
         "active" | "reloading" | "refreshing" => Health::Up,
         // Newer versions pass through `failed-before-auto-restart`.
         "failed" if unit.sub == "failed" => Health::Ended(state),
         "failed" => Health::Down(state),
+        // A worker that exits after some jobs, and is restarted by design.
+        "activating" if has_succeeded && unit.sub.starts_with("auto-restart") => Health::Up,
         // The service has crashed, and waits for RestartSec= or runs its stop commands.
         "activating" if unit.sub.starts_with("auto-restart") => Health::Down(state),
         "deactivating" if unit.teardown.failure.is_some() => Health::Down(state),
@@ -79,6 +85,22 @@ mod tests {
         );
         assert!(matches!(with("inactive", "dead", 0, false), Health::Down(_)));
         assert!(matches!(with("activating", "auto-restart", 0, false), Health::Down(_)));
+    }
+
+    #[test]
+    fn only_a_failed_exit_before_a_restart_is_an_outage() {
+        let mut unit = Unit {
+            id: "a.service".to_owned(),
+            active: "activating".to_owned(),
+            sub: "auto-restart".to_owned(),
+            main_exit: Some(("exited", "0".to_owned())),
+            ..Unit::default()
+        };
+        assert_eq!(of_unit(&unit, true), Health::Up);
+        unit.main_exit = Some(("exited", "3".to_owned()));
+        unit.teardown.failure = Some("exit-code".to_owned());
+        let text = "a.service is activating (auto-restart), exited with 3; see `journalctl -u a.service`";
+        assert_eq!(of_unit(&unit, true), Health::Down(text.to_owned()));
     }
 
     #[test]

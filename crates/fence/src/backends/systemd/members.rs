@@ -36,6 +36,8 @@ pub(super) struct Unit {
     /// condition.
     pub(super) may_be_inactive: bool,
     pub(super) teardown: Teardown,
+    /// How the main process has ended, as in `$EXIT_CODE` and `$EXIT_STATUS`.
+    pub(super) main_exit: Option<(&'static str, String)>,
 }
 
 impl Unit {

@@ -55,6 +55,7 @@ impl Properties {
             pulled_by: self.names(&PULLED_BY),
             stops: self.names(&STOPS),
             may_be_inactive: self.may_be_inactive(),
+            main_exit: self.main_exit(),
             teardown: self.teardown(kind(&id))?,
             id,
         })

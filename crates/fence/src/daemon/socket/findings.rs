@@ -80,6 +80,10 @@ impl Findings {
         self.current.keys().map(|key| self.change(key)).collect()
     }
 
+    pub(crate) fn has(&self, kind: Kind, resource: Option<&Name>) -> bool {
+        self.current.contains_key(&(resource.cloned(), kind))
+    }
+
     pub(crate) fn has_changes(&self) -> bool {
         !self.changed.is_empty()
     }

@@ -91,15 +91,16 @@ impl Monitor {
                 findings.end(&CHECKED, Some(name));
                 let resource = config.resources.get(name);
                 let why = resource.map_or_else(|| why.clone(), |it| with_forecast(why, None, &it.plan));
+                findings.end(&[Kind::LastStartFailed], Some(name));
                 findings.begin(Kind::StartFailed, Some(name), Some(*token), &why);
             }
             Notice::Armed { .. } | Notice::Started { failed: None, .. } => {
-                let ends = if matches!(notice, Notice::Armed { .. }) {
-                    Kind::RunsWithoutTicket
+                let ends: &[Kind] = if matches!(notice, Notice::Armed { .. }) {
+                    &[Kind::RunsWithoutTicket]
                 } else {
-                    Kind::StartFailed
+                    &[Kind::StartFailed, Kind::LastStartFailed]
                 };
-                findings.end(&[ends], Some(name));
+                findings.end(ends, Some(name));
                 if config.resources.get(name).is_some_and(|r| r.status.is_some()) {
                     self.add(name, pump, config.monitor_every);
                 }
@@ -107,7 +108,14 @@ impl Monitor {
             Notice::Fencing { .. } => {
                 self.remove(name);
                 findings.end(&CHECKED, Some(name));
-                findings.end(&[Kind::StartFailed], Some(name));
+                if findings.end(&[Kind::StartFailed], Some(name)) {
+                    findings.begin(
+                        Kind::LastStartFailed,
+                        Some(name),
+                        None,
+                        &format!("see `sitegate fence history {name}`"),
+                    );
+                }
             }
             _ => {}
         }

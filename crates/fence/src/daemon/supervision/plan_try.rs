@@ -1,18 +1,19 @@
 //! Runs a plan short of its reset while the resource stays armed (docs/resets.md).
 //!
-//! The site daemon asks for that before it fences a ticket that has reset another host already. No receipt
+//! The site daemon asks for that before it fences a ticket that no other site would take over. No receipt
 //! follows, and the deadline stays in force.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use sitegate_backend::config::{Config, Level};
 use sitegate_backend::program::Role;
-use sitegate_backend::{Attempt, NoMachine, Verb};
+use sitegate_backend::{Attempt, NoMachine, Verb, leases};
 use sitegate_fence_client::findings::Kind;
-use sitegate_fence_client::wire::{Name, Reason, Token};
-use sitegate_host::clock::boot_ns;
-use tokio::sync::oneshot;
+use sitegate_fence_client::wire::{Name, Reason, Span, Token};
+use sitegate_host::clock::{boot_ns, duration_ns};
+use tokio::sync::{Semaphore, oneshot};
 use tracing::error;
 
 use crate::containment::Containment;
@@ -24,7 +25,11 @@ use crate::daemon::work::runs::Runs;
 
 /// The try of each resource that still counts. Dropping its senders cancels its levels.
 #[derive(Debug, Default)]
-pub(crate) struct PlanTries(BTreeMap<Name, (u64, Vec<oneshot::Sender<()>>)>);
+pub(crate) struct PlanTries {
+    tries: BTreeMap<Name, (u64, Vec<oneshot::Sender<()>>)>,
+    /// Holds the tries to `concurrency`, as fences are. It lives as long as any try does.
+    room: Weak<Semaphore>,
+}
 
 impl PlanTries {
     pub(crate) fn begin(
@@ -53,22 +58,26 @@ impl PlanTries {
             ((level.clone(), attempt), cancel)
         };
         let (levels, cancels) = (0..).zip(plan.levels.iter().take_while(is_tried)).map(prepare).unzip();
-        self.0.insert(resource.clone(), (run, cancels));
+        self.tries.insert(resource.clone(), (run, cancels));
         let containment = runs.programs.containment.clone();
         let kill_within = config.kill_within;
         let done = runs.done.clone();
+        let room = self.room.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(config.concurrency.get())));
+        self.room = Arc::downgrade(&room);
         tokio::spawn(async move {
+            // The semaphore is never closed.
+            let _place = room.acquire().await;
             let failure = try_levels(levels, &containment, kill_within).await;
             tell(&done, Completion::Tried(requester, Tried { resource, run, why, failure })).await;
         });
     }
 
     pub(crate) fn end(&mut self, Tried { resource, run, why, failure }: &Tried, findings: &mut Findings) {
-        if self.0.get(resource).is_none_or(|(current, _)| current != run) {
+        if self.tries.get(resource).is_none_or(|(current, _)| current != run) {
             return;
         }
         let Some(failure) = failure else { return self.cancel(resource, findings) };
-        self.0.remove(resource);
+        self.tries.remove(resource);
         if findings.restate(Kind::StopFails, Some(resource), None, &format!("{why}; {failure}")) {
             error!(ticket = %resource, "cannot stop the service, and keeps the ticket without a reset: {why}; {failure}");
         }
@@ -76,7 +85,7 @@ impl PlanTries {
 
     /// Cancels the resource's try, because the resource is started or fenced, or the try has succeeded.
     pub(crate) fn cancel(&mut self, resource: &Name, findings: &mut Findings) {
-        self.0.remove(resource);
+        self.tries.remove(resource);
         findings.end(&[Kind::StopFails], Some(resource));
     }
 }
@@ -94,6 +103,7 @@ async fn try_levels(
             break;
         }
         let resource = attempt.resource.clone();
+        attempt.environment.deadline = leases::now().after(Span::from_nanos(duration_ns(attempt.within)));
         let _ = containment.kill_while_armed(&resource, kill_within).await;
         let fenced = match level.driver.fence(attempt, &mut NoMachine).await {
             Ok(_) => {

@@ -138,32 +138,32 @@ impl Runs {
     pub(crate) fn level(
         &mut self,
         job: Job<'_>,
-        number: usize,
+        (number, within): (usize, Duration),
         reason: Reason,
         boot: Boot,
         machine: &mut dyn Machine,
     ) {
         let Job { run, name, resource, token, site } = job;
-        let Level { driver, within } = &resource.plan.levels[number];
+        let Level { driver, .. } = &resource.plan.levels[number];
         let launcher = self.launcher(site);
         // A resource that `status` has found running is checked again, to catch a level that reports success
         // and stops nothing.
         let status = (reason == Reason::stray())
             .then(boot_ns)
-            .map(|run| launcher.status(&name, resource, (run, Role::trial(run, 0)), *within / STATUS_SHARE));
+            .map(|run| launcher.status(&name, resource, (run, Role::trial(run, 0)), within / STATUS_SHARE));
         let fence = if matches!(boot, Boot::HasEnded) {
             // A second reboot would prove no more, and would lead to a reboot loop.
             Box::pin(std::future::ready(restarted(&resource.plan)))
         } else {
             let (mut attempt, cancel) =
-                launcher.attempt(Verb::Fence, name.clone(), run.0, Role::Level(run.0), *within);
+                launcher.attempt(Verb::Fence, name.clone(), run.0, Role::Level(run.0), within);
             attempt.token = token;
             attempt.environment.reason = reason;
             self.cancels.insert(run, cancel);
             driver.fence(attempt, machine)
         };
         let done = self.done.clone();
-        let record_within = *within / RECORD_SHARE;
+        let record_within = within / RECORD_SHARE;
         tokio::spawn(async move {
             if let Boot::Ends(recorded) = boot {
                 // The disk may be what has failed.

@@ -24,7 +24,10 @@ pub(super) async fn preview(
     commands: &[(TicketName, Command)],
 ) -> Vec<Progress> {
     // The site runs its checks below.
-    let mut facts = outlook.facts(&observed.snapshot).with(Change::Checked(BTreeSet::new()));
+    let mut facts = outlook
+        .facts(&observed.snapshot)
+        .with(Change::Checked(BTreeSet::new()))
+        .with(Change::Forced(asked.force));
     let (mut routes, mut refusals) = predict(api, (observed, outlook), &mut facts, commands);
     let mut preview = Preview { api, site, notes: Vec::new() };
     let asked = CommandRequest { site: Some(api.shared.names.name(site)), ..asked.clone() };

@@ -83,7 +83,12 @@ async fn purge_once(api: &Api, tickets: Vec<TicketName>) -> Result<(), NotPurged
         listed: profiles(&configuration.formation),
         dry_run: false,
     };
-    let caller = Caller { who: "sitegate".into(), reason: "tickets were forgotten".into(), request: 0 };
+    let caller = Caller {
+        who: "sitegate".into(),
+        reason: "tickets were forgotten".into(),
+        request: 0,
+        ..Caller::default()
+    };
     let (id, mut replies) =
         api.begin(Command::Members(Box::new(request)), caller).await.map_err(|_| NotPurged::Unfinished)?;
     let last_reply = async {

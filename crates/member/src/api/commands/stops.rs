@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use sitegate_api::{CommandRequest, Progress, RefusalCode, ServiceState};
 use sitegate_assess::{Change, Objection, Obstacle, Outlook, Snapshot, Stop};
-use sitegate_protocol::{Command, StandbyMode, TicketName};
+use sitegate_protocol::{Command, Occasion, StandbyMode, TicketName};
 use tokio::time::{Instant, sleep};
 
 use crate::api::error::ApiError;
@@ -21,6 +21,9 @@ pub(super) async fn judge(
 ) -> Result<Result<Vec<Progress>, Progress>, ApiError> {
     if let Command::AttestDead(site, None, _) = commands[0] {
         return stand_down::before_attestation(api, *site).await;
+    }
+    if asked.unmanaged {
+        return super::unmanaged::warnings(api, asked, commands).await.map(Ok);
     }
     if !matches!(
         commands[0],
@@ -38,7 +41,7 @@ pub(super) async fn judge(
         let snapshot = &*observed.snapshot;
         let is_move = matches!(commands[0], Command::Move(..));
         let stops = if is_move {
-            of_move(api, &outlook, snapshot, commands).await
+            of_move(api, &outlook, snapshot, commands, asked.force).await
         } else {
             Ok(of_stop(&outlook, snapshot, commands))
         };
@@ -65,6 +68,16 @@ pub(super) async fn judge(
     }
 }
 
+/// Whether one of `commands` moves a ticket to a site that is not ready.
+pub(super) async fn has_unready_target(api: &Api, commands: &[&Command]) -> Result<bool, ApiError> {
+    let observed = api.look().await?;
+    let outlook = api.outlook(&observed)?;
+    let facts = outlook.facts(&observed.snapshot);
+    let is_unready =
+        |ticket, site| facts.hindrance(ticket, site, Occasion::Held).is_some_and(|why| !why.is_firm());
+    Ok(commands.iter().any(|it| matches!(it, Command::Move(ticket, site) if is_unready(ticket, *site))))
+}
+
 /// Whether the service of a ticket has not started yet.
 pub(super) fn is_starting(outlook: &Outlook, snapshot: &Snapshot) -> impl Fn(&TicketName) -> bool + Copy {
     |name| {
@@ -79,9 +92,10 @@ async fn of_move(
     outlook: &Outlook,
     snapshot: &Snapshot,
     moves: &[&Command],
+    is_forced: bool,
 ) -> Result<Vec<Stop>, Obstacle> {
     let before = outlook.facts(snapshot).with(Change::Checked(BTreeSet::new()));
-    let mut after = before.clone();
+    let mut after = before.clone().with(Change::Forced(is_forced));
     let mut moved = BTreeSet::new();
     for command in moves {
         match after.give(command, |_| false) {

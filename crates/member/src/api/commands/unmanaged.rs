@@ -3,17 +3,23 @@
 //! `pause` sets or deletes it first, and `resume` deletes it last, so the service is never managed in
 //! between.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode};
 use sitegate_protocol::{Caller, Change, Command, Date, OnlyIf, Reply, UNMANAGED};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::request_id::random;
 use crate::api::error::ApiError;
 use crate::api::refusal::refused;
 use crate::api::state::Api;
+use crate::api::verdict::verdict_of;
 
 /// The first version of the wire whose sites know the attribute.
 const VERSION_UNMANAGED: u16 = 6;
+/// How long a pause waits for a holder's warning.
+const VERDICT_WITHIN: Duration = Duration::from_secs(2);
 
 /// Brings the attribute of each ticket of `commands` in line with a `pause`. Returns the refusal, if that
 /// fails.
@@ -30,11 +36,39 @@ pub(super) async fn before(
     }
 }
 
+/// A warning for each holder that would overlook a service that is started by hand.
+pub(super) async fn warnings(
+    api: &Api,
+    asked: &CommandRequest,
+    commands: &[&Command],
+) -> Result<Vec<Progress>, ApiError> {
+    let snapshot = api.look().await?.snapshot;
+    let holder = |command: &&Command| Some(snapshot.ticket(command.ticket()?)?.ownership.held()?.site);
+    let mut warnings = Vec::new();
+    for site in commands.iter().filter_map(holder).collect::<BTreeSet<_>>() {
+        let verdict = timeout(VERDICT_WITHIN, verdict_of(api, site, asked)).await;
+        if matches!(verdict, Ok(Ok(verdict)) if verdict.sees_only_own_starts) {
+            let text = format!(
+                "warning: {} can neither see nor fence a copy of the command that you start by hand. Leave it \
+                 stopped: `sitegate resume` starts it.",
+                api.shared.names.name(site)
+            );
+            warnings.push(Progress::Note { text });
+        }
+    }
+    Ok(warnings)
+}
+
 /// Deletes the attribute after a `resume`. One that is left has no effect.
 pub(super) async fn after<'a>(api: &Api, commands: impl Iterator<Item = &'a Command>, until: Instant) {
     let resumed: Vec<&Command> = commands.filter(|it| matches!(it, Command::Resume(_))).collect();
     if !resumed.is_empty() {
-        let caller = Caller { who: "sitegate".to_owned(), reason: "resumed".to_owned(), request: 0 };
+        let caller = Caller {
+            who: "sitegate".to_owned(),
+            reason: "resumed".to_owned(),
+            request: 0,
+            ..Caller::default()
+        };
         drop(write(api, &resumed, false, (&caller, until)).await);
     }
 }

@@ -5,11 +5,12 @@ use core::cmp::Ordering;
 use sitegate_mutant::planted;
 
 use super::pending::Pending;
+use crate::attributes::is_unmanaged;
 use crate::command::{Command, CommandRefusal, Revocation};
 use crate::ids::TicketName;
 use crate::member::context::Context;
 use crate::ownership::Ownership;
-use crate::value::Intent;
+use crate::value::{Intent, Wanted};
 
 /// The intent that a command asks for. Each command changes only its own fields.
 pub(super) fn next_intent(
@@ -43,7 +44,16 @@ pub(super) fn next_intent(
             Ok(Intent { paused, ..current.revoked(false) })
         }
         Command::Pause(_) => Ok(Intent { paused: true, ..current.clone() }),
-        Command::Resume(_) => Ok(Intent { paused: false, ..current.clone() }),
+        Command::Resume(_) => {
+            // A lease that has ended during work by hand, as at a reboot, leaves the data at its site.
+            let after = ownership.token();
+            let is_lost = ownership.held().is_none() && current.wanted != Wanted::Revoked;
+            let was_unmanaged =
+                |site: &_| is_unmanaged(current.paused, after, cx.attributes(ticket, *site).map(|it| &**it));
+            let last = cx.settings.sites().find(was_unmanaged).filter(|_| is_lost);
+            let wanted = last.map_or(current.wanted, |to| Wanted::Given { to, after });
+            Ok(Intent { paused: false, wanted, ..current.clone() })
+        }
         Command::AttestDead(site, _, _) => {
             if cx.is_heard_since(*site, pending.given) {
                 return Err(CommandRefusal::Heard(*site));

@@ -256,7 +256,7 @@ impl Member {
     ) {
         let (mut site, tickets) = self.site();
         if let Some(local) = tickets.get_mut(ticket) {
-            site.on_successor(now, ticket, local, from, request, refusal.is_none());
+            site.on_successor(now, ticket, local, from, request, refusal);
         }
         let leader = self.cx.settings.dependencies.leaders(ticket).last().unwrap_or(ticket).clone();
         if let Some(Local { poll: Some(poll), state, .. }) = self.tickets.get_mut(&leader)

@@ -199,7 +199,7 @@ fn may_run(cx: &Context, tickets: &Locals, ticket: &TicketName, excuses_silence:
         State::Idle => local.report.as_ref().is_some_and(|it| it.armed.is_some() || it.fencing.is_some()),
         State::Stopped { .. } => false,
         State::Fencing { .. } | State::Leaving(.., Stage::Fencing) if excuses_silence => {
-            cx.reviews.of(ticket).awaits_silent_nodes != Some(cx.ownership(ticket).token())
+            cx.reviews.of(ticket).awaits_expiry != Some(cx.ownership(ticket).token())
         }
         _ => true,
     });

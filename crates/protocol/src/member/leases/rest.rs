@@ -99,6 +99,6 @@ fn passes_again(
     readiness::is_ready(cx, now, ticket, local, soonest)
 }
 
-fn intent_version(cx: &Context, ticket: &TicketName) -> u64 {
+pub(crate) fn intent_version(cx: &Context, ticket: &TicketName) -> u64 {
     cx.intent(ticket).map_or(0, |intent| intent.version)
 }

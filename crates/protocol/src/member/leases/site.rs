@@ -93,11 +93,10 @@ impl Site<'_> {
             State::Held(tenure) => self.step_held(now, ticket, tenure, local, soonest),
             State::Leaving(tenure, why, stage) => {
                 let deadline = deadlines::leaving_until(self.cx, ticket, &tenure, stage);
-                // Silent nodes fence by their own deadlines, so only the expiry of the lease can end this
-                // wait.
+                // No receipt will come, so only the expiry of the lease can end this wait.
                 let is_hopeless = stage == Stage::Fencing
                     && tenure.terms.takeover == Takeover::Timed
-                    && self.cx.reviews.of(ticket).awaits_silent_nodes == Some(tenure.terms.token)
+                    && self.cx.reviews.of(ticket).awaits_expiry == Some(tenure.terms.token)
                     && !planted!(SilentNodeAwaited);
                 if deadline.has_passed(now) || is_hopeless {
                     return self.lose(ticket, tenure, FenceReason::Lost);

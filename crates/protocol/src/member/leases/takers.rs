@@ -61,8 +61,9 @@ pub(crate) fn has_taker(
     successors.iter().any(|site| poll.answers_of(*site).all(|refusal| refusal.is_none()))
 }
 
-/// Whether this site has released `ticket` for another site, and that site is silent or refuses it. The first
-/// question waits for one step, by which a willing site has usually acquired the ticket.
+/// Whether this site has released `ticket` for another site, and that site refuses it. Silence proves
+/// nothing, since only the link between the two may be down. The first question waits for one step, by which
+/// a willing site has usually acquired the ticket.
 pub(crate) fn has_target_dropped_out(
     cx: &mut Context,
     now: Now,
@@ -84,6 +85,5 @@ pub(crate) fn has_target_dropped_out(
     soonest.boot(poll.next);
     // These two refusals end by themselves, or would apply to this site too.
     let is_final = |why: TicketRefusal| !matches!(why, TicketRefusal::Dependency | TicketRefusal::Resting);
-    (cx.is_lately_unheard(now, target) || poll.answers_of(target).flatten().any(is_final))
-        && !planted!(DroppedTargetAwaited)
+    poll.answers_of(target).flatten().any(is_final) && !planted!(DroppedTargetAwaited)
 }

@@ -48,6 +48,10 @@ pub(crate) struct Tenure {
     pub(crate) progress: Progress,
     /// The earliest time for another restart, while none has succeeded.
     pub(crate) restart_at: Boot,
+    /// Whether the last start has failed.
+    pub(crate) has_failed_start: bool,
+    /// Whether the service has been unmanaged since its last start. If it is down, it restarts here.
+    pub(crate) was_unmanaged: bool,
     /// Since when the holder has known of a reason to leave whose register may not be chosen yet.
     pub(crate) uncertain: Option<Boot>,
     /// When a responsive member was first seen not to support the lease.
@@ -72,7 +76,7 @@ pub(crate) enum Progress {
     /// The start hook has succeeded.
     Running,
     /// The resources are unhealthy, and the other sites are being asked whether they would take over.
-    Asking { id: RequestId, open: BTreeSet<MemberId>, until: Boot },
+    Asking { id: RequestId, open: BTreeSet<MemberId>, until: Boot, has_last_resort: bool },
     /// Another site would take over.
     GivingUp,
     /// No site would take over. The ticket's followers are being stopped, so that it can be restarted.
@@ -112,6 +116,8 @@ impl Tenure {
             since: now,
             progress: Progress::Starting,
             restart_at: Boot(0),
+            has_failed_start: false,
+            was_unmanaged: false,
             uncertain: None,
             unsupported: None,
             again: Boot(0),

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use sitegate_types::{Boot, Deadline, Now, Table};
 
 use super::awaited::Awaited;
+use super::flapping::Retreat;
 use super::poll::Poll;
 use super::tenure::Tenure;
 use crate::event::CheckId;
@@ -64,6 +65,8 @@ pub(crate) struct Local {
     pub(crate) resting: Option<Now>,
     /// Whether that rest is the short one after a refused arming.
     pub(crate) rests_briefly: bool,
+    /// The last hand-over after a failed start, until a start succeeds here.
+    pub(crate) retreat: Option<Box<Retreat>>,
     /// Since when the fence daemon has refused every arming.
     pub(crate) refused_since: Option<Now>,
     /// The pending `Settle` requests.

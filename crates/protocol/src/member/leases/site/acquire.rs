@@ -19,6 +19,7 @@ use crate::note::Suspension;
 use crate::order::{FenceReason, Order};
 use crate::ownership::{FreeReason, Ownership, Takeover};
 use crate::refusal::TicketRefusal;
+use crate::rules::SiteState;
 use crate::timer::Soonest;
 use crate::value::{Intent, StandbyMode};
 
@@ -191,13 +192,16 @@ impl Site<'_> {
         preferred: Option<MemberId>,
         soonest: &mut Soonest,
     ) {
-        let is_behind = local.resting.is_some() || self.cx.own_state(ticket, self.fence_up).is_unready;
-        let rank = self.cx.settings.candidate_rank(ticket, preferred, self.cx.me(), is_behind);
         // A follower has no other candidate than the site of its leader.
-        let is_first = self.related.leader.is_some()
-            || local.lapsed
-            || (!is_behind && takers::has_target_dropped_out(self.cx, now, ticket, local, soonest));
-        let rank = if is_first { 0 } else { rank };
+        let rank = if self.related.leader.is_some() || local.lapsed {
+            0
+        } else {
+            let state =
+                SiteState { is_resting: local.resting.is_some(), ..self.cx.own_state(ticket, self.fence_up) };
+            let returns =
+                !state.is_resting && takers::has_target_dropped_out(self.cx, now, ticket, local, soonest);
+            self.cx.rules(now).rank(ticket, preferred, self.cx.me(), state, returns)
+        };
         // All ranks begin to ask about `after` together, so that either all of them wait for it, or none.
         let first = if self.cx.settings.dependencies.needs(ticket).after.is_empty() { rank } else { 0 };
         if self.is_hindered(now, ticket, local, first, soonest)
@@ -400,15 +404,16 @@ impl Site<'_> {
             && intent.is_some_and(|it| it.wanted.preferred() == Some(Some(self.cx.me())));
         let occasion =
             if is_awaited { self.occasion(ticket, local, intent, ownership.token()) } else { Occasion::Held };
-        let hindrance = self.cx.hindrance(now, ticket, self.fence_up, occasion);
+        let hindrance = self
+            .cx
+            .hindrance(now, ticket, self.fence_up, occasion)
+            .filter(|why| why.is_firm() || !is_awaited);
         let rests = local.resting.is_some() && !rest::may_end_early(self.cx, now, ticket);
         let after = self.related.consult(soonest);
         let depends = after == Started::No || self.cx.rules(now).check_leader(ticket, self.cx.me()).is_err();
         let refusal =
             (!is_listed).then_some(TicketRefusal::NotConfigured).or(hindrance.map(|why| why.refusal()));
-        let refusal = refusal
-            .or(rests.then_some(TicketRefusal::Resting))
-            .or(depends.then_some(TicketRefusal::Dependency));
+        let refusal = refusal.or(depends.then_some(TicketRefusal::Dependency));
         let failed = |at: Now| now.since_at_most(at) < CHECK_AGAIN;
         let answer = match (refusal, local.readiness) {
             (Some(refusal), _) => Some(refusal),
@@ -422,7 +427,8 @@ impl Site<'_> {
                 if !is_ready || after == Started::Unknown {
                     return;
                 }
-                None
+                // This refusal comes last, because operators and failed starts override it.
+                rests.then_some(TicketRefusal::Resting)
             }
         };
         for (to, nonce, id) in core::mem::take(&mut local.askers) {

@@ -7,7 +7,7 @@ use sitegate_mutant::planted;
 use sitegate_types::Now;
 
 use super::Site;
-use crate::attributes::Occasion;
+use crate::attributes::{Occasion, is_unmanaged};
 use crate::ids::{MemberId, TicketName, Token};
 use crate::key::Key;
 use crate::member::conditions;
@@ -15,7 +15,7 @@ use crate::member::consensus::round::Aim;
 use crate::member::leases::alone;
 use crate::member::leases::awaited::Presence;
 use crate::member::leases::deadlines;
-use crate::member::leases::flapping;
+use crate::member::leases::flapping::{self, Retreat};
 use crate::member::leases::readiness::{self};
 use crate::member::leases::related::Started;
 use crate::member::leases::rest;
@@ -72,8 +72,18 @@ impl Site<'_> {
         {
             self.start(ticket, &mut tenure);
         }
+        tenure.was_unmanaged |= self.is_unmanaged(ticket, tenure.terms.token);
         self.step_health(now, ticket, &mut tenure, soonest);
         if let Progress::GivingUp = tenure.progress {
+            if tenure.has_failed_start {
+                let version = rest::intent_version(self.cx, ticket);
+                local.retreat = Some(Box::new(Retreat::after(
+                    local.retreat.as_deref(),
+                    now,
+                    tenure.terms.token,
+                    version,
+                )));
+            }
             rest::begin(self.cx, now, ticket, local);
             return self.leave(ticket, tenure, GiveUp::Unhealthy);
         }
@@ -235,20 +245,25 @@ impl Site<'_> {
         soonest.boot(tenure.failback_at());
     }
 
+    fn is_unmanaged(&self, ticket: &TicketName, token: Token) -> bool {
+        self.cx.intent(ticket).is_some_and(|it| {
+            it.paused && is_unmanaged(true, token, self.cx.attributes(ticket, self.cx.me()).map(|it| &**it))
+        })
+    }
+
     /// Handles unhealthy resources: waits for the other sites' answers, and restarts the resources here if
     /// none is willing.
     fn step_health(&mut self, now: Now, ticket: &TicketName, tenure: &mut Tenure, soonest: &mut Soonest) {
         let token = tenure.terms.token;
-        if let Progress::Asking { open, until, .. } = &tenure.progress {
+        if let Progress::Asking { open, until, has_last_resort, .. } = &tenure.progress {
             if !open.is_empty() && now.boot < *until {
                 return soonest.boot(*until);
             }
-            let is_paused = self.cx.intent(ticket).is_some_and(|intent| intent.paused);
-            if crate::attributes::is_unmanaged(
-                is_paused,
-                token,
-                self.cx.attributes(ticket, self.cx.me()).map(|it| &**it),
-            ) {
+            if *has_last_resort && !self.successors(now, ticket).is_empty() {
+                tenure.progress = Progress::GivingUp;
+                return;
+            }
+            if self.is_unmanaged(ticket, token) {
                 return;
             }
             if now.boot < tenure.restart_at {
@@ -305,7 +320,12 @@ impl Site<'_> {
         at_start: bool,
     ) {
         let id = self.cx.request_id();
-        let may_leave = at_start || !flapping::is_at_limit(self.cx, ticket);
+        let may_leave = if at_start {
+            !local.retreat.as_ref().is_some_and(|it| it.is_recent(now, rest::intent_version(self.cx, ticket)))
+        } else {
+            !flapping::is_at_limit(self.cx, ticket)
+                && !local.state.tenure().is_some_and(|it| it.was_unmanaged)
+        };
         let others = if may_leave { self.successors(now, ticket) } else { BTreeSet::new() };
         let wait = self.cx.settings.timing.retry().times(2).plus(self.cx.check_within(ticket));
         let State::Held(tenure) = &mut local.state else { return };
@@ -313,7 +333,8 @@ impl Site<'_> {
         if tenure.terms.token != token || tenure.progress != expected {
             return;
         }
-        tenure.progress = Progress::Asking { id, open: others.clone(), until: now.boot.plus(wait) };
+        tenure.progress =
+            Progress::Asking { id, open: others.clone(), until: now.boot.plus(wait), has_last_resort: false };
         let note = if at_start { Note::StartFailed } else { Note::Unhealthy };
         self.cx.note(note(ticket.clone(), token));
         for site in others {

@@ -276,11 +276,18 @@ impl Site<'_> {
             return None;
         }
         let takeovers = tenancy.takeovers;
+        let is_retreat = local.retreat.as_ref().is_some_and(|it| it.token == token);
         let version = intent.version.max(self.cx.intent(ticket).map_or(0, |i| i.version));
         Some(Ownership::Free {
             last_token: token,
             proof: FreeReason::Receipt,
-            takeovers: flapping::after(self.cx, ticket, takeovers, version, lost && !local.lapsed),
+            takeovers: flapping::after(
+                self.cx,
+                ticket,
+                takeovers,
+                version,
+                lost && !local.lapsed && !is_retreat,
+            ),
         })
     }
 }

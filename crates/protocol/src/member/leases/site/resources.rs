@@ -19,6 +19,7 @@ use crate::message::RequestId;
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceReason, Order};
 use crate::ownership::{Ownership, Tenancy};
+use crate::refusal::TicketRefusal;
 
 impl Site<'_> {
     /// Handles the `ownership` that this site's own round has chosen.
@@ -146,7 +147,10 @@ impl Site<'_> {
         if tenure.terms.token != token || tenure.progress != Progress::Starting {
             return;
         }
+        tenure.has_failed_start = !well;
         if well {
+            local.retreat = None;
+            tenure.was_unmanaged = false;
             tenure.progress = Progress::Running;
             tenure.restart_at = Boot(0);
             self.cx.drive_soon(now, ticket);
@@ -217,16 +221,20 @@ impl Site<'_> {
         local: &mut Local,
         from: MemberId,
         request: RequestId,
-        willing: bool,
+        refusal: Option<TicketRefusal>,
     ) {
         let State::Held(tenure) = &mut local.state else { return };
         match &mut tenure.progress {
-            Progress::Asking { id, open, .. } if *id == request => drop(open.remove(&from)),
+            Progress::Asking { id, open, has_last_resort, .. } if *id == request => {
+                open.remove(&from);
+                // Resting never beats running: a site that cannot start yields to one that merely rests.
+                *has_last_resort |= tenure.has_failed_start && refusal == Some(TicketRefusal::Resting);
+            }
             Progress::Unfit(id) if *id == request => {}
             _ => return,
         }
         // The ticket may have been paused since the question was sent.
-        if willing && conditions::could_take(self.cx, now, ticket, from) {
+        if refusal.is_none() && conditions::could_take(self.cx, now, ticket, from) {
             tenure.progress = Progress::GivingUp;
         }
         self.cx.drive_soon(now, ticket);
