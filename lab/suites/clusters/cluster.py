@@ -4,7 +4,6 @@ import base64
 import contextlib
 import itertools
 import json
-import os
 import subprocess
 import threading
 import time
@@ -39,9 +38,7 @@ def put(guest: Guest, path: str, data: bytes, mode: str = "644") -> None:
 
 
 class Cluster:
-    def __init__(self, programs: Path, directory: Path, software: str, nodes: int = 2) -> None:
-        # Emulated guests that share a core stall for seconds when a change of members renews all connections.
-        self.expire = "12s" if nodes <= len(os.sched_getaffinity(0)) else "30s"
+    def __init__(self, programs: Path, directory: Path, software: str) -> None:
         self.unit, self.software = f"{software}.service", SOFTWARE[software]
         self.programs, self.directory, self.desk = programs, directory, directory / "desk"
         self.guests: dict[str, Guest] = {}
@@ -80,7 +77,7 @@ class Cluster:
 
     def create(self) -> None:
         members = [f"--{'site' if len(name) == 1 else 'arbitrator'}={name}={ADDRESSES[name]}" for name in ("a", "b", "tiebreak")]
-        create = ["create", "lab", *members, "--node-tickets", self.unit, "--expire", self.expire, "--json", "--dir", str(self.desk)]
+        create = ["create", "lab", *members, "--node-tickets", self.unit, "--expire", "12s", "--json", "--dir", str(self.desk)]
         output(self.programs / "sitegate", *create)
 
     def files_of(self, name: str) -> dict[str, str]:

@@ -37,7 +37,7 @@ def run(options: Namespace, directory: Path, _spawn: object, wait: Callable[...,
 
 
 def play(programs: Path, directory: Path, software: str, names: str) -> None:
-    cluster, why = Cluster(programs, directory, software, 3 if "third-node" in names else 2), []
+    cluster, why = Cluster(programs, directory, software), []
     try:
         cluster.start()
         for name in names.split(","):
