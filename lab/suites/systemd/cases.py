@@ -90,7 +90,8 @@ PROVEN = [
             "{name}-skipped.service": "[Unit]\nConditionPathExists=/nowhere\n" + PLAIN + JOIN,
         },
         monitored=(
-            ("systemctl reload {name}; systemctl restart {name}; systemctl kill -s KILL {name}", "monitored.service is failed (failed)"),
+            ("systemctl reload {name}; systemctl restart {name}; systemctl kill -s KILL {name}",
+             "monitored.service is failed (failed), killed with KILL; see `journalctl -u monitored.service`"),
             ("systemctl start {name}", ""),
             ("systemctl stop {name}", "monitored.service is inactive (dead)"),
             ("systemctl start {name}", ""),

@@ -137,10 +137,15 @@ def monitor(ticket: Ticket) -> None:
     """Each step must cause exactly the next change of the fence daemon's findings, so a false alarm fails too."""
     client = Client(ticket.machine, ticket.name)
     client.socket.sendall(b'{"op":"findings"}\n')
-    expect(not (changes := client.next("findings")["changes"]), f"a false alarm after the start: {changes}")
+
+    def own_changes() -> list[Json]:
+        """The units of other cases are broken on purpose."""
+        return [it for it in client.next("findings")["changes"] if it["resource"] in (None, ticket.name)]
+
+    expect(not (changes := own_changes()), f"a false alarm after the start: {changes}")
     for script, why in ticket.case.monitored:
         ticket.shell(script)
-        changes = until("the monitor reports a change", lambda: client.next("findings")["changes"], 20)
+        changes = until("the monitor reports a change", own_changes, 20)
         found = [(change["kind"], (change["finding"] or {}).get("why", "")) for change in changes]
         expect(found == [("service-down", why)], f"after `{script}`, the monitor reports {found}")
     client.close()
