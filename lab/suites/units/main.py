@@ -516,7 +516,9 @@ class Lab:
         self.lyon.run("systemctl", "kill", "-s", "STOP", "dbus")
         began = time.monotonic()
         self.lyon.run("sitegate", "revoke", "app", "--no-wait")
-        until("lyon's machine ends", lambda: not self.lyon.is_running(), 20)
+        until("lyon spares its host, since paris is off", lambda: "stop-fails" in self.lyon.run("sitegate", "status").stdout, 30)
+        self.lyon.run("sitegate", "revoke", "app", "--no-stop", "--no-wait")
+        until("lyon's machine ends", lambda: not self.lyon.is_running(), 30)
         self.says(f"the message bus of lyon hung: `stop` and the level `systemd` failed at their limits, and `reboot` ended the machine "
                   f"within {time.monotonic() - began:.1f} s")
 
