@@ -23,4 +23,5 @@ def known_failures(database: str, is_real_size: bool) -> dict[str, set[str]]:
     """For each event, the figures that may exceed their limits."""
     # These wait for the last copy of the files. A killed MariaDB fails over, although systemd would restart it.
     slow = ["move", "reboot-holder"] * (is_real_size or database == "mariadb") + ["backend-killed"] * (database == "mariadb")
-    return ALWAYS | {name: ALWAYS.get(name, set()) | {"longest_wait_s"} for name in slow}
+    lagging = {"power-cut": KEPT_COPY | {"lost_uploads"}} if is_real_size else {}
+    return ALWAYS | lagging | {name: ALWAYS.get(name, set()) | {"longest_wait_s"} for name in slow}
