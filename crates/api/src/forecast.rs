@@ -36,15 +36,11 @@ impl Forecast {
         let Some(silent_ms) = self.holder_unreachable_ms else {
             let within = self.within_ms.map(|ms| format!(" within {}", at_most(ms))).unwrap_or_default();
             return match &self.successor {
-                Some(site) if self.obstacle.is_some() => {
-                    format!("if {holder} fails now, {site} tries to take over, and may fail{obstacle}")
-                }
                 Some(site) => format!("if {holder} fails now, {site} takes over{within}{loss}{awaits}"),
                 None => format!("if {holder} fails now, no site takes over{obstacle}"),
             };
         };
         let failover = match (&self.successor, self.within_ms) {
-            (Some(site), _) if self.obstacle.is_some() => format!("failover to {site} may fail{obstacle}"),
             (Some(site), Some(ms @ 1..)) => format!("failover to {site} in {}{awaits}", at_most(ms)),
             (Some(site), _) => format!("failover to {site} is due"),
             (None, _) => format!("NO FAILOVER{obstacle}"),

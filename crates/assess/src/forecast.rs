@@ -96,7 +96,7 @@ impl Facts<'_> {
         };
         match outcome {
             Outcome::Starts(Start { site, is_unready: true, .. }) => {
-                forecast.successor = Some(self.prospects.name(site).to_owned());
+                // The site would try, but clients take a successor for a promise.
                 forecast.obstacle = Some(self.prospects.describe_hindrance(site, &Hindrance::NotReady));
             }
             Outcome::Starts(start) => {
