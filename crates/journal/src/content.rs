@@ -103,6 +103,8 @@ contents! {
     "vote" Vote(Vote),
     /// A command was given to this member.
     "command" Command(Command),
+    /// A command about a ticket was refused.
+    "command-refused" CommandRefused(Command),
 
     // Entries about a ticket and its leases.
     /// The check before acquiring failed.

@@ -168,6 +168,8 @@ fn all() -> Vec<Content> {
     all.push(Content::RenewalGap(Gap { gap_ns: 6_200_000_000 }));
     all.extend([Content::DrillBegan, Content::DrillCancelled].map(|kind| kind(TokenDetail { token: TOKEN })));
     all.push(Content::Drilled(Drilled { token: TOKEN, passed: true, recovered_ms: Some(29_400) }));
+    let (command, by, reason) = ("grant".into(), "alice".into(), String::new());
+    all.push(Content::CommandRefused(Command { command, by, reason, request: 7 }));
     all
 }
 

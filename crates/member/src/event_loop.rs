@@ -19,16 +19,16 @@ use sitegate_sans_io::member::{Lane, MemberAction, Next};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
-use tracing::{debug, error};
+use tracing::{debug, error, info};
 
 use crate::daemon::service::Service;
 use crate::journal::content::{Gap, Leap, Until};
 use crate::journal::writes::AttributeWrites;
-use crate::journal::{Content, Draft, Journal, Moment, Voted, describe, describe_command};
+use crate::journal::{Content, Draft, Journal, Moment, Voted, describe, describe_command, describe_refusal};
 use crate::peers::{Frames, Peers};
 use crate::site::{SiteEnd, SiteTask};
 use crate::state::shared::Shared;
-use crate::store::{CommitError, CommitProof, Store};
+use crate::store::{CommitError, CommitProof, Owner, Store};
 
 mod batch;
 mod burst;
@@ -90,6 +90,8 @@ pub struct EventLoop {
     /// The commit that runs.
     committing: Option<Running>,
     commands: BTreeMap<CommandId, mpsc::Sender<Reply>>,
+    /// The pending commands about tickets, for the journal's entry in case of a refusal.
+    refusable: BTreeMap<CommandId, (Command, Caller)>,
     batch: Batch,
     /// The commands of this turn, for the journal.
     commanded: Vec<Draft>,
@@ -101,8 +103,8 @@ pub struct EventLoop {
     boot_began: Option<u64>,
     /// When the newest heartbeat that a quorum has answered was sent.
     last_quorum: Option<Boot>,
-    /// The commit that has failed, while this member stays up for the tickets that need none.
-    failed: Option<CommitError>,
+    /// The commit that has failed, and until when this member stays up to repeat it.
+    failed: Option<(CommitError, Boot)>,
     stopping: bool,
 }
 
@@ -132,6 +134,7 @@ impl EventLoop {
         let (handle, requests) = Handle::new(published);
         let mut look = interval(parts.service.look_every(LOOK_EVERY));
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let owner = Owner::of(&parts.shared.configuration.get());
         let driver = Self {
             pump,
             shared: parts.shared,
@@ -141,11 +144,12 @@ impl EventLoop {
             site: parts.site,
             journal: parts.journal,
             service: parts.service,
-            disk: Disk::start(parts.store, parts.proof)?,
+            disk: Disk::start(parts.store, owner, parts.proof)?,
             alarm: Alarm::new()?,
             look,
             committing: None,
             commands: BTreeMap::new(),
+            refusable: BTreeMap::new(),
             batch: Batch::default(),
             commanded: Vec::new(),
             publisher,
@@ -186,7 +190,7 @@ impl EventLoop {
         if self.pump.is_settled() && !has_input {
             self.flushes.clear();
         }
-        if let Some(failed) = self.failed.take_if(|_| self.stopping) {
+        if let Some((failed, _)) = self.failed.take_if(|(_, until)| self.stopping || now().boot >= *until) {
             return Err(failed.into());
         }
         if self.stopping && self.pump.is_settled() {
@@ -204,7 +208,7 @@ impl EventLoop {
             biased;
             _ = self.look.tick() => self.look_around(),
             () = self.shared.stand_down.notified() => return Err(Ended::StoodDown),
-            done = self.disk.done(), if self.failed.is_none() => self.committed(done)?,
+            done = self.disk.done() => self.committed(done)?,
             Some(frame) = self.frames.prompt.recv(), if room(Lane::Prompt) => self.offer(Event::Frame(frame)),
             Some(event) = next_event(&mut self.site), if room(Lane::Site) => self.offer(event),
             Some(request) = self.requests.recv(), if room_for_requests => self.request(request),
@@ -274,6 +278,12 @@ impl EventLoop {
                     self.note_command(&command, &caller);
                 }
                 self.commands.insert(id, replies);
+                if command.ticket().is_some()
+                    && !command.is_read()
+                    && !matches!(command, Command::Attribute(..))
+                {
+                    self.refusable.insert(id, (command.clone(), caller.clone()));
+                }
                 if !command.is_read() {
                     self.batch.begun(id, Instant::now());
                 }
@@ -281,6 +291,7 @@ impl EventLoop {
             }
             Request::Abandon(id) => {
                 self.commands.remove(&id);
+                self.refusable.remove(&id);
                 self.offer(Event::Abandon(id));
             }
             Request::Reload => self.offer(Event::Reload(self.shared.settings.get())),
@@ -336,17 +347,18 @@ impl EventLoop {
     fn committed(&mut self, done: Option<Result<Committing, CommitError>>) -> Result<(), Ended> {
         let committed = match done.ok_or(Ended::DiskGone)? {
             Ok(committed) => committed,
-            // The pump treats the commit as hanging, so nothing that depends on it is ever done.
-            Err(failed) if self.pump.member().runs_alone() => {
-                error!(
-                    "{}; staying up for the tickets that run alone, and voting no more",
-                    with_causes(&failed)
-                );
-                self.failed = Some(failed);
+            // To the pump the commit hangs, so nothing that depends on it is done meanwhile.
+            Err(failed) => {
+                if self.failed.is_none() {
+                    error!("{}; not voting until the disk works again", with_causes(&failed));
+                    self.failed = Some((failed, self.pump.member().leases_end(now())));
+                }
                 return Ok(());
             }
-            Err(failed) => return Err(failed.into()),
         };
+        if self.failed.take().is_some() {
+            info!("the disk works again: rewrote the store, and repeated the failed commit");
+        }
         if let Some(running) = self.committing.take() {
             self.shared.metrics.commits.took(running.since.elapsed());
             let shared = Arc::clone(&self.shared);
@@ -425,8 +437,12 @@ impl EventLoop {
     fn reply(&mut self, replies: Vec<(CommandId, Reply)>) {
         self.publish_if_settled();
         let mut ended = Vec::new();
+        let mut refused = Vec::new();
         for (id, reply) in replies {
             let last = !matches!(reply, Reply::Recorded);
+            if let (Some((command, caller)), Reply::Refused(_)) = (self.refusable.remove(&id), &reply) {
+                refused.push(describe_refusal(&command, &caller, &self.shared.names));
+            }
             if self.commands.get(&id).is_some_and(|replies| replies.try_send(reply).is_err()) {
                 debug!(id = id.0, "dropped the reply to a command whose client has gone");
             }
@@ -434,6 +450,9 @@ impl EventLoop {
                 self.commands.remove(&id);
                 ended.push(id);
             }
+        }
+        if !refused.is_empty() {
+            self.write_down(refused, now());
         }
         self.batch.ended(&ended, self.requests.len(), Instant::now());
     }

@@ -6,7 +6,7 @@ pub(crate) mod notes;
 mod votes;
 pub(crate) mod writes;
 
-pub use commands::describe_command;
+pub use commands::{describe_command, describe_refusal};
 pub use notes::describe;
 pub(crate) use notes::suspension_reason;
 pub use sitegate_journal::{

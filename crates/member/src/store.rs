@@ -2,8 +2,8 @@
 //! the protocol. Each commit is one transaction.
 //!
 //! `init` creates the store, once; daemons only open it. `Missing` and `Corrupt` are different errors and
-//! neither is ever a "first boot": a member that begins with nothing could vote twice. A failed commit is
-//! final.
+//! neither is ever a "first boot": a member that begins with nothing could vote twice. After a failed
+//! commit, the store takes no other until it has been rewritten.
 //!
 //! | Format | File | Opening it |
 //! |---|---|---|
@@ -33,7 +33,7 @@ mod tests;
 pub use commit_proof::{CommitProof, CommitProofError, withdraw_commit_proof};
 pub use database::{Loaded, Store};
 pub use directory::{create, open, open_once_free, open_with_faults, receive};
-pub(crate) use directory::{identity_in, is_there};
+pub(crate) use directory::{identity_in, is_there, rewrite};
 pub use error::{CommitError, CreateError, OpenError};
 pub use file::FaultPoint;
 pub use layout::{FILE, FORMAT_VERSION};

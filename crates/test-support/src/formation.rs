@@ -186,8 +186,17 @@ impl Formation {
 
     /// From now on, every write of the member at `host` to a file fails.
     pub fn break_disk(&self, host: &str) {
+        self.limit_files(host, Some(0));
+    }
+
+    /// Undoes [`Self::break_disk`].
+    pub fn repair_disk(&self, host: &str) {
+        self.limit_files(host, None);
+    }
+
+    fn limit_files(&self, host: &str, bytes: Option<u64>) {
         let member = Pid::from_child(&self.daemons[host].last().unwrap().0);
-        prlimit(Some(member), Resource::Fsize, Rlimit { current: Some(0), maximum: None }).unwrap();
+        prlimit(Some(member), Resource::Fsize, Rlimit { current: bytes, maximum: None }).unwrap();
     }
 
     /// Kills the member at `host`, and starts it again once `meanwhile` has returned. Its fence daemon keeps

@@ -273,6 +273,7 @@ impl Read {
             | Content::Reloaded(_)
             | Content::ClockLeap(_)
             | Content::Command(_)
+            | Content::CommandRefused(_)
             | Content::CheckFailed(_)
             | Content::Candidate(_)
             | Content::Flapping(_)

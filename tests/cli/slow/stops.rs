@@ -46,10 +46,29 @@ fn a_lone_holder_outlasts_a_failed_commit_and_can_be_left() {
     assert!(formation.status("lyon")["problems"].to_string().contains("disk-fails"));
     formation.fails("lyon", "move db --to lyon", 1, &["cannot write", "attest-dead paris"]);
     assert_eq!(formation.db("lyon"), held);
-    let attested = formation.run("lyon", "attest-dead paris --reason disk --yes-i-have-seen-it-dead");
+    formation
+        .wait_until("tiebreak", "the report", |status| status["problems"].to_string().contains("disk-fails"));
+    let attested = formation.run("tiebreak", "attest-dead paris --reason disk --yes-i-have-seen-it-dead");
     assert!(attested.code == Some(0) && attested.err.contains("has fenced its tickets"), "{attested:?}");
     formation.wait_until("lyon", "the takeover", |status| status["tickets"][0]["holder"] == "lyon");
     assert!(!formation.status("lyon")["problems"].to_string().contains("link-down"));
+}
+
+#[test]
+fn a_failed_commit_is_repeated_without_recovery_peers_and_keeps_the_lease() {
+    let mut formation = with_tickets("without-quorum = \"run\"\ntakeover = \"confirmed\"\n");
+    formation
+        .wait_until("paris", "a lone holder", |it| it["tickets"][0]["forecast"]["running_alone"] == true);
+    let held = formation.db("paris");
+    formation.kill("lyon");
+    formation.break_disk("paris");
+    assert_ne!(formation.run("paris", "attr set db lag 1 --timeout 1s").code, Some(0));
+    formation.repair_disk("paris");
+    formation.ok("paris", "attr set db lag 2");
+    formation.restart_member("paris", |_| {});
+    formation.wait_until("paris", "a vote", |status| status["standing"] == "voting");
+    assert_eq!(formation.ok("paris", "attr get db lag").trim(), "2");
+    assert_eq!(formation.db("paris"), held);
 }
 
 #[test]

@@ -26,6 +26,14 @@ pub fn describe_command(command: &Command, caller: &Caller, names: &Names) -> Dr
     }
 }
 
+/// The entry for a command that was refused.
+#[must_use]
+pub fn describe_refusal(command: &Command, caller: &Caller, names: &Names) -> Draft {
+    let Draft { ticket, member, text, content } = describe_command(command, caller, names);
+    let content = if let Content::Command(it) = content { Content::CommandRefused(it) } else { content };
+    Draft { ticket, member, text: format!("refused: {text}"), content }
+}
+
 /// A command's name, ticket and member, and its request in words.
 fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Option<String>, String) {
     let ticket = |ticket: &sitegate_protocol::TicketName| Some(ticket.to_string());

@@ -70,10 +70,13 @@ impl Attendance {
 
     fn see_one<'s>(&mut self, sighting: &'s Sighting, votes: bool, now: Moment) -> Seen<'s> {
         let Sighting { id, status, link, .. } = sighting;
-        // A site that does not vote sends no heartbeats, so only its connections show that it is up.
+        // A site that does not vote or cannot commit sends no heartbeats, so only its connections show that it is up.
         let is_quiet = !votes
             || status.quarantined
-            || link.report.as_ref().is_some_and(|report| report.standing != Standing::Voting);
+            || link
+                .report
+                .as_ref()
+                .is_some_and(|it| it.standing != Standing::Voting || it.readiness.cannot_commit);
         let is_reachable = status.reachable || (is_quiet && link.is_connected());
         let member = self.members.entry(*id).or_default();
         if is_reachable {

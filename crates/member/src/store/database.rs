@@ -146,6 +146,11 @@ impl Store {
         Ok(tally)
     }
 
+    /// Whether this store has all commits of `failed`, and at most the one more that has failed there.
+    pub(super) fn continues(&self, failed: &Self) -> bool {
+        matches!(self.tally.lsn.0.checked_sub(failed.tally.lsn.0), Some(0 | 1))
+    }
+
     /// Whether a daemon last used the store in another file. False if the file system does not report
     /// creation times.
     ///

@@ -154,21 +154,44 @@ fn migrate(old: File, file: &Path, owner: &Owner, fault_point: FaultPoint) -> Re
     }
     // A later format is reported as such even if the disk is full.
     legacy::split(&bytes).map_err(|error| error.in_file(file))?;
+    let loaded = replace(file, &bytes, owner, fault_point).map_err(OpenError::in_migration)?;
+    info!("migrated the store {}: merged its write-ahead log into the database", file.display());
+    Ok(loaded)
+}
+
+/// Makes `store` usable again after a failed commit, which it may or may not contain afterwards.
+///
+/// After a failed sync, the kernel may count pages as written that never reached the disk. So the contents go
+/// into a new file, where they are verified.
+///
+/// # Errors
+/// If the disk still fails, or the file has lost an earlier commit. The store then stays failed.
+pub(crate) fn rewrite(store: &mut Store, owner: &Owner) -> Result<(), OpenError> {
+    let file = fs::canonicalize(&store.file).map_err(OpenError::failed(&store.file))?;
+    let bytes = fs::read(&file).map_err(OpenError::failed(&file))?;
+    let mut new = replace(&file, &bytes, owner, NO_FAULTS)?.store;
+    if !new.continues(store) {
+        return Err(OpenError::failed(&file)(io::Error::other("the file has lost earlier commits")));
+    }
+    sync_parent(&file).map_err(|error| OpenError::failed(&file)(error.source))?;
+    new.lock = store.lock.take();
+    *store = new;
+    Ok(())
+}
+
+/// Replaces `file` by a new file with the store in `bytes`. The caller syncs the directory.
+fn replace(file: &Path, bytes: &[u8], owner: &Owner, fault_point: FaultPoint) -> Result<Loaded, OpenError> {
+    let metadata = fs::metadata(file).map_err(OpenError::failed(file))?;
     let new = file.with_added_extension("new");
-    let replace = || {
+    let attempt = || {
         let backend = create_like(&metadata, &new, fault_point).map_err(OpenError::failed(file))?;
-        let loaded = Store::load_copy(&bytes, backend, file, owner)?;
+        let loaded = Store::load_copy(bytes, backend, file, owner)?;
         loaded.store.pass_origin_to(&new).map_err(OpenError::failed(file))?;
         fault_point().and_then(|()| fs::rename(&new, file)).map_err(OpenError::failed(file))?;
         Ok(loaded)
     };
-    let loaded = replace().map_err(|error: OpenError| {
-        // This only frees the space: the next attempt replaces the file anyway.
-        let _ = fs::remove_file(&new);
-        error.in_migration()
-    })?;
-    info!("migrated the store {}: merged its write-ahead log into the database", file.display());
-    Ok(loaded)
+    // This only frees the space: the next attempt replaces the file anyway.
+    attempt().inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
 /// Creates the file `new` with the owner, group and mode of `old`.

@@ -1,4 +1,4 @@
-//! Tests with a failing disk: a failed commit is final, and no message that depends on it is sent
+//! Tests with a failing disk: no message that depends on a failed commit is sent
 //! (docs/dev/architecture.md, "Rules").
 
 use std::io;

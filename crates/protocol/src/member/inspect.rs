@@ -185,12 +185,20 @@ impl Member {
         }
     }
 
-    /// Whether this site renews a lease without a quorum, and so without a commit.
+    /// The latest end of the leases that depend on this member, if it commits nothing from `now` on. A lease
+    /// that this site renews without a quorum never ends.
     #[must_use]
-    pub fn runs_alone(&self) -> bool {
-        let renews_itself =
-            |ticket: &TicketName| self.tickets.get(ticket)?.state.tenure().map(|it| it.renews_itself);
-        self.tickets.names().iter().any(|ticket| renews_itself(ticket) == Some(true))
+    pub fn leases_end(&self, now: Now) -> Boot {
+        let end = |ticket: &TicketName| {
+            let own = self.tickets.get(ticket).and_then(|local| local.state.tenure());
+            let held = self.cx.ownership(ticket).held()?;
+            Some(if own.is_some_and(|it| it.renews_itself) {
+                Boot(u64::MAX)
+            } else {
+                now.boot.plus(held.expire)
+            })
+        };
+        self.cx.settings.tickets.keys().filter_map(end).max().unwrap_or(now.boot)
     }
 
     /// The terms in force of the lease that this site renews.

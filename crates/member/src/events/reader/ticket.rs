@@ -102,6 +102,10 @@ impl Ticket {
             Content::Vote(vote) => self.vote(vote, cx),
             Content::Intent(intent) => self.intent(entry, &intent, cx),
             Content::Command(command) => self.command(entry, &command),
+            Content::CommandRefused(command) => {
+                let id = self.id_of(&command);
+                self.commands.retain(|note| note.event.id != id);
+            }
             Content::Acquired(of) => {
                 self.held = Some(of.token);
                 self.failure = None;
@@ -396,12 +400,15 @@ impl Ticket {
             _ => return,
         };
         let what = format!("to be {what}: requested{}", author(&command.by, &command.reason));
-        let id = format!("command:{}:{}", self.name, command.request);
-        let event = self.event(entry, id, EventKind::Requested, &what);
+        let event = self.event(entry, self.id_of(command), EventKind::Requested, &what);
         // Clients repeat a command while the member does not vote.
         if self.commands.last().is_none_or(|last| last.event.text != event.text) {
             self.commands.push(Note { event: event.into(), has_author: true });
         }
+    }
+
+    fn id_of(&self, command: &Command) -> String {
+        format!("command:{}:{}", self.name, command.request)
     }
 
     /// Notes something about the lease `token` at this site, unless it only repeats the last note.
