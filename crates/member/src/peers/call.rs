@@ -29,6 +29,9 @@ pub(super) enum CallError {
     /// The network has failed, or the member is down.
     #[error("{0}")]
     Unreachable(String),
+    /// The member accepts connections, but is too slow for a handshake.
+    #[error("{0}")]
+    Unanswered(String),
     /// Something answers, but with the wrong certificate or protocol, or it does not accept our certificate.
     #[error("{0}")]
     Mismatch(String),
@@ -56,14 +59,16 @@ impl CallError {
     /// One error for several: a refusal if there is one, and else `text`.
     fn of_all<'e>(errors: impl Iterator<Item = &'e Self>, text: String) -> Self {
         let mut is_mismatch = false;
+        let mut otherwise: fn(String) -> Self = Self::Unreachable;
         for error in errors {
             match error {
                 Self::Refused(_) => return error.clone(),
                 Self::Mismatch(_) => is_mismatch = true,
+                Self::Unanswered(_) => otherwise = Self::Unanswered,
                 Self::Unreachable(_) => {}
             }
         }
-        if is_mismatch { Self::Mismatch(text) } else { Self::Unreachable(text) }
+        if is_mismatch { Self::Mismatch(text) } else { otherwise(text) }
     }
 }
 
@@ -144,11 +149,13 @@ impl Call {
         };
         let within = self.pace.connect_within;
         timeout(within, hedged(self.pace.call_again_after, attempt)).await.unwrap_or_else(|_elapsed| {
-            Err(CallError::Unreachable(if was_accepted.load(Ordering::Relaxed) {
-                format!("the peer accepts the connection, but does not answer within {within:?}")
+            Err(if was_accepted.load(Ordering::Relaxed) {
+                CallError::Unanswered(format!(
+                    "the peer accepts the connection, but does not answer within {within:?}"
+                ))
             } else {
-                format!("no answer within {within:?}")
-            }))
+                CallError::Unreachable(format!("no answer within {within:?}"))
+            })
         })
     }
 

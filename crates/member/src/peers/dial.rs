@@ -145,9 +145,11 @@ impl<'a> Dialer<'a> {
             sleep_until(opened + self.spacing).await;
         }
         let mut backoff = BACKOFF_MIN;
+        let mut unanswered = 0_u32;
         loop {
             let began = Instant::now();
-            let call = Call::new(self.peers, self.link, self.lane);
+            let mut call = Call::new(self.peers, self.link, self.lane);
+            call.pace = call.pace.after_unanswered(unanswered);
             let backoff_max = call.pace.backoff_max;
             let error = match call.make().await {
                 Ok(called) => {
@@ -156,11 +158,14 @@ impl<'a> Dialer<'a> {
                 }
                 Err(error) => error,
             };
+            unanswered =
+                if matches!(error, CallError::Unanswered(_)) { unanswered.saturating_add(1) } else { 0 };
             let health = *health.borrow();
             self.failed(&error, health);
             // The time that an unanswered call took counts towards the pause.
             self.rest(backoff.saturating_sub(began.elapsed()).max(BACKOFF_MIN)).await;
-            let is_urgent = matches!(error, CallError::Unreachable(_)) && health != Health::Outdated;
+            let is_urgent = matches!(error, CallError::Unreachable(_) | CallError::Unanswered(_))
+                && health != Health::Outdated;
             backoff = (backoff * 2).min(if is_urgent { backoff_max } else { BACKOFF_MISMATCH_MAX });
         }
     }

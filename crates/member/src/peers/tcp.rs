@@ -52,6 +52,17 @@ impl Pace {
         }
     }
 
+    /// The pace after so many calls in a row that the peer has accepted, but not answered. Each handshake adds
+    /// to the load of a busy peer, so there are fewer of them, and each has more time.
+    pub(super) fn after_unanswered(self, calls: u32) -> Self {
+        if calls == 0 {
+            return self;
+        }
+        let longest = MESSAGE_WITHIN.max(self.connect_within);
+        let connect_within = (self.connect_within * 2 * calls.min(2)).min(longest);
+        Self { connect_within, call_again_after: self.call_again_after.max(connect_within / 4), ..self }
+    }
+
     /// How long after the last write a connection is idle: by then that was acknowledged, or the connection
     /// has ended. The kernel counts `unanswered_max` only from its first retransmission.
     pub(super) fn idle_after(self) -> Duration {
@@ -139,5 +150,8 @@ mod tests {
                 probe_every: ms(375),
             }
         );
+        let after = [0, 1, 2, u32::MAX].map(|calls| pace.after_unanswered(calls));
+        assert_eq!(after.map(|it| it.connect_within), [750, 1500, 3000, 3000].map(ms));
+        assert_eq!(after.map(|it| it.call_again_after), [200, 375, 750, 750].map(ms));
     }
 }

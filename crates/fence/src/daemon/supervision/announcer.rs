@@ -23,7 +23,7 @@ use crate::daemon::socket::findings::Findings;
 use crate::daemon::work::completion::{Completion, tell};
 use crate::daemon::work::launcher::Launcher;
 
-/// The pause after a failure.
+/// The pause after the first failure. It doubles up to [`REPEAT_AFTER`].
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// The pause after a success. A server that was restored from a backup may have lost the announcement.
 const REPEAT_AFTER: Duration = Duration::from_secs(30);
@@ -40,6 +40,8 @@ struct Announced {
     token: Token,
     hooks: Vec<Hook>,
     progress: Progress,
+    /// The failed runs in a row.
+    failures: u32,
 }
 
 #[derive(Debug)]
@@ -75,7 +77,8 @@ impl Announcer {
         self.remove(name, findings);
         if let Some((token, hooks)) = wanted {
             let turn = Turn { at: Boot(boot_ns()), is_urgent: true };
-            let announced = Announced { token, hooks: hooks.clone(), progress: Progress::Waiting(turn) };
+            let announced =
+                Announced { token, hooks: hooks.clone(), progress: Progress::Waiting(turn), failures: 0 };
             self.resources.insert(name.clone(), announced);
             self.schedule.add(turn, name.clone());
         }
@@ -127,8 +130,8 @@ impl Announcer {
         if !matches!(announced.progress, Progress::Running { run: current, .. } if current == run) {
             return;
         }
-        let pause = if failure.is_some() { RETRY_AFTER } else { REPEAT_AFTER };
-        let turn = Turn { at: Boot(boot_ns()).plus(span(pause)), is_urgent: false };
+        announced.failures = if failure.is_some() { announced.failures.saturating_add(1) } else { 0 };
+        let turn = Turn { at: Boot(boot_ns()).plus(span(pause_after(announced.failures))), is_urgent: false };
         announced.progress = Progress::Waiting(turn);
         self.schedule.add(turn, ticket.clone());
         if let Some(why) = failure {
@@ -138,5 +141,21 @@ impl Announcer {
         } else if findings.end(&[Kind::AnnouncementFails], Some(ticket)) {
             info!(%ticket, "clients can find the service again");
         }
+    }
+}
+
+fn pause_after(failures: u32) -> Duration {
+    let Some(doublings) = failures.checked_sub(1) else { return REPEAT_AFTER };
+    RETRY_AFTER.saturating_mul(2_u32.saturating_pow(doublings)).min(REPEAT_AFTER)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn failed_announcements_back_off() {
+        assert_eq!(
+            [0, 1, 2, 4, 5, u32::MAX].map(|it| super::pause_after(it).as_secs()),
+            [30, 2, 4, 16, 30, 30]
+        );
     }
 }
