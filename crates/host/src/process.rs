@@ -139,12 +139,30 @@ pub fn environment(pid: i32, variable: &str) -> Environment {
 fn is_in_exec(pid: i32) -> bool {
     /// `PF_KTHREAD` of the kernel's sched.h.
     const KERNEL_THREAD: u64 = 0x0020_0000;
-    let Ok(line) = fs::read(format!("/proc/{pid}/stat")) else { return false };
-    let Some(after_name) = line.iter().rposition(|b| *b == b')') else { return false };
-    let rest = String::from_utf8_lossy(&line[after_name + 1..]);
-    // The first field after the name is field 3.
-    let field = |number: usize| rest.split_ascii_whitespace().nth(number - 3)?.parse::<u64>().ok();
+    let Some(field) = stat_fields(&format!("/proc/{pid}/stat")) else { return false };
     field(9).is_some_and(|flags| flags & KERNEL_THREAD == 0) && field(51) == Some(0)
+}
+
+/// Whether every thread of the process has begun to exit. It then runs no more of its code, although the kernel
+/// may need seconds to unmap its memory.
+#[must_use]
+pub fn is_exiting(pid: i32) -> bool {
+    /// `PF_EXITING` of the kernel's sched.h.
+    const EXITING: u64 = 0x4;
+    let has_begun = |tid| {
+        let flags = stat_fields(&format!("/proc/{pid}/task/{tid}/stat")).and_then(|field| field(9));
+        flags.is_some_and(|flags| flags & EXITING != 0)
+    };
+    has_begun(pid) && threads(pid).all(has_begun)
+}
+
+/// The numeric fields of a `stat` file, by their numbers in proc(5).
+fn stat_fields(path: &str) -> Option<impl Fn(usize) -> Option<u64> + use<>> {
+    let line = fs::read(path).ok()?;
+    let after_name = line.iter().rposition(|b| *b == b')')?;
+    let rest = String::from_utf8_lossy(&line[after_name + 1..]).into_owned();
+    // The first field after the name is field 3.
+    Some(move |number: usize| rest.split_ascii_whitespace().nth(number - 3)?.parse().ok())
 }
 
 /// The program's name, for messages.
@@ -289,6 +307,18 @@ mod tests {
         }
         assert_eq!(environment(pid, "PATH"), Environment::Lacks);
         child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    #[test]
+    fn only_a_process_in_its_exit_is_exiting() {
+        let mut child = std::process::Command::new("/bin/sleep").arg("600").spawn().unwrap();
+        let pid = Pid::from_child(&child);
+        assert!(!is_exiting(pid.as_raw_pid()) && !is_exiting(i32::MAX));
+        child.kill().unwrap();
+        let options = rustix::process::WaitIdOptions::EXITED | rustix::process::WaitIdOptions::NOWAIT;
+        rustix::process::waitid(rustix::process::WaitId::Pid(pid), options).unwrap();
+        assert!(is_exiting(pid.as_raw_pid()));
         child.wait().unwrap();
     }
 

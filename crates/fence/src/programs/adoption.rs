@@ -88,19 +88,34 @@ pub(crate) fn named_process(file: &Path) -> Result<Process, AdoptError> {
     if ![Some(0), Some(geteuid().as_raw()), process::user(pid)].contains(&Some(owner)) {
         return Err(AdoptError::OtherUser { file: file.to_path_buf(), owner, pid });
     }
-    if metadata.modified().is_ok_and(|written| written + CLOCK_SLACK < earliest_start(process)) {
+    let is_older =
+        || metadata.modified().is_ok_and(|written| written + CLOCK_SLACK < earliest_start(process));
+    if !works_beside(pid, file) && is_older() {
         return Err(AdoptError::Stale { file: file.to_path_buf(), pid });
     }
     Ok(process)
 }
 
+/// Whether the directory of `file` is the working directory of the process, as with a database server. No clock
+/// is needed to know such a process.
+fn works_beside(pid: i32, file: &Path) -> bool {
+    let id = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    file.parent()
+        .and_then(id)
+        .is_some_and(|directory| id(format!("/proc/{pid}/cwd").as_ref()) == Some(directory))
+}
+
 /// The earliest time of day that the clock may have shown when `process` started. The clock is often stepped
-/// forward after a boot, and a file from before that step looks older than it is. The date of /proc is that
-/// of the boot, by the clock of that time.
+/// forward after a boot, and a file from before that step looks older than it is.
+///
+/// /proc bears the date on which the first process started, by the clock of that time. In a container, that is
+/// long after the boot.
 fn earliest_start(process: Process) -> SystemTime {
+    let after_boot = |it: Process| Duration::from_millis(it.started * 1000 / clock_ticks_per_second());
     let booted = SystemTime::now() - Duration::from_nanos(boot_ns());
-    let mounted = std::fs::metadata("/proc").and_then(|it| it.modified()).unwrap_or(booted);
-    booted.min(mounted) + Duration::from_millis(process.started * 1000 / clock_ticks_per_second())
+    let mounted = std::fs::metadata("/proc").and_then(|it| it.modified()).ok();
+    let first = process::stat(1).map(|it| after_boot(it.process)).unwrap_or_default();
+    mounted.and_then(|it| it.checked_sub(first)).map_or(booted, |it| it.min(booted)) + after_boot(process)
 }
 
 #[cfg(test)]
@@ -128,6 +143,15 @@ mod tests {
         fs::copy(&file, &stale).unwrap();
         File::open(&stale).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
         assert!(matches!(named_process(&stale), Err(AdoptError::Stale { .. })));
+        let mut server = std::process::Command::new("/bin/cat");
+        let mut server = server.current_dir(&dir).stdin(std::process::Stdio::piped()).spawn().unwrap();
+        fs::write(&stale, server.id().to_string()).unwrap();
+        File::open(&stale).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        // The command line appears at the end of the exec.
+        let named = std::iter::repeat_with(|| named_process(&stale))
+            .find(|it| !matches!(it, Err(AdoptError::NotRunning(_))));
+        assert_eq!(named.unwrap().unwrap().pid.cast_unsigned(), server.id());
+        server.wait().unwrap();
         std::os::unix::fs::symlink(&file, &link).unwrap();
         for unreadable in [&link, dir.path()] {
             assert!(matches!(named_process(unreadable), Err(AdoptError::Unreadable { .. })));
