@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Instant;
 
+use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::{FencePhase, ResourceState};
 use sitegate_fence_client::wire::{Incarnation, Notice, Token};
 
@@ -50,6 +51,7 @@ async fn a_disk_that_is_full_stops_arming_and_receipts_but_not_fencing() {
         assert!(Instant::now() < until, "still fencing: {db:?}");
     }
     assert!(!is_alive(site.pid("pid").unwrap()));
+    crate::findings::Findings::of(&site).await.are(&[Kind::ReceiptNotStored]).await;
     // Space is freed, and the daemon is restarted.
     assert!(site.terminate().success());
     let (client, _events) = site.up().await;

@@ -184,5 +184,34 @@ mod slow {
         client.fence(db(), Token(1), revoked()).await.unwrap();
         findings.are(&[Kind::LastStartFailed]).await;
         assert_eq!(findings.begun, [Kind::StartFailed, Kind::LastStartFailed]);
+        eventually("the failure is saved", || site.text("state/failed-starts.json").contains("db")).await;
+        site.crash();
+        let (client, _events) = site.up().await;
+        let mut findings = Findings::of(&site).await;
+        findings.are(&[Kind::LastStartFailed]).await;
+        client.test(Some(db())).await.unwrap();
+        findings.are(&[]).await;
+    }
+
+    #[tokio::test]
+    async fn a_status_that_lags_behind_a_clean_stop_is_a_problem_and_no_reason_to_fence_again() {
+        let mut site = Site::new();
+        site.configure_db("touch $D/running", "exit 0", "echo >> $D/fences");
+        let status = site.script("status", "echo >> $D/checks; [ -e $D/running ] || exit 3");
+        let hook = format!("status = {{ command = [\"{status}\"], within = \"60s\" }}\n");
+        fs::write(
+            site.path("fenced.toml"),
+            format!("status-every = \"1h\"\n{}{hook}", site.text("fenced.toml")),
+        )
+        .unwrap();
+        let (client, _events) = site.running(Token(1)).await;
+        let mut findings = Findings::of(&site).await;
+        client.stop(db(), Token(1)).await.unwrap().unwrap();
+        client.fence(db(), Token(1), revoked()).await.unwrap();
+        findings.are(&[Kind::RunsWithoutTicket]).await;
+        checked_thrice(&site).await;
+        set(&site, "running", false);
+        findings.are(&[]).await;
+        assert_eq!(site.text("fences"), "\n");
     }
 }

@@ -43,4 +43,4 @@ pub use sequence::{NoMachine, STEPS_MAX, Step};
 pub use settings::{Descriptor, Effect, HookSyntax, Reach, Settings};
 pub use thread::{off_loop, on_thread};
 pub use value::Table;
-pub use verb::{ENDED, NOT_RUNNING, Verb, report_by};
+pub use verb::{CRASHED, ENDED, NOT_RUNNING, Verb, report_by};

@@ -127,7 +127,8 @@ impl Backend for Sequencer {
     fn monitor(&self, hook: &Sequence, attempt: Attempt) -> Outcome<Health> {
         let walk = Walk::new(hook, attempt);
         Box::pin(async move {
-            let is_down = |health: &Health| matches!(health, Health::Down(_) | Health::Ended(_));
+            let is_down =
+                |health: &Health| matches!(health, Health::Down(_) | Health::Ended(_) | Health::Crashed(_));
             let found = walk.until(|driver, attempt| driver.monitor(attempt), is_down).await?;
             Ok(found.into_iter().rfind(|health| *health != Health::Up).unwrap_or(Health::Up))
         })

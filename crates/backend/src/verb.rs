@@ -14,6 +14,8 @@ const LAST_WORDS_MAX: Duration = Duration::from_millis(300);
 pub const NOT_RUNNING: u8 = 3;
 /// The exit code with which a back end's own helper reports [`Health::Ended`](crate::Health::Ended).
 pub const ENDED: u8 = 5;
+/// The exit code with which a back end's own helper reports [`Health::Crashed`](crate::Health::Crashed).
+pub const CRASHED: u8 = 6;
 
 /// An operation on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

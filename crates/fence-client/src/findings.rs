@@ -121,13 +121,16 @@ pub struct Finding {
     /// For a failover that is due: when the service was last seen running, in nanoseconds of the boot clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_at_ns: Option<u64>,
+    /// For a failover that is due: whether it would lose data, so that the site restarts the service first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarts_here: bool,
 }
 
 impl Finding {
     /// A finding with these fields.
     #[must_use]
     pub fn new(why: String, token: Option<Token>) -> Self {
-        Self { why, token, failover_after_ms: None, running_at_ns: None }
+        Self { why, token, failover_after_ms: None, running_at_ns: None, restarts_here: false }
     }
 }
 

@@ -48,6 +48,7 @@ use crate::durable::{Durable, Duty};
 use crate::event::Event;
 use crate::frame::Header;
 use crate::ids::{Ballot, Incarnation, Life, Lsn, MemberId, Nonce};
+use crate::member::leases::tenure::Failure;
 use crate::message::RequestId;
 use crate::mirror::Mirror;
 use crate::note::Note;
@@ -197,7 +198,8 @@ impl Member {
                 self.changes.abandon(id);
             }
             Event::Checked(ticket, check, result) => self.on_checked(now, &ticket, check, result),
-            Event::Unhealthy(ticket, token) => self.on_unhealthy(now, &ticket, token),
+            Event::Unhealthy(ticket, token) => self.on_unhealthy(now, &ticket, token, Failure::Check),
+            Event::Crashed(ticket, token) => self.on_unhealthy(now, &ticket, token, Failure::Crash),
             Event::Fence(event) => self.on_fence(now, event),
             Event::Reviewed(reviews) => self.on_reviewed(now, &reviews),
             Event::Dated(boot_began) => {

@@ -104,7 +104,7 @@ pub struct SitePump {
     /// The results of the site's self-tests, as last passed to the protocol.
     reviews: Arc<Reviews>,
     /// The failovers that are due, for services that this site does not yet know to have started.
-    failovers: Table<TicketName, Token>,
+    failovers: Table<TicketName, findings::Due>,
     actions: VecDeque<SiteAction>,
 }
 
@@ -166,10 +166,14 @@ impl SitePump {
     /// Reports that a health check has failed too often. Returns whether the ticket was still being checked
     /// under this token.
     pub fn ill(&mut self, ticket: &TicketName, token: Token) -> bool {
-        let matters = self.watched.get(ticket) == Some(&token);
+        self.act_on(ticket, findings::Due { token, restarts_here: false })
+    }
+
+    fn act_on(&mut self, ticket: &TicketName, due: findings::Due) -> bool {
+        let matters = self.watched.get(ticket) == Some(&due.token);
         if matters {
             self.watched.remove(ticket);
-            self.tell(Event::Unhealthy(ticket.clone(), token));
+            self.tell(due.event(ticket.clone()));
         }
         matters
     }
@@ -199,7 +203,7 @@ impl SitePump {
 
     /// Treats a service that has been down for `failover-after` like one that fails its health check.
     fn fail_over_if_due(&mut self, ticket: &TicketName) {
-        if self.failovers.get(ticket).copied().is_some_and(|token| self.ill(ticket, token)) {
+        if self.failovers.get(ticket).copied().is_some_and(|due| self.act_on(ticket, due)) {
             self.failovers.remove(ticket);
             self.actions.push_back(SiteAction::FailsOver(ticket.clone()));
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use sitegate_assess::{Change, Facts, Objection, Obstacle, Outcome, Route};
 use sitegate_protocol::{
-    Command, Done, Event, MemberId, Registers, Reply, Settings, StandbyMode, TicketName, Token,
+    Command, Done, Event, MemberId, NoReceipt, Registers, Reply, Settings, StandbyMode, TicketName, Token,
 };
 use sitegate_sans_io::site::SiteFault;
 
@@ -113,7 +113,7 @@ impl World {
         let via = self.draw_live();
         let (i, site) = self.draw_site();
         let ticket = self.rng.pick(&self.plan.tickets).clone();
-        match self.rng.range(0, 10) {
+        match self.rng.range(0, 13) {
             0 => drop(self.command(via, Command::Standby(site, StandbyMode::Keep))),
             1 => drop(self.command(via, Command::Pause(ticket))),
             2 => drop(self.command(via, Command::Revoke(ticket))),
@@ -125,6 +125,13 @@ impl World {
             5 => self.inject_findings(i, vec![SiteFault::NotReady(ticket)]),
             6 => self.inject_findings(i, vec![SiteFault::StartFailed(ticket)]),
             7 => self.inject_findings(i, vec![SiteFault::ResetHost(ticket)]),
+            8 => self.inject_findings(i, vec![SiteFault::CannotArm]),
+            9 | 10 if self.plan.fence.levels.is_empty() => {}
+            9 => self.inject_findings(i, vec![SiteFault::NoReceipt(ticket, NoReceipt::BrokenPlan)]),
+            10 => {
+                let silent = |it: &TicketName| SiteFault::NoReceipt(it.clone(), NoReceipt::Nodes);
+                self.inject_findings(i, self.plan.tickets.iter().map(silent).collect());
+            }
             _ if self.dead.is_none() && self.nodes.len() > 2 => {
                 self.power_off(via);
                 self.dead = Some(via);

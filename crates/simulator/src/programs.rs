@@ -120,6 +120,7 @@ impl World {
     /// cannot both fail: the machine reboots.
     pub(crate) fn level_end(&mut self, i: usize, name: &Name, level: usize, usual: bool) -> LevelEnd {
         match (self.is_last(level), self.is_stuck(i)) {
+            _ if self.injected_plan_fault(i, name).is_some() => LevelEnd::Failed,
             (true, true) if self.is_confirmed(name) => LevelEnd::Failed,
             (true, true) if self.may_lose_power(i) => LevelEnd::Restarted,
             (false, true) => LevelEnd::Failed,

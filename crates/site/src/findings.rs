@@ -133,6 +133,9 @@ impl FenceFindings {
                 Kind::AwaitsNodes | Kind::ReceiptNotStored => {
                     SiteFault::AwaitsExpiry(ticket.clone()?, found.token?)
                 }
+                Kind::FailoverDue if found.restarts_here => {
+                    SiteFault::RestartDue(ticket.clone()?, found.token?)
+                }
                 Kind::FailoverDue => SiteFault::FailoverDue(ticket.clone()?, found.token?),
                 _ => return None,
             })

@@ -479,7 +479,7 @@ impl SiteLoop {
         let own = late.chain(self.is_store_failed.then_some(SiteFault::CannotArm));
         let mut causes = self.findings.causes();
         causes.retain(
-            |cause| !matches!(cause, SiteFault::FailoverDue(ticket, _) if self.unmanaged.contains(ticket)),
+            |cause| !matches!(cause, SiteFault::FailoverDue(ticket, _) | SiteFault::RestartDue(ticket, _) if self.unmanaged.contains(ticket)),
         );
         self.pump.found(causes.into_iter().chain(own));
     }

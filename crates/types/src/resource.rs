@@ -269,4 +269,6 @@ pub enum Health {
     Down(String),
     /// The service is not running, and nothing on the host is going to restart it.
     Ended(String),
+    /// The service has ended, and a failover would lose data that a restart on this host keeps.
+    Crashed(String),
 }

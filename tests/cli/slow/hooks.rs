@@ -69,6 +69,14 @@ fn the_downtime_of_a_failover_counts_from_when_the_service_last_ran() {
 }
 
 #[test]
+fn a_dead_command_shows_its_exit_code() {
+    let formation = with_command("failover-after = \"1h\"");
+    kill_service(&formation);
+    formation.wait_until("lyon", "the code", |it| it["problems"].to_string().contains("with exit code 137"));
+    formation.ok("paris", "move db --to lyon");
+}
+
+#[test]
 fn an_unmanaged_service_is_restarted_only_after_resume() {
     let formation = with_command("failover-after = \"100ms\"");
     assert!(formation.ok("lyon", "pause db --unmanaged").contains("leaves the service to you"));

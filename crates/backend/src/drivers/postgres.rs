@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use crate::drivers::command::checked;
 use crate::program::Exited;
 use crate::{
-    Attempt, Backend, BackendError, BoxFuture, Descriptor, ENDED, Health, HookSyntax, Keys, Machine,
+    Attempt, Backend, BackendError, BoxFuture, CRASHED, Descriptor, ENDED, Health, HookSyntax, Keys, Machine,
     NOT_RUNNING, Outcome, Presence, Reported, Settings, found,
 };
 
@@ -240,6 +240,7 @@ pub(super) fn health(exited: Exited) -> Result<Health, BackendError> {
         Ok(0) => Ok(Health::Up),
         Ok(NOT_RUNNING) => Ok(Health::Down(exited.tail.trim().to_owned())),
         Ok(ENDED) => Ok(Health::Ended(exited.tail.trim().to_owned())),
+        Ok(CRASHED) => Ok(Health::Crashed(exited.tail.trim().to_owned())),
         _ => Err(BackendError::Exited(exited)),
     }
 }

@@ -1,11 +1,12 @@
 //! The back end `process`: a shell command that runs in the foreground (docs/fencing.md, "Commands").
 //!
-//! A small process, the watcher, is the command's parent and ends with it. So the process table shows whether
-//! the command runs, also to a daemon that has restarted, and no file has to.
+//! A small process, the watcher, is the command's parent, and changes its name when the command ends. So the
+//! process table shows whether the command runs and how it has ended,
+//! also to a daemon that has restarted, and no file has to.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::os::unix::process::CommandExt;
+use std::ffi::{CString, OsString};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitCode};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -26,6 +27,8 @@ use crate::helper;
 pub const SUBCOMMAND: &str = "process";
 /// The watcher's name in process lists.
 const WATCHER: &std::ffi::CStr = c"fenced-watcher";
+/// How the watcher's name begins once the command has ended. The exit code follows, as a shell reports it.
+const EXITED: &str = "fenced-exit-";
 /// The helper's second word, if it is the watcher.
 const WATCH: &str = "watch";
 /// A command that ends sooner has failed to start.
@@ -41,13 +44,13 @@ impl ProcessBackend {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn find_running(self, attempt: Attempt) -> Result<bool, BackendError> {
-        if self.watchers().get(&attempt.resource).is_some_and(|watcher| is_alive(*watcher)) {
+    async fn find_running(&self, attempt: &Attempt) -> Result<bool, BackendError> {
+        if self.watchers().get(&attempt.resource).is_some_and(|it| is_alive(*it) && is_watcher(it.pid)) {
             return Ok(true);
         }
-        let watcher = find_watcher(&processes(&attempt).await?);
+        let watcher = find_watcher(&processes(attempt).await?);
         match watcher {
-            Some(watcher) => self.watchers().insert(attempt.resource, watcher.process),
+            Some(watcher) => self.watchers().insert(attempt.resource.clone(), watcher.process),
             None => self.watchers().remove(&attempt.resource),
         };
         Ok(watcher.is_some())
@@ -75,14 +78,15 @@ impl Backend for ProcessBackend {
             for target in
                 process::tree(keeper, &all).into_iter().filter(|it| ![keeper, watcher.process].contains(it))
             {
-                let sent = process::hold(target)
-                    .and_then(|held| held.map_or(Ok(()), |it| process::signal(&it, Signal::TERM)));
-                sent.map_err(|error| {
+                terminate(target).map_err(|error| {
                     BackendError::other(format!("cannot signal process {}: {error}", target.pid))
                 })?;
             }
             let ended = timeout(attempt.within, async {
                 while is_alive(keeper) {
+                    if exit_code(watcher.process.pid).is_some() {
+                        drop(terminate(watcher.process));
+                    }
                     sleep(POLL).await;
                 }
             });
@@ -94,18 +98,23 @@ impl Backend for ProcessBackend {
     }
 
     fn status(&self, _hook: &Settings, attempt: Attempt) -> Outcome<Presence> {
-        let is_running = self.clone().find_running(attempt);
-        Box::pin(async { Ok(if is_running.await? { Presence::Running } else { Presence::Stopped }) })
+        let backend = self.clone();
+        Box::pin(async move {
+            Ok(if backend.find_running(&attempt).await? { Presence::Running } else { Presence::Stopped })
+        })
     }
 
     fn monitor(&self, _hook: &Settings, attempt: Attempt) -> Outcome<Health> {
-        let is_running = self.clone().find_running(attempt);
-        Box::pin(async {
-            Ok(if is_running.await? {
-                Health::Up
-            } else {
-                Health::Down("the command has ended; its output is in the log of sitegate-fenced".to_owned())
-            })
+        let backend = self.clone();
+        Box::pin(async move {
+            if backend.find_running(&attempt).await? {
+                return Ok(Health::Up);
+            }
+            let code = processes(&attempt).await?.iter().find_map(|stat| exit_code(stat.process.pid));
+            let how = code.map(|code| format!(" with exit code {code}")).unwrap_or_default();
+            Ok(Health::Down(format!(
+                "the command has ended{how}; its output is in the log of sitegate-fenced"
+            )))
         })
     }
 
@@ -136,6 +145,15 @@ fn is_watcher(pid: i32) -> bool {
     process::name(pid).as_bytes() == WATCHER.to_bytes()
 }
 
+/// The exit code of the command, if `pid` is its watcher and it has ended.
+fn exit_code(pid: i32) -> Option<i32> {
+    process::name(pid).strip_prefix(EXITED)?.parse().ok()
+}
+
+fn terminate(target: Process) -> io::Result<()> {
+    process::hold(target)?.map_or(Ok(()), |held| process::signal(&held, Signal::TERM))
+}
+
 fn is_alive(process: Process) -> bool {
     process::stat(process.pid).is_some_and(|now| now.process == process && now.alive())
 }
@@ -157,17 +175,24 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 /// The watcher inherits the command in its environment.
 fn start_watcher() -> io::Result<ExitCode> {
     let mut watcher = Command::new(OWN_PROGRAM).arg0("sitegate-fenced").args([SUBCOMMAND, WATCH]).spawn()?;
-    while watcher.try_wait()?.is_none() && !is_watcher(watcher.id().cast_signed()) {
+    let pid = watcher.id().cast_signed();
+    while watcher.try_wait()?.is_none() && !is_watcher(pid) && exit_code(pid).is_none() {
         thread::sleep(POLL);
     }
     thread::sleep(SETTLES_WITHIN);
-    Ok(if watcher.try_wait()?.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if watcher.try_wait()?.is_none() && is_watcher(pid) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn watch_command(command: &OsString) -> io::Result<ExitCode> {
     // In a process group of its own, so that a `kill 0` in the command spares the watcher.
     let mut shell = helper::command("/bin/sh").arg("-c").arg(command).process_group(0).spawn()?;
     rustix::thread::set_name(WATCHER)?;
-    eprintln!("the command has ended ({})", shell.wait()?);
-    Ok(ExitCode::SUCCESS)
+    let status = shell.wait()?;
+    eprintln!("the command has ended ({status})");
+    let code = status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or_default();
+    rustix::thread::set_name(&CString::new(format!("{EXITED}{code}"))?)?;
+    // The next start or fence ends the watcher.
+    loop {
+        thread::park();
+    }
 }

@@ -138,7 +138,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             Verb::Monitor => match health::health(&call, until).await {
                 Ok(Health::Up) => Ok("up".to_owned()),
                 Ok(Health::Down(why)) => return Err(exit_with(&why, NOT_RUNNING)),
-                Ok(Health::Ended(why)) => return Err(exit_with(&why, ENDED)),
+                Ok(Health::Ended(why) | Health::Crashed(why)) => return Err(exit_with(&why, ENDED)),
                 Ok(Health::Changing(why)) => return Err(exit_with(&why, health::CHANGING)),
                 Err(why) => Err(why),
             },

@@ -46,6 +46,7 @@ use super::socket::queries::{EACH_MAX, Queries, Question};
 use super::socket::requester::Requester;
 use super::socket::status::StatusSource;
 use super::supervision::announcer::Announcer;
+use super::supervision::failed_starts::FailedStarts;
 use super::supervision::failed_tests::FailedTests;
 use super::supervision::monitor::{Monitor, span};
 use super::supervision::plan_test::test_plans;
@@ -80,6 +81,7 @@ pub(super) struct Core {
     pub(super) monitor: Monitor,
     pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
+    pub(super) failed_starts: FailedStarts,
     pub(super) resets: Resets,
     pub(super) readiness: Readiness,
     pub(super) room: Room,
@@ -347,7 +349,7 @@ impl Core {
         }
         self.failed_tests.end(&resources, &mut self.findings);
         for tested in resources.iter().filter(|it| !self.failed_tests.has_failed(&it.name)) {
-            self.findings.end(&[Kind::LastStartFailed], Some(&tested.name));
+            self.failed_starts.forget(&tested.name, &mut self.findings);
         }
         self.resets.test_ends(|name| self.failed_tests.has_failed(name), &mut self.findings);
         self.reply(requester, &Reply::Tested { resources });
@@ -408,6 +410,7 @@ impl Core {
                 self.check_receipt(notice.resource());
             }
             self.monitor.notice(notice, &self.plans.config, &self.pump, &mut self.findings);
+            self.failed_starts.notice(notice, &mut self.findings);
             if matches!(notice, Notice::Armed { .. } | Notice::Started { .. } | Notice::Fencing { .. }) {
                 self.announcer.follow(notice.resource(), &self.plans.config, &self.pump, &mut self.findings);
             }
@@ -489,6 +492,7 @@ impl Core {
         self.findings
             .end_where(|kind, name| kind == Kind::PlanBroken && !self.plans.deferred.contains_key(name));
         self.resets.reconcile(&self.plans.config, &mut self.findings);
+        self.failed_starts.reconcile(&self.plans.config, &mut self.findings);
         self.failed_tests.reconcile(&self.plans.config, &mut self.findings);
         if self.machine.role.is_seat {
             self.monitor.reconcile(&self.plans.config, &self.pump, &mut self.findings);

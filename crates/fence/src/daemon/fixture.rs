@@ -31,6 +31,7 @@ use super::socket::history::History;
 use super::socket::queries::Queries;
 use super::socket::requester::Requester;
 use super::supervision::announcer::Announcer;
+use super::supervision::failed_starts::FailedStarts;
 use super::supervision::failed_tests::FailedTests;
 use super::supervision::monitor::Monitor;
 use super::supervision::readiness::Readiness;
@@ -84,6 +85,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         plan_tries: super::supervision::plan_try::PlanTries::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),
+        failed_starts: FailedStarts::load(dir, &mut findings),
         failed_tests: FailedTests::load(dir, &mut findings),
         readiness: Readiness::default(),
         resets: Resets::load(dir, "this boot", &mut findings),

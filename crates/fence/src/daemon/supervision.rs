@@ -1,11 +1,13 @@
 //! Checks of services, plans and the host, and the announcements of started services.
 
 pub(super) mod announcer;
+pub(super) mod failed_starts;
 pub(super) mod failed_tests;
 pub(super) mod monitor;
 pub(super) mod plan_test;
 pub(super) mod plan_try;
 pub(super) mod readiness;
 pub(super) mod room;
+mod saved;
 pub(super) mod site_checks;
 pub(super) mod status_checks;

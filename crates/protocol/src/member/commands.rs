@@ -24,6 +24,7 @@ use crate::author::Author;
 use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Reply, Revocation};
 use crate::ids::{Epoch, MemberId, Nonce, TicketName, Token};
 use crate::key::Key;
+use crate::member::leases::way_back;
 use crate::membership::Membership;
 use crate::message::{Body, RequestId};
 use crate::ownership::Ownership;
@@ -468,6 +469,15 @@ impl Commands {
                     vacate: Some(token),
                     ..by_sitegate(current, "fails back to the preferred site")
                 })
+            }
+            (Aim::MoveBack(to, token), Some(current)) => {
+                let is_overruled =
+                    current.paused || current.wanted == Wanted::Revoked || current.vacate >= Some(token);
+                if is_overruled || held.token() != token {
+                    return Some(current);
+                }
+                let wanted = Wanted::Given { to, after: token };
+                Some(Intent { wanted, vacate: Some(token), ..by_sitegate(current, way_back::REASON) })
             }
             (Aim::Command(id) | Aim::Grant(id), current) => {
                 self.command_intent(cx, id, ticket, current, held)

@@ -20,3 +20,4 @@ pub(super) mod site;
 pub(super) mod takers;
 pub(super) mod tenure;
 pub(super) mod ticket;
+pub(super) mod way_back;

@@ -145,6 +145,7 @@ pub(super) fn round(proposer: &Proposer, ticket: &TicketName) -> Option<RoundVie
             | Aim::Grant(_)
             | Aim::Complete
             | Aim::Failback(..)
+            | Aim::MoveBack(..)
             | Aim::Members
             | Aim::PauseAfterRecovery => RoundAim::DesiredState,
         },

@@ -38,6 +38,7 @@ impl Lane {
             Event::Fence(_)
             | Event::Checked(..)
             | Event::Unhealthy(..)
+            | Event::Crashed(..)
             | Event::Reload(_)
             | Event::Reviewed(_) => Self::Site,
             Event::Command(..)

@@ -30,6 +30,8 @@ pub enum Liveness {
         failover_after: Option<Span>,
         /// Whether `failover_after` has passed.
         is_due: bool,
+        /// Whether the site restarts the service before it considers a failover.
+        restarts_here: bool,
     },
     /// The check gave no result, for this reason.
     Unknown(String),
@@ -56,11 +58,14 @@ impl Record {
         timed_out: bool,
         terms: Terms,
     ) -> Option<Liveness> {
-        let had_ended = core::mem::replace(&mut self.has_ended, matches!(result, Ok(Health::Ended(_))));
+        let restarts_here = matches!(result, Ok(Health::Crashed(_)));
+        let has_ended = restarts_here || matches!(result, Ok(Health::Ended(_)));
+        let had_ended = core::mem::replace(&mut self.has_ended, has_ended);
         let down = |why, failover_after: Option<Span>, lasted| Liveness::Down {
             why,
             failover_after,
             is_due: failover_after.is_some_and(|after| lasted >= after),
+            restarts_here,
         };
         let (verdict, is_first_down) = match result {
             Ok(Health::Up) => {
@@ -72,10 +77,10 @@ impl Record {
             {
                 return None;
             }
-            Ok(Health::Ended(why)) if had_ended => {
+            Ok(Health::Ended(why) | Health::Crashed(why)) if had_ended => {
                 (down(why, terms.failover_after.map(|_| Span::ZERO), Span::ZERO), false)
             }
-            Ok(Health::Changing(why) | Health::Down(why) | Health::Ended(why)) => {
+            Ok(Health::Changing(why) | Health::Down(why) | Health::Ended(why) | Health::Crashed(why)) => {
                 let lasted = now.since(*self.down_since.get_or_insert(now));
                 (down(why, terms.failover_after, lasted), lasted == Span::ZERO)
             }
@@ -104,8 +109,8 @@ impl Record {
 mod tests {
     use super::*;
 
-    /// The verdicts for checks a second apart, one letter each: up, changing, down, ended (`x`), error,
-    /// timeout. In the result, `-` is no verdict, and `F` is a failover, due after 2 s.
+    /// The verdicts for checks a second apart, one letter each: up, changing, down, ended (`x`), crashed (`r`),
+    /// error, timeout. In the result, `-` is no verdict, and `F` is a failover, due after 2 s.
     fn verdicts(checks: &str) -> String {
         let mut record = Record::default();
         let terms = Terms {
@@ -119,6 +124,7 @@ mod tests {
                 'c' => Ok(Health::Changing(String::new())),
                 'd' => Ok(Health::Down(String::new())),
                 'x' => Ok(Health::Ended(String::new())),
+                'r' => Ok(Health::Crashed(String::new())),
                 _ => Err(String::new()),
             };
             match record.add(
@@ -129,6 +135,7 @@ mod tests {
             ) {
                 None => '-',
                 Some(Liveness::Up) => 'u',
+                Some(Liveness::Down { restarts_here: true, is_due: true, .. }) => 'r',
                 Some(Liveness::Down { failover_after: Some(Span::ZERO), is_due: true, .. }) => 'x',
                 Some(Liveness::Down { is_due: true, .. }) => 'F',
                 Some(Liveness::Down { .. }) => 'd',
@@ -147,6 +154,7 @@ mod tests {
     #[test]
     fn a_service_has_ended_only_if_two_checks_in_a_row_say_so() {
         assert_eq!(verdicts("xuxxudxdxx"), "-u-xu-dFFx");
+        assert_eq!(verdicts("rurr"), "-u-r");
     }
 
     #[test]

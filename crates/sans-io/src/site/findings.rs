@@ -1,6 +1,6 @@
 //! The findings of the fence daemon and of the site itself that change the site's behaviour.
 
-use sitegate_protocol::{NoReceipt, Reviews, Table, TicketName, Token};
+use sitegate_protocol::{Event, NoReceipt, Reviews, Table, TicketName, Token};
 
 /// A finding that the site acts on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -21,10 +21,29 @@ pub enum SiteFault {
     AwaitsExpiry(TicketName, Token),
     /// The service has been down for its `failover-after`.
     FailoverDue(TicketName, Token),
+    /// The service has crashed, and a failover would lose data.
+    RestartDue(TicketName, Token),
+}
+
+/// A service that is down under this token, for long enough to act.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Due {
+    pub(super) token: Token,
+    pub(super) restarts_here: bool,
+}
+
+impl Due {
+    pub(super) fn event(self, ticket: TicketName) -> Event {
+        if self.restarts_here {
+            Event::Crashed(ticket, self.token)
+        } else {
+            Event::Unhealthy(ticket, self.token)
+        }
+    }
 }
 
 /// Sorts `findings` into the protocol's part, and the failovers that are due.
-pub(super) fn sort(findings: impl IntoIterator<Item = SiteFault>) -> (Reviews, Table<TicketName, Token>) {
+pub(super) fn sort(findings: impl IntoIterator<Item = SiteFault>) -> (Reviews, Table<TicketName, Due>) {
     let mut reviews = Reviews::default();
     let mut failovers = Table::default();
     for finding in findings {
@@ -41,7 +60,12 @@ pub(super) fn sort(findings: impl IntoIterator<Item = SiteFault>) -> (Reviews, T
             SiteFault::AwaitsExpiry(ticket, token) => {
                 reviews.tickets.or_default(ticket).awaits_expiry = Some(token);
             }
-            SiteFault::FailoverDue(ticket, token) => drop(failovers.insert(ticket, token)),
+            SiteFault::FailoverDue(ticket, token) => {
+                failovers.insert(ticket, Due { token, restarts_here: false });
+            }
+            SiteFault::RestartDue(ticket, token) => {
+                failovers.insert(ticket, Due { token, restarts_here: true });
+            }
         }
     }
     (reviews, failovers)

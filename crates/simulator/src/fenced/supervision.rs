@@ -3,6 +3,7 @@
 
 use sitegate_deadman::ActionError;
 use sitegate_deadman::State;
+use sitegate_protocol::NoReceipt;
 use sitegate_sans_io::monitor::{Liveness, Terms};
 use sitegate_sans_io::site::SiteFault;
 use sitegate_types::{Activity, Health, Name, Notice, Span};
@@ -85,7 +86,14 @@ impl World {
 
     pub(super) fn supervise(&mut self, i: usize, notice: &Notice) {
         match notice {
-            Notice::Fencing { resource, .. } => self.forget_service(i, resource),
+            Notice::Fencing { resource, token, .. } => {
+                self.forget_service(i, resource);
+                if self.injected_plan_fault(i, resource) == Some(NoReceipt::Nodes) {
+                    let awaits = SiteFault::AwaitsExpiry(resource.clone(), *token);
+                    self.nodes[i].fence.supervision.injected.push(awaits);
+                    self.report_findings(i);
+                }
+            }
             Notice::Receipt(_) | Notice::FenceFailed { .. }
                 if self.nodes[i].fence.supervision.resets.remove(notice.resource()) =>
             {
@@ -108,6 +116,14 @@ impl World {
             self.nodes[i].fence.supervision.injected = findings;
             self.report_findings(i);
         }
+    }
+
+    /// Why every level for `name` fails at `i`. The kill that opens the plan still ends the service.
+    pub(crate) fn injected_plan_fault(&self, i: usize, name: &Name) -> Option<NoReceipt> {
+        self.nodes[i].fence.supervision.injected.iter().find_map(|fault| match fault {
+            SiteFault::NoReceipt(ticket, why) if ticket == name => Some(*why),
+            _ => None,
+        })
     }
 
     fn report_findings(&mut self, i: usize) {

@@ -90,10 +90,12 @@ impl World {
             presence: None,
         };
         let failed = prospects.settings.tickets.keys().filter(|it| view.reviews.of(it).has_failed_start);
-        let problems = failed.map(|ticket| ReportedProblem {
-            id: ProblemId::StartFailed,
+        let failed = failed.map(|ticket| (ProblemId::StartFailed, Some(ticket.clone())));
+        let cannot_arm = view.reviews.cannot_arm.then_some((ProblemId::CannotAcquire, None));
+        let problems = failed.chain(cannot_arm).map(|(id, ticket)| ReportedProblem {
+            id,
             severity: Severity::Warning,
-            ticket: Some(ticket.clone()),
+            ticket,
             member: Some(view.me),
             started_ms: 0,
             occurrence: 0,

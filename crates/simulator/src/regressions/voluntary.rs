@@ -77,6 +77,49 @@ fn the_last_holder_resumes_if_the_target_of_a_move_drops_out() {
 }
 
 #[test]
+fn a_move_whose_start_fails_is_undone_despite_an_auto_prerequisite() {
+    let mut s = Stage::with_replica();
+    let first = s.token(PARIS);
+    s.world.nodes[LYON].fails_starts = true;
+    s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
+    s.wait_for(15 * SECOND, "paris resumes", |s| s.token(PARIS) > first && s.runs_at(PARIS));
+}
+
+#[test]
+fn a_move_is_not_undone_once_the_service_has_run_or_if_holders_keep_the_attribute() {
+    for has_run in [true, false] {
+        let mut s = Stage::with_replica();
+        if !has_run {
+            let only_if = OnlyIf { token: s.token(PARIS), version: None };
+            let change = Change { name: "replica".into(), value: Some("ok".into()), at: Date(0), only_if };
+            s.finish(PARIS, Command::Attribute(db(), id_of(LYON), change));
+        }
+        s.world.nodes[LYON].fails_starts = !has_run;
+        s.finish(TIEBREAK, Command::Move(db(), id_of(LYON)));
+        s.run(5 * SECOND);
+        s.world.nodes[LYON].fails_starts = true;
+        s.world.deliver(LYON, Event::Unhealthy(db(), s.ownership(LYON).token()));
+        s.run(30 * SECOND);
+        assert_eq!(s.holder(), Some(LYON));
+        // The next lease at lyon finds the same desired state.
+        s.isolate(LYON, 20 * SECOND);
+        s.run(60 * SECOND);
+        assert_eq!(s.token(PARIS), None);
+    }
+}
+
+#[test]
+fn a_crash_that_a_failover_would_lose_data_in_is_restarted_in_place_first() {
+    for fails_starts in [false, true] {
+        let mut s = Stage::with_replica();
+        s.world.nodes[PARIS].fails_starts = fails_starts;
+        s.world.deliver(PARIS, Event::Crashed(db(), s.ownership(PARIS).token()));
+        s.run(15 * SECOND);
+        assert!(s.runs_at(if fails_starts { LYON } else { PARIS }), "{fails_starts}");
+    }
+}
+
+#[test]
 fn a_move_needs_no_link_between_the_sites() {
     let mut s = Stage::with_replica();
     s.isolate_from(PARIS, LYON, 100 * SECOND);

@@ -29,7 +29,7 @@ fn judge(Snapshot { root, found, table }: &Snapshot) -> Health {
     for name in found.all.iter().filter(is_started) {
         match of_unit(&table[name], name == root) {
             Health::Up => {}
-            down @ (Health::Down(_) | Health::Ended(_)) => return down,
+            down @ (Health::Down(_) | Health::Ended(_) | Health::Crashed(_)) => return down,
             changing @ Health::Changing(_) => health = changing,
         }
     }

@@ -37,6 +37,7 @@ use crate::daemon::socket::findings::Findings;
 use crate::daemon::socket::history::History;
 use crate::daemon::socket::queries::Queries;
 use crate::daemon::supervision::announcer::Announcer;
+use crate::daemon::supervision::failed_starts::FailedStarts;
 use crate::daemon::supervision::failed_tests::FailedTests;
 use crate::daemon::supervision::monitor::Monitor;
 use crate::daemon::supervision::readiness::Readiness;
@@ -142,6 +143,7 @@ pub(crate) fn set_up(
         plan_tries: crate::daemon::supervision::plan_try::PlanTries::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),
+        failed_starts: FailedStarts::load(&config.state_dir, &mut findings),
         failed_tests: FailedTests::load(&config.state_dir, &mut findings),
         readiness: Readiness::default(),
         resets: Resets::load(&config.state_dir, &boot_id, &mut findings),

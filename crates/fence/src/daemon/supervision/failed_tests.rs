@@ -2,23 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use sitegate_backend::config::{Config, Plan};
-use sitegate_backend::on_thread;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::{Found, TestedResource};
 use sitegate_fence_client::wire::Name;
-use sitegate_host::causes::with_causes;
-use sitegate_host::durable::{self, DurableError};
-use sitegate_host::modes::PRIVATE_FILE;
 use tokio::sync::watch;
-use tracing::warn;
 
+use super::saved;
 use crate::daemon::socket::findings::Findings;
 
-/// The file's name in the state directory. It is private, because failures quote the output of programs.
+/// The file's name in the state directory.
 const FILE_NAME: &str = "failed-tests.json";
 
 type Failures = BTreeMap<Name, Failure>;
@@ -41,16 +37,11 @@ pub(crate) struct FailedTests {
 impl FailedTests {
     /// Reads the file, and keeps it up to date from then on.
     pub(crate) fn load(state_dir: &Path, findings: &mut Findings) -> Self {
-        let path = state_dir.join(FILE_NAME);
-        let failures = read(&path).unwrap_or_else(|error| {
-            warn!("the results of earlier fence tests are lost: {}", with_causes(&error));
-            Failures::new()
-        });
-        for (name, failure) in &failures {
+        let failures =
+            saved::load::<Failures>(state_dir.join(FILE_NAME), "the results of earlier fence tests");
+        for (name, failure) in &*failures.borrow() {
             findings.begin(Kind::TestFailed, Some(name), None, &failure.why);
         }
-        let (failures, changes) = watch::channel(failures);
-        tokio::spawn(write_changes(path, changes));
         Self { failures, testing: BTreeMap::new() }
     }
 
@@ -117,27 +108,4 @@ fn first_failure(tested: &TestedResource) -> Option<String> {
 /// Covers every key of every level. Another release may compute another value, and then forgets the failure.
 fn checksum(plan: &Plan) -> u32 {
     crc32fast::hash(format!("{plan:?}").as_bytes())
-}
-
-fn read(path: &Path) -> Result<Failures, DurableError> {
-    let Some(bytes) = durable::read(path)? else { return Ok(Failures::new()) };
-    serde_json::from_slice(&bytes).map_err(|error| DurableError::on("parse", path)(error.into()))
-}
-
-/// Writes one version at a time, on a thread, because the disk may hang.
-async fn write_changes(path: PathBuf, mut changes: watch::Receiver<Failures>) {
-    while changes.changed().await.is_ok() {
-        let path = path.clone();
-        let failures = changes.borrow_and_update().clone();
-        let writing = on_thread("failed-tests", move || {
-            let bytes = serde_json::to_vec(&failures).expect("JSON can hold names, numbers and text");
-            if let Err(error) = durable::write_with_mode(&path, &bytes, PRIVATE_FILE) {
-                warn!("cannot save the result of the fence test: {}", with_causes(&error));
-            }
-        });
-        match writing {
-            Ok(written) => drop(written.await),
-            Err(error) => warn!("cannot save the result of the fence test: cannot start a thread: {error}"),
-        }
-    }
 }

@@ -91,14 +91,13 @@ impl Monitor {
                 findings.end(&CHECKED, Some(name));
                 let resource = config.resources.get(name);
                 let why = resource.map_or_else(|| why.clone(), |it| with_forecast(why, None, &it.plan));
-                findings.end(&[Kind::LastStartFailed], Some(name));
                 findings.begin(Kind::StartFailed, Some(name), Some(*token), &why);
             }
             Notice::Armed { .. } | Notice::Started { failed: None, .. } => {
                 let ends: &[Kind] = if matches!(notice, Notice::Armed { .. }) {
                     &[Kind::RunsWithoutTicket]
                 } else {
-                    &[Kind::StartFailed, Kind::LastStartFailed]
+                    &[Kind::StartFailed]
                 };
                 findings.end(ends, Some(name));
                 if config.resources.get(name).is_some_and(|r| r.status.is_some()) {
@@ -108,14 +107,7 @@ impl Monitor {
             Notice::Fencing { .. } => {
                 self.remove(name);
                 findings.end(&CHECKED, Some(name));
-                if findings.end(&[Kind::StartFailed], Some(name)) {
-                    findings.begin(
-                        Kind::LastStartFailed,
-                        Some(name),
-                        None,
-                        &format!("see `sitegate fence history {name}`"),
-                    );
-                }
+                findings.end(&[Kind::StartFailed], Some(name));
             }
             _ => {}
         }
@@ -289,9 +281,10 @@ fn report(
                 info!(%ticket, "the service is running again");
             }
         }
-        Liveness::Down { why, failover_after, is_due } => {
+        Liveness::Down { why, failover_after, is_due, restarts_here } => {
             let after = failover_after.map(|after| Duration::from_nanos(after.as_nanos()));
-            let mut finding = Finding::new(with_forecast(&why, after, plan), token);
+            let mut finding =
+                Finding::new(with_forecast(&why, after.filter(|_| !restarts_here), plan), token);
             finding.failover_after_ms = failover_after.map(Span::as_millis);
             findings.end(&[Kind::StatusFails], name);
             if findings.begin_with(Kind::ServiceDown, name, finding) {
@@ -299,10 +292,13 @@ fn report(
             }
             let mut due = Finding::new(why, token);
             due.running_at_ns = running_at.map(|at| at.0);
+            due.restarts_here = restarts_here;
             if let Some(after) = after.filter(|_| is_due)
                 && findings.begin_with(Kind::FailoverDue, name, due)
             {
-                if after.is_zero() {
+                if restarts_here {
+                    warn!(%ticket, "a failover would lose data; requesting a restart");
+                } else if after.is_zero() {
                     warn!(%ticket, "nothing restarts the service; requesting a failover");
                 } else {
                     warn!(%ticket, "the service has been down for {} (failover-after); requesting a failover", period(&after));
@@ -336,6 +332,7 @@ mod tests {
             why: "x".repeat(1000),
             failover_after: resource.failover_after.map(span),
             is_due: false,
+            restarts_here: false,
         };
         let check = Check { resource: name, token: sitegate_types::Token(1), began: Boot(1) };
         report(verdict, (&check, None), &resource.plan, &mut findings);

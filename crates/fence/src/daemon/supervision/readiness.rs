@@ -48,8 +48,7 @@ impl Readiness {
     pub(crate) fn reloaded(&mut self, config: &Config, findings: &mut Findings) {
         self.not_before = None;
         self.unready.retain(|name| config.resources.contains_key(name));
-        let is_own = |kind| KINDS.contains(&kind) || kind == Kind::LastStartFailed;
-        findings.end_where(|kind, name| is_own(kind) && !config.resources.contains_key(name));
+        findings.end_where(|kind, name| KINDS.contains(&kind) && !config.resources.contains_key(name));
     }
 
     /// Voids the result of a resource that changes its state.

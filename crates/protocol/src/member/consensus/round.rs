@@ -51,6 +51,8 @@ pub(crate) enum Aim {
     Complete,
     /// To bring a ticket back to its preferred site.
     Failback(MemberId, Token),
+    /// To undo the move that began the lease with this token.
+    MoveBack(MemberId, Token),
     /// To take the next step of a change of members.
     Members,
     /// To pause a ticket after the majority was lost.

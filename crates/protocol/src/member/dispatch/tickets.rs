@@ -14,6 +14,7 @@ use crate::member::leases::related::Related;
 use crate::member::leases::renewer::Renewer;
 use crate::member::leases::silence::{self};
 use crate::member::leases::site::Site;
+use crate::member::leases::tenure::Failure;
 use crate::member::leases::ticket::{Local, Locals, Readiness, State, Waiter};
 use crate::member::manual::claims;
 use crate::member::manual::site::ManualSite;
@@ -141,14 +142,14 @@ impl Member {
         self.silences.set_timer(&mut self.cx, &self.acceptor, site);
     }
 
-    pub(crate) fn on_unhealthy(&mut self, now: Now, ticket: &TicketName, token: Token) {
+    pub(crate) fn on_unhealthy(&mut self, now: Now, ticket: &TicketName, token: Token, failure: Failure) {
         let (mut site, tickets) = self.manual_site();
         if let Some(local) = tickets.get_mut(ticket) {
             site.on_unhealthy(now, ticket, local, token);
         }
         let (mut site, tickets) = self.site();
         if let Some(local) = tickets.get_mut(ticket) {
-            site.on_unhealthy(now, ticket, local, token, false);
+            site.on_unhealthy(now, ticket, local, token, failure);
         }
     }
 

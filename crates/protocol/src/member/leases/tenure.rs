@@ -7,7 +7,7 @@ use alloc::collections::BTreeSet;
 use sitegate_types::{Boot, Deadline, Now, Span};
 
 use super::countdown::Countdown;
-use crate::ids::{Ballot, CohortId, MemberId};
+use crate::ids::{Ballot, CohortId, MemberId, Token};
 use crate::member::consensus::votes::Votes;
 use crate::message::RequestId;
 use crate::ownership::Tenancy;
@@ -50,6 +50,9 @@ pub(crate) struct Tenure {
     pub(crate) restart_at: Boot,
     /// Whether the last start has failed.
     pub(crate) has_failed_start: bool,
+    /// The token of the lease before, until the service has started under this one. It is known only for
+    /// tickets with prerequisites, and not after a restart.
+    pub(crate) unstarted_since: Option<Token>,
     /// Whether the service has been unmanaged since its last start. If it is down, it restarts here.
     pub(crate) was_unmanaged: bool,
     /// Since when the holder has known of a reason to leave whose register may not be chosen yet.
@@ -88,6 +91,15 @@ pub(crate) enum Progress {
     Unfit(RequestId),
 }
 
+/// How the service of a held ticket has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    Start,
+    Check,
+    /// A failover would lose data, so only a failed restart leads to one.
+    Crash,
+}
+
 impl Tenure {
     /// Begins a lease. To avoid bouncing, a failback waits for `failback_at`, and until the ticket has been
     /// held for E + A.
@@ -117,6 +129,7 @@ impl Tenure {
             progress: Progress::Starting,
             restart_at: Boot(0),
             has_failed_start: false,
+            unstarted_since: None,
             was_unmanaged: false,
             uncertain: None,
             unsupported: None,

@@ -20,8 +20,9 @@ use crate::member::leases::readiness::{self};
 use crate::member::leases::related::Started;
 use crate::member::leases::rest;
 use crate::member::leases::takers;
-use crate::member::leases::tenure::{Progress, START_AGAIN, Tenure};
+use crate::member::leases::tenure::{Failure, Progress, START_AGAIN, Tenure};
 use crate::member::leases::ticket::{Local, Readiness, State};
+use crate::member::leases::way_back;
 use crate::membership::MemberStatus;
 use crate::message::{Body, RequestId};
 use crate::note::{GiveUp, Note};
@@ -75,6 +76,20 @@ impl Site<'_> {
         tenure.was_unmanaged |= self.is_unmanaged(ticket, tenure.terms.token);
         self.step_health(now, ticket, &mut tenure, soonest);
         if let Progress::GivingUp = tenure.progress {
+            if let Some(site) = way_back::target(self.cx, now, ticket, &tenure) {
+                self.begin_round(
+                    now,
+                    &Key::Intent(ticket.clone()),
+                    0,
+                    Aim::MoveBack(site, tenure.terms.token),
+                );
+                soonest.boot(now.boot.plus(self.cx.settings.timing.retry()));
+                return State::Held(tenure);
+            }
+            // The move back may not be chosen yet.
+            if self.cx.intent(ticket).is_some_and(|it| it.vacate >= Some(tenure.terms.token)) {
+                return State::Held(tenure);
+            }
             if tenure.has_failed_start {
                 let version = rest::intent_version(self.cx, ticket);
                 local.retreat = Some(Box::new(Retreat::after(
@@ -317,22 +332,25 @@ impl Site<'_> {
         ticket: &TicketName,
         local: &mut Local,
         token: Token,
-        at_start: bool,
+        failure: Failure,
     ) {
+        let at_start = failure == Failure::Start;
         let id = self.cx.request_id();
         let may_leave = if at_start {
             !local.retreat.as_ref().is_some_and(|it| it.is_recent(now, rest::intent_version(self.cx, ticket)))
         } else {
-            !flapping::is_at_limit(self.cx, ticket)
+            failure == Failure::Check
+                && !flapping::is_at_limit(self.cx, ticket)
                 && !local.state.tenure().is_some_and(|it| it.was_unmanaged)
         };
-        let others = if may_leave { self.successors(now, ticket) } else { BTreeSet::new() };
+        let mut others = if may_leave { self.successors(now, ticket) } else { BTreeSet::new() };
         let wait = self.cx.settings.timing.retry().times(2).plus(self.cx.check_within(ticket));
         let State::Held(tenure) = &mut local.state else { return };
         let expected = if at_start { Progress::Starting } else { Progress::Running };
         if tenure.terms.token != token || tenure.progress != expected {
             return;
         }
+        others.extend(way_back::target(self.cx, now, ticket, tenure));
         tenure.progress =
             Progress::Asking { id, open: others.clone(), until: now.boot.plus(wait), has_last_resort: false };
         let note = if at_start { Note::StartFailed } else { Note::Unhealthy };

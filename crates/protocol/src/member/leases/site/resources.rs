@@ -13,8 +13,9 @@ use crate::member::consensus::votes::Votes;
 use crate::member::leases::awaited::Presence;
 use crate::member::leases::deadlines;
 use crate::member::leases::rest;
-use crate::member::leases::tenure::{Progress, Tenure};
+use crate::member::leases::tenure::{Failure, Progress, Tenure};
 use crate::member::leases::ticket::{Delay, Local, Readiness, Stage, State};
+use crate::member::leases::way_back;
 use crate::message::RequestId;
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceReason, Order};
@@ -89,6 +90,7 @@ impl Site<'_> {
         // The leader may have begun to stop during the vote. It waits only for followers that it knows are
         // here.
         let is_new = ballot.token() == token;
+        tenure.unstarted_since = local.preceding.filter(|_| is_new);
         let is_left = is_new && self.related.leader == Some(Presence::Stopping);
         let Some(latest) = self.related.latest.filter(|_| !is_left) else {
             let reason = if is_new { FenceReason::Release } else { FenceReason::Lost };
@@ -150,12 +152,13 @@ impl Site<'_> {
         tenure.has_failed_start = !well;
         if well {
             local.retreat = None;
+            tenure.unstarted_since = None;
             tenure.was_unmanaged = false;
             tenure.progress = Progress::Running;
             tenure.restart_at = Boot(0);
             self.cx.drive_soon(now, ticket);
         } else {
-            self.on_unhealthy(now, ticket, local, token, true);
+            self.on_unhealthy(now, ticket, local, token, Failure::Start);
         }
     }
 
@@ -234,7 +237,9 @@ impl Site<'_> {
             _ => return,
         }
         // The ticket may have been paused since the question was sent.
-        if refusal.is_none() && conditions::could_take(self.cx, now, ticket, from) {
+        let could_take = conditions::could_take(self.cx, now, ticket, from)
+            || way_back::target(self.cx, now, ticket, tenure) == Some(from);
+        if refusal.is_none() && could_take {
             tenure.progress = Progress::GivingUp;
         }
         self.cx.drive_soon(now, ticket);
