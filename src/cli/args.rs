@@ -245,7 +245,7 @@ pub(crate) struct RevokeArgs {
 /// `sitegate move`.
 #[derive(Debug, Args)]
 pub(crate) struct MoveArgs {
-    /// The site to move the ticket to; with two sites, `other` means the other one
+    /// The site to move the ticket to; with two sites, `other` is the other one (from a workstation: not the holder)
     #[arg(long, value_name = "SITE")]
     pub(crate) to: MemberName,
     /// Go ahead even if the holder can give no receipt, or a dependent ticket would not start again

@@ -35,15 +35,21 @@ impl Forecast {
         let loss = self.loss.map(|loss| format!(" and {}", loss.describe())).unwrap_or_default();
         let Some(silent_ms) = self.holder_unreachable_ms else {
             let within = self.within_ms.map(|ms| format!(" within {}", at_most(ms))).unwrap_or_default();
-            return match &self.successor {
-                Some(site) => format!("if {holder} fails now, {site} takes over{within}{loss}{awaits}"),
-                None => format!("if {holder} fails now, no site takes over{obstacle}"),
+            return match (&self.successor, &self.last_resort) {
+                (Some(site), _) => format!("if {holder} fails now, {site} takes over{within}{loss}{awaits}"),
+                (None, Some(site)) => {
+                    format!("if {holder} fails now, {site} tries to take over, and may fail{obstacle}")
+                }
+                (None, None) => format!("if {holder} fails now, no site takes over{obstacle}"),
             };
         };
         let failover = match (&self.successor, self.within_ms) {
             (Some(site), Some(ms @ 1..)) => format!("failover to {site} in {}{awaits}", at_most(ms)),
             (Some(site), _) => format!("failover to {site} is due"),
-            (None, _) => format!("NO FAILOVER{obstacle}"),
+            (None, _) => match &self.last_resort {
+                Some(site) => format!("failover to {site} may fail{obstacle}"),
+                None => format!("NO FAILOVER{obstacle}"),
+            },
         };
         format!("{holder} unreachable for {}; {failover}", length(silent_ms))
     }

@@ -55,6 +55,11 @@ pub struct Names {
     pub problem: &'static str,
     /// The name of the attribute [`SYSTEM`] for this kind of agent.
     pub system: &'static str,
+    /// The attribute of a standby with the milliseconds that it needs to apply what it has received.
+    pub backlog: &'static str,
+    /// The attribute of a standby with the bytes that its running copy has fetched. A slash and the total may
+    /// follow.
+    pub copied: &'static str,
 }
 
 impl Names {
@@ -68,6 +73,8 @@ impl Names {
         reply: REPLY,
         problem: PROBLEM,
         system: SYSTEM,
+        backlog: "pg-backlog",
+        copied: "pg-copied",
     };
     /// The attribute names of a recipe's agent.
     pub const RECIPE: Self = Self {
@@ -79,6 +86,8 @@ impl Names {
         reply: "replica-reply",
         problem: "replica-problem",
         system: "replica-data",
+        backlog: "replica-backlog",
+        copied: "replica-copied",
     };
 
     /// The names that a site's attributes use; `None` if no agent has reported there.
@@ -123,6 +132,36 @@ pub struct Server {
     /// The settings that wait for a restart, with commas between them.
     #[serde(default)]
     pub pending_restart: Option<String>,
+    /// How long the standby would need to apply what it has received, if that is a second or more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backlog_ms: Option<u64>,
+    /// The progress of a running copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copied: Option<Copied>,
+}
+
+/// The progress of a copy of all data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Copied {
+    /// The bytes that have arrived.
+    pub bytes: u64,
+    /// The size of the whole copy, if that is known.
+    pub total_bytes: Option<u64>,
+}
+
+impl Copied {
+    /// Parses the value of the attribute [`Names::copied`].
+    #[must_use]
+    pub fn of(value: &str) -> Option<Self> {
+        let (bytes, total) = value.split_once('/').unwrap_or((value, ""));
+        Some(Self { bytes: bytes.parse().ok()?, total_bytes: total.parse().ok() })
+    }
+
+    /// The value of the attribute [`Names::copied`].
+    #[must_use]
+    pub fn value(self) -> String {
+        self.total_bytes.map_or_else(|| self.bytes.to_string(), |total| format!("{}/{total}", self.bytes))
+    }
 }
 
 impl Server {
@@ -143,6 +182,8 @@ impl Server {
         Some(Self {
             site: site.to_owned(),
             in_sync: attribute(IN_SYNC).map(in_sync),
+            backlog_ms: attribute(names.backlog).and_then(|ms| ms.parse().ok()),
+            copied: attribute(names.copied).filter(|_| role == ServerRole::Cloning).and_then(Copied::of),
             role: is_reachable.then_some(role),
             problem: attribute(names.problem).map(str::to_owned),
             pending_restart: attribute(RESTART).map(str::to_owned),
@@ -156,6 +197,17 @@ impl Server {
             .as_ref()
             .map(|names| format!(" (restart pending for {names})"))
             .unwrap_or_default()
+    }
+
+    /// The notes that follow the server's state in a text: its copy, its backlog and a pending restart.
+    #[must_use]
+    pub fn notes(&self) -> String {
+        let copied = self.copied.map(|Copied { bytes, total_bytes }| {
+            let total = total_bytes.map(|total| format!(" of {}", size(total))).unwrap_or_default();
+            format!(" ({}{total} copied)", size(bytes))
+        });
+        let backlog = self.backlog_ms.map(|ms| format!(" (needs {} s to apply its backlog)", ms / 1000));
+        copied.into_iter().chain(backlog).chain([self.restart_note()]).collect()
     }
 
     /// The sync state for people.
@@ -185,7 +237,7 @@ impl Database {
                 format!("{} {role} ({})", server.site, server.sync_state(mode.as_ref()))
             }
         };
-        let parts = (servers.iter().map(|server| describe(server) + &server.restart_note()))
+        let parts = (servers.iter().map(|server| describe(server) + &server.notes()))
             .chain(mode.as_ref().map(|mode| format!("mode {mode}")))
             .chain(lag_bytes.map(|bytes| format!("lag {}", size(bytes))));
         Self {
@@ -344,5 +396,8 @@ mod tests {
             assert_eq!(server("lyon", true, role, "yes").in_sync, Some(InSync::No), "{role}");
         }
         assert_eq!(Server::of("lyon", true, |_| None), None);
+        let busy = [(ROLE, "cloning"), ("pg-copied", "20971520/21474836480"), ("pg-backlog", "61000")];
+        let lyon = Server::of("lyon", true, |name| busy.iter().find(|it| it.0 == name).map(|it| it.1));
+        assert_eq!(lyon.unwrap().notes(), " (20 MB of 20 GB copied) (needs 61 s to apply its backlog)");
     }
 }

@@ -309,6 +309,9 @@ pub struct Forecast {
     pub loss: Option<Loss>,
     /// Why no site would take over by itself.
     pub obstacle: Option<String>,
+    /// A site that is not ready, and would try all the same. It comes with an `obstacle`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_resort: Option<String>,
     /// Whether the holder keeps running without a quorum, so that a failover needs an attestation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub running_alone: bool,

@@ -1,10 +1,11 @@
 //! The pairs of PostgreSQL and of recipes, from the attributes that their agents keep.
 
-use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server};
+use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server, size};
 use sitegate_api::{Loss, ProblemId};
-use sitegate_protocol::{Attributes, MemberId, Tenancy, TicketName};
+use sitegate_protocol::{Attributes, Hindrance, MemberId, Tenancy, TicketName};
 
 use crate::prospects::Prospects;
+use crate::settle::Obstacle;
 use crate::snapshot::Ticket;
 use crate::symptom::{Folded, Symptom};
 
@@ -82,6 +83,40 @@ pub(crate) fn loss(ticket: &Ticket, tenancy: &Tenancy, successor: MemberId) -> O
         }
         None => Loss { at_most_ms: None, at_most_bytes: Some(limit) },
     })
+}
+
+/// How long the standby at `site` would need to apply what it has received, in milliseconds.
+pub(crate) fn backlog_ms(ticket: &Ticket, site: MemberId) -> u64 {
+    let reported = ticket.view.attributes_at(site).and_then(|it| value(it, names(it)?.backlog));
+    reported.and_then(|ms| ms.parse().ok()).unwrap_or_default()
+}
+
+/// Why `ticket` could not fail over. Where an agent knows the cause of `obstacle`, this names the cause.
+pub(crate) fn why_no_failover(ticket: &Ticket, obstacle: &Obstacle, prospects: &Prospects) -> String {
+    let cause = || {
+        let Obstacle::Hindered(sites) = obstacle else { return None };
+        let (standby, _) = sites.iter().find(|(_, why)| match why {
+            Hindrance::Unmet(prerequisite, _) => prerequisite.name == IN_SYNC,
+            why => *why == Hindrance::NotReady,
+        })?;
+        let holder = ticket.view.ownership.held()?.site;
+        let problem = |site| {
+            let attributes = ticket.view.attributes_at(site)?;
+            Some(format!(
+                "{} reports: {}",
+                prospects.name(site),
+                value(attributes, names(attributes)?.problem)?
+            ))
+        };
+        let lag = || {
+            let lag = value(ticket.view.attributes_at(holder)?, LAG)?.parse().ok().filter(|lag| *lag > 0)?;
+            Some(format!("{}'s standby is {} behind", prospects.name(*standby), size(lag)))
+        };
+        let is_behind =
+            || value(ticket.view.attributes_at(*standby)?, IN_SYNC).filter(|it| *it == InSync::No.as_str());
+        problem(*standby).or_else(|| is_behind().and(problem(holder).or_else(lag)))
+    };
+    cause().unwrap_or_else(|| prospects.describe(obstacle))
 }
 
 fn names(attributes: &Attributes) -> Option<&'static Names> {

@@ -107,6 +107,7 @@ impl<'f> Facts<'f> {
             ..SiteState::default()
         };
         let hindrance = self.rules().hindrance(ticket, view.me, state, Occasion::Held);
+        let hindrance = hindrance.filter(|why| why.is_firm() || !self.is_forced);
         let refusal = hindrance.map(|why| why.refusal()).filter(|why| *why != TicketRefusal::Unmet);
         refusal.or(local.resting.then_some(TicketRefusal::Resting))
     }

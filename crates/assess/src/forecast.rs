@@ -97,6 +97,7 @@ impl Facts<'_> {
         match outcome {
             Outcome::Starts(Start { site, is_unready: true, .. }) => {
                 // The site would try, but clients take a successor for a promise.
+                forecast.last_resort = Some(self.prospects.name(site).to_owned());
                 forecast.obstacle = Some(self.prospects.describe_hindrance(site, &Hindrance::NotReady));
             }
             Outcome::Starts(start) => {
@@ -111,7 +112,8 @@ impl Facts<'_> {
                     longest(guard.unwrap_or(Span::ZERO), Span::ZERO)
                 };
                 forecast.successor = Some(self.prospects.name(start.site).to_owned());
-                forecast.within_ms = Some(within.as_millis());
+                forecast.within_ms =
+                    Some(within.as_millis().saturating_add(crate::databases::backlog_ms(ticket, start.site)));
                 forecast.loss = crate::databases::loss(ticket, tenancy, start.site);
                 forecast.awaits = start.awaits.map(|needed| needed.to_string());
             }

@@ -118,11 +118,10 @@ impl Outlook {
                 Some(format!("{name} has no site to run at: {}", self.prospects.describe(&why)))
             }
         };
-        let of_failover = |(name, _)| {
-            Some(format!(
-                "no site could take {name} over now: {}",
-                self.prospects.describe(&facts.failover_fault(name)?)
-            ))
+        let of_failover = |(name, ticket): (&TicketName, &Arc<Ticket>)| {
+            let why =
+                crate::databases::why_no_failover(ticket, &facts.failover_fault(name)?, &self.prospects);
+            Some(format!("no site could take {name} over now: {why}"))
         };
         let settling = self.prospects.members.iter().find(|it| it.is_settling && granted().next().is_some());
         granted()

@@ -80,6 +80,12 @@ impl Prospects {
         self.member(member).is_some_and(|it| it.is_reachable)
     }
 
+    /// Whether each member has either reported, or been silent for long enough to count as absent.
+    #[must_use]
+    pub fn knows_all_members(&self) -> bool {
+        self.members.iter().all(|it| it.reports || it.is_silent || it.is_relayed)
+    }
+
     pub(crate) fn member(&self, id: MemberId) -> Option<&Participant> {
         self.members.iter().find(|member| member.id == id)
     }

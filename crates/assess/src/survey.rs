@@ -351,7 +351,7 @@ impl Surveyor<'_> {
             && let Some(obstacle) = self.facts().failover_fault(name)
         {
             found.no_target.add(|| {
-                let why = self.prospects.describe(&obstacle);
+                let why = databases::why_no_failover(ticket, &obstacle, self.prospects);
                 let holder = self.prospects.name(holder);
                 let text = format!("no site could take {name} over from {holder} now: {why}");
                 let symptom = of_lease(ProblemId::NoFailoverTarget, text, name, ticket).after(TARGET_GRACE);

@@ -53,6 +53,7 @@ mod verdict;
 mod watch;
 mod who;
 
+pub(crate) use commands::unmanaged::follow_older_members;
 pub use connections::{Connections, TooMany};
 pub use error::ApiError;
 pub(crate) use history::record_events;

@@ -291,7 +291,7 @@ fn databases(status: &Status, is_overview: bool) -> Option<Table> {
                 ticket.clone(),
                 server.site.clone(),
                 role,
-                state + &one_line(&server.restart_note()),
+                state + &one_line(&server.notes()),
                 lag.map_or_else(|| "-".to_owned(), |lag| size(lag) + &unreplayed(*replay_lag_bytes)),
             ]);
         }

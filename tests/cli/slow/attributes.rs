@@ -155,10 +155,18 @@ async fn an_attribute_writer_reaches_only_its_ticket_and_only_while_it_is_listed
 
 #[test]
 fn a_site_that_a_job_reports_as_not_ready_is_no_target_of_a_move() {
-    let formation = Formation::start();
+    let hooks =
+        "[ticket.db]\nbefore-acquire = { command = [\"/bin/test\", \"!\", \"-e\", \"{host}/broken\"] }\n";
+    let formation = Formation::start_with(Setup { hooks: hooks.to_owned(), ..Setup::default() });
     formation.ok("lyon", "attr set db sitegate-unready yes");
     formation.wait_until("paris", "the forecast", |status| status.to_string().contains("lyon is not ready"));
     formation.fails("paris", "move db --to lyon", 1, &["lyon is not ready"]);
+    formation.ok("paris", "move db --to lyon --force --dry-run");
+    let held = formation.db("paris");
+    formation.write("lyon/broken", "");
+    formation.fails("paris", "move db --to lyon --force", 1, &["before-acquire"]);
+    assert_eq!(formation.db("paris"), held);
+    std::fs::remove_file(formation.path("lyon/broken")).unwrap();
     formation.ok("paris", "attr delete db sitegate-unready --site lyon");
     formation.ok("paris", "move db --to lyon");
 }

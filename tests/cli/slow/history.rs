@@ -6,7 +6,7 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
-use sitegate_test_support::formation::{Formation, Setup};
+use sitegate_test_support::formation::{Formation, Setup, TICKETS};
 use sitegate_test_support::process::Process;
 use sitegate_test_support::programs::script;
 use sitegate_test_support::wait::wait_for;
@@ -159,4 +159,31 @@ fn a_report_has_all_journals_and_no_secret_even_when_the_daemon_is_down() {
     assert!(
         files["README.txt"].contains("paris is unreachable") && files.contains_key("journals/lyon.jsonl")
     );
+}
+
+#[test]
+fn a_restart_does_not_resolve_the_outage_of_another_member() {
+    let mut formation = Formation::start();
+    formation.kill("lyon");
+    let journal = |it: &Formation| it.ok("paris", "history --since 1h");
+    wait_for("the outage", || journal(&formation).contains("lyon has been unreachable").then_some(()));
+    formation
+        .wait_until("paris", "its effect", |it| it["problems"].to_string().contains("no-failover-target"));
+    formation.restart_member("paris", |_| {});
+    formation
+        .wait_until("paris", "the outage", |it| it["problems"].to_string().contains("member-unreachable"));
+    let history = journal(&formation);
+    assert!(!history.contains("resolved: lyon has been unreachable"), "{history}");
+}
+
+#[test]
+fn a_refused_grant_is_not_listed_as_requested() {
+    let tickets = TICKETS.to_owned() + "[ticket.web]\nnever = \"lyon\"\n";
+    let formation = Formation::start_with(Setup { tickets, ..Setup::default() });
+    formation.fails("paris", "grant web --site lyon", 1, &["never"]);
+    wait_for("the refusal", || {
+        formation.ok("paris", "history web --all").contains("refused: ").then_some(())
+    });
+    let history = formation.ok("paris", "history web");
+    assert!(!history.contains("to be granted"), "{history}");
 }

@@ -36,13 +36,14 @@ use crate::state::settings::Names;
 mod conditional;
 mod many;
 mod messages;
+mod other;
 mod preview;
 mod purge;
 mod repeated;
 mod request_id;
 mod stops;
 mod successors;
-mod unmanaged;
+pub(super) mod unmanaged;
 
 use many::Many;
 pub(super) use messages::{APPLIED_POLL, LOOK_EVERY};
@@ -76,6 +77,12 @@ pub(super) async fn give(
     if api.revokes_one_lease(&asked) {
         asked.site = None;
     }
+    // A workstation reaches any member, so `other` cannot depend on which.
+    if matches!(who, Who::Certificate(_))
+        && let Some(site) = other::target_of_move(&api, &asked).await?
+    {
+        asked.site = Some(site);
+    }
     let names = &api.shared.names;
     let at = if asked.command == Kind::SetAttribute { api.today().await? } else { Date(unix_ms()) };
     let (command, many) = if asked.tickets.is_empty() {
@@ -104,8 +111,7 @@ pub(super) async fn give(
     lines.keep_alive_if_asked(&headers);
     let all: Vec<&Command> =
         if many.is_empty() { vec![&command] } else { many.iter().map(|(_, it)| it).collect() };
-    let caller =
-        Caller { overrides_unready: asked.force && stops::has_unready_target(&api, &all).await?, ..caller };
+    let caller = Caller { overrides_unready: stops::overrides_unready(&api, &asked, &all).await?, ..caller };
     let refusal = unmanaged::before(&api, &asked, &all, (&caller, until)).await?;
     let notes = match refusal.map_or(stops::judge(&api, &asked, &all).await?, Err) {
         Ok(notes) => notes,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode, SiteVerdict};
-use sitegate_assess::Obstacle;
+use sitegate_assess::{Change, Obstacle};
 use sitegate_protocol::{Command, CommandRefusal, MemberId, TicketName, TicketRefusal};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -65,7 +65,7 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
     let is_new_site = asked.site.as_deref().and_then(|site| names.id(site)) == Some(names.me());
 
     let outlook = api.outlook(&observed)?;
-    let model = outlook.facts(snapshot);
+    let model = outlook.facts(snapshot).with(Change::Forced(asked.force));
     let mut verdict = SiteVerdict::default();
     let mut checks = Vec::new();
     for (name, ticket) in selection.page(snapshot, None, None).tickets {

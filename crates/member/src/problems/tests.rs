@@ -502,6 +502,40 @@ fn an_attribute_that_gets_too_old_costs_the_failover_target() {
 }
 
 #[test]
+fn an_unready_standby_is_no_successor_and_its_agent_names_the_cause() {
+    let mut world = World::new();
+    let names = &sitegate_api::postgres::Names::POSTGRES;
+    let reported =
+        [(sitegate_protocol::UNREADY, "yes"), (names.role, "standby"), (names.problem, "the disk is full")];
+    let of = reported.map(|(name, it)| (name.to_owned(), Attribute { value: it.into(), at: Date(BEGAN_MS) }));
+    let attributes = vec![(id(LYON), Arc::new(Attributes { of: of.into(), ..Attributes::default() }))];
+    world.put(&TicketView { attributes, ..held(example::tenancy()) });
+    world.after(8);
+    assert!(
+        world.problem(PARIS, &ProblemId::NoFailoverTarget).text.ends_with("lyon reports: the disk is full")
+    );
+    let forecast = world.forecast(TIEBREAK);
+    assert!(forecast.successor.is_none() && forecast.obstacle.is_some());
+    assert!(forecast.describe("paris").contains("lyon tries to take over"));
+}
+
+#[test]
+fn the_forecast_includes_the_backlog_of_the_standby() {
+    let within_ms = |backlog_ms: &str| {
+        let mut world = World::new();
+        let names = &sitegate_api::postgres::Names::RECIPE;
+        let reported = [(names.role, "standby"), (names.backlog, backlog_ms)];
+        let of =
+            reported.map(|(name, it)| (name.to_owned(), Attribute { value: it.into(), at: Date(BEGAN_MS) }));
+        let attributes = vec![(id(LYON), Arc::new(Attributes { of: of.into(), ..Attributes::default() }))];
+        world.put(&TicketView { attributes, ..held(example::tenancy()) });
+        world.after(8);
+        world.forecast(TIEBREAK).within_ms.unwrap()
+    };
+    assert_eq!(within_ms("7000"), within_ms("0") + 7000);
+}
+
+#[test]
 fn many_rejected_connections_are_a_flood_and_health_checks_are_not() {
     let mut world = World::new();
     for (per_second, expected) in [(5, ""), (500, "connection-flood"), (0, "")] {

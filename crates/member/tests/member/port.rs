@@ -307,6 +307,17 @@ mod slow {
     }
 
     #[test]
+    fn other_means_the_site_without_the_ticket_to_a_workstation() {
+        let mut held = Held::new();
+        let operator = held.formation.authority.issue("sitegate://acme/operator/alice", -1..9);
+        for (request, holder) in [(1, "lyon"), (1, "lyon"), (2, "paris")] {
+            let moved = json!({ "command": "move", "ticket": "db", "site": "other", "request": request });
+            let done = ask(tls(held.port(), client(&operator, Service::Api)), &post("/v1/commands", &moved));
+            assert_eq!(done.unwrap().lines().last().unwrap()["holder"], holder);
+        }
+    }
+
+    #[test]
     fn two_hosts_with_one_name_are_told_apart() {
         let mut held = Held::new();
         // Another host with the name and a certificate of paris, and a store of its own.

@@ -12,6 +12,7 @@ use crate::api::error::ApiError;
 use crate::api::gate::{self, REPORTS_TRAIL};
 use crate::api::stand_down;
 use crate::api::state::Api;
+use crate::api::verdict::verdict_of;
 
 /// The notes about `commands`, or their refusal.
 pub(super) async fn judge(
@@ -68,14 +69,23 @@ pub(super) async fn judge(
     }
 }
 
-/// Whether one of `commands` moves a ticket to a site that is not ready.
-pub(super) async fn has_unready_target(api: &Api, commands: &[&Command]) -> Result<bool, ApiError> {
-    let observed = api.look().await?;
-    let outlook = api.outlook(&observed)?;
-    let facts = outlook.facts(&observed.snapshot);
-    let is_unready =
-        |ticket, site| facts.hindrance(ticket, site, Occasion::Held).is_some_and(|why| !why.is_firm());
-    Ok(commands.iter().any(|it| matches!(it, Command::Move(ticket, site) if is_unready(ticket, *site))))
+/// Whether `asked` forces a move to a site that is not ready. To the protocol, such a site answers like one whose
+/// `before-acquire` check fails. The service would stop for nothing in that case, so the site runs its check first.
+pub(super) async fn overrides_unready(
+    api: &Api,
+    asked: &CommandRequest,
+    commands: &[&Command],
+) -> Result<bool, ApiError> {
+    let (&Command::Move(_, site), true) = (commands[0], asked.force) else { return Ok(false) };
+    let is_unready = {
+        let observed = api.look().await?;
+        let outlook = api.outlook(&observed)?;
+        let facts = outlook.facts(&observed.snapshot);
+        let mut tickets = commands.iter().filter_map(|command| command.ticket());
+        tickets.any(|it| facts.hindrance(it, site, Occasion::Held).is_some_and(|why| !why.is_firm()))
+    };
+    let asked = CommandRequest { site: Some(api.shared.names.name(site)), ..asked.clone() };
+    Ok(is_unready && verdict_of(api, site, &asked).await.ok().is_none_or(|it| it.refusals.is_empty()))
 }
 
 /// Whether the service of a ticket has not started yet.

@@ -3,23 +3,29 @@
 //! `pause` sets or deletes it first, and `resume` deletes it last, so the service is never managed in
 //! between.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode};
-use sitegate_protocol::{Caller, Change, Command, Date, OnlyIf, Reply, UNMANAGED};
-use tokio::time::{Instant, timeout, timeout_at};
+use sitegate_protocol::{Caller, Change, Command, Date, OnlyIf, Reply, TicketName, UNMANAGED};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::request_id::random;
 use crate::api::error::ApiError;
 use crate::api::refusal::refused;
 use crate::api::state::Api;
 use crate::api::verdict::verdict_of;
+use crate::peers::LinkState;
 
 /// The first version of the wire whose sites know the attribute.
 const VERSION_UNMANAGED: u16 = 6;
 /// How long a pause waits for a holder's warning.
 const VERDICT_WITHIN: Duration = Duration::from_secs(2);
+/// How often the members' versions are read.
+const VERSIONS_EVERY: Duration = Duration::from_secs(1);
+/// The pause after a search for unmanaged tickets, for each ticket.
+const PAUSE_PER_TICKET: Duration = Duration::from_micros(25);
 
 /// Brings the attribute of each ticket of `commands` in line with a `pause`. Returns the refusal, if that
 /// fails.
@@ -70,6 +76,33 @@ pub(super) async fn after<'a>(api: &Api, commands: impl Iterator<Item = &'a Comm
             ..Caller::default()
         };
         drop(write(api, &resumed, false, (&caller, until)).await);
+    }
+}
+
+/// Does the work of [`after`] for the tickets of this site, while a member is too old to do it.
+pub(crate) async fn follow_older_members(api: Arc<Api>) {
+    let is_older = |link: &LinkState| link.version.as_ref().is_some_and(|it| it.wire < VERSION_UNMANAGED);
+    let mut handle = api.handle.clone();
+    // The unmanaged tickets, each with the version of its desired state.
+    let mut unmanaged: BTreeMap<TicketName, u64> = BTreeMap::new();
+    loop {
+        if !api.peers.states().values().any(is_older) {
+            unmanaged.clear();
+            sleep(VERSIONS_EVERY).await;
+            continue;
+        }
+        let Ok(snapshot) = handle.next().await else { return };
+        let intent = |name: &TicketName| snapshot.ticket(name)?.intent.as_deref();
+        // Two versions may be a `resume` and a plain `pause`.
+        let resumed = (unmanaged.into_iter())
+            .filter(|(name, seen)| intent(name).is_some_and(|it| !it.paused || it.version > seen + 1));
+        let resumed: Vec<Command> = resumed.map(|(name, _)| Command::Resume(name)).collect();
+        after(&api, resumed.iter(), Instant::now() + VERDICT_WITHIN).await;
+        unmanaged = (snapshot.tickets.into_iter())
+            .filter(|(_, it)| it.is_unmanaged() && snapshot.holder(it) == Some(snapshot.view.me))
+            .filter_map(|(name, _)| Some((name.clone(), intent(name)?.version)))
+            .collect();
+        sleep(PAUSE_PER_TICKET * u32::try_from(snapshot.tickets.len()).unwrap_or(u32::MAX)).await;
     }
 }
 

@@ -32,6 +32,8 @@ const GATHER_MAX: Duration = Duration::from_secs(5);
 const PAUSE_PER_TICKET: Duration = Duration::from_micros(25);
 /// How long an event waits for its cause from the other members' journals.
 const CAUSE_WITHIN: Duration = Duration::from_secs(3);
+/// How long a new process waits for the other members' reports. Older releases send none.
+const MEMBERS_KNOWN_WITHIN: Duration = Duration::from_secs(8);
 
 /// Records events and sends notifications until the daemon ends.
 pub(crate) async fn record_events(api: Arc<Api>) {
@@ -40,18 +42,26 @@ pub(crate) async fn record_events(api: Arc<Api>) {
     drop(first);
     let saved = Saved::new(&api.shared.configuration.get().local.state_dir, "log");
     let log: Log = saved.load().await.unwrap_or_default();
+    let has_open_problems = !log.open.is_empty();
     api.shared.events.open(log);
     tokio::join!(
         // This branch comes first, so that it starts before the first event.
         biased;
         notify::run(&api.shared),
         api.shared.events.keep_saved(&saved),
-        follow_problems(&api),
+        follow_problems(&api, has_open_problems),
         follow_holders(&api, holders),
     );
 }
 
-async fn follow_problems(api: &Api) {
+async fn follow_problems(api: &Api, has_open_problems: bool) {
+    if has_open_problems {
+        // A new process that has not found a problem again yet must not call it resolved.
+        let mut outlook = api.monitor.outlook.subscribe();
+        let known = outlook.wait_for(|it| it.as_ref().is_some_and(|it| it.prospects.knows_all_members()));
+        drop(timeout(MEMBERS_KNOWN_WITHIN, known).await);
+        sleep(2 * crate::problems::ASSESS_EVERY).await;
+    }
     let shared = &api.shared;
     let mut current = api.shared.problems.subscribe();
     loop {
