@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Tests both built-in recipes, and a recipe with a planted mistake, which must fail: tests/recipes.sh PROGRAMS [OPTION…]
+# Tests both built-in recipes, one of 0.3.0 without optional verbs, and one with a planted mistake, which must fail:
+# tests/recipes.sh PROGRAMS [OPTION…]
 #
 # Needs root, MariaDB and rsync. The options are those of `sitegate recipe test`, such as --story.
 set -euo pipefail
@@ -7,6 +8,7 @@ sitegate=${1:?usage: tests/recipes.sh PROGRAMS [OPTION...]}/sitegate
 shift
 "$sitegate" recipe test files "$@"
 "$sitegate" recipe test mariadb "$@"
+"$sitegate" recipe test "$(realpath "$(dirname "$0")/recipe-files-0.3.0")" --max-lag 5s "$@"
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

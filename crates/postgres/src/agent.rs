@@ -10,30 +10,28 @@ use std::time::Duration;
 use sitegate_api::postgres::{Request, ServerRole};
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::Configuration;
+use sitegate_replica::report::{self, Pass, Reporter};
 use sitegate_replica::service::{self, Loaded, Tended};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::info_span;
 
 use crate::error::{Error, Result};
 use crate::instance::{self, Instance, read_password};
 use crate::peer::Peer;
+use crate::product::Postgres;
 use crate::server::Server;
 use crate::startup;
 
-mod archive;
 mod backoff;
-mod kept;
 mod outside;
 mod policy;
 mod primary;
 mod rebuild;
-mod report;
 mod requests;
 mod review;
 mod standby;
 
 use primary::Primary;
-use report::{AgentPass, Reporter};
 use requests::Requests;
 use standby::Standby;
 
@@ -41,7 +39,6 @@ use standby::Standby;
 /// for this long.
 const IDLE_EVERY: Duration = Duration::from_millis(200);
 const BUSY_EVERY: Duration = Duration::from_millis(40);
-const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
 /// The time limit for stopping the standbys: less than the unit's `TimeoutStopSec`.
 const STOP_WITHIN: Duration = Duration::from_secs(7);
 
@@ -82,7 +79,7 @@ impl Tended for Database {
     async fn leave(&self, is_stopped: bool) -> Result<()> {
         rebuild::kill_jobs(&self.instance.layout.data_dir)?;
         if is_stopped {
-            let _ = timeout(GOODBYE_WITHIN, report::goodbye(&self.instance.marks())).await;
+            report::goodbye(&self.instance.marks()).await;
         }
         Ok(())
     }
@@ -127,7 +124,8 @@ impl Duty<'_> {
 /// another.
 async fn tend(server: &Server, password: &str) {
     let marks = server.instance.marks();
-    let reporter = Reporter::new(server, &marks);
+    let reporter = Reporter::default();
+    let product = Postgres::new(server);
     let requests = Requests::new(server, &marks);
     let passes = async {
         let mut duty = Duty::Standby(Standby::new(server, &marks, &reporter));
@@ -142,7 +140,7 @@ async fn tend(server: &Server, password: &str) {
                     };
                     continue;
                 }
-                (Err(error), _) => AgentPass::new(ServerRole::Stopped).failing(&error),
+                (Err(error), _) => Pass::new(ServerRole::Stopped).failing(&error),
             };
             let pause = if finding.is_busy { BUSY_EVERY } else { IDLE_EVERY };
             reporter.set(finding);
@@ -154,5 +152,5 @@ async fn tend(server: &Server, password: &str) {
             sleep(pause).await;
         }
     };
-    tokio::join!(passes, reporter.run(), requests.run(), review::run(server, &reporter));
+    tokio::join!(passes, reporter.run(&product, &marks), requests.run(), review::run(server, &reporter));
 }

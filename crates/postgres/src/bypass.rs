@@ -1,20 +1,15 @@
-//! Gets a standby past a `restore_command` that hangs, as it does when the archive's host is lost.
+//! Keeps the WAL archive out of a promotion and a move, for which it may be slow or lost.
 //!
-//! Recovery waits for that command without a limit, and fails if it is killed. So the server is restarted
-//! with a command that finds nothing. The line is added to postgresql.auto.conf, where it overrides the
-//! operator's and a reload undoes it.
+//! A line is added to postgresql.auto.conf, where it overrides the operator's, and a reload undoes it. Recovery
+//! waits for a `restore_command` without a limit, and fails if that is killed. So one that hangs needs a restart.
 
-use std::fs;
 use std::time::Duration;
 
-use rustix::param::clock_ticks_per_second;
-use sitegate_host::clock::boot_ns;
-use sitegate_host::process;
-
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::processes;
 use crate::server::{AUTO_CONF, Server};
 
+/// Every added line contains this text.
 pub(crate) const COMMAND: &str = "exit 1 # sitegate bypasses an archive that hangs";
 /// How long one run of `restore_command` may hold up a promotion or a start.
 pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(3);
@@ -22,43 +17,47 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(10);
 
 /// How long the `restore_command` that is running has taken.
 pub(crate) fn restoring_for(server: &Server) -> Result<Option<Duration>> {
-    let is_startup = |pid: &i32| {
-        let title = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        title.split(|byte| matches!(byte, b' ' | 0)).take(3).any(|word| word == b"startup")
-    };
-    let Some(startup) = processes::of(server.data_dir())?.iter().map(|it| it.pid).find(is_startup) else {
-        return Ok(None);
-    };
-    let all = process::all().map_err(Error::file("read", "/proc".as_ref()))?;
-    let started = all.iter().find(|stat| stat.parent == startup).map(|stat| stat.process.started);
-    let age = |ticks| {
-        Duration::from_nanos(boot_ns())
-            .saturating_sub(Duration::from_millis(ticks * 1000 / clock_ticks_per_second()))
-    };
-    Ok(started.map(age))
+    Ok(processes::command_of(server.data_dir(), "startup")?.map(processes::age))
 }
 
 pub(crate) fn is_on(server: &Server) -> Result<bool> {
     Ok(server.read(AUTO_CONF)?.contains(COMMAND))
 }
 
+/// Makes a standby find nothing in the archive from its next request on. Call it with the lock.
+pub(crate) fn skip_restores(server: &Server) -> Result<()> {
+    if server.read(AUTO_CONF)?.contains(&restore_line()) {
+        Ok(())
+    } else {
+        replace(server, Some(restore_line()))
+    }
+}
+
+/// Makes a primary keep its next WAL files for the server that follows it. Call it with the lock.
+pub(crate) fn skip_archiving(server: &Server) -> Result<()> {
+    // The archiver would repeat a command that fails, with pauses.
+    replace(server, Some(format!("archive_command = '' # {COMMAND}")))
+}
+
 /// Restarts the standby without the archive, and without an upstream. Call it with the lock.
-pub(crate) async fn begin(server: &Server) -> Result<()> {
+pub(crate) async fn restart(server: &Server) -> Result<()> {
     server.shut_down(SHUTDOWN_WITHIN).await?;
-    let text = without(&server.read(AUTO_CONF)?);
-    server.write(AUTO_CONF, &format!("{text}restore_command = '{COMMAND}'\n"))?;
+    replace(server, Some(restore_line()))?;
     server.start_standby("", None, &server.inherited_limits().await?).await
 }
 
 /// Ends the bypass, if there is one. Call it with the lock.
 pub(crate) fn end(server: &Server) -> Result<()> {
-    if is_on(server)? {
-        server.write(AUTO_CONF, &without(&server.read(AUTO_CONF)?))?;
-        server.reload()?;
-    }
-    Ok(())
+    if is_on(server)? { replace(server, None) } else { Ok(()) }
 }
 
-fn without(text: &str) -> String {
-    text.lines().filter(|line| !line.contains(COMMAND)).flat_map(|line| [line, "\n"]).collect()
+fn restore_line() -> String {
+    format!("restore_command = '{COMMAND}'")
+}
+
+fn replace(server: &Server, line: Option<String>) -> Result<()> {
+    let text = server.read(AUTO_CONF)?;
+    let lines = text.lines().filter(|line| !line.contains(COMMAND)).chain(line.as_deref());
+    server.write(AUTO_CONF, &String::from_iter(lines.flat_map(|line| [line, "\n"])))?;
+    server.reload()
 }

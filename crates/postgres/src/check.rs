@@ -167,6 +167,15 @@ async fn check_recovery(layout: &Layout, owner: &Owner, major: u32, found: &mut 
             );
         }
     }
+    // Both sizes are printed in megabytes.
+    let megabytes = async |name| Ok::<u64, Error>(setting(name).await?.parse().unwrap_or_default());
+    let needed = megabytes("max_wal_size").await?;
+    if setting("restore_command").await?.is_empty() && megabytes("wal_keep_size").await? < needed {
+        found.warnings.push(format!(
+            "wal_keep_size is less than max_wal_size, so a former primary may need a base backup instead of a rewind: \
+             set it to '{needed}MB', or use a WAL archive"
+        ));
+    }
     for name in RECOVERY_TARGETS {
         if !setting(name).await?.is_empty() {
             found.warnings.push(format!(

@@ -7,9 +7,11 @@ use std::time::Duration;
 use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, size};
 use sitegate_protocol::UNREADY;
-use sitegate_replica::marks::{View, value};
+use sitegate_replica::backlog::{APPLY_WITHIN, MEASURE_FOR, time_for};
+use sitegate_replica::failure::{Failure, has_successor};
 use sitegate_replica::program::Answer;
 use sitegate_replica::rules::may_take_over;
+use sitegate_replica::store::{View, value};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
@@ -18,7 +20,7 @@ use crate::replication::Receiving;
 use crate::server::Server;
 use crate::sql::Session;
 use crate::state::{Flag, State};
-use crate::{cluster, commits, processes, slots};
+use crate::{archive, bypass, cluster, commits, processes, slots};
 
 mod start;
 mod stop;
@@ -29,11 +31,10 @@ pub(crate) use stop::stop;
 /// How long `ready` waits for a standby to start and to stream: a ticket may come straight back to the site
 /// that has stopped it.
 const READY_WITHIN: Duration = Duration::from_secs(3);
-/// The longest replay for which a working primary is stopped.
-const REPLAY_WITHIN: Duration = Duration::from_secs(10);
-/// How long the speed of replay is measured, unless no more than this much WAL is left.
-const MEASURE_FOR: Duration = Duration::from_secs(1);
-const REPLAYED_AT_ONCE_BYTES: u64 = 16 << 20;
+/// How long a crash recovery may take before the standby is quicker.
+const RECOVERY_WITHIN: Duration = Duration::from_secs(3);
+/// How long `ready` waits for the archive.
+const ARCHIVE_WITHIN: Duration = Duration::from_secs(3);
 const ASK_PRIMARY_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
@@ -55,40 +56,49 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
         let session = server.connect().await?;
         Ok((session.is_in_recovery().await?, session))
     };
-    match timeout(within / 2, ask).await.unwrap_or(Err(Error::Silent("PostgreSQL"))) {
-        Ok((false, session)) if commits::are_stalled(&server, &session, within / 3).await? => {
-            stalled(&server).await
-        }
-        Ok((false, _)) => Ok(Answer::Yes("PostgreSQL is primary".to_owned())),
-        Ok((true, _)) => Ok(Answer::NotRunning("PostgreSQL is in recovery".to_owned())),
+    let (failure, why) = match timeout(within / 2, ask).await.unwrap_or(Err(Error::Silent("PostgreSQL"))) {
+        Ok((false, session)) if commits::are_stalled(&server, &session, within / 3).await? => (
+            Failure::Stuck,
+            "no commit succeeds, because PostgreSQL's disk does not complete writes".to_owned(),
+        ),
+        Ok((false, _)) => return Ok(Answer::Yes("PostgreSQL is primary".to_owned())),
+        Ok((true, _)) => return Ok(Answer::NotRunning("PostgreSQL is in recovery".to_owned())),
         Err(Error::Silent(_)) if server.is_busy(within)? => {
-            Err(Error::Blocked("PostgreSQL is too busy to answer".to_owned()))
+            return Err(Error::Blocked("PostgreSQL is too busy to answer".to_owned()));
         }
-        Err(down) if server.state.has(Flag::Maintenance) => {
-            Err(Error::Blocked(format!("{down}, and is in maintenance")))
-        }
-        Err(Error::NotRunning) if server.postmaster()?.is_none() => {
-            Ok(Answer::Ended(Error::NotRunning.to_string()))
-        }
-        Err(down @ (Error::NotRunning | Error::NotReady | Error::Silent(_))) => {
-            Ok(Answer::NotRunning(down.to_string()))
-        }
-        Err(error) => Err(error),
+        Err(down @ (Error::NotRunning | Error::NotReady | Error::Silent(_))) => match down {
+            Error::NotRunning if server.postmaster()?.is_none() => (Failure::Ended, down.to_string()),
+            Error::NotReady if recovers_slowly(data_dir, within * 2 / 3).await? => {
+                (Failure::Recovering, "PostgreSQL has crashed, and is still recovering".to_owned())
+            }
+            _ if server.state.has(Flag::Maintenance) => return Err(in_maintenance(&down)),
+            _ => return Ok(Answer::NotRunning(down.to_string())),
+        },
+        Err(error) => return Err(error),
+    };
+    if server.state.has(Flag::Maintenance) {
+        return Err(in_maintenance(&why));
     }
+    // A member that hangs must not hide the crash.
+    let has_successor = failure != Failure::Ended && has_successor(&server.instance.marks()).await;
+    Ok(failure.answer(why, server.instance.max_lag.is_some(), has_successor)?)
 }
 
-/// The answer for a primary whose disk hangs. Such a server cannot be killed, so stopping it may reset the
-/// host. Only a failover is worth that.
-async fn stalled(server: &Server) -> Result<Answer> {
-    let why = "no commit succeeds, because PostgreSQL's disk does not complete writes".to_owned();
-    let view = server.instance.marks().view().await;
-    let has_successor =
-        view.is_ok_and(|view| may_take_over(view.peer.as_ref()) && !is_peer_unready(server, &view));
-    if has_successor && !server.state.has(Flag::Maintenance) {
-        Ok(Answer::NotRunning(why))
-    } else {
-        Err(Error::Blocked(why))
+fn in_maintenance(why: &impl std::fmt::Display) -> Error {
+    Error::Blocked(format!("{why}, and it is in maintenance"))
+}
+
+/// Whether a crash recovery lasts for [`RECOVERY_WITHIN`]. Waits for that, up to `within`.
+async fn recovers_slowly(data_dir: &Path, within: Duration) -> Result<bool> {
+    let until = Instant::now() + within;
+    while let Some(startup) = processes::of_kind(data_dir, "startup")? {
+        let is_slow = processes::age(startup) >= RECOVERY_WITHIN;
+        if is_slow || Instant::now() >= until {
+            return Ok(is_slow);
+        }
+        sleep(2 * LOOK_AGAIN_AFTER).await;
     }
+    Ok(false)
 }
 
 fn is_peer_unready(server: &Server, view: &View) -> bool {
@@ -107,7 +117,7 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
         Answer::Yes(_) => {
             format!("would kill the {count} processes of the primary in {}", data_dir.display())
         }
-        Answer::NotRunning(_) | Answer::Ended(_) => {
+        Answer::NotRunning(_) | Answer::Ended(_) | Answer::Crashed(_) => {
             format!("no primary runs in {}, so nothing would be killed", data_dir.display())
         }
     })
@@ -139,6 +149,10 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     {
         return Err(Error::Blocked(why));
     }
+    if let Some(session) = session.filter(|_| view.own == Some(InSync::Yes)) {
+        // If this fails, the promotion is only slower.
+        let _ = leave_archive(&server, &session).await;
+    }
     let view = marks.view().await?;
     if may_take_over(view.own.as_ref()) || (view.own.is_none() && view.peer.is_none()) {
         return Ok("this site may become primary".to_owned());
@@ -157,6 +171,18 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     Err(Error::Blocked("the standby is neither in sync nor streaming".to_owned()))
 }
 
+/// Finishes with the archive while the primary still serves. A standby asks for the next file as soon as its
+/// stream ends, and a promotion would wait for the answer.
+async fn leave_archive(server: &Server, session: &Session) -> Result<()> {
+    let Some(command) = archive::restore_command(session).await? else { return Ok(()) };
+    if !Receiving::of(session).await?.is_streaming {
+        return Ok(());
+    }
+    let _ = timeout(ARCHIVE_WITHIN, archive::fetch_timelines(server, &command)).await;
+    let _lock = server.state.lock(LOOK_AGAIN_AFTER).await?;
+    if server.state.gate()?.is_none() { bypass::skip_restores(server) } else { Ok(()) }
+}
+
 /// Why a primary that works should not be stopped for this standby. A session that fails shows no reason.
 async fn why_keep_primary(server: &Server, session: Option<&Session>, view: &View) -> Option<String> {
     if let Some(why) = server.full_disk() {
@@ -172,7 +198,7 @@ async fn why_keep_primary(server: &Server, session: Option<&Session>, view: &Vie
         return Some(format!(
             "the standby has {} of WAL to replay, which would take more than {} s; is replay paused, or held up by a query?",
             size(bytes),
-            REPLAY_WITHIN.as_secs()
+            APPLY_WITHIN.as_secs()
         ));
     }
     timeout(ASK_PRIMARY_WITHIN, slots::uncopied(server, session?)).await.ok()?.ok()?
@@ -183,10 +209,11 @@ async fn slow_replay(session: &Session) -> Result<Option<u64>> {
     let first = Receiving::of(session).await?;
     let began = Instant::now();
     let mut last = first;
-    while last.is_streaming && last.unreplayed > REPLAYED_AT_ONCE_BYTES {
+    while last.is_streaming && last.backlog() > 0 {
         if began.elapsed() >= MEASURE_FOR {
-            let per_second = last.replayed.bytes_since(first.replayed) / MEASURE_FOR.as_secs();
-            return Ok((last.unreplayed > per_second * REPLAY_WITHIN.as_secs()).then_some(last.unreplayed));
+            let needed =
+                time_for(last.unreplayed, last.replayed.bytes_since(first.replayed), began.elapsed());
+            return Ok(needed.is_none_or(|needed| needed > APPLY_WITHIN).then_some(last.unreplayed));
         }
         sleep(LOOK_AGAIN_AFTER).await;
         last = Receiving::of(session).await?;

@@ -81,7 +81,8 @@ impl Instance {
     }
 
     pub(crate) fn marks(&self) -> Marks {
-        Marks::new(&self.pair, &Names::POSTGRES, &State::of(&self.layout.data_dir).runtime_file(""))
+        let state = State::of(&self.layout.data_dir);
+        Marks::new(&self.pair, &Names::POSTGRES, &state.runtime_file(""), &state.durable_file(""))
     }
 
     pub(crate) fn publish(&self, state: &State) -> Result<()> {

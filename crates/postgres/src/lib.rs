@@ -2,10 +2,11 @@
 //!
 //! The ticket gates being *primary*. The fence daemon runs the `hooks`, which promote, stop and fence. The
 //! `agent` is a service of its own: it runs the standby, and at the primary decides whether commits wait for
-//! it. The rules that keep acknowledged commits are those of `sitegate_replica`. The data set of a mark is a
+//! it. The rules and the steps that keep acknowledged commits are those of `sitegate_replica`. The data set of a mark is a
 //! cluster, named by its system identifier.
 
 mod agent;
+mod archive;
 mod bypass;
 pub mod check;
 mod cluster;
@@ -15,11 +16,13 @@ mod control;
 mod error;
 mod hooks;
 mod instance;
+mod kept;
 mod layout;
 mod lineage;
 mod owner;
 mod peer;
 mod processes;
+mod product;
 mod replication;
 mod server;
 mod settings;
@@ -28,4 +31,3 @@ mod sql;
 mod startup;
 mod state;
 mod wal;
-mod way_back;

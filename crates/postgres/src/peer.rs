@@ -11,7 +11,7 @@ use std::time::Duration;
 use sitegate_api::postgres::PORT;
 use sitegate_host::durable;
 use sitegate_host::modes::PRIVATE_FILE;
-use sitegate_replica::marks::{View, value};
+use sitegate_replica::store::{View, value};
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
@@ -25,6 +25,9 @@ const PORT_FILE: &str = "peer-port";
 /// How long a query may take, beyond the time to connect.
 const QUERY_WITHIN: Duration = Duration::from_secs(5);
 const CONNECT_WITHIN_S: u32 = 3;
+/// How long a connection may be silent, in seconds. Starting a job again would repeat all its work.
+const SILENCE_MAX_S: u32 = 15;
+const JOB_SILENCE_MAX_S: u32 = 300;
 const CHECKPOINT_WITHIN: Duration = Duration::from_secs(3600);
 
 /// Fails on a standby, which has no current WAL position.
@@ -76,17 +79,25 @@ impl Peer<'_> {
             (self.0.instance.standby_timeout * 2).as_millis().min(i32::MAX.unsigned_abs().into());
         format!(
             "options='-c wal_sender_timeout={timeout_ms}' {} application_name={NAME}",
-            self.for_programs()
+            self.for_programs(SILENCE_MAX_S)
+        )
+    }
+
+    /// The connection string for a rewind or a base backup, which outlasts a short outage.
+    pub(crate) fn for_jobs(self) -> String {
+        format!(
+            "options='-c wal_sender_timeout={JOB_SILENCE_MAX_S}s' {}",
+            self.for_programs(JOB_SILENCE_MAX_S)
         )
     }
 
     /// The connection string for other programs, which must not pass for the synchronous standby.
-    pub(crate) fn for_programs(self) -> String {
+    fn for_programs(self, silence_max_s: u32) -> String {
         let instance = &self.0.instance;
         let passfile = self.0.state.runtime_file(PASSWORD_FILE).display().to_string();
         format!(
             "host={} port={} user={NAME} dbname=postgres passfile='{}' connect_timeout={CONNECT_WITHIN_S} keepalives_idle=5 \
-             keepalives_interval=2 keepalives_count=3 tcp_user_timeout=15000 {} application_name={NAME}-agent",
+             keepalives_interval=2 keepalives_count=3 tcp_user_timeout={silence_max_s}000 {} application_name={NAME}-agent",
             instance.pair.peer_hosts.join(","),
             self.port(),
             passfile.replace('\\', "\\\\").replace('\'', "\\'"),
@@ -178,7 +189,12 @@ impl Peer<'_> {
     async fn query(self, parameters: &str, sql: &str, within: Duration) -> Result<String> {
         let mut psql = self.0.command("psql");
         psql.args(["--no-psqlrc", "--no-password", "--no-align", "--tuples-only", "--quiet"]);
-        psql.args(["--dbname", &format!("{} {parameters}", self.for_programs()), "--command", sql]);
+        psql.args([
+            "--dbname",
+            &format!("{} {parameters}", self.for_programs(SILENCE_MAX_S)),
+            "--command",
+            sql,
+        ]);
         let connecting =
             Duration::from_secs(u64::from(CONNECT_WITHIN_S) * self.0.instance.pair.peer_hosts.len() as u64);
         self.0.owner.output("the query at the other site", psql, connecting + within).await

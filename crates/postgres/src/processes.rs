@@ -11,8 +11,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::io::Errno;
+use rustix::param::clock_ticks_per_second;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
+use sitegate_host::clock::boot_ns;
 use sitegate_host::process::{self, Process};
 
 use crate::error::{Error, Result};
@@ -41,7 +43,14 @@ impl DirectoryId {
         }
     }
 
+    /// The processes that can still act. One that is exiting can acknowledge nothing, although the kernel may
+    /// need seconds to unmap its buffers.
     pub(crate) fn processes(self) -> Result<Vec<Process>> {
+        Ok(self.remains()?.into_iter().filter(|it| !process::is_exiting(it.pid)).collect())
+    }
+
+    /// The processes that keep a new server from starting, which includes those that are exiting.
+    pub(crate) fn remains(self) -> Result<Vec<Process>> {
         let mut found = Vec::new();
         for stat in process::all().map_err(Error::file("read", "/proc".as_ref()))? {
             let pid = stat.process.pid;
@@ -53,7 +62,7 @@ impl DirectoryId {
         Ok(found)
     }
 
-    /// Kills until no process is left, which has no time limit. Returns whether there was one.
+    /// Kills until no process can act, which has no time limit. Returns whether there was one.
     pub(crate) async fn kill_all(self) -> Result<bool> {
         let mut was_running = false;
         let mut empty_scans = 0;
@@ -76,6 +85,39 @@ impl DirectoryId {
 /// The server processes of `data_dir`.
 pub(crate) fn of(data_dir: &Path) -> Result<Vec<Process>> {
     DirectoryId::of(data_dir)?.map_or(Ok(Vec::new()), DirectoryId::processes)
+}
+
+/// Whether a postmaster of `data_dir` runs, with or without its pid file. Its children replace their command line by
+/// a title.
+pub(crate) fn has_postmaster(data_dir: &Path) -> Result<bool> {
+    Ok(of(data_dir)?
+        .into_iter()
+        .map(title)
+        .any(|title| !title.is_empty() && !title.starts_with("postgres: ")))
+}
+
+/// The server's process of this kind, such as `startup`. A cluster's name may come before that word.
+pub(crate) fn of_kind(data_dir: &Path, kind: &str) -> Result<Option<Process>> {
+    let is_wanted = |it: &Process| title(*it).split([' ', '\0']).take(3).any(|word| word == kind);
+    Ok(of(data_dir)?.into_iter().find(is_wanted))
+}
+
+/// The child of the server's process of this kind: a `restore_command` or an `archive_command`.
+pub(crate) fn command_of(data_dir: &Path, kind: &str) -> Result<Option<Process>> {
+    let Some(parent) = of_kind(data_dir, kind)? else { return Ok(None) };
+    let all = process::all().map_err(Error::file("read", "/proc".as_ref()))?;
+    Ok(all.iter().find(|stat| stat.parent == parent.pid).map(|stat| stat.process))
+}
+
+fn title(process: Process) -> String {
+    String::from_utf8_lossy(&fs::read(format!("/proc/{}/cmdline", process.pid)).unwrap_or_default())
+        .into_owned()
+}
+
+/// How long ago the process has started.
+pub(crate) fn age(process: Process) -> Duration {
+    let started = Duration::from_millis(process.started * 1000 / clock_ticks_per_second());
+    Duration::from_nanos(boot_ns()).saturating_sub(started)
 }
 
 /// Whether the process has a TCP socket that listens or has a client. True also if that cannot be found out.

@@ -7,6 +7,9 @@ use crate::error::Result;
 use crate::sql::{NAME, Session};
 use crate::wal::Lsn;
 
+/// So much WAL is replayed without a noticeable pause.
+const REPLAYED_AT_ONCE_BYTES: u64 = 16 << 20;
+
 /// The slots that a standby has from its time as primary. They would keep WAL for ever, and PostgreSQL cannot
 /// copy a logical slot over one of its name. The columns for that exist since version 17.
 pub(crate) fn leftover_slots_sql() -> String {
@@ -32,6 +35,8 @@ pub(crate) struct Sending {
     pub(crate) has_namesake: bool,
     /// How far the standby had flushed when it was last connected; `None` without a usable slot.
     pub(crate) slot: Option<Lsn>,
+    /// Identifies the oldest statement whose commit waits for the standby, if there is one.
+    pub(crate) waiter: Option<u64>,
 }
 
 impl Sending {
@@ -44,7 +49,9 @@ impl Sending {
                           WHERE lower(application_name) = '{NAME}' AND flush_lsn IS NOT NULL)
              SELECT current_setting('synchronous_standby_names') = '{NAME}', pg_current_wal_flush_lsn(), least(flush_lsn, sent_lsn),
                 (SELECT restart_lsn FROM slot WHERE wal_status <> 'lost'), host(client_addr),
-                EXISTS (SELECT FROM named WHERE NOT has_slot AND state IN ('catchup', 'streaming')), flush_lsn - replay_lsn
+                EXISTS (SELECT FROM named WHERE NOT has_slot AND state IN ('catchup', 'streaming')), flush_lsn - replay_lsn,
+                (SELECT (extract(epoch FROM min(coalesce(query_start, backend_start))) * 1e6)::bigint FROM pg_stat_activity
+                 WHERE wait_event = 'SyncRep')
              FROM (SELECT) one LEFT JOIN named ON has_slot AND state IN ('catchup', 'streaming')"
         );
         let row = session.run(&sql).await?;
@@ -56,6 +63,7 @@ impl Sending {
             address: row.get(4),
             has_namesake: row.is_true(5),
             unreplayed: row.get(6),
+            waiter: row.get(7),
         })
     }
 
@@ -84,6 +92,11 @@ pub(crate) struct Receiving {
 }
 
 impl Receiving {
+    /// The bytes that it has not replayed, unless they are too few to delay a promotion.
+    pub(crate) fn backlog(&self) -> u64 {
+        if self.unreplayed > REPLAYED_AT_ONCE_BYTES { self.unreplayed } else { 0 }
+    }
+
     /// Queries the standby. One that has replayed beyond what it receives is on another timeline.
     pub(crate) async fn of(session: &Session) -> Result<Self> {
         let targets = RECOVERY_TARGETS.map(|name| format!("current_setting('{name}')")).join(" || ");

@@ -242,13 +242,18 @@ impl Server {
                 }
                 Err(Error::Full) if self.is_standby() => return Ok(None),
                 Err(Error::NotReady) => {}
-                Err(Error::NotRunning) if began.elapsed() < absent_for => {}
+                Err(Error::NotRunning) if began.elapsed() < absent_for || self.is_launching()? => {}
                 connected => return connected.map(Some),
             }
             sleep(pause).await;
             // The server logs every attempt.
             pause = (pause * 3 / 2).min(Duration::from_millis(250));
         }
+    }
+
+    /// Whether a postmaster runs that has not written its pid file yet.
+    fn is_launching(&self) -> Result<bool> {
+        Ok(self.postmaster()?.is_none() && processes::has_postmaster(self.data_dir())?)
     }
 
     async fn is_closed_standby(&self) -> Result<bool> {
@@ -448,10 +453,12 @@ impl Server {
                 }
             }
         }
-        match DirectoryId::of(self.data_dir())? {
-            Some(directory) => directory.kill_all().await.map(drop),
-            None => Ok(()),
+        let Some(directory) = DirectoryId::of(self.data_dir())? else { return Ok(()) };
+        directory.kill_all().await?;
+        while !directory.remains()?.is_empty() {
+            sleep(POLL_EVERY).await;
         }
+        Ok(())
     }
 }
 

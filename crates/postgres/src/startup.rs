@@ -14,10 +14,12 @@ use crate::server::{AUTO_CONF, Server};
 use crate::sql::Session;
 
 const TAIL_BYTES: u64 = 16 << 10;
-/// Finds the mistakes that a reload only logs, and on which a start fails.
+/// Finds the mistakes that a reload only logs, and on which a start fails. A line of pg_hba.conf that has an
+/// error and a type is valid, and only never matches.
 const FATAL_AT_START: &str = "
     SELECT coalesce(
-        (SELECT format('%s:%s: %s', current_setting('hba_file'), line_number, error) FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1),
+        (SELECT format('%s:%s: %s', current_setting('hba_file'), line_number, error) FROM pg_hba_file_rules
+            WHERE error IS NOT NULL AND type IS NULL LIMIT 1),
         (SELECT format('%s is missing', setting) FROM pg_settings WHERE name IN ('ssl_cert_file', 'ssl_key_file')
             AND current_setting('ssl') = 'on' AND pg_stat_file(setting, true) IS NULL LIMIT 1))";
 

@@ -1,4 +1,4 @@
-//! A primary with one standby under a ticket (docs/recipes.md). The agent for PostgreSQL uses the same rules.
+//! A primary with one standby under a ticket (docs/recipes.md).
 //!
 //! The attribute `in-sync` of a site is its *mark*. Five rules keep acknowledged writes:
 //!
@@ -11,15 +11,24 @@
 //! 4. The data of a site that is `yes` is never overwritten.
 //! 5. A mark is about one data set, whose identifier is stored with it. No other data set is promoted.
 //!
-//! [`rules`] and [`primary`] decide, and [`marks`] stores. [`recipe`] is the program `sitegate-replica`,
-//! which applies the rules to any product that a recipe describes.
+//! [`rules`] and [`policy`] decide, and [`marks`] stores. The engine takes the steps, for any
+//! [`Product`](product::Product): [`promotion`], [`primary`], [`hand_over`], [`failure`] and [`report`].
+//! PostgreSQL is one product. [`recipe`] is the program `sitegate-replica`, for any that a recipe describes.
 
+pub mod backlog;
 pub mod error;
+pub mod failure;
 pub mod files;
+pub mod hand_over;
 pub mod marks;
 pub mod pair;
+pub mod policy;
 pub mod primary;
+pub mod product;
 pub mod program;
+pub mod promotion;
 pub mod recipe;
+pub mod report;
 pub mod rules;
 pub mod service;
+pub mod store;

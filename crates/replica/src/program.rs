@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 use std::process::ExitCode;
 
-use sitegate_backend::{ENDED, NOT_RUNNING};
+use sitegate_backend::{CRASHED, ENDED, NOT_RUNNING};
 use sitegate_config::directory_of;
 use sitegate_host::log::{self, Log, LogFormat};
 use sitegate_host::text::one_line;
@@ -22,6 +22,8 @@ pub enum Answer {
     NotRunning(String),
     /// The primary has no process left.
     Ended(String),
+    /// The primary has crashed, and a failover would lose commits that a restart keeps.
+    Crashed(String),
 }
 
 /// Runs `work` as root, prints its answer, and returns the exit code for the back end.
@@ -40,6 +42,7 @@ pub fn answer<E: Display>(program: &str, work: impl Future<Output = Result<Answe
         Ok(Answer::Yes(text)) => (text, 0),
         Ok(Answer::NotRunning(text)) => (text, NOT_RUNNING),
         Ok(Answer::Ended(text)) => (text, ENDED),
+        Ok(Answer::Crashed(text)) => (text, CRASHED),
         Err(why) => {
             errln!("{}", one_line(&why));
             return ExitCode::FAILURE;

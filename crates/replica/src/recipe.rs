@@ -4,8 +4,10 @@
 
 mod agent;
 pub mod command_line;
+mod disk;
 mod hooks;
 mod policy;
+mod product;
 mod server;
 mod verbs;
 

@@ -14,11 +14,6 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// Leaves a server that has just been started the time to write its pid file.
-    pub(super) fn after_start() -> Self {
-        Self { attempts: 0, not_before: Some(Instant::now() + PAUSES.0) }
-    }
-
     pub(super) fn is_due(&self) -> bool {
         self.not_before.is_none_or(|at| Instant::now() >= at)
     }

@@ -4,24 +4,28 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use sitegate_api::RefusalCode;
-use sitegate_api::postgres::{InSync, Request, ServerRole};
+use sitegate_api::postgres::{Request, ServerRole};
 use sitegate_replica::error::Error as ReplicaError;
-use sitegate_replica::marks::{Marks, Side};
-use sitegate_replica::primary::{Action, Facts, Phase};
+use sitegate_replica::marks::Marks;
+use sitegate_replica::policy::{Action, Phase};
+use sitegate_replica::primary::{self, Observation};
+use sitegate_replica::product::Product;
+use sitegate_replica::report::Pass;
 use sitegate_replica::rules::may_take_over;
+use sitegate_replica::store::{Side, Store};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use tracing::{error, info, warn};
+use tracing::{error, warn};
 
 use super::policy::progress::Progress;
-use super::report::AgentPass;
 use crate::error::{Error, Result};
 use crate::peer::Peer;
+use crate::product::Postgres;
 use crate::replication::Sending;
 use crate::server::{POLL_EVERY, Server};
 use crate::settings::Settings;
 use crate::sql::{NAME, Session};
-use crate::state::{Flag, Gate, RECOVERY_SIGNAL};
+use crate::state::{Gate, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
 use crate::{bypass, cluster};
 
@@ -39,11 +43,11 @@ pub(super) struct Primary<'a> {
     password: Option<&'a str>,
     session: Option<Session>,
     settings: Settings,
-    phase: Phase,
+    steps: primary::Primary,
     /// Holds the one task of [`Phase::Switching`], and aborts it when dropped.
     switching: JoinSet<Result<Lsn>>,
-    /// The standby's mark, and when it was read or written.
-    mark: Option<(Option<InSync>, Instant)>,
+    /// When the marks were last read.
+    viewed_at: Option<Instant>,
     /// Whether the standby was asked to clone itself again.
     is_reinit: bool,
     progress: Progress,
@@ -62,9 +66,9 @@ impl<'a> Primary<'a> {
             password: Some(password),
             session: None,
             settings: Settings::default(),
-            phase: Phase::Unknown,
+            steps: primary::Primary::new(gate.token),
             switching: JoinSet::new(),
-            mark: None,
+            viewed_at: None,
             is_reinit: false,
             progress: Progress::new(Instant::now()),
             address: None,
@@ -72,21 +76,21 @@ impl<'a> Primary<'a> {
         }
     }
 
-    pub(super) async fn pass(&mut self) -> AgentPass {
+    pub(super) async fn pass(&mut self) -> Pass {
         let session = match self.session.take() {
             Some(session) => session,
             None => match self.connect().await {
                 Ok(Some(session)) => session,
-                Ok(None) => return AgentPass::new(ServerRole::Standby).busy(),
+                Ok(None) => return Pass::new(ServerRole::Standby).busy(),
                 // The `status` hook reports a primary that is down.
                 Err(Error::NotRunning | Error::NotReady) => {
-                    return AgentPass::new(ServerRole::Stopped).busy();
+                    return Pass::new(ServerRole::Stopped).busy();
                 }
-                Err(error) => return AgentPass::new(ServerRole::Primary).failing(&error),
+                Err(error) => return Pass::new(ServerRole::Primary).failing(&error),
             },
         };
         let result = self.replicate(&session).await;
-        let finding = AgentPass {
+        let finding = Pass {
             lag: self.progress.lag(),
             replay_lag: self.progress.last.and_then(|sending| sending.unreplayed),
             problem: self
@@ -95,14 +99,16 @@ impl<'a> Primary<'a> {
                 .or_else(|| self.settings.problem())
                 .or_else(|| self.trouble.clone()),
             pending_restart: self.settings.pending_restart.clone(),
-            ..AgentPass::new(ServerRole::Primary)
+            ..Pass::new(ServerRole::Primary)
         };
         match result {
             Ok(()) => {
                 self.session = Some(session);
-                AgentPass {
-                    is_busy: matches!(self.phase, Phase::Unknown | Phase::Switching | Phase::Waiting(_))
-                        && !self.is_gone()
+                Pass {
+                    is_busy: matches!(
+                        self.steps.phase,
+                        Phase::Unknown | Phase::Switching | Phase::Waiting(_)
+                    ) && !self.is_gone()
                         && self.server.instance.max_lag.is_none(),
                     ..finding
                 }
@@ -134,31 +140,36 @@ impl<'a> Primary<'a> {
         self.progress.observe(Instant::now(), sending);
         self.address = self.address.or(sending.address);
         if let Some(switched) = self.switching.try_join_next() {
-            self.phase = Phase::Unknown;
-            let switched = switched.map_err(|error| Error::Blocked(error.to_string()))?;
+            let switched = switched.unwrap_or_else(|error| Err(Error::Blocked(error.to_string())));
             self.trouble = switched.as_ref().err().map(ToString::to_string);
-            self.phase = Phase::Waiting(switched?.0);
+            self.steps.switched(switched.as_ref().ok().map(|position| position.0));
+            switched?;
         }
-        let Some((mark, _)) = self.mark.clone() else { return viewed };
-        let facts = Facts {
-            max_lag: self.server.instance.max_lag,
-            is_strict: self.server.instance.is_strict,
-            phase: self.phase,
-            mark,
-            is_proven_no: self.marks.is_proven_no(self.gate.token),
+        if self.viewed_at.is_none() {
+            return viewed;
+        }
+        let seen = Observation {
             is_synchronous: sending.is_synchronous,
+            position: Some(sending.flushed.0),
             standby: sending.standby.map(|position| position.0),
+            confirmed: self.progress.confirmed(),
             lag: sending.lag(),
+            waited: self.progress.waited(Instant::now()),
             is_gone: self.is_gone() || self.is_closed().await,
             // Another replica may have taken the slot while the standby was away.
             is_in_doubt: self.is_reinit
                 || self.doubt().is_some()
                 || sending.address.is_some_and(|it| Some(it) != self.address),
         };
-        if let Some(action) = facts.action() {
-            self.act(action, &facts, session).await?;
+        let product = Postgres { server: self.server, session: Some(session) };
+        let stepped = self.steps.step(&product, self.marks, seen).await;
+        if self.steps.phase != Phase::Switching {
+            self.switching = JoinSet::new();
         }
-        if self.phase == Phase::Alone {
+        if stepped? == Some(Action::Switch) {
+            self.switching.spawn(switch(self.server.clone()));
+        }
+        if self.steps.phase == Phase::Alone {
             self.address = sending.address;
         }
         if sending.slot.is_none() {
@@ -176,30 +187,27 @@ impl<'a> Primary<'a> {
         viewed
     }
 
-    /// Reads the marks again. Also restores this site's `yes`: a primary has every commit, whatever an
-    /// operator has set.
+    /// Reads the marks again.
     async fn refresh_marks(&mut self) -> Result<()> {
-        if self.mark.as_ref().is_some_and(|(_, at)| at.elapsed() < VIEW_EVERY) {
+        if self.viewed_at.is_some_and(|at| at.elapsed() < VIEW_EVERY) {
             return Ok(());
         }
         // A member that hangs must not keep the lag limit from being enforced.
         let viewed = tokio::time::timeout(VIEW_EVERY, self.marks.view())
             .await
             .map_or(Err(Error::Silent("sitegated")), |viewed| Ok(viewed?));
-        let view = viewed.inspect_err(|_| self.mark.iter_mut().for_each(|(_, at)| *at = Instant::now()))?;
+        let view = viewed.inspect_err(|_| self.viewed_at = self.viewed_at.map(|_| Instant::now()))?;
         self.is_reinit =
             view.unanswered(&self.server.instance.pair.peer).map(Request::of) == Some(Request::Reinit);
-        self.mark = Some((view.peer.clone(), Instant::now()));
-        if view.own != Some(InSync::Yes) {
-            self.marks.change(Side::Own, Some(self.gate.token), None, |_| Ok(InSync::Yes)).await?;
-        }
+        self.viewed_at = Some(Instant::now());
+        self.steps.follow(self.marks, view.own.as_ref(), view.peer.as_ref()).await?;
         // A `yes` from before a major upgrade stays about the old cluster until it is replaced.
         let system = cluster::system(self.server)?;
         let peer_system =
             view.peer_system.map(|it| if may_take_over(view.peer.as_ref()) { system } else { it });
         for (side, stored) in [(Side::Own, view.own_system), (Side::Peer, peer_system)] {
             if stored != Some(system) {
-                self.marks.name_cluster(side, self.gate.token, system).await?;
+                self.marks.store.write_system(side, self.gate.token, system).await?;
             }
         }
         Ok(())
@@ -220,9 +228,15 @@ impl<'a> Primary<'a> {
 
     fn stall(&self) -> Option<String> {
         let peer = &self.server.instance.pair.peer;
-        (self.server.instance.is_strict && self.is_gone()).then(|| {
-            format!("NO COMMIT SUCCEEDS until {peer} streams again; to go on alone, set mode = \"sync\" in fenced.toml, and reload")
-        })
+        if self.server.instance.is_strict && self.is_gone() {
+            return Some(format!(
+                "NO COMMIT SUCCEEDS until {peer} streams again; to go on alone, set mode = \"sync\" in fenced.toml, and reload"
+            ));
+        }
+        // The members report a standby that is lost.
+        self.steps
+            .stall(Postgres::new(self.server).terms(), peer)
+            .filter(|_| self.progress.confirmed().is_some())
     }
 
     /// Why commits may be acknowledged without the standby.
@@ -237,49 +251,6 @@ impl<'a> Primary<'a> {
             )
         });
         namesake.or(unsynchronized)
-    }
-
-    async fn act(&mut self, action: Action, facts: &Facts, session: &Session) -> Result<()> {
-        let state = &self.server.state;
-        let peer = &self.server.instance.pair.peer;
-        let token = self.gate.token;
-        match action {
-            Action::Disqualify | Action::GoAlone => {
-                self.switching = JoinSet::new();
-                if self.phase != Phase::Qualified {
-                    self.phase = Phase::Unknown;
-                }
-                // Commits wait for as long as it takes to store the mark.
-                if facts.may_be_qualified() && !facts.is_synchronous {
-                    session.set_synchronous(true).await?;
-                }
-                if action == Action::Disqualify {
-                    self.mark = Some((Some(self.marks.disqualify_peer(token, None).await?), Instant::now()));
-                }
-                self.phase = Phase::Alone;
-                state.set(Flag::Replicated, false)?;
-                session.set_synchronous(facts.is_strict).await?;
-                if facts.may_be_qualified() && !facts.is_strict {
-                    warn!("{peer} is not in sync; going on alone, without automatic failover");
-                }
-            }
-            Action::Switch => {
-                session.set_synchronous(true).await?;
-                self.switching.spawn(switch(self.server.clone()));
-                self.phase = Phase::Switching;
-            }
-            Action::Qualify => {
-                self.phase = Phase::Qualified;
-                state.set(Flag::Replicated, facts.max_lag.is_none())?;
-                self.mark = Some((Some(self.marks.qualify_peer(token, None).await?), Instant::now()));
-                info!("{peer} is in sync");
-            }
-            Action::Release => {
-                state.set(Flag::Replicated, false)?;
-                session.set_synchronous(false).await?;
-            }
-        }
-        Ok(())
     }
 }
 

@@ -12,24 +12,21 @@ use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_host::durable::{self, sync_parent};
 use sitegate_host::modes::{PRIVATE_DIRECTORY, create_directory};
 use sitegate_host::process::{self, Environment};
-use sitegate_replica::error::Error as ReplicaError;
-use sitegate_replica::marks::{Marks, Side};
-use sitegate_replica::rules::dispensable;
+use sitegate_replica::marks::Marks;
+use sitegate_replica::report::{Pass, Reporter};
 use tracing::{info, warn};
 
-use super::archive;
-use super::kept::{self, STALE_SUFFIX};
 use super::outside::{self, LOST_AND_FOUND, Outside};
 use super::policy::rebuild::{Reason, Remedy};
-use super::report::{AgentPass, Reporter};
 use crate::error::{Error, Result};
+use crate::kept::{self, STALE_SUFFIX};
 use crate::lineage::Relation;
 use crate::peer::{Peer, Primary};
 use crate::server::Server;
 use crate::sql::NAME;
 use crate::state::{Flag, RECOVERY_SIGNAL, STANDBY_SIGNAL};
 use crate::wal::split_name;
-use crate::{bypass, processes};
+use crate::{archive, bypass, processes};
 
 /// Marks the programs that write into a data directory, so that the next agent can end them.
 const JOB_VARIABLE: &str = "SITEGATE_POSTGRES_JOB";
@@ -37,7 +34,8 @@ const JOB_VARIABLE: &str = "SITEGATE_POSTGRES_JOB";
 /// died.
 const JOB_WITHIN: Duration = Duration::from_secs(30 * 24 * 3600);
 pub(super) const SHUTDOWN_WITHIN: Duration = Duration::from_secs(60);
-/// `pg_rewind --progress` prints this before it changes the first file.
+/// `pg_rewind --progress` prints the first of these when it has a session, and the second before it changes a file.
+const REWIND_CONNECTS: &str = "connected to server";
 const REWIND_BEGINS: &str = "need to copy";
 /// How many paths one `rm` gets.
 const PATHS_AT_ONCE: usize = 1000;
@@ -46,21 +44,22 @@ const OUTSIDE_FILE: &str = "outside.json";
 pub(super) struct Rebuild<'a> {
     pub(super) server: &'a Server,
     pub(super) marks: &'a Marks,
-    pub(super) reporter: &'a Reporter<'a>,
+    pub(super) reporter: &'a Reporter,
     /// Whether a clone may come from `clone-command`. Not twice in a row: its backup may lack the WAL to
     /// catch up with.
     pub(super) may_restore: bool,
 }
 
 impl Rebuild<'_> {
-    /// Rewinds or clones the standby, and starts it.
-    pub(super) async fn run(&self, reason: Reason, primary: &Primary) -> Result<()> {
+    /// Rewinds or clones the standby, and starts it. `rewinds` counts the runs of `pg_rewind` that reached the
+    /// primary.
+    pub(super) async fn run(&self, reason: Reason, primary: &Primary, rewinds: &mut u32) -> Result<()> {
         let server = self.server;
         let _lock = server.state.lock(Duration::from_secs(1)).await?;
         if server.state.gate()?.is_some() {
             return Ok(());
         }
-        let mark = self.confirm_dispensable().await?;
+        let mark = self.marks.withdraw(server.instance.is_strict).await?;
         let remedy = reason.remedy(&mark);
         if remedy == Remedy::Rewind {
             Peer(server).checkpoint().await?;
@@ -68,12 +67,12 @@ impl Rebuild<'_> {
         info!("rebuilding the standby, because {reason}");
         server.shut_down(SHUTDOWN_WITHIN).await?;
         bypass::end(server)?;
-        if remedy != Remedy::Rewind || !self.rewind().await? {
-            self.reporter.set(AgentPass::new(ServerRole::Cloning));
+        if remedy != Remedy::Rewind || !self.rewind(rewinds).await? {
+            self.reporter.set(Pass::new(ServerRole::Cloning));
             self.empty(remedy == Remedy::ReplaceStale).await?;
             archive::forget_position(server)?;
             if mark == InSync::Diverged {
-                self.marks.change(Side::Own, None, None, |_| Ok(InSync::No)).await?;
+                self.marks.set_own(None, InSync::No).await?;
             }
             self.fill(primary).await?;
         }
@@ -88,24 +87,11 @@ impl Rebuild<'_> {
             .await
     }
 
-    /// Confirms that the other site has every acknowledged commit, and that no `yes` for this site is on its
-    /// way. Returns this site's mark.
-    async fn confirm_dispensable(&self) -> Result<InSync> {
-        let (own, peer) = self.marks.read().await?;
-        let confirm = |mark: Option<&InSync>| {
-            let why =
-                "the standby needs a rewind or a base backup, but may have commits that no other site has";
-            dispensable(mark, peer.mark.as_ref(), self.server.instance.is_strict)
-                .ok_or_else(|| ReplicaError::Blocked(why.to_owned()))
-        };
-        Ok(self.marks.change(Side::Own, None, Some(own), confirm).await?)
-    }
-
     /// Rewinds the directory. Returns false if it needs a base backup instead.
-    async fn rewind(&self) -> Result<bool> {
+    async fn rewind(&self, rewinds: &mut u32) -> Result<bool> {
         let server = self.server;
         let peer = Peer(self.server);
-        self.reporter.set(AgentPass::new(ServerRole::Rewinding));
+        self.reporter.set(Pass::new(ServerRole::Rewinding));
         if !server.state.has(Flag::Replicated) && !server.instance.discard_diverged {
             let kept = kept::new_path(&self.directory()?)?;
             self.copy_to(&kept).await?;
@@ -126,10 +112,17 @@ impl Rebuild<'_> {
             .arg(server.data_dir())
             .arg("--config-file")
             .arg(&server.instance.layout.config_file);
-        command.args(["--progress", "--source-server", &peer.for_programs()]);
+        command.args(["--progress", "--source-server", &peer.for_jobs()]);
         command.args(has_archive.then_some("--restore-target-wal"));
         command.envs(server.instance.layout.environment(&server.owner));
-        match self.job("pg_rewind", command).await {
+        let rewound = self.job("pg_rewind", command).await;
+        let has_printed =
+            |words| matches!(&rewound, Err(Error::Program { output, .. }) if output.contains(words));
+        let is_untouched = matches!(rewound, Err(Error::Program { .. }))
+            && !has_printed(REWIND_BEGINS)
+            && !has_printed("signal");
+        *rewinds += u32::from(!is_untouched || (has_printed(REWIND_CONNECTS) && peer.admits_rewind().await));
+        match rewound {
             Ok(()) if has_archive || self.has_first_wal()? => {
                 server.state.set(Flag::Rewinding, false).map(|()| true)
             }
@@ -137,11 +130,8 @@ impl Rebuild<'_> {
                 warn!("the primary has deleted the WAL that the rewound standby needs");
                 Ok(false)
             }
+            Err(error) if is_untouched => server.state.set(Flag::Rewinding, false).and(Err(error)),
             Err(error) => {
-                let is_untouched = matches!(&error, Error::Program { output, .. } if !output.contains(REWIND_BEGINS) && !output.contains("signal"));
-                if is_untouched && !peer.admits_rewind().await {
-                    return server.state.set(Flag::Rewinding, false).and(Err(error));
-                }
                 warn!("{error}");
                 Ok(false)
             }
@@ -287,7 +277,7 @@ impl Rebuild<'_> {
         let server = self.server;
         info!("taking a base backup from {}", server.instance.pair.peer);
         let mut command = server.command("pg_basebackup");
-        command.arg("--pgdata").arg(server.data_dir()).args(["--dbname", &Peer(server).for_programs()]);
+        command.arg("--pgdata").arg(server.data_dir()).args(["--dbname", &Peer(server).for_jobs()]);
         command.args([
             "--no-password",
             "--checkpoint=fast",

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use sitegate_api::postgres::{REPLY, REQUEST, Request, outcome};
 use sitegate_protocol::UNREADY;
-use sitegate_replica::marks::{Marks, REPLY_BYTES_MAX, fitted, value};
+use sitegate_replica::marks::Marks;
+use sitegate_replica::store::{REPLY_BYTES_MAX, fitted, value};
 use tokio::time::sleep;
 use tracing::{debug, info};
 

@@ -4,23 +4,24 @@
 
 use std::time::Duration;
 
+use sitegate_replica::report::{Reporter, Review};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use super::archive;
-use super::report::{Reporter, Review};
 use crate::error::{Error, Result};
 use crate::server::Server;
 use crate::sql::Session;
 use crate::state::{Flag, Gate};
-use crate::{slots, startup};
+use crate::{archive, slots, startup};
 
 const EVERY: Duration = Duration::from_secs(5);
 /// The pause after a failure, so that it is confirmed or cleared soon.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The interval of the start test, which is costly because it loads the server's libraries.
 const TEST_START_EVERY: Duration = Duration::from_secs(15);
+/// The interval of the search for new timelines, each of which is a request to the archive.
+const SEARCH_EVERY: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
 struct Reviewer {
@@ -31,19 +32,18 @@ struct Reviewer {
     archiving: JoinSet<Result<()>>,
     /// Whether a round has succeeded under that gate.
     has_archived: bool,
+    /// When a round has last looked for new timelines in the archive.
+    searched_at: Option<Instant>,
 }
 
-pub(super) async fn run(server: &Server, reporter: &Reporter<'_>) {
+pub(super) async fn run(server: &Server, reporter: &Reporter) {
     let mut reviewer = Reviewer::default();
-    let mut has_failed = false;
     loop {
         let review = reviewer.review(server).await.unwrap_or_else(|error| {
             debug!("cannot review the server: {error}");
             Review::default()
         });
-        // One failure may come from a restart, or from a file that is being written.
-        let had_failed = std::mem::replace(&mut has_failed, review.unready.is_some());
-        reporter.reviewed(Review { unready: review.unready.filter(|_| had_failed), ..review });
+        let has_failed = reporter.reviewed(review);
         sleep(if has_failed || !reviewer.has_archived { AGAIN_AFTER } else { EVERY }).await;
     }
 }
@@ -97,13 +97,19 @@ impl Reviewer {
             Some(Ok(Err(error))) => debug!("cannot look after the WAL archive: {error}"),
             _ => {}
         }
-        if self.archiving.is_empty() {
-            self.archiving.spawn(archive::keep(
-                server.clone(),
-                session,
-                self.gate.is_some(),
-                self.has_archived,
-            ));
+        if !self.archiving.is_empty() {
+            return;
         }
+        let searches = self.searched_at.is_none_or(|at| at.elapsed() > SEARCH_EVERY);
+        if searches {
+            self.searched_at = Some(Instant::now());
+        }
+        let (server, has_gate, has_archived) = (server.clone(), self.gate.is_some(), self.has_archived);
+        self.archiving.spawn(async move {
+            if searches && let Some(command) = archive::restore_command(&session).await? {
+                archive::fetch_timelines(&server, &command).await?;
+            }
+            archive::keep(server, session, has_gate, has_archived).await
+        });
     }
 }

@@ -9,8 +9,12 @@ use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_host::lock::Locked;
 use sitegate_host::process::Process;
-use sitegate_replica::marks::{Marks, View};
+use sitegate_replica::backlog::Backlog;
+use sitegate_replica::marks::Marks;
+use sitegate_replica::promotion;
+use sitegate_replica::report::{Pass, Reporter};
 use sitegate_replica::rules::may_take_over;
+use sitegate_replica::store::{Store, View};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -18,20 +22,20 @@ use super::backoff::Backoff;
 use super::policy::rebuild::Reason;
 use super::policy::standby::{Comparison, Condition, Identity, Local, Observed, Step, Upkeep};
 use super::rebuild::{Rebuild, SHUTDOWN_WITHIN};
-use super::report::{AgentPass, Reporter};
 use crate::cluster::Cluster;
 use crate::control::{RECOVERY_TARGETS, raised_limits_sql};
 use crate::error::{Error, Result};
 use crate::lineage::Lineage;
 use crate::peer::{Peer, Primary};
 use crate::processes::{self, DirectoryId};
+use crate::product::Postgres;
 use crate::replication::{Receiving, leftover_slots_sql};
 use crate::server::Server;
 use crate::settings::Settings;
 use crate::sql::Session;
 use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
-use crate::{bypass, cluster, startup, way_back};
+use crate::{bypass, cluster, startup};
 
 /// How often the surroundings of a streaming standby are observed.
 const OBSERVE_EVERY: Duration = Duration::from_secs(5);
@@ -41,7 +45,7 @@ const SEE_LOG: &str = "see `journalctl -u sitegate-postgres`";
 pub(super) struct Standby<'a> {
     server: &'a Server,
     marks: &'a Marks,
-    reporter: &'a Reporter<'a>,
+    reporter: &'a Reporter,
     session: Option<Session>,
     settings: Settings,
     memory: Memory,
@@ -58,7 +62,11 @@ struct Memory {
     comparisons: Backoff,
     /// Why the last comparison has not made it stream.
     trouble: Option<String>,
+    /// Runs of `pg_rewind` since the standby last streamed.
     rewinds: u32,
+    backlog: Backlog,
+    /// How long the standby needs for the WAL that it has received.
+    replay_time: Duration,
     /// Whether the standby was cloned, and has not streamed since.
     is_cloned: bool,
     /// The replayed position, and since when.
@@ -73,22 +81,24 @@ struct Memory {
 }
 
 impl<'a> Standby<'a> {
-    pub(super) fn new(server: &'a Server, marks: &'a Marks, reporter: &'a Reporter<'a>) -> Self {
+    pub(super) fn new(server: &'a Server, marks: &'a Marks, reporter: &'a Reporter) -> Self {
         let (settings, memory) = Default::default();
         Self { server, marks, reporter, session: None, settings, memory, postmaster: None }
     }
 
-    pub(super) async fn pass(&mut self) -> AgentPass {
-        self.try_pass().await.unwrap_or_else(|error| AgentPass::new(ServerRole::Stopped).unready(&error))
+    pub(super) async fn pass(&mut self) -> Pass {
+        self.try_pass().await.unwrap_or_else(|error| Pass::new(ServerRole::Stopped).unready(&error))
     }
 
-    async fn try_pass(&mut self) -> Result<AgentPass> {
+    async fn try_pass(&mut self) -> Result<Pass> {
         self.end_wrong_servers().await?;
         if self.server.state.has(Flag::Maintenance) {
             return self.look_on().await;
         }
-        if way_back::is_pending(self.server) {
-            self.take_way_back().await;
+        if promotion::is_unfinished(self.marks)
+            && let Some(_lock) = self.lock().await?
+        {
+            promotion::resume_retreat(&Postgres::new(self.server), self.marks).await;
         }
         let asked = if self.server.is_whole()? { Some(self.ask().await) } else { None };
         let is_routine = matches!(asked, Some(Ok(it)) if it.is_streaming && !it.has_slot)
@@ -137,18 +147,6 @@ impl<'a> Standby<'a> {
         Ok(())
     }
 
-    /// Gives the other site its mark back after a failed promotion. A failure must not keep the standby from
-    /// starting, so it is only logged.
-    async fn take_way_back(&self) {
-        let Ok(Some(_lock)) = self.lock().await else { return };
-        let peer = &self.server.instance.pair.peer;
-        match way_back::take(self.server, self.marks).await {
-            Ok(true) => warn!("the promotion has failed before any commit, so {peer} is in sync again"),
-            Ok(false) => {}
-            Err(error) => info!("cannot mark {peer} as in sync again yet: {error}"),
-        }
-    }
-
     /// Takes the lock; `None` while a hook is at work, and once the gate is open.
     async fn lock(&self) -> Result<Option<Locked>> {
         let lock = self.server.state.lock(Duration::ZERO).await.ok();
@@ -156,7 +154,7 @@ impl<'a> Standby<'a> {
     }
 
     /// The pass during maintenance, which only observes.
-    async fn look_on(&mut self) -> Result<AgentPass> {
+    async fn look_on(&mut self) -> Result<Pass> {
         if !self.server.is_standby() && !processes::of(self.server.data_dir())?.is_empty() {
             self.server.state.note_stray()?;
         }
@@ -169,10 +167,10 @@ impl<'a> Standby<'a> {
             None if self.server.is_standby() => self.server.connect().await.ok(),
             None => None,
         };
-        let Some(session) = session else { return Ok(AgentPass::new(ServerRole::Stopped)) };
+        let Some(session) = session else { return Ok(Pass::new(ServerRole::Stopped)) };
         let is_readable = Receiving::of(&session).await.map_err(|_| Error::NotRunning)?.is_streaming;
         self.session = Some(session);
-        Ok(AgentPass { is_readable, ..AgentPass::new(ServerRole::Standby) })
+        Ok(Pass { is_readable, ..Pass::new(ServerRole::Standby) })
     }
 
     async fn ask(&mut self) -> Result<Receiving> {
@@ -192,6 +190,8 @@ impl<'a> Standby<'a> {
         if self.memory.position.is_none_or(|(before, _)| before != receiving.replayed) {
             self.memory.position = Some((receiving.replayed, Instant::now()));
         }
+        self.memory.replay_time =
+            self.memory.backlog.observe(Instant::now(), receiving.replayed.0, receiving.backlog());
         (self.memory.starts, self.memory.start_failure) = Default::default();
         self.session = Some(session);
         Ok(receiving)
@@ -206,7 +206,7 @@ impl<'a> Standby<'a> {
         let local = match asked {
             None => return Ok(Observed { is_peer_holder, ..Observed::default() }),
             Some(Ok(receiving)) => Local::Up(*receiving),
-            Some(Err(Error::NotRunning)) if server.postmaster()?.is_none() => Local::Down,
+            Some(Err(Error::NotRunning)) if !processes::has_postmaster(server.data_dir())? => Local::Down,
             Some(Err(Error::NotRunning | Error::NotReady)) => Local::Starting,
             Some(Err(_)) => Local::Failing,
         };
@@ -221,7 +221,10 @@ impl<'a> Standby<'a> {
             local,
             starts: self.memory.starts.attempts,
             is_start_due: self.memory.starts.is_due(),
-            has_leftovers: is_down && !processes::of(server.data_dir())?.is_empty(),
+            has_leftovers: is_down
+                && !DirectoryId::of(server.data_dir())?
+                    .map_or(Ok(Vec::new()), DirectoryId::remains)?
+                    .is_empty(),
             may_rest: is_down && is_revoked && is_marked && server.is_stopped_primary().await,
             is_foreign: identity.is_some_and(Identity::is_foreign),
             is_restored: server.is_restored(),
@@ -274,12 +277,12 @@ impl<'a> Standby<'a> {
     }
 
     /// The finding for `condition`. `error` is why the server gave no answer.
-    fn finding(&self, condition: Condition, error: Option<Error>) -> AgentPass {
-        let standby = AgentPass::new(ServerRole::Standby);
-        let stopped = AgentPass::new(ServerRole::Stopped);
+    fn finding(&self, condition: Condition, error: Option<Error>) -> Pass {
+        let standby = Pass::new(ServerRole::Standby);
+        let stopped = Pass::new(ServerRole::Stopped);
         let finding = match condition {
-            Condition::Empty => AgentPass::new(ServerRole::Empty),
-            Condition::Foreign => AgentPass::new(ServerRole::Foreign).unready(&cluster::foreign(self.server)),
+            Condition::Empty => Pass::new(ServerRole::Empty),
+            Condition::Foreign => Pass::new(ServerRole::Foreign).unready(&cluster::foreign(self.server)),
             Condition::Resting => stopped,
             Condition::Starting => standby.busy(),
             Condition::DoesNotStart => {
@@ -290,15 +293,15 @@ impl<'a> Standby<'a> {
             Condition::Failing => stopped.failing(&error.unwrap_or(Error::NotRunning)),
             Condition::ShortOfTarget => standby.unready(&Error::ShortOfTarget),
             Condition::Waiting => standby,
-            Condition::Streaming => AgentPass {
+            Condition::Streaming => Pass {
                 pending_restart: self.settings.pending_restart.clone(),
                 is_readable: true,
-                ..standby
+                ..standby.with_backlog(self.memory.replay_time)
             },
         };
         let problem =
             finding.problem.or_else(|| self.settings.problem()).or_else(|| self.memory.trouble.clone());
-        AgentPass { problem, ..finding }
+        Pass { problem, ..finding }
     }
 
     async fn keep_up(&mut self, upkeep: Upkeep) -> Result<()> {
@@ -321,8 +324,8 @@ impl<'a> Standby<'a> {
                 warn!("restore_command hangs; restarting the standby without the WAL archive");
                 self.session = None;
                 self.memory.position = None;
-                bypass::begin(server).await?;
-                self.memory.starts = Backoff::after_start();
+                bypass::restart(server).await?;
+                self.memory.starts = Backoff::default();
                 self.memory.comparisons = Backoff::default();
             }
             Upkeep::ResumeArchive => {
@@ -364,7 +367,7 @@ impl<'a> Standby<'a> {
         let upstream = upstream.map(str::to_owned).or(present).unwrap_or_default();
         server.shut_down(SHUTDOWN_WITHIN).await?;
         server.start_standby(&upstream, timeline, &server.inherited_limits().await?).await?;
-        self.memory.starts = Backoff::after_start();
+        self.memory.starts = Backoff::default();
         self.memory.position = None;
         Ok(())
     }
@@ -400,11 +403,10 @@ impl<'a> Standby<'a> {
     async fn rebuild(&mut self, reason: Reason, primary: &Primary) -> Result<()> {
         self.session = None;
         let Self { server, marks, reporter, ref mut memory, .. } = *self;
-        let is_rewind = reason == Reason::Forked;
-        memory.rewinds += u32::from(is_rewind);
-        Rebuild { server, marks, reporter, may_restore: !memory.is_cloned }.run(reason, primary).await?;
-        memory.is_cloned |= !is_rewind;
-        memory.starts = Backoff::after_start();
+        let rebuild = Rebuild { server, marks, reporter, may_restore: !memory.is_cloned };
+        rebuild.run(reason, primary, &mut memory.rewinds).await?;
+        memory.is_cloned |= reason != Reason::Forked;
+        memory.starts = Backoff::default();
         memory.position = None;
         Ok(())
     }
@@ -488,7 +490,7 @@ impl<'a> Standby<'a> {
         let next = receiving.map(|it| Lsn(it.replayed.0 + it.unreplayed).segment(segment_bytes));
         Ok(Comparison {
             relation: lineage.relation_to(&primary.lineage),
-            is_marked_diverged: self.marks.read().await?.0.mark == Some(InSync::Diverged),
+            is_marked_diverged: self.marks.store.read().await?.0.mark == Some(InSync::Diverged),
             has_read_own_wal: control.has_state("in archive recovery"),
             // After a clone or a rewind, a server starts from its `backup_label` instead.
             lacks_own_checkpoint: is_missing("backup_label") && is_missing(&format!("pg_wal/{redo}")),

@@ -3,20 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
-use sitegate_api::postgres::InSync;
 use sitegate_host::lock::Locked;
 use sitegate_host::outln;
-use sitegate_replica::marks::Marks;
-use sitegate_replica::rules::may_take_over;
+use sitegate_replica::promotion;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::bypass;
 use crate::control::{INHERITED_LIMITS, raised_limits_sql};
 use crate::error::{Error, Result};
+use crate::product::Postgres;
 use crate::replication::Receiving;
 use crate::server::{POLL_EVERY, Server};
 use crate::sql::{NAME, Session};
 use crate::state::{Flag, RECOVERY_SIGNAL};
-use crate::{bypass, cluster, way_back};
 
 /// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only
 /// while it rebuilds the standby.
@@ -47,47 +46,11 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
     }
     // A standby that hangs must not disqualify the only site that works.
     let (_lock, session) = lock_working_standby(&server).await?;
-    let marks = server.instance.marks();
-    if let Some(system) = alone_as(&server, &marks, token).await {
-        cluster::refuse_foreign(&server, session.as_ref(), system).await?;
-    } else {
-        record_claim(&server, session.as_ref(), &marks, token).await?;
-    }
-    server.state.set(Flag::Replicated, false)?;
+    let product = Postgres { server: &server, session: session.as_ref() };
+    promotion::claim(&product, &server.instance.marks(), token).await?;
     server.state.set(Flag::Strayed, false)?;
     server.state.open_gate(token)?;
     Ok(format!("{} is the only site in sync", server.instance.pair.site))
-}
-
-/// The identifier that is stored with this site's mark, if the site is the only one in sync under this lease
-/// already. Its server then restarts without a quorum.
-async fn alone_as(server: &Server, marks: &Marks, token: u64) -> Option<Option<u64>> {
-    if !marks.is_proven_no(token) || server.is_restored() {
-        return None;
-    }
-    let view = marks.view().await.ok()?;
-    (view.own == Some(InSync::Yes) && !may_take_over(view.peer.as_ref())).then_some(view.own_system)
-}
-
-async fn record_claim(server: &Server, session: Option<&Session>, marks: &Marks, token: u64) -> Result<()> {
-    let found = marks.read().await?;
-    cluster::refuse_foreign(server, session, found.0.system).await?;
-    // This comes before the promotion, so that two sites never begin the same timeline.
-    let mark = marks.claim(token, &found, cluster::system(server)?).await?;
-    let (own, peer) = found;
-    let is_first = own.mark.is_none() && peer.mark.is_none();
-    if mark == InSync::Forced {
-        way_back::close(server)?;
-    } else if peer.mark == Some(InSync::Yes) {
-        way_back::open(server)?;
-    }
-    // After a restore too, the other site may be the only one with some commits.
-    if mark == InSync::Forced || (server.is_restored() && !is_first) {
-        marks.overrule_peer(token, peer).await?;
-    } else {
-        marks.disqualify_peer(token, Some(peer)).await?;
-    }
-    Ok(())
 }
 
 /// Takes the lock once the standby works. It waits without the lock, because the agent needs that to start
@@ -131,11 +94,12 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     let late = || Err(Error::Blocked("the promotion has taken too long".to_owned()));
     // The rest of the time is for the way back.
     let promoted = timeout(within * 9 / 10, end_recovery_in_time(&server)).await.unwrap_or_else(|_| late());
+    let marks = server.instance.marks();
     let has_inherited_limits = match promoted {
         Ok(has_inherited_limits) => has_inherited_limits,
-        Err(error) => return Err(retreat(&server, error).await),
+        Err(error) => return Err(promotion::retreat(&Postgres::new(&server), &marks, error).await),
     };
-    way_back::close(&server)?;
+    promotion::finish(&marks)?;
     // Beside standby.signal, PostgreSQL leaves recovery.signal in place, and every clone would inherit it.
     server.remove(RECOVERY_SIGNAL)?;
     // Only a primary can start with lower limits than before.
@@ -147,34 +111,13 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     Ok("promoted".to_owned())
 }
 
-/// Gives the other site its mark back before the start fails. The site then finds a successor, and does not
-/// try again itself.
-async fn retreat(server: &Server, error: Error) -> Error {
-    let give_back = async {
-        // `take` checks again once the server can no longer be promoted.
-        Ok::<_, Error>(
-            way_back::is_open(server)? && {
-                server.state.fence().await?;
-                way_back::take(server, &server.instance.marks()).await?
-            },
-        )
-    };
-    if !give_back.await.unwrap_or(false) {
-        return error;
-    }
-    Error::Blocked(format!(
-        "the promotion failed before any commit, so {} can take over again; see `journalctl -u sitegate-postgres`: {error}",
-        server.instance.pair.peer
-    ))
-}
-
 async fn end_recovery_in_time(server: &Server) -> Result<bool> {
     tokio::select! {
         promoted = end_recovery(server, Duration::ZERO) => promoted,
         // A restore needs its archive. Any other standby has every acknowledged commit in its own WAL.
         () = archive_hangs(server), if !server.is_restored() => {
             outln!("restore_command hangs; restarting the standby without the WAL archive");
-            bypass::begin(server).await?;
+            bypass::restart(server).await?;
             end_recovery(server, AGENT_WITHIN).await
         }
     }

@@ -4,27 +4,25 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use sitegate_api::postgres::InSync;
+use sitegate_api::Wanted;
 use sitegate_host::outln;
 use sitegate_host::process::{self, Process};
-use sitegate_replica::error::Error as ReplicaError;
+use sitegate_replica::hand_over::PlannedStop;
 use sitegate_replica::marks::Marks;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
-use crate::peer::Peer;
+use crate::product::Postgres;
 use crate::replication::Sending;
 use crate::server::{ARCHIVE_WITHIN, Server};
 use crate::sql::{ANSWER_WITHIN, NAME, Session};
-use crate::state::{Flag, State};
-use crate::{commits, processes};
+use crate::state::State;
+use crate::{archive, bypass, commits, processes};
 
 /// How long to wait for the lock: longer than systemd takes to kill an agent that hangs.
 const LOCK_WITHIN: Duration = Duration::from_secs(15);
 /// A lag that the standby makes up during the shutdown without a noticeable pause.
 const SMALL_LAG_BYTES: u64 = 1 << 20;
-/// More than a checkpoint record with a page header. A position further on is in other WAL.
-const CHECKPOINT_BYTES_MAX: u64 = 512;
 /// How long a standby may take to connect. After a move, the former primary has to start and to switch
 /// timelines first.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -42,68 +40,100 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     };
     let server = Server::published(data_dir)?;
     let marks = server.instance.marks();
-    let primary = primary_session(&server).await;
-    if let Ok(session) = &primary
-        && commits::have_hung(session).await
-    {
-        let unkillable = |_| Error::Blocked("PostgreSQL waits for its disk, and cannot be killed".to_owned());
-        timeout(KILL_WITHIN, state.fence()).await.map_err(unkillable)??;
-        return Ok("killed the server, which could not write".to_owned());
-    }
+    let session = match primary_session(&server).await {
+        Ok(session) if commits::have_hung(&session).await => return kill(&state, "could not write").await,
+        Ok(session) => Some(session),
+        Err(Error::NotReady) if processes::of_kind(data_dir, "startup")?.is_some() => {
+            return kill(&state, "was in recovery").await;
+        }
+        // The stop of a primary that has failed is not a planned one, so the standby keeps its mark.
+        Err(failure @ (Error::NotRunning | Error::NotReady | Error::Silent(_))) => {
+            let _lock = state.lock(LOCK_WITHIN.min(within / 6)).await;
+            if server.postmaster()?.is_some() {
+                server.shut_down(ANSWER_WITHIN.min(within / 4)).await?;
+            }
+            return state.fence().await.map(|_| format!("stopped after a failure: {failure}"));
+        }
+        // It refuses only the hook, and may serve its clients.
+        Err(_) => None,
+    };
     // The clients keep working meanwhile, and the agent still notices a standby that fails.
-    if let Ok(session) = &primary {
+    if let Some(session) = &session {
         let _ = timeout(within / 3, shorten_shutdown(&server, session)).await;
     }
     let _lock = state
         .lock(LOCK_WITHIN.min(within / 6))
         .await
         .inspect_err(|error| outln!("stopping without the lock: {error}"));
-    let (sending, session) = match primary {
-        Ok(session) => (wait_for_standby(&session, CONNECT_WITHIN.min(within / 12)).await, Some(session)),
-        Err(error) => (Err(error), None),
+    let sending = match &session {
+        Some(session) => wait_for_standby(session, CONNECT_WITHIN.min(within / 12)).await.ok(),
+        None => None,
     };
-    // An asynchronous standby is only nearly in sync: good enough if the primary has failed, but not for a
-    // planned move.
-    if sending.as_ref().is_ok_and(|sending| !sending.is_synchronous || server.instance.max_lag.is_some())
-        && !marks.is_proven_no(gate.token)
-    {
-        let until = Instant::now() + within / 6;
-        while let Err(error) = marks.disqualify_peer(gate.token, None).await {
-            if Instant::now() >= until || matches!(error, ReplicaError::Refused { .. }) {
-                outln!("a move may lose commits: {error}");
-                break;
-            }
-            sleep(ASK_AGAIN_AFTER).await;
+    let stop = PlannedStop {
+        token: gate.token,
+        is_synchronous: sending.is_none_or(|it| it.is_synchronous),
+        is_followed: sending.is_none_or(|it| it.standby.is_some()),
+        quorum_within: within / 6,
+    };
+    let shutdown = async {
+        let session = session.as_ref().filter(|_| sending.is_some());
+        if let Some(session) = session.filter(|_| stop.is_followed) {
+            // If this fails, the shutdown only takes longer.
+            let _ = leave_archive(&server, session, &marks).await;
         }
-    }
-    let others = other_senders(session.as_ref().filter(|_| sending.is_ok())).await;
-    let dismiss_others = async {
-        sleep(OTHERS_WITHIN).await;
-        for sender in others {
-            // The shutdown ends with a kill anyway.
-            let _ = processes::signal(sender, Signal::TERM);
-        }
-        std::future::pending::<()>().await;
+        shut_down(&server, session, within / 4).await
     };
-    tokio::select! {
-        stopped = server.shut_down(if sending.is_ok() { within / 4 } else { ANSWER_WITHIN.min(within / 4) }) => stopped?,
-        () = dismiss_others => {}
-    }
-    let handed_over = match sending {
-        Ok(Sending { standby: None, .. }) => Err(Error::Blocked("the standby is not connected".to_owned())),
-        _ => hand_over(&server, &marks, gate.token).await,
-    };
+    let outcome = stop.run(&Postgres::new(&server), &marks, shutdown).await;
+    bypass::end(&server)?;
+    let outcome = outcome?;
     state.fence().await?;
     if let Ok(count @ 1..) = server.unarchived() {
         outln!(
             "{count} WAL files are not archived yet; the next primary archives them, if it has a restore_command"
         );
     }
-    let peer = &server.instance.pair.peer;
-    Ok(match handed_over {
-        Ok(()) => format!("stopped; {peer} has all WAL"),
-        Err(why) => format!("stopped, but {peer} has not confirmed the last WAL: {why}"),
-    })
+    Ok(format!("stopped; {outcome}"))
+}
+
+async fn kill(state: &State, why: &str) -> Result<String> {
+    let unkillable = |_| Error::Blocked("PostgreSQL waits for its disk, and cannot be killed".to_owned());
+    timeout(KILL_WITHIN, state.fence()).await.map_err(unkillable)??;
+    Ok(format!("killed the server, which {why}"))
+}
+
+/// Keeps the shutdown from archiving its last files while the clients wait. The next primary archives them, and
+/// otherwise this server does as its standby. After a revoke, neither may happen soon.
+async fn leave_archive(server: &Server, session: &Session, marks: &Marks) -> Result<()> {
+    let archives =
+        "SELECT current_setting('archive_mode') = 'on' AND current_setting('archive_command') <> ''";
+    if !session.run(archives).await?.is_true(0)
+        || archive::restore_command(session).await?.is_none()
+        || marks.view().await?.ticket.wanted == Wanted::Revoked
+    {
+        return Ok(());
+    }
+    bypass::skip_archiving(server)?;
+    let until = Instant::now() + server.instance.standby_timeout;
+    while Instant::now() < until && processes::command_of(server.data_dir(), "archiver")?.is_some() {
+        sleep(ASK_AGAIN_AFTER).await;
+    }
+    Ok(())
+}
+
+async fn shut_down(server: &Server, session: Option<&Session>, within: Duration) -> Result<()> {
+    let others = other_senders(session).await;
+    let dismiss_others = async {
+        sleep(OTHERS_WITHIN).await;
+        for sender in others {
+            // The shutdown ends with a kill anyway.
+            let _ = processes::signal(sender, Signal::TERM);
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        stopped = server.shut_down(within) => stopped,
+        never = dismiss_others => never,
+    }
 }
 
 /// The processes that send WAL or changes to anybody but the standby. A shutdown waits until each client has
@@ -168,32 +198,4 @@ async fn shorten_shutdown(server: &Server, session: &Session) -> Result<()> {
         sleep(ASK_AGAIN_AFTER).await;
     }
     Ok(())
-}
-
-/// Marks the other site as in sync once it has the shutdown checkpoint, which is the last record.
-async fn hand_over(server: &Server, marks: &Marks, token: u64) -> Result<()> {
-    let checkpoint = async {
-        let unclean = || Error::Blocked("the shutdown was not clean".to_owned());
-        server.control().await?.shutdown_checkpoint().ok_or_else(unclean)
-    };
-    let (checkpoint, mut received) = tokio::try_join!(checkpoint, Peer(server).received())?;
-    let until = Instant::now() + server.instance.standby_timeout;
-    while received <= checkpoint && Instant::now() < until {
-        sleep(ASK_AGAIN_AFTER).await;
-        received = Peer(server).received().await?;
-    }
-    if !(1..=CHECKPOINT_BYTES_MAX).contains(&received.bytes_since(checkpoint)) {
-        return Err(Error::Blocked(format!(
-            "it is at {received}, and the shutdown checkpoint at {checkpoint}"
-        )));
-    }
-    // A synchronous standby needs no write. If the local view is wrong, the other site refuses to start,
-    // which is safe.
-    if server.instance.max_lag.is_some()
-        || marks.view().await?.peer != Some(InSync::Yes)
-        || !server.state.has(Flag::Replicated)
-    {
-        marks.qualify_peer(token, None).await?;
-    }
-    server.state.set(Flag::Replicated, true)
 }

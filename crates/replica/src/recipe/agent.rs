@@ -6,7 +6,7 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use sitegate_api::postgres::{InSync, Names, ServerRole};
+use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::Configuration;
 use tokio::time::{Instant, sleep, timeout};
@@ -14,18 +14,17 @@ use tracing::info_span;
 
 use super::server::{Instance, levels};
 use crate::error::{Error, Result};
-use crate::marks::View;
 use crate::pair::Pair;
+use crate::report::{self, Reporter, Review};
 use crate::service::{self, Loaded, Tended};
+use crate::store::View;
 
 mod context;
 mod primary;
-mod report;
 mod standby;
 
 use context::Context;
 use primary::Primary;
-use report::Reporter;
 use standby::Standby;
 
 /// How often the agent checks whether a pass is due, which runs no verb.
@@ -35,6 +34,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// In asynchronous mode, the pause is the lag limit divided by this number, if that is longer.
 const PASSES_PER_MAX_LAG: u32 = 10;
 const VIEW_WITHIN: Duration = Duration::from_secs(1);
+/// How often the recipe's `check` runs.
+const CHECK_EVERY: Duration = Duration::from_secs(15);
 
 impl Tended for Instance {
     type Error = Error;
@@ -57,19 +58,17 @@ impl Tended for Instance {
             let server = instance.server();
             let marks = instance.marks();
             let context = Context { instance, server, marks, reporter: Reporter::default() };
-            let Context { instance, server, marks, reporter } = &context;
             tokio::join!(
                 context.tend(),
-                reporter.run(&instance.pair.site, server, marks),
-                reporter.review(server)
+                context.review(),
+                context.reporter.run(&context.server, &context.marks)
             );
         })
     }
 
     async fn leave(&self, is_stopped: bool) -> Result<()> {
         if is_stopped {
-            let problem = "the agent is stopped; run `systemctl start sitegate-replica`".to_owned();
-            let _ = timeout(2 * VIEW_WITHIN, self.marks().report(Names::RECIPE.problem, Some(problem))).await;
+            report::goodbye(&self.marks()).await;
         }
         Ok(())
     }
@@ -120,6 +119,15 @@ impl Context {
             };
             report.into_iter().for_each(|report| self.reporter.set(report));
             last = Some((cue, Instant::now() + pause));
+        }
+    }
+
+    /// Runs the recipe's `check` regularly.
+    async fn review(&self) {
+        loop {
+            let unready = self.server.check(false).await.err().map(|error| error.to_string());
+            let has_failed = self.reporter.reviewed(Review { unready, problem: None });
+            sleep(if has_failed { PAUSE } else { CHECK_EVERY }).await;
         }
     }
 

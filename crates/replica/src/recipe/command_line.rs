@@ -90,9 +90,9 @@ impl Hook {
         // Fencing must work without the agent.
         let server = Server::new(&directory, &options);
         Ok(Answer::Yes(match self {
-            Self::Start => hooks::start(&Instance::published(&directory)?, token).await?,
+            Self::Start => hooks::start(&Instance::published(&directory)?, token, within.get()).await?,
             Self::Stop if server.gate()?.is_none() => "the server is not primary".to_owned(),
-            Self::Stop => hooks::stop(&Instance::published(&directory)?).await?,
+            Self::Stop => hooks::stop(&Instance::published(&directory)?, within.get()).await?,
             Self::Status => return hooks::status(&server).await,
             Self::Monitor => return hooks::monitor(&server, within.get()).await,
             Self::Fence => hooks::fence(&server, within.get()).await?,

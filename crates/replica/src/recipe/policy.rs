@@ -1,4 +1,4 @@
-//! The agent's decisions that do not depend on [`crate::primary`]: observations in, steps out. No I/O.
+//! The agent's decisions that do not depend on [`crate::policy`]: observations in, steps out. No I/O.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -72,17 +72,25 @@ pub(super) struct Lag {
     complete_until: Option<Instant>,
     standby: Option<u64>,
     progressed_at: Instant,
+    /// When writes last waited for the primary's own disk.
+    excused_at: Instant,
 }
 
 impl Lag {
     pub(super) fn new(now: Instant) -> Self {
-        Self { pending: VecDeque::new(), complete_until: None, standby: None, progressed_at: now }
+        Self {
+            pending: VecDeque::new(),
+            complete_until: None,
+            standby: None,
+            progressed_at: now,
+            excused_at: now,
+        }
     }
 
-    /// Records the primary's position, and the standby's if it has answered. Both were read after `at`.
-    pub(super) fn observe(&mut self, at: Instant, primary: u64, standby: Option<u64>) {
+    /// Records the positions that could be read after `at`. Without the primary's, the copy only grows older.
+    pub(super) fn observe(&mut self, at: Instant, primary: Option<u64>, standby: Option<u64>) {
         self.pending.truncate(SAMPLES_MAX - 1);
-        self.pending.push_back((at, primary));
+        self.pending.extend(primary.map(|primary| (at, primary)));
         let Some(standby) = standby else { return };
         if self.standby.is_some_and(|before| standby > before) {
             self.progressed_at = at;
@@ -105,7 +113,17 @@ impl Lag {
     }
 
     pub(super) fn has_stalled(&self, now: Instant, timeout: Duration) -> bool {
-        now - self.progressed_at > timeout
+        now - self.progressed_at.max(self.excused_at) > timeout
+    }
+
+    /// How long the oldest write that the standby lacks has waited for it.
+    pub(super) fn waited(&self, now: Instant) -> Duration {
+        self.pending.front().map(|(at, _)| now - self.excused_at.max(*at)).unwrap_or_default()
+    }
+
+    /// Notes that the standby cannot receive anything, because the primary waits for its own disk.
+    pub(super) fn excuse(&mut self, now: Instant) {
+        self.excused_at = now;
     }
 }
 
@@ -179,15 +197,20 @@ mod tests {
         let began = Instant::now();
         let at = |seconds| began + Duration::from_secs(seconds);
         let mut lag = Lag::new(began);
-        lag.observe(at(0), 10, Some(5));
+        lag.observe(at(0), Some(10), Some(5));
         assert_eq!((lag.age(at(0)), lag.is_close()), (None, false));
-        lag.observe(at(1), 20, Some(10));
+        lag.observe(at(1), Some(20), Some(10));
         assert_eq!((lag.age(at(1)), lag.is_close()), (Some(Duration::from_secs(1)), true));
-        lag.observe(at(2), 30, Some(15));
-        lag.observe(at(9), 30, None);
+        lag.observe(at(2), Some(30), Some(15));
+        lag.observe(at(9), Some(30), None);
         assert_eq!((lag.age(at(9)), lag.is_close()), (Some(Duration::from_secs(9)), false));
         assert_eq!([7, 8].map(|now| lag.has_stalled(at(now), Duration::from_secs(5))), [false, true]);
-        lag.observe(at(10), 30, Some(30));
+        assert_eq!(lag.waited(at(9)), Duration::from_secs(8));
+        lag.excuse(at(9));
+        assert!(lag.waited(at(9)).is_zero() && !lag.has_stalled(at(9), Duration::from_secs(5)));
+        lag.observe(at(10), Some(30), Some(30));
         assert_eq!(lag.age(at(10)), Some(Duration::ZERO));
+        lag.observe(at(50), None, Some(30));
+        assert_eq!(lag.age(at(50)), Some(Duration::from_secs(40)), "the position cannot be read");
     }
 }

@@ -30,7 +30,7 @@ const GATE: &str = "gate";
 /// The file in which the agent publishes its [`Instance`] for the hooks.
 const INSTANCE: &str = "instance.json";
 /// The file in the data's directory that identifies the data set.
-const IDENTIFIER: &str = ".sitegate-id";
+pub(super) const IDENTIFIER: &str = ".sitegate-id";
 /// The time limit of a verb that only asks or switches something.
 pub(super) const QUICK: Duration = Duration::from_secs(10);
 /// The time limit of a verb that moves data.
@@ -101,7 +101,8 @@ impl Instance {
     }
 
     pub(super) fn marks(&self) -> Marks {
-        Marks::new(&self.pair, &Names::RECIPE, &files::under(RUNTIME_ROOT, &self.directory))
+        let under = |root| files::under(root, &self.directory);
+        Marks::new(&self.pair, &Names::RECIPE, &under(RUNTIME_ROOT), &under(STATE_ROOT))
     }
 
     pub(super) fn publish(&self) -> Result<()> {

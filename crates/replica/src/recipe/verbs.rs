@@ -13,6 +13,7 @@ use sitegate_backend::drivers::replica::Options;
 use sitegate_host::spawn;
 use sitegate_host::text::one_line;
 use tokio::process::Command;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use crate::error::{Error, Result};
@@ -49,6 +50,8 @@ pub(super) enum Role {
 pub struct Recipe {
     program: String,
     variables: BTreeMap<String, String>,
+    /// The output of the verb `verbs`.
+    listed: OnceCell<String>,
     /// The words in front of each command line, with which `recipe test` enters a site's network.
     pub prefix: Vec<String>,
 }
@@ -58,7 +61,7 @@ impl Recipe {
         let variable = |name: &str| format!("RECIPE_{}", name.to_ascii_uppercase().replace('-', "_"));
         let variables =
             options.settings.iter().map(|(name, value)| (variable(name), value.clone())).collect();
-        Self { program: options.recipe.clone(), variables, prefix: Vec::new() }
+        Self { program: options.recipe.clone(), variables, listed: OnceCell::new(), prefix: Vec::new() }
     }
 
     /// Adds a variable to the environment of the verbs.
@@ -119,6 +122,27 @@ impl Recipe {
         match self.run(verb, &[], within).await {
             Err(Error::Verb { code: Some(CANNOT), .. }) => Ok(false),
             ran => ran.map(|_| true),
+        }
+    }
+
+    /// Runs an optional verb; `None` unless the recipe lists it. One that fails `verbs` lists none.
+    pub(super) async fn optional(&self, verb: &'static str, within: Duration) -> Result<Option<String>> {
+        let list = async || match self.run("verbs", &[], within).await {
+            Err(Error::Verb { code: Some(_), .. }) => Ok(String::new()),
+            listed => listed,
+        };
+        if !self.listed.get_or_try_init(list).await?.split_whitespace().any(|listed| listed == verb) {
+            return Ok(None);
+        }
+        self.run(verb, &[], within).await.map(Some)
+    }
+
+    /// The position that the standby has applied, and the distance to what it has received, if the recipe knows.
+    pub(super) async fn backlog(&self, within: Duration) -> Result<Option<(u64, u64)>> {
+        let Some(output) = self.optional("backlog", within).await? else { return Ok(None) };
+        match output.split_whitespace().map(str::parse::<u64>).collect::<Vec<_>>()[..] {
+            [Ok(applied), Ok(received)] => Ok(Some((applied, received.saturating_sub(applied)))),
+            _ => Err(unexpected("backlog", &output, "two whole numbers")),
         }
     }
 
@@ -193,7 +217,7 @@ mod tests {
     /// A recipe whose every verb runs `script`.
     fn recipe(script: &str) -> Recipe {
         let prefix = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-        Recipe { program: "/own".to_owned(), variables: BTreeMap::new(), prefix }
+        Recipe { program: "/own".to_owned(), variables: BTreeMap::new(), listed: OnceCell::new(), prefix }
     }
 
     #[test]
@@ -211,6 +235,17 @@ mod tests {
         ] {
             let error = recipe(script).role(LONG).await.unwrap_err().to_string();
             assert!(error.contains(why), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_optional_verb_runs_only_if_the_recipe_lists_it() {
+        for (script, backlog) in [
+            ("exit 1", None),
+            ("echo 3 5", None),
+            ("if [ $1 = verbs ]; then echo progress backlog; else echo 3 5; fi", Some((3, 2))),
+        ] {
+            assert_eq!(recipe(script).backlog(LONG).await.unwrap(), backlog, "{script}");
         }
     }
 

@@ -11,6 +11,9 @@ use crate::wal::Lsn;
 /// them see it.
 const CLOSED_AFTER: Duration = Duration::from_millis(150);
 
+/// A commit that waits so long for WAL that the standby has flushed waits for its replay.
+const WAKES_WITHIN: Duration = Duration::from_secs(1);
+
 /// The standby as a series of observations shows it.
 #[derive(Debug)]
 pub(crate) struct Progress {
@@ -21,11 +24,22 @@ pub(crate) struct Progress {
     /// When the standby was last seen to advance, or to lack nothing.
     progressed_at: Instant,
     disconnected_since: Option<Instant>,
+    /// When the oldest waiting commit was first seen, and the primary's position then.
+    waiter: Option<(Instant, Lsn)>,
+    /// Whether commits wait for the standby's replay, as with `remote_apply`, which any session can set.
+    awaits_replay: bool,
 }
 
 impl Progress {
     pub(crate) fn new(now: Instant) -> Self {
-        Self { last: None, standby: None, progressed_at: now, disconnected_since: None }
+        Self {
+            last: None,
+            standby: None,
+            progressed_at: now,
+            disconnected_since: None,
+            waiter: None,
+            awaits_replay: false,
+        }
     }
 
     pub(crate) fn observe(&mut self, now: Instant, sending: Sending) {
@@ -39,7 +53,23 @@ impl Progress {
         }
         self.disconnected_since = sending.standby.is_none().then(|| self.disconnected_since.unwrap_or(now));
         self.standby = sending.standby.or(self.standby).or(sending.slot);
+        let known = self.waiter.filter(|_| self.last.is_some_and(|before| before.waiter == sending.waiter));
+        self.waiter = sending.waiter.map(|_| known.unwrap_or((now, sending.flushed)));
+        self.awaits_replay |= known.is_some_and(|(since, flushed)| {
+            now - since > WAKES_WITHIN && self.last.is_some_and(|before| before.standby >= Some(flushed))
+        });
         self.last = Some(sending);
+    }
+
+    /// How long the oldest commit has waited for the standby.
+    pub(crate) fn waited(&self, now: Instant) -> Duration {
+        self.waiter.map(|(since, _)| now - since).unwrap_or_default()
+    }
+
+    /// The position up to which the standby keeps no commit waiting.
+    pub(crate) fn confirmed(&self) -> Option<u64> {
+        let Sending { standby, unreplayed, .. } = self.last?;
+        Some(standby?.0.saturating_sub(if self.awaits_replay { unreplayed? } else { 0 }))
     }
 
     pub(crate) fn lag(&self) -> Option<u64> {
@@ -86,6 +116,26 @@ mod tests {
         assert_eq!(verdict(&[(9, Some(1)), (9, Some(2)), (9, Some(3)), (9, Some(4))]), (false, false));
         assert_eq!(verdict(&[(9, Some(9)); 5]), (false, false));
         assert_eq!(verdict(&[(9, Some(1)); 5]), (true, false));
+    }
+
+    #[test]
+    fn a_commit_may_wait_for_a_standby_that_advances_or_has_flushed_it() {
+        let after = |standby: [u64; 4], waiters: [u64; 4]| {
+            let mut now = Instant::now();
+            let mut progress = Progress::new(now);
+            for (standby, waiter) in standby.into_iter().zip(waiters) {
+                now += Duration::from_secs(1);
+                let (standby, waiter) = (Some(Lsn(standby)), Some(waiter));
+                progress.observe(
+                    now,
+                    Sending { flushed: Lsn(9), standby, unreplayed: Some(1), waiter, ..Sending::default() },
+                );
+            }
+            (progress.waited(now).as_secs(), progress.confirmed())
+        };
+        assert_eq!(after([1, 2, 3, 4], [7; 4]), (3, Some(4)));
+        assert_eq!(after([9; 4], [7; 4]), (3, Some(8)));
+        assert_eq!(after([9; 4], [5, 6, 7, 8]), (0, Some(9)));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::replication::Receiving;
 
 /// How often a start may fail before that is a problem, and before processes that are left over are killed.
 const STARTS_MAX: u32 = 2;
-/// How often a rewind may succeed without making the standby stream.
+/// How often `pg_rewind` may run without making the standby stream.
 const REWINDS_MAX: u32 = 2;
 /// How long a standby must stand still before WAL that the primary lacks counts as lost: without an archive,
 /// and with one.
@@ -18,7 +18,7 @@ const STUCK_AFTER: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(
 /// How long `restore_command` may keep a standby from streaming, if the restart ends queries or the standby
 /// may need the archive.
 const SLOW_ARCHIVE_WITHIN: Duration = Duration::from_secs(30);
-/// When a standby that does not stream tries the archive again.
+/// When a standby reads the archive again. A move needs this time to stop the primary.
 const BYPASS_FOR: Duration = Duration::from_secs(60);
 
 /// The local server.
@@ -112,7 +112,7 @@ impl Observed {
                 Upkeep::AdaptLimits
             }
             _ if let Some(lasted) = self.bypassed_for => {
-                (is_streaming || self.is_restored || lasted > BYPASS_FOR).then_some(Upkeep::ResumeArchive)?
+                (self.is_restored || lasted > BYPASS_FOR).then_some(Upkeep::ResumeArchive)?
             }
             _ if is_streaming => Upkeep::Tidy,
             _ => self.is_held_up_by_archive().then_some(Upkeep::BypassArchive)?,
@@ -319,7 +319,7 @@ pub(super) mod tests {
         let bypassed = |lasted, observed| Observed { bypassed_for: Some(lasted), ..observed }.upkeep();
         assert_eq!(bypassed(Duration::ZERO, up(|_| {})), None);
         assert_eq!(bypassed(LONG, up(|_| {})), Some(Upkeep::ResumeArchive));
-        assert_eq!(bypassed(Duration::ZERO, up(|it| it.is_streaming = true)), Some(Upkeep::ResumeArchive));
+        assert_eq!(bypassed(Duration::ZERO, up(|it| it.is_streaming = true)), None);
     }
 
     #[test]

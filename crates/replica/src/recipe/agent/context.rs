@@ -2,10 +2,11 @@
 
 use sitegate_api::postgres::{Names, ServerRole};
 
-use super::report::Reporter;
 use crate::error::Result;
-use crate::marks::{Marks, REPLY_BYTES_MAX, View, fitted, value};
+use crate::marks::Marks;
 use crate::recipe::server::{Instance, Server};
+use crate::report::Reporter;
+use crate::store::{REPLY_BYTES_MAX, View, fitted, value};
 
 /// The inputs of a pass.
 pub(super) struct Context {

@@ -6,32 +6,33 @@ use sitegate_api::RefusalCode;
 use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_host::clock::length;
 use tokio::time::Instant;
-use tracing::{error, info, warn};
+use tracing::error;
 
 use super::context::Context;
-use super::report::RecipePass;
 use crate::error::{Error, Result};
-use crate::marks::{Side, View};
-use crate::primary::{Action, Facts, Phase};
+use crate::primary::{self, Observation};
+use crate::product::Product;
+use crate::recipe::disk;
 use crate::recipe::policy::Lag;
+use crate::recipe::product::millis;
 use crate::recipe::server::QUICK;
 use crate::recipe::verbs::Role;
+use crate::report::Pass;
+use crate::store::View;
 
 pub(super) struct Primary {
     pub(super) token: u64,
-    phase: Phase,
-    /// The standby's mark, as it was last read or written.
-    mark: Option<InSync>,
+    steps: primary::Primary,
     lag: Lag,
 }
 
 impl Primary {
     pub(super) fn new(token: u64) -> Self {
-        Self { token, phase: Phase::Unknown, mark: None, lag: Lag::new(Instant::now()) }
+        Self { token, steps: primary::Primary::new(token), lag: Lag::new(Instant::now()) }
     }
 
     /// One pass at the primary; `None` while a hook is at work.
-    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<RecipePass> {
+    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<Pass> {
         let _lock = context.server.lock(Duration::ZERO).await.ok()?;
         context.server.gate().ok()?.filter(|token| *token == self.token)?;
         Some(match self.replicate(context, view).await {
@@ -39,133 +40,90 @@ impl Primary {
             Err(error @ Error::Refused { code: RefusalCode::StaleToken, .. }) => {
                 error!("another lease has begun, and this site has not fenced; killing the primary");
                 let killed = context.server.recipe.run("kill", &[], QUICK).await;
-                RecipePass::failing(ServerRole::Stopped, &killed.err().unwrap_or(error))
+                Pass::new(ServerRole::Stopped).failing(&killed.err().unwrap_or(error))
             }
-            Err(error) => RecipePass::failing(ServerRole::Primary, &error),
+            Err(error) => Pass::new(ServerRole::Primary).failing(&error),
         })
     }
 
-    async fn replicate(&mut self, context: &Context, view: Option<&View>) -> Result<RecipePass> {
-        let recipe = &context.server.recipe;
-        let options = &context.server.options;
-        let pair = &context.instance.pair;
+    async fn replicate(&mut self, context: &Context, view: Option<&View>) -> Result<Pass> {
+        let Context { server, marks, .. } = context;
+        let recipe = &server.recipe;
+        let options = &server.options;
         let began = Instant::now();
+        let probed = disk::probe(server).await;
         let (position, is_guarded) = tokio::join!(recipe.number("position", QUICK), recipe.is_guarded(QUICK));
         let standby = recipe.number("peer", options.standby_timeout).await;
         // This comes last: a primary that has died or restarted must not disqualify the only site that works.
-        match recipe.role(QUICK).await? {
-            Role::Primary => {}
-            Role::Stopped => return Ok(RecipePass::new(ServerRole::Stopped, false)),
-            Role::Standby | Role::Detached => return Ok(RecipePass::new(ServerRole::Standby, false)),
-        }
-        let position = position?;
-        let is_guarded = is_guarded?;
-        self.lag.observe(began, position, standby.as_ref().ok().copied());
-        if let Some(view) = view {
-            self.follow(context, view).await?;
-        }
-        let is_unguardable = is_guarded.is_none() && options.max_lag.is_none();
-        let is_rebuilding = view.is_some_and(|view| {
-            view.unanswered(&pair.peer).is_some() || context.peer_role(view) == Some(ServerRole::Cloning)
-        });
-        let facts = self.facts(context, is_guarded == Some(true), standby.as_ref().ok().copied());
-        let facts = Facts { is_in_doubt: is_unguardable || is_rebuilding, ..facts };
-        let action = facts.action();
-        if let Some(action) = action {
-            self.act(action, &facts, context).await?;
-        }
-        let problem = match standby {
-            _ if is_unguardable => {
-                "this recipe cannot wait for its standby; add `max-lag` to its level".to_owned()
-            }
-            _ if is_rebuilding || self.mark == Some(InSync::Yes) => {
-                return Ok(RecipePass::new(ServerRole::Primary, action.is_some()));
-            }
-            Err(error) => format!("{} does not follow: {error}", pair.peer),
-            Ok(_) => match self.lag.age(Instant::now()).filter(|_| !self.lag.is_close()) {
-                Some(age) => format!("{} is at least {} behind", pair.peer, length(rounded_ms(age))),
-                None => return Ok(RecipePass::new(ServerRole::Primary, action.is_some())),
-            },
+        let is_guarded = match recipe.role(QUICK).await {
+            Ok(Role::Primary) => is_guarded,
+            Ok(Role::Stopped) => return Ok(Pass::new(ServerRole::Stopped)),
+            Ok(Role::Standby | Role::Detached) => return Ok(Pass::new(ServerRole::Standby)),
+            Err(hung @ Error::Verb { code: None, .. }) => return Err(hung),
+            Err(error) => Err(error),
         };
-        Ok(RecipePass::failing(ServerRole::Primary, &problem))
+        // A server that cannot be asked may still accept writes. Only synchronous ones are safe then.
+        let is_guarded = if options.max_lag.is_some() { is_guarded } else { Ok(is_guarded?) };
+        self.lag.observe(began, position.as_ref().ok().copied(), standby.as_ref().ok().copied());
+        if disk::waited(server).await > options.standby_timeout / 4 {
+            self.lag.excuse(Instant::now());
+        }
+        if let Some(view) = view {
+            self.steps.follow(marks, view.own.as_ref(), view.peer.as_ref()).await?;
+            if let Some(request) = view.unanswered(&marks.site) {
+                context.reply(request, Err(Error::Blocked("it is the primary".to_owned()))).await?;
+            }
+        }
+        let is_unguardable = matches!(is_guarded, Ok(None)) && options.max_lag.is_none();
+        let is_rebuilding = view.is_some_and(|view| {
+            view.unanswered(&marks.peer).is_some() || context.peer_role(view) == Some(ServerRole::Cloning)
+        });
+        let seen = Observation {
+            position: position.as_ref().ok().copied(),
+            standby: standby.as_ref().ok().copied(),
+            confirmed: standby.as_ref().ok().copied(),
+            is_in_doubt: is_unguardable || is_rebuilding,
+            ..self.lags(context, began, matches!(is_guarded, Ok(Some(true))))
+        };
+        let stepped = self.steps.step(server, marks, seen).await;
+        let is_busy = stepped?.is_some();
+        position.and(is_guarded).and(probed)?;
+        let problem = if is_unguardable {
+            Some("this recipe cannot wait for its standby; add `max-lag` to its level".to_owned())
+        } else if is_rebuilding || self.steps.mark == Some(InSync::Yes) {
+            None
+        } else {
+            self.why_not_in_sync(context, standby)
+        };
+        Ok(Pass { is_busy: is_busy && problem.is_none(), problem, ..Pass::new(ServerRole::Primary) })
     }
 
-    /// Applies the marks that operators and the standby have set. A primary has every write, so it restores
-    /// its own `yes`.
-    async fn follow(&mut self, context: &Context, view: &View) -> Result<()> {
-        self.mark.clone_from(&view.peer);
-        if view.own != Some(InSync::Yes) {
-            context.marks.change(Side::Own, Some(self.token), None, |_| Ok(InSync::Yes)).await?;
-        }
-        if let Some(request) = view.unanswered(&context.instance.pair.site) {
-            context.reply(request, Err(Error::Blocked("it is the primary".to_owned()))).await?;
-        }
-        Ok(())
-    }
-
-    fn facts(&self, context: &Context, is_synchronous: bool, standby: Option<u64>) -> Facts {
+    /// The part of an observation that follows from the series of positions, of which the last was read after
+    /// `began`.
+    fn lags(&self, context: &Context, began: Instant, is_synchronous: bool) -> Observation {
         let options = &context.server.options;
         let now = Instant::now();
-        let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-        let (lag, is_gone) = match options.max_lag {
-            Some(_) => (self.lag.age(now).map(millis), false),
-            None => (self.lag.is_close().then_some(0), self.lag.has_stalled(now, options.standby_timeout)),
-        };
-        Facts {
-            max_lag: options.max_lag.map(millis),
-            is_strict: false,
-            phase: self.phase,
-            mark: self.mark.clone(),
-            is_proven_no: context.marks.is_proven_no(self.token),
-            is_synchronous,
-            standby,
-            lag,
-            is_gone,
-            is_in_doubt: false,
+        let seen = Observation { is_synchronous, ..Observation::default() };
+        if options.max_lag.is_some() {
+            return Observation { lag: self.lag.age(now).map(millis), ..seen };
+        }
+        Observation {
+            lag: self.lag.is_close().then_some(0),
+            waited: if is_synchronous { self.lag.waited(began) } else { Duration::ZERO },
+            is_gone: self.lag.has_stalled(now, options.standby_timeout),
+            ..seen
         }
     }
 
-    async fn act(&mut self, action: Action, facts: &Facts, context: &Context) -> Result<()> {
-        let recipe = &context.server.recipe;
-        let marks = &context.marks;
-        let peer = &context.instance.pair.peer;
-        let guard = async |switch| recipe.run("guard", &[switch], QUICK).await.map(drop);
-        match action {
-            Action::Disqualify | Action::GoAlone => {
-                if self.phase != Phase::Qualified {
-                    self.phase = Phase::Unknown;
-                }
-                // Writes wait for as long as it takes to store the mark.
-                if facts.may_be_qualified() && !facts.is_synchronous {
-                    guard("on").await?;
-                }
-                if action == Action::Disqualify {
-                    self.mark = Some(marks.disqualify_peer(self.token, None).await?);
-                }
-                self.phase = Phase::Alone;
-                guard("off").await?;
-                if facts.may_be_qualified() {
-                    warn!("{peer} is not in sync; going on alone, without automatic failover");
-                }
-            }
-            Action::Switch => {
-                self.phase = Phase::Unknown;
-                guard("on").await?;
-                self.phase = Phase::Waiting(recipe.number("position", QUICK).await?);
-            }
-            Action::Qualify => {
-                // A standby that drops writes stores `no` afterwards. So the `yes` is conditional on a
-                // version that was read before the standby last proved its position.
-                let (_, known) = marks.read().await?;
-                if Some(recipe.number("peer", QUICK).await?) >= facts.standby {
-                    self.phase = Phase::Qualified;
-                    self.mark = Some(marks.qualify_peer(self.token, Some(known)).await?);
-                    info!("{peer} is in sync");
-                }
-            }
-            Action::Release => guard("off").await?,
+    fn why_not_in_sync(&self, context: &Context, standby: Result<u64>) -> Option<String> {
+        let peer = &context.marks.peer;
+        if let Err(error) = standby {
+            return Some(format!("{peer} does not follow: {error}"));
         }
-        Ok(())
+        let age = self.lag.age(Instant::now()).filter(|_| !self.lag.is_close());
+        let behind =
+            age.map(|age| format!("{peer}'s standby is at least {} behind", length(rounded_ms(age))));
+        self.steps.stall(context.server.terms(), peer).or(behind)
     }
 }
 

@@ -7,13 +7,14 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::context::Context;
-use super::report::RecipePass;
+use crate::backlog::Backlog;
 use crate::error::{Error, Result};
-use crate::marks::{Side, View};
+use crate::promotion;
 use crate::recipe::policy::{Observed, Step};
 use crate::recipe::server::{Flag, QUICK, SLOW};
 use crate::recipe::verbs::Role;
-use crate::rules::dispensable;
+use crate::report::Pass;
+use crate::store::View;
 
 /// The pause after a copy, so that a standby which cannot follow does not keep its primary busy.
 const COPY_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -24,19 +25,25 @@ pub(super) struct Standby {
     rejoined_under: Option<u64>,
     /// When the last copy ended, unless the site has been in sync since.
     copied_at: Option<Instant>,
+    /// When the site was last in sync.
+    in_sync_at: Option<Instant>,
+    backlog: Backlog,
 }
 
 impl Standby {
     /// One pass at the standby; `None` while a hook is at work.
-    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<RecipePass> {
+    pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<Pass> {
         let server = &context.server;
         let _lock = server.lock(Duration::ZERO).await.ok()?;
         server.gate().ok()?.is_none().then_some(())?;
         let role = match server.recipe.role(QUICK).await {
             Ok(Role::Standby) if server.has(Flag::Rejoining) => Role::Detached,
             Ok(role) => role,
-            Err(error) => return Some(RecipePass::failing(ServerRole::Stopped, &error)),
+            Err(error) => return Some(Pass::new(ServerRole::Stopped).unready(&error)),
         };
+        if matches!(role, Role::Standby | Role::Detached) && promotion::is_unfinished(&context.marks) {
+            promotion::resume_retreat(server, &context.marks).await;
+        }
         let report = self.tend(context, role, view).await;
         Some(report.unwrap_or_else(|error| {
             let role = match role {
@@ -44,11 +51,11 @@ impl Standby {
                 _ if server.has(Flag::Copying) => ServerRole::Empty,
                 _ => ServerRole::Standby,
             };
-            RecipePass::failing(role, &error)
+            Pass { is_unready: role == ServerRole::Stopped, ..Pass::new(role).failing(&error) }
         }))
     }
 
-    async fn tend(&mut self, context: &Context, role: Role, view: Option<&View>) -> Result<RecipePass> {
+    async fn tend(&mut self, context: &Context, role: Role, view: Option<&View>) -> Result<Pass> {
         let server = &context.server;
         let pair = &context.instance.pair;
         let marked = view.and_then(|view| view.peer_system.or(view.own_system));
@@ -71,25 +78,26 @@ impl Standby {
                 Request::Reinit => Err(Error::Blocked(format!("{} does not hold the ticket", pair.peer))),
                 _ => Err(Error::Blocked("its agent does not know this request".to_owned())),
             };
-            return context.reply(request, result).await.map(|()| RecipePass::new(ServerRole::Standby, true));
+            return context.reply(request, result).await.map(|()| Pass::new(ServerRole::Standby).busy());
         }
         if observed.own == Some(InSync::Yes) {
             self.copied_at = None;
+            self.in_sync_at = Some(Instant::now());
         }
         match step {
             Step::Start => {
                 server.recipe.run("up", &[], QUICK).await?;
-                return Ok(RecipePass::failing(ServerRole::Stopped, &"the server does not start"));
+                return Ok(Pass::new(ServerRole::Stopped).unready(&"the server does not start"));
             }
             Step::Kill => {
                 warn!("the server accepts writes without the ticket; killing it");
                 server.recipe.run("kill", &[], QUICK).await?;
                 server.set(Flag::WasPrimary, true)?;
-                return Ok(RecipePass::failing(ServerRole::Stopped, &"the server does not start read-only"));
+                return Ok(Pass::new(ServerRole::Stopped).unready(&"the server does not start read-only"));
             }
             Step::Withdraw => {
                 warn!("the standby may lack writes that it has confirmed, so it is no longer in sync");
-                withdraw(context).await?;
+                context.marks.withdraw(true).await?;
             }
             Step::Copy
                 if !observed.has_data
@@ -102,30 +110,39 @@ impl Standby {
                 let advice = format!(
                     "to keep it aside and replace it, run `sitegate replica reinit {ticket} --site {site}`"
                 );
-                return Ok(RecipePass::failing(
-                    ServerRole::Foreign,
-                    &format!("{directory} holds other data; {advice}"),
-                ));
+                return Ok(Pass::new(ServerRole::Foreign)
+                    .unready(&format!("{directory} holds other data; {advice}")));
             }
             Step::Copy => self.copy_again(context, marked).await?,
             Step::Rejoin if rejoin(context).await? => self.rejoined_under = token,
             Step::Rejoin => self.copy_again(context, marked).await?,
-            Step::Follow if server.recipe.can("follow", SLOW).await? => {
-                // A primary that is stopping waits for this site in asynchronous mode.
-                let is_awaited = server.options.max_lag.is_some() && !observed.is_peer_primary;
-                return Ok(RecipePass::new(ServerRole::Standby, is_awaited));
-            }
-            Step::Follow => {
-                self.rejoined_under = None;
-                return Ok(RecipePass::failing(
-                    ServerRole::Standby,
-                    &format!("it has stopped following {}", pair.peer),
-                ));
-            }
-            Step::Wait if observed.has_data => return Ok(RecipePass::new(ServerRole::Standby, false)),
-            Step::Wait => return Ok(RecipePass::new(ServerRole::Empty, false)),
+            Step::Follow => return self.follow(context, &observed).await,
+            Step::Wait if observed.has_data => return Ok(Pass::new(ServerRole::Standby)),
+            Step::Wait => return Ok(Pass::new(ServerRole::Empty)),
         }
-        Ok(RecipePass::new(ServerRole::Standby, true))
+        Ok(Pass::new(ServerRole::Standby).busy())
+    }
+
+    async fn follow(&mut self, context: &Context, observed: &Observed) -> Result<Pass> {
+        let server = &context.server;
+        let pass = Pass::new(ServerRole::Standby);
+        if !server.recipe.can("follow", SLOW).await? {
+            self.rejoined_under = None;
+            return Ok(pass.failing(&format!("it has stopped following {}", context.marks.peer)));
+        }
+        let (applied, pending) = server.recipe.backlog(QUICK).await?.unwrap_or_default();
+        // In asynchronous mode, a primary that is stopping takes the mark away, and waits for this site. One of
+        // 0.3.0 changes its role instead.
+        let is_awaited = server.options.max_lag.is_some_and(|limit| {
+            let has_lost_mark =
+                observed.own != Some(InSync::Yes) && self.in_sync_at.is_some_and(|at| at.elapsed() < limit);
+            has_lost_mark || !observed.is_peer_primary
+        });
+        Ok(Pass { is_busy: is_awaited, ..pass }.with_backlog(self.backlog.observe(
+            Instant::now(),
+            applied,
+            pending,
+        )))
     }
 
     async fn copy_again(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
@@ -139,8 +156,8 @@ impl Standby {
     async fn copy(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
         let server = &context.server;
         let peer = &context.instance.pair.peer;
-        context.reporter.set(RecipePass::new(ServerRole::Cloning, false));
-        withdraw(context).await?;
+        context.reporter.set(Pass::new(ServerRole::Cloning));
+        context.marks.withdraw(true).await?;
         // A copy that has never been in sync has nothing of its own.
         let is_worthless =
             self.copied_at.is_some() && !server.has(Flag::WasPrimary) || server.has(Flag::Copying);
@@ -158,7 +175,7 @@ impl Standby {
         copied?;
         server.name_data_set(data_set)?;
         // This also ends the mark `diverged`.
-        context.marks.change(Side::Own, None, None, |_| Ok(InSync::No)).await?;
+        context.marks.set_own(None, InSync::No).await?;
         server.set(Flag::WasPrimary, false)?;
         server.set(Flag::Copying, false)
     }
@@ -167,29 +184,15 @@ impl Standby {
 /// Runs `rejoin`. Returns false if the server needs a copy instead.
 async fn rejoin(context: &Context) -> Result<bool> {
     let server = &context.server;
-    withdraw(context).await?;
+    context.marks.withdraw(true).await?;
     server.set(Flag::Rejoining, true)?;
     if !server.recipe.can("rejoin", SLOW).await? {
         return Ok(false);
     }
     // The primary may have stored a `yes` just before the verb dropped something.
-    withdraw(context).await?;
+    context.marks.withdraw(true).await?;
     server.set(Flag::WasPrimary, false)?;
     server.set(Flag::Rejoining, false)?;
     info!("following {}", context.instance.pair.peer);
     Ok(true)
-}
-
-/// Stores with a quorum that this site is not in sync. Fails unless the other site has every write.
-async fn withdraw(context: &Context) -> Result<()> {
-    let (own, peer) = context.marks.read().await?;
-    let given_up = |mark: Option<&InSync>| {
-        dispensable(mark, peer.mark.as_ref(), true).ok_or_else(|| {
-            Error::Blocked(format!(
-                "the data stays as it is, because {} may lack writes",
-                context.instance.pair.peer
-            ))
-        })
-    };
-    context.marks.change(Side::Own, None, Some(own), given_up).await.map(drop)
 }

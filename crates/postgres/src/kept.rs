@@ -6,25 +6,25 @@ use std::path::{Path, PathBuf};
 use crate::error::{Error, Result};
 
 /// The suffix of the directory that is kept only while its replacement is cloned.
-pub(super) const STALE_SUFFIX: &str = ".stale";
+pub(crate) const STALE_SUFFIX: &str = ".stale";
 const DIVERGED_SUFFIX: &str = ".diverged-";
 /// The most diverged directories that are kept. More would fill the disk unnoticed.
 const KEPT_MAX: usize = 3;
 
 /// The target of a data directory that is a link, even while that target does not exist.
-pub(super) fn resolved(data_dir: &Path) -> PathBuf {
+pub(crate) fn resolved(data_dir: &Path) -> PathBuf {
     let dangling = |_| fs::read_link(data_dir).map(|target| data_dir.with_file_name("").join(target));
     fs::canonicalize(data_dir).or_else(dangling).unwrap_or_else(|_| data_dir.to_owned())
 }
 
-pub(super) fn sibling(directory: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn sibling(directory: &Path, suffix: &str) -> PathBuf {
     let mut path = directory.as_os_str().to_owned();
     path.push(suffix);
     path.into()
 }
 
 /// The kept directories, oldest first.
-pub(super) fn list(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn list(directory: &Path) -> Vec<PathBuf> {
     let prefix = sibling(directory, DIVERGED_SUFFIX);
     let entries =
         directory.parent().and_then(|parent| fs::read_dir(parent).ok()).into_iter().flatten().flatten();
@@ -37,7 +37,7 @@ pub(super) fn list(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// The path for the next kept directory.
-pub(super) fn new_path(directory: &Path) -> Result<PathBuf> {
+pub(crate) fn new_path(directory: &Path) -> Result<PathBuf> {
     if list(directory).len() >= KEPT_MAX {
         let pattern = sibling(directory, DIVERGED_SUFFIX);
         return Err(Error::Blocked(format!(

@@ -38,7 +38,7 @@ struct Archive<'a> {
 
 /// One round of keeping the archive complete. A primary begins with the files of its predecessor, unless an
 /// earlier round `has_succeeded`.
-pub(super) async fn keep(
+pub(crate) async fn keep(
     server: Server,
     session: Session,
     has_gate: bool,
@@ -93,13 +93,39 @@ pub(super) async fn keep(
     archive.shrink_gap(stored_gap(&server)?).await
 }
 
+/// The server's `restore_command`, unless it has none or bypasses it.
+pub(crate) async fn restore_command(session: &Session) -> Result<Option<String>> {
+    let command: Option<String> = session.run("SHOW restore_command").await?.get(0);
+    Ok(command.filter(|it| !it.is_empty() && it != bypass::COMMAND))
+}
+
+/// Copies the history files of later timelines, such as those of a restore test, from the archive. A promotion
+/// that does not read the archive then still chooses an unused timeline.
+pub(crate) async fn fetch_timelines(server: &Server, restore_command: &str) -> Result<()> {
+    let names = server.list("pg_wal")?;
+    let known = names.iter().filter_map(|name| u32::from_str_radix(name.strip_suffix(".history")?, 16).ok());
+    let scratch = format!("{PROBE}-{}", std::process::id());
+    for timeline in known.max().unwrap_or(1).saturating_add(1)..u32::MAX {
+        let line = filled_in(restore_command, &format!("{timeline:08X}.history"), &scratch);
+        let is_found = run(server, "restore_command", &line).await;
+        let text = server.read(&scratch)?;
+        server.remove(&scratch)?;
+        // A promotion may have written that file meanwhile.
+        if !is_found? || text.is_empty() || server.has_file(&history_file(timeline)) {
+            break;
+        }
+        server.write(&history_file(timeline), &text)?;
+    }
+    Ok(())
+}
+
 /// Deletes the stored position, for a server without an archive or with new data.
-pub(super) fn forget_position(server: &Server) -> Result<()> {
+pub(crate) fn forget_position(server: &Server) -> Result<()> {
     server.state.remove_durable(POSITION)
 }
 
 /// The problem that lasts until the archive has the missing files, or an operator has taken a new backup.
-pub(super) fn gap(server: &Server) -> Option<String> {
+pub(crate) fn gap(server: &Server) -> Option<String> {
     Some(format!(
         "the WAL archive lacks {}, so no restore gets past it; take a new backup, and delete {}",
         stored_gap(server).ok()?.first()?,
@@ -234,26 +260,26 @@ impl Archive<'_> {
     /// Whether the archive has the file. Many archive commands fail for ever on a file that exists already,
     /// so only missing ones may be archived again.
     async fn has(&self, name: &str) -> Result<bool> {
-        let is_found = self.run("restore_command", &filled_in(&self.restore_command, name, PROBE)).await;
+        let is_found =
+            run(self.server, "restore_command", &filled_in(&self.restore_command, name, PROBE)).await;
         self.server.remove(PROBE).and(is_found)
     }
 
     /// Runs `archive_command` for the file. False if there is no such command, as with `archive_library`.
     async fn store(&self, name: &str) -> Result<bool> {
         let line = filled_in(&self.archive_command, name, &format!("pg_wal/{name}"));
-        Ok(!line.is_empty() && self.run("archive_command", &line).await?)
+        Ok(!line.is_empty() && run(self.server, "archive_command", &line).await?)
     }
+}
 
-    /// Runs a shell command of `setting`, and returns whether it has succeeded.
-    async fn run(&self, setting: &'static str, line: &str) -> Result<bool> {
-        let server = self.server;
-        let mut command = server.owner.command("/bin/sh".as_ref());
-        command.args(["-c", line]).current_dir(server.data_dir());
-        command.envs(server.instance.layout.environment(&server.owner));
-        match server.owner.output(setting, command, COMMAND_WITHIN).await {
-            Err(Error::Program { .. }) => Ok(false),
-            ended => ended.map(|_| true),
-        }
+/// Runs a shell command of `setting`, and returns whether it has succeeded.
+async fn run(server: &Server, setting: &'static str, line: &str) -> Result<bool> {
+    let mut command = server.owner.command("/bin/sh".as_ref());
+    command.args(["-c", line]).current_dir(server.data_dir());
+    command.envs(server.instance.layout.environment(&server.owner));
+    match server.owner.output(setting, command, COMMAND_WITHIN).await {
+        Err(Error::Program { .. }) => Ok(false),
+        ended => ended.map(|_| true),
     }
 }
 

@@ -1,0 +1,117 @@
+//! The claim that makes a site the only one in sync, and the way back after a promotion that has failed.
+//!
+//! While the server's fingerprint is as it was before the promotion, nothing was committed here. So the other
+//! site still has every commit, and gets its `yes` back.
+
+use sitegate_api::postgres::InSync;
+use tracing::{info, warn};
+
+use crate::error::Error;
+use crate::marks::Marks;
+use crate::product::Product;
+use crate::rules::may_take_over;
+use crate::store::{Known, Note, Store};
+
+/// Fails if [`claim`] would refuse this site's mark. It changes nothing, and needs no lock.
+pub async fn refuse_stale(marks: &Marks<impl Store>, token: u64) -> Result<(), Error> {
+    if alone(marks, token).await.is_none() {
+        let (own, peer) = marks.store.read().await?;
+        marks.claimed(own.mark.as_ref(), peer.mark.is_none())?;
+    }
+    Ok(())
+}
+
+/// Makes this the only site that is in sync. Call it with the lock. Afterwards the server may be promoted, and
+/// [`finish`] or [`retreat`] follows.
+pub async fn claim<P: Product>(product: &P, marks: &Marks<impl Store>, token: u64) -> Result<(), P::Error> {
+    if let Some(known) = alone(marks, token).await.filter(|_| !product.is_restored()) {
+        product.admit(known.own_system, false).await?;
+        product.drain(false).await?;
+        return product.set_replicated(false);
+    }
+    let (own, peer) = marks.store.read().await?;
+    let is_first = own.mark.is_none() && peer.mark.is_none();
+    let is_forced = marks.claimed(own.mark.as_ref(), is_first)? == InSync::Forced;
+    let system = product.admit(own.system.or(peer.system), is_forced).await?;
+    // This comes before the promotion, so that two sites never begin the same history.
+    let is_forced = marks.claim(token, own, is_first, system).await? == InSync::Forced;
+    product.drain(is_forced).await?;
+    if is_forced {
+        finish(marks)?;
+    } else if peer.mark == Some(InSync::Yes) {
+        marks.store.set_note(Note::WayBack, product.fingerprint().await?)?;
+    }
+    // After a restore too, the other site may be the only one with some commits.
+    if is_forced || (product.is_restored() && !is_first) {
+        marks.overrule_peer(token, peer).await?;
+    } else {
+        marks.disqualify_peer(token, Some(peer)).await?;
+    }
+    product.set_replicated(false)
+}
+
+/// The marks, if this site is the only one in sync under this lease already. Its server then restarts without a
+/// quorum.
+async fn alone(marks: &Marks<impl Store>, token: u64) -> Option<Known> {
+    marks.is_proven_no(token).then_some(())?;
+    let known = marks.store.known().await.ok()?;
+    (known.own == Some(InSync::Yes) && !may_take_over(known.peer.as_ref())).then_some(known)
+}
+
+/// Closes the way back.
+pub fn finish(marks: &Marks<impl Store>) -> Result<(), Error> {
+    marks.store.set_note(Note::WayBack, None)
+}
+
+/// Gives the other site its mark back before the start fails with `error`. The site then finds a successor, and
+/// does not try again itself.
+pub async fn retreat<P: Product>(product: &P, marks: &Marks<impl Store>, error: P::Error) -> P::Error {
+    let give_back = async {
+        // A server that does not answer may have a fingerprint again once it is restarted.
+        if is_open(product, marks).await.is_ok_and(|is_open| !is_open) {
+            return Ok(false);
+        }
+        product.abort_promotion().await?;
+        take(product, marks).await
+    };
+    if !give_back.await.unwrap_or(false) {
+        return error;
+    }
+    let Marks { peer, names, .. } = marks;
+    let agent = names.agent;
+    let text = format!(
+        "the promotion failed before any commit, so {peer} can take over again; see `journalctl -u {agent}`: {error}"
+    );
+    Error::Blocked(text).into()
+}
+
+/// Whether a promotion has ended with neither [`finish`] nor a successful [`retreat`].
+#[must_use]
+pub fn is_unfinished(marks: &Marks<impl Store>) -> bool {
+    marks.store.note(Note::WayBack).is_some()
+}
+
+/// The agent's attempt at the way back. Call it with the lock, while the gate is closed. A failure must not keep
+/// the standby from starting, so it is only logged.
+pub async fn resume_retreat(product: &impl Product, marks: &Marks<impl Store>) {
+    let peer = &marks.peer;
+    match take(product, marks).await {
+        Ok(true) => warn!("the promotion has failed before any commit, so {peer} is in sync again"),
+        Ok(false) => {}
+        Err(error) => info!("cannot mark {peer} as in sync again yet: {error}"),
+    }
+}
+
+/// Returns whether the other site may take over again.
+async fn take<P: Product>(product: &P, marks: &Marks<impl Store>) -> Result<bool, P::Error> {
+    let is_given_back = is_open(product, marks).await? && marks.give_back().await?;
+    if is_given_back {
+        product.set_replicated(true)?;
+    }
+    Ok(finish(marks).map(|()| is_given_back)?)
+}
+
+async fn is_open<P: Product>(product: &P, marks: &Marks<impl Store>) -> Result<bool, P::Error> {
+    let before = marks.store.note(Note::WayBack);
+    Ok(before.is_some() && before == product.fingerprint().await?)
+}

@@ -1,0 +1,136 @@
+//! A recipe's verbs as the engine's [`Product`].
+
+use std::time::Duration;
+
+use sitegate_api::postgres::{Copied, RECIPE};
+use tokio::time::{Instant, sleep};
+
+use super::server::{Flag, QUICK, SLOW, Server};
+use super::verbs::Role;
+use crate::error::{Error, Result};
+use crate::product::{Product, Surroundings, Terms};
+use crate::store::{View, fitted};
+
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(100);
+/// How long a promotion waits for a stopped server to start.
+const UP_WITHIN: Duration = Duration::from_secs(10);
+const NAME_BYTES_MAX: usize = 40;
+
+impl Product for Server {
+    type Error = Error;
+
+    fn terms(&self) -> Terms {
+        let standby_timeout = self.options.standby_timeout;
+        let hand_over_within = self.options.max_lag.unwrap_or(standby_timeout);
+        Terms {
+            max_lag: self.options.max_lag.map(millis),
+            is_strict: false,
+            standby_timeout,
+            hand_over_within,
+        }
+    }
+
+    async fn admit(&self, marked: Option<u64>, is_forced: bool) -> Result<u64> {
+        self.refuse_unfit(marked, is_forced).await?.map_or_else(|| self.name_data_set(None), Ok)
+    }
+
+    async fn drain(&self, is_forced: bool) -> Result<()> {
+        self.recipe.run("drain", if is_forced { &["forced"] } else { &[] }, SLOW).await?;
+        self.set(Flag::Rejoining, false)?;
+        self.set(Flag::WasPrimary, true)
+    }
+
+    async fn fingerprint(&self) -> Result<Option<serde_json::Value>> {
+        Ok(self.recipe.optional("fingerprint", QUICK).await?.map(Into::into))
+    }
+
+    /// A statement of `promote` may still be on its way, so `demote` would prove nothing.
+    async fn abort_promotion(&self) -> Result<()> {
+        self.kill(QUICK).await?;
+        if self.recipe.role(QUICK).await.is_ok_and(|role| role == Role::Stopped) {
+            self.recipe.run("up", &[], QUICK).await?;
+        }
+        self.await_start().await
+    }
+
+    async fn set_synchronous(&self, is_synchronous: bool) -> Result<()> {
+        self.recipe.run("guard", &[if is_synchronous { "on" } else { "off" }], QUICK).await.map(drop)
+    }
+
+    async fn synchronous_from(&self) -> Result<Option<u64>> {
+        self.last_position().await.map(Some)
+    }
+
+    async fn last_position(&self) -> Result<u64> {
+        self.recipe.number("position", QUICK).await
+    }
+
+    async fn has_received(&self, position: u64) -> Result<bool> {
+        Ok(self.recipe.number("peer", self.options.standby_timeout).await? >= position)
+    }
+
+    fn surroundings(&self) -> Surroundings {
+        Surroundings { kept: self.kept(), ..Surroundings::default() }
+    }
+
+    fn attributes(&self, _view: &View) -> Result<Vec<(&'static str, String)>> {
+        Ok(vec![(RECIPE, fitted(&self.recipe.name(), NAME_BYTES_MAX))])
+    }
+
+    async fn copied(&self) -> Option<Copied> {
+        Copied::of(&self.recipe.optional("progress", QUICK).await.ok()??)
+    }
+}
+
+impl Server {
+    /// Ends the server if it is primary, and closes the gate.
+    pub(super) async fn kill(&self, within: Duration) -> Result<()> {
+        self.recipe.run("kill", &[], within).await?;
+        self.set_gate(None)
+    }
+
+    /// Waits while the server starts, which may include its crash recovery.
+    pub(super) async fn await_start(&self) -> Result<()> {
+        let began = Instant::now();
+        loop {
+            match self.recipe.role(QUICK).await {
+                Ok(Role::Stopped) if began.elapsed() > UP_WITHIN => return Err(not_running()),
+                Err(error) if began.elapsed() > 6 * UP_WITHIN => return Err(error),
+                Ok(Role::Stopped) | Err(_) => sleep(POLL_EVERY).await,
+                Ok(_) => return Ok(()),
+            }
+        }
+    }
+
+    /// Fails if the server does not match its mark. `marked` is the data set of the marks. Returns the data set
+    /// of the directory.
+    pub(super) async fn refuse_unfit(&self, marked: Option<u64>, is_forced: bool) -> Result<Option<u64>> {
+        let role = self.recipe.role(QUICK).await?;
+        let data_set = self.data_set()?;
+        if role == Role::Stopped {
+            return Err(not_running());
+        }
+        if self.has(Flag::Copying) || (marked.is_some() && marked != data_set) {
+            return Err(Error::Blocked(format!(
+                "{} does not hold the ticket's data",
+                self.directory.display()
+            )));
+        }
+        if (role == Role::Detached || self.has(Flag::Rejoining)) && !is_forced {
+            return Err(Error::Blocked(
+                "the standby has been restarted or detached, and may lack writes that it had confirmed"
+                    .to_owned(),
+            ));
+        }
+        Ok(data_set)
+    }
+}
+
+fn not_running() -> Error {
+    Error::Blocked("the server does not run; see `journalctl -u sitegate-replica`".to_owned())
+}
+
+/// A recipe's unit of a lag.
+pub(super) fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
