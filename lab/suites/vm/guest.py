@@ -16,6 +16,8 @@ PATIENCE_S = 240
 # The address that QEMU's user network gives its first guest, and the port that is forwarded to it.
 ADDRESS, PORT = "10.0.2.15", 9929
 FENCE_SOCKET = "/run/sitegate-fenced/fenced.sock"
+# With random addresses, the emulator would translate each program again whenever it starts.
+KERNEL_OPTIONS = "console=ttyS0 quiet panic=0 no_timer_check norandmaps mitigations=off"
 
 
 class Wrong(Exception):
@@ -55,7 +57,7 @@ class Guest:
         (self.shell, shell), (self.monitor, monitor) = socket.socketpair(), socket.socketpair()
         self.shell.settimeout(PATIENCE_S)
         line = ["qemu-system-x86_64", "-accel", "tcg", "-m", "768", "-nodefaults", "-display", "none", "-no-reboot",
-                "-kernel", str(self.kernel), "-initrd", str(self.initramfs), "-append", "console=ttyS0 quiet panic=0 no_timer_check",
+                "-kernel", str(self.kernel), "-initrd", str(self.initramfs), "-append", KERNEL_OPTIONS,
                 "-drive", self.drive, "-nic", self.nic,
                 "-chardev", f"socket,id=shell,fd={shell.fileno()}", "-chardev", f"socket,id=monitor,fd={monitor.fileno()}",
                 "-serial", f"file:console-{self.boots}", "-serial", "chardev:shell", "-serial", f"file:activity-{self.boots}",

@@ -1,6 +1,6 @@
 """Real services under tickets."""
 
-from lab.suite import FAULTS, HOST_NEEDS, HOST_ROOT, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, path
+from lab.suite import FAULTS, HOST_NEEDS, HOST_ROOT, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, option, path
 from lab.suites.workloads import main
 
 SERVERS = {"pg_createcluster": "postgresql", "curl": "curl", "named": "bind9", "dig": "bind9-dnsutils", "haproxy": "haproxy"}
@@ -17,6 +17,7 @@ SUITE = Suite(
         PACKAGE,
         HOST_ROOT,
         path("--postgres", "run the PostgreSQL in PATH/bin instead of Debian's"),
+        option("--megabytes", "how large `random-faults` makes the database", type=int, default=0),
         path("--patroni", "the program for `beside-patroni`, `availability` and `patroni-…`"),
     ],
     HOST_NEEDS | SSH_NEEDS | SERVERS,

@@ -16,6 +16,7 @@ from lab.suites.workloads import dependencies as workloads_dependencies
 from lab.suites.workloads import files, mariadb, patroni_pair, rabbitmq, tutorial
 from lab.suites.workloads import manual as workloads_manual
 from lab.suites.workloads.postgres import main as workloads_postgres
+from lab.suites.workloads.replicas import rules as replicas
 
 PARTS: dict[str, ModuleType] = {
     "clients": workloads_clients,
@@ -25,6 +26,7 @@ PARTS: dict[str, ModuleType] = {
     "postgres": workloads_postgres,
     "mariadb": mariadb,
     "files": files,
+    "replicas": replicas,
     "patroni": patroni_pair,
     "rabbitmq": rabbitmq,
 }

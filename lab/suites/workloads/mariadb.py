@@ -38,6 +38,16 @@ class Row(NamedTuple):
     acknowledged: float
 
 
+def install_server(host: Host) -> None:
+    fresh = "rm -rf /var/lib/mysql/*; mariadb-install-db --user=mysql --skip-test-db; systemctl enable --now mariadb"
+    host.run("sh", "-ec", f"install -d -o mysql /run/mysqld; {fresh}")
+
+
+def prepare_replication(lab: InstallLab) -> None:
+    (lab.shared / "desk/60-sitegate.cnf").write_text(MANUAL.block("ini", "read_only"))
+    lab.follow(MANUAL, "mariadb.password")
+
+
 class MariadbLab(InstallLab):
     def __init__(self, options: Namespace, ground: Path, say: Say) -> None:
         super().__init__(options, ground, say, [])
@@ -53,14 +63,12 @@ class MariadbLab(InstallLab):
         self.follow(MANUAL, "sitegate create")
 
     def install_servers(self) -> None:
-        fresh = "rm -rf /var/lib/mysql/*; mariadb-install-db --user=mysql --skip-test-db; systemctl enable --now mariadb"
-        self.on_each(self.sites, lambda host: host.run("sh", "-ec", f"install -d -o mysql /run/mysqld; {fresh}"))
+        self.on_each(self.sites, install_server)
         self.on_each([*self.sites, self.tiebreak], lambda host: host.run("rm", "-f", "/var/lib/man-db/auto-update"))
         self.follow(INSTALL, "dpkg --install")
 
     def prepare_replication(self) -> None:
-        (self.shared / "desk/60-sitegate.cnf").write_text(MANUAL.block("ini", "read_only"))
-        self.follow(MANUAL, "mariadb.password")
+        prepare_replication(self)
 
     def write_at(self, host: Host) -> None:
         """Each site has a client of its own, which no partition cuts off."""

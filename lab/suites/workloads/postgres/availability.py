@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from lab.rig.bare_hosts import SITES
-from lab.rig.hosts import PATIENCE_S, Host, expect
+from lab.rig.hosts import PATIENCE_S, Host
 from lab.rig.machine import until
 from lab.suites.workloads.postgres.commits import Client, overlaps
 from lab.suites.workloads.postgres.lab import MANUAL, PostgresLab
@@ -94,13 +94,15 @@ def tune(lab: PostgresLab) -> None:
 
 
 def availability(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
-    expect(lab.options.patroni, "--patroni names the program")
+    """Without `--patroni`, only sitegate with its defaults is measured."""
 
     def ours() -> dict[str, Any]:
         figures = Series(lab, lab.writing, lab.heal).play()
         return figures | {"lost": len(lab.lost(lab.heal()[0])), "overlaps": len(overlaps(lab.writing.commits()))}
 
     columns = {"sitegate": ours()}
+    if not lab.options.patroni:
+        return {**columns}
     tune(lab)
     columns["sitegate-tuned"] = ours()
     for name, tuning in (("patroni-sync", {"synchronous_mode": True}), ("patroni", {})):

@@ -103,6 +103,9 @@ class PostgresLab(InstallLab):
             '"reboot" }': '"reboot", within = "300ms" }',
         }
         edit(self.shared / "desk/formation.toml", timers)
+        for host in self.sites:
+            # So that scenarios can recycle WAL quickly.
+            host.edit(f"{self.etc}/conf.d/sitegate.conf", "^wal_keep_size = .*", "wal_keep_size = '128MB'")
         for site in SITES:
             edit(self.shared / f"desk/hosts/{site}/fenced.toml", plan)
         self.do("$", "sitegate bundle && for host in paris lyon tiebreak; do scp $host.bundle root@$host:; done")

@@ -1,5 +1,6 @@
 """The PostgreSQL part of `--suite workloads`. Every scenario is judged from the commits that a client had acknowledged."""
 
+import json
 import subprocess
 import time
 from argparse import Namespace
@@ -67,6 +68,7 @@ def follow_manual(lab: PostgresLab) -> dict[str, Any]:
     """The rest of docs/postgresql.md, with the timers that `create` has written."""
     shown = MANUAL.block("console", "grant db").partition("…\n")[2]
     until("the status ends as in the manual", lambda: shown in lab.do("root@paris#", "sitegate status"), PATIENCE_S)
+    expect(not json.loads(lab.sites[0].out("sitegate", "check", "--json"))["warnings"], "the manual's set-up causes no warning")
     since = time.monotonic()
     expect("\nwritten at paris\n" in lab.follow(MANUAL, "CREATE TABLE notes"), "lyon has the row")
     lab.follow(MANUAL, "move db --to paris")

@@ -68,6 +68,10 @@ def random_faults(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     dice, kinds, kept, rounds = random.Random(f"{lab.options.seed} {lab.run_number}"), Counter[str](), 0, Counter[str]()
     setups = draw_setups(dice, math.ceil(lab.options.faults / FAULTS_PER_SETUP))
     admit_desk(lab)
+    lab.sql(primary, "CREATE TABLE IF NOT EXISTS ballast (pad text) WITH (fillfactor = 10)")
+    # Each row takes a page of 8 kB.
+    for _ in range(0, lab.options.megabytes, 64):
+        lab.sql(primary, "INSERT INTO ballast SELECT repeat('x', 500) FROM generate_series(1, 8192)")
     for number, setup in enumerate(setups, 1):
         lab.say(f"  set-up: {', '.join(setup) or 'a bare pair'}")
         with contextlib.ExitStack() as surroundings:

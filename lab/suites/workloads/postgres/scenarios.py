@@ -499,7 +499,8 @@ def limits(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 def checks(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """`sitegate check` names each mistake, and PostgreSQL's user cannot give commands."""
-    expect(not json.loads(primary.out("sitegate", "check", "--json"))["warnings"], "the manual's set-up causes no warning")
+    warnings = json.loads(primary.out("sitegate", "check", "--json"))["warnings"]
+    expect(len(warnings) == 1 and "wal_keep_size" in str(warnings), f"only the lab's small wal_keep_size causes a warning: {warnings}")
     conf, start, password = f"{lab.etc}/conf.d/zz.conf", f"{lab.etc}/start.conf", "/etc/sitegate/postgres.password"
     unit, formation = f"postgresql@{lab.version}-main", "/etc/sitegate/formation.toml"
     mistakes = [

@@ -167,8 +167,11 @@ def archived_timelines(lab: PostgresLab, primary: Host, standby: Host) -> Figure
     with archiving(lab) as archive:
         timeline = int(lab.sql(primary, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"), 16)
         (archive / f"{timeline + 1:08X}.history").write_text(f"{timeline}\t0/1000000\ta restore test\n")
+        fetched = ["test", "-e", f"{lab.data}/pg_wal/{timeline + 1:08X}.history"]
+        until("the standby knows that timeline", lambda: standby.run(*fetched, check=False).returncode == 0, PATIENCE_S)
         diverge(lab, primary, standby)
         segment = lab.sql(standby, "SELECT pg_walfile_name(pg_switch_wal())")
+        expect(segment.startswith(f"{timeline + 2:08X}"), f"the promotion has skipped the foreign timeline: {segment}")
         until("the new timeline is archived", (archive / segment).exists, PATIENCE_S)
         lab.judge()
         expect(lab.logged(primary, REWOUND) == 1, "the former primary is rewound")

@@ -38,7 +38,7 @@ def not_ready(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     ):
         with changed(standby, change, undo):
             lab.expect_problem("postgres-degraded", words)
-            lab.expect_problem("no-failover-target", "is not ready")
+            lab.expect_problem("no-failover-target", words)
             lab.move_to(standby, 1)
         lab.heal()
     with changed(primary, f"echo shared_preload_libraries = absent >{conf}", f"rm {conf}"):
@@ -87,6 +87,22 @@ def lost_archive(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     with restarted_with(lab, f"restore_command = '{restore}'"), changed(standby, "touch /tmp/lost", "rm /tmp/lost"):
         figures = paused(lab, primary.end, standby)
         until("the command is back", lambda: lab.sql(standby, "SHOW restore_command") == restore, PATIENCE_S)
+    return figures
+
+
+def slow_archive(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """Each request to the archive takes 2 s. A move makes none while its clients wait, and the archive has no gap."""
+    with archiving(lab, delay_s=2) as archive:
+        slow = "ALTER SYSTEM SET restore_command = 'sleep 2; cp /srv/lab/archive/%f %p 2>/dev/null'"
+        for host in lab.sites:
+            lab.sql(host, slow, "SELECT pg_reload_conf()")
+        last = lab.sql(primary, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+        figures = paused(lab, lambda: lab.move_to(standby), standby)
+        expect(figures["pause_s"] < 2, f"no commit waits for the archive: {figures}")
+        until("the last file of the former primary is archived", (archive / last).exists, PATIENCE_S)
+        lab.heal()
+        for host in lab.sites:
+            lab.sql(host, "ALTER SYSTEM RESET restore_command", "SELECT pg_reload_conf()")
     return figures
 
 
@@ -164,7 +180,23 @@ def lone_restart(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return paused(lab, lambda: lab.signal(primary, "KILL"), primary)
 
 
+def slow_recovery(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """A backend is killed, and the crash recovery does not end. The standby takes over without `failover-after`."""
+    wait = "sed -i 's/^failover-after = .*/failover-after = \"{}\"/' /etc/sitegate/fenced.toml; sitegate reload"
+    hold = "timeout 60 sh -c 'until pkill -STOP --euid=postgres --full \" [s]tartup\"; do :; done'"
+    with changed(primary, wait.format("1h"), wait.format("2s")):
+        lab.write_wal(primary, 200)
+        lab.heal()
+        return paused(lab, lambda: primary.run("sh", "-c", f"pkill -KILL --euid=postgres --full '[c]heckpointer'; {hold}"), standby)
+
+
+def stepped_clock(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """The standby's pid file seems older than its server, as after a step of the clock."""
+    standby.run("touch", "--date=2001-01-01", f"{lab.data}/postmaster.pid")
+    return paused(lab, lambda: lab.move_to(standby), standby)
+
+
 SCENARIOS: list[Scenario] = [
-    not_ready, failed_promotion, fresh_cluster, lost_archive, archive_after_two_moves, archive_gap,
-    unused_slot, paused_standby, full_primary, lone_restart,
+    not_ready, failed_promotion, fresh_cluster, lost_archive, slow_archive, archive_after_two_moves, archive_gap,
+    unused_slot, paused_standby, full_primary, lone_restart, slow_recovery, stepped_clock,
 ]  # fmt: skip
