@@ -57,7 +57,7 @@ class ReplicasLab(PostgresLab):
         what = f"{field} of {product.ticket} at {host.name} has {wanted!r}"
         until(what, lambda: wanted in str(self.server(product, host).get(field)), PATIENCE_S)
 
-    def move(self, product: Product, host: Host) -> int:
+    def try_move(self, product: Product, host: Host) -> int:
         return int(self.tiebreak.run("sitegate", "move", product.ticket, "--to", host.name, check=False).returncode)
 
     def settle(self, product: Product, primary: Host) -> None:
@@ -74,7 +74,7 @@ class ReplicasLab(PostgresLab):
 
         until(f"{product.ticket} is in sync", is_whole, 2 * PATIENCE_S)
         if self.tiebreak.ticket(product.ticket)["holder"] != primary.name:
-            expect(self.move(product, primary) == 0, f"{product.ticket} moves to {primary.name}")
+            expect(self.try_move(product, primary) == 0, f"{product.ticket} moves to {primary.name}")
             until(f"{product.ticket} is in sync again", is_whole, 2 * PATIENCE_S)
         self.expect_primary(product, primary)
 

@@ -25,7 +25,7 @@ def failed_promotion(lab: ReplicasLab, paris: Host, lyon: Host) -> None:
     """A failed promotion gives the ticket back."""
     for product in lab.products:
         with changed(lyon, *product.break_promotion):
-            expect(lab.move(product, lyon) != 0, f"the move of {product.ticket} fails")
+            expect(lab.try_move(product, lyon) != 0, f"the move of {product.ticket} fails")
             lab.expect_primary(product, paris)
 
 
@@ -76,7 +76,7 @@ def backlog(lab: ReplicasLab, paris: Host, lyon: Host) -> None:
             until("the site is not ready", partial(has_obstacle, lab, product), PATIENCE_S)
             found = lab.server(product, lyon)
             expect(found["in_sync"] == "yes" and found["backlog_ms"] > 5000, f"the backlog is shown: {found}")
-            expect(lab.move(product, lyon) == 1, f"a move of {product.ticket} is refused")
+            expect(lab.try_move(product, lyon) == 1, f"a move of {product.ticket} is refused")
     finally:
         lyon.run("systemctl", "stop", "hold-*")
 
@@ -99,7 +99,7 @@ def waiting_commits(lab: ReplicasLab, paris: Host, lyon: Host) -> None:
     for product in (product for product in lab.products if product.asynchronous_keys):
         with slow_link(lab, lyon, SLOW_LINK_KBIT):
             paris.run("sh", "-c", product.bulk)
-            lab.expect_server(product, paris, "problem", "commits have waited")
+            lab.expect_server(product, paris, "problem", lyon.name)
             expect(lab.write_at(product, paris) and lab.server(product, lyon)["in_sync"] == "no", f"{product.ticket} goes on alone")
 
 
@@ -140,6 +140,9 @@ def stuck_disk(lab: ReplicasLab, paris: Host, lyon: Host) -> None:
             os.close(disk)
             lyon.end()
             lyon.boot()
+        # A server that could not be killed has reset the host.
+        until("lyon is up", lyon.is_well, PATIENCE_S)
+        lyon.run("sitegate", "fence", "test", product.ticket, check=False)
 
 
 RULES: list[Callable[[ReplicasLab, Host, Host], None]] = [
