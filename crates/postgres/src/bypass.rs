@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use tokio::time::sleep;
+
 use crate::error::Result;
 use crate::processes;
 use crate::server::{AUTO_CONF, Server};
@@ -13,6 +15,8 @@ use crate::server::{AUTO_CONF, Server};
 pub(crate) const COMMAND: &str = "exit 1 # sitegate bypasses an archive that hangs";
 /// How long one run of `restore_command` may hold up a promotion or a start.
 pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(3);
+/// How long recovery usually needs from the end of a request to the reload. If it is later, the promotion is slower.
+const RELOADS_WITHIN: Duration = Duration::from_millis(50);
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(10);
 
 /// How long the `restore_command` that is running has taken.
@@ -31,6 +35,18 @@ pub(crate) fn skip_restores(server: &Server) -> Result<()> {
     } else {
         replace(server, Some(restore_line()))
     }
+}
+
+/// Waits for a request that has begun before the bypass. Recovery takes a reload up only between two requests, and
+/// no more once it has seen a promotion.
+pub(crate) async fn await_effect(server: &Server) -> Result<()> {
+    if is_on(server)? && restoring_for(server)?.is_some() {
+        while restoring_for(server)?.is_some() {
+            sleep(RELOADS_WITHIN).await;
+        }
+        sleep(RELOADS_WITHIN).await;
+    }
+    Ok(())
 }
 
 /// Makes a primary keep its next WAL files for the server that follows it. Call it with the lock.

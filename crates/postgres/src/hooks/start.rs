@@ -134,6 +134,7 @@ async fn archive_hangs(server: &Server) {
 
 /// Promotes the server. Returns whether it runs with the limits of its last primary.
 async fn end_recovery(server: &Server, absent_for: Duration) -> Result<bool> {
+    bypass::await_effect(server).await?;
     Ok(match server.connect_when_up(absent_for).await? {
         Some(session) if !session.is_in_recovery().await? => false,
         Some(session) => promote_in(&session, server.instance.is_strict).await?,

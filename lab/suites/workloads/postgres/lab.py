@@ -160,7 +160,15 @@ class PostgresLab(InstallLab):
 
     def expect_no_takeover(self, standby: Host) -> None:
         """Waits until the members have found that nobody takes the ticket, and then for a whole lease more."""
-        self.expect_problem("ticket-not-running", "db")
+
+        def is_stranded() -> bool:
+            """A holder that may run alone is only unreachable."""
+            status = self.tiebreak.status()
+            is_alone = (status["tickets"][0]["forecast"] or {}).get("running_alone")
+            wanted = "holder-unreachable" if is_alone else "ticket-not-running"
+            return any(problem["id"] == wanted and problem["severity"] == "critical" for problem in status["problems"])
+
+        until("the outage is critical", is_stranded, PATIENCE_S)
         ticket, since = self.tiebreak.ticket("db"), time.monotonic()
         time.sleep((ticket["expire_ms"] + ticket["acquire_after_ms"]) / 1000)
         expect(

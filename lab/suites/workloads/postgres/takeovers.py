@@ -93,17 +93,27 @@ def lost_archive(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 def slow_archive(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """Each request to the archive takes 2 s. A move makes none while its clients wait, and the archive has no gap."""
     with archiving(lab, delay_s=2) as archive:
-        slow = "ALTER SYSTEM SET restore_command = 'sleep 2; cp /srv/lab/archive/%f %p 2>/dev/null'"
-        for host in lab.sites:
-            lab.sql(host, slow, "SELECT pg_reload_conf()")
-        last = lab.sql(primary, "SELECT pg_walfile_name(pg_current_wal_lsn())")
-        figures = paused(lab, lambda: lab.move_to(standby), standby)
-        expect(figures["pause_s"] < 2, f"no commit waits for the archive: {figures}")
-        until("the last file of the former primary is archived", (archive / last).exists, PATIENCE_S)
-        lab.heal()
-        for host in lab.sites:
-            lab.sql(host, "ALTER SYSTEM RESET restore_command", "SELECT pg_reload_conf()")
-    return figures
+        until("a move is possible", lambda: lab.may_move_to(standby), PATIENCE_S)
+        lab.sql(standby, "ALTER SYSTEM SET restore_command = 'sleep 2; cp /srv/lab/archive/%f %p 2>/dev/null'", "SELECT pg_reload_conf()")
+        try:
+            until("the standby's check leaves the archive", lambda: lab.may_move_to(standby) and is_bypassed(lab, standby), PATIENCE_S)
+            last = lab.sql(primary, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+            figures = paused(lab, lambda: lab.move_to(standby), standby)
+            expect(figures["pause_s"] < 2, f"no commit waits for the archive: {figures}")
+            until("the last file of the former primary is archived", (archive / last).exists, PATIENCE_S)
+            lab.move_to(lab.heal()[1])
+            lab.heal()
+            # A failover finds a request in progress, and waits for that one alone.
+            lab.sql(standby, "ALTER SYSTEM SET restore_command = 'sleep 2; false'", "SELECT pg_reload_conf()")
+            crash = paused(lab, lambda: lab.signal(primary, "KILL"), standby)
+            expect(crash["pause_s"] < 6, f"the promotion makes no request: {crash}")
+        finally:
+            lab.sql(standby, "ALTER SYSTEM RESET restore_command", "SELECT pg_reload_conf()")
+    return figures | {"failover_s": crash["pause_s"]}
+
+
+def is_bypassed(lab: PostgresLab, host: Host) -> bool:
+    return "sitegate" in lab.sql(host, "SHOW restore_command")
 
 
 def archive_after_two_moves(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
