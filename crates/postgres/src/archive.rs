@@ -45,34 +45,33 @@ pub(crate) async fn keep(
     has_succeeded: bool,
 ) -> Result<()> {
     let sql = format!(
-        "SELECT current_setting('archive_mode') = 'on', current_setting('restore_command'), current_setting('archive_command'),
+        "SELECT current_setting('archive_mode') = 'on', current_setting('archive_command'),
              pg_size_bytes(current_setting('wal_segment_size')), pg_is_in_recovery(), (SELECT restart_lsn {})",
         slot()
     );
     let row = session.run(&sql).await?;
-    let restore_command: String = row.require(1)?;
-    let is_standby = row.is_true(4);
-    if restore_command == bypass::COMMAND || is_standby == has_gate {
+    let is_standby = row.is_true(3);
+    if is_standby == has_gate {
         return Err(Error::NotReady);
     }
-    if !row.is_true(0) || restore_command.is_empty() {
+    let Some(restore_command) = restore_command(&session).await?.filter(|_| row.is_true(0)) else {
         session.run(&format!("SELECT pg_drop_replication_slot(slot_name) {}", slot())).await?;
         server.state.remove_durable(GAP)?;
         return forget_position(&server);
-    }
+    };
     let archive = Archive {
         server: &server,
         session: &session,
         restore_command,
-        archive_command: row.require(2)?,
-        segment_bytes: row.require(3)?,
+        archive_command: row.require(1)?,
+        segment_bytes: row.require(2)?,
     };
     session.ensure_slot(ARCHIVE_SLOT).await?;
     let stored: Option<Lsn> = stored(&server, POSITION)?.trim().parse().ok();
     let position = if is_standby {
         archive.unarchived_at_standby(stored).await?
     } else {
-        if let Some(from) = stored.or(row.get(5)).filter(|_| !has_succeeded) {
+        if let Some(from) = stored.or(row.get(4)).filter(|_| !has_succeeded) {
             archive.complete(from).await?;
         }
         archive.unarchived_at_primary(stored).await?
@@ -93,10 +92,14 @@ pub(crate) async fn keep(
     archive.shrink_gap(stored_gap(&server)?).await
 }
 
-/// The server's `restore_command`, unless it has none or bypasses it.
+/// The operator's `restore_command`, if there is one, also while the server bypasses it.
 pub(crate) async fn restore_command(session: &Session) -> Result<Option<String>> {
-    let command: Option<String> = session.run("SHOW restore_command").await?.get(0);
-    Ok(command.filter(|it| !it.is_empty() && it != bypass::COMMAND))
+    let sql = format!(
+        "SELECT coalesce(nullif(current_setting('restore_command'), '{0}'), (SELECT setting FROM pg_file_settings
+             WHERE lower(name) = 'restore_command' AND setting <> '{0}' ORDER BY seqno DESC LIMIT 1))",
+        bypass::COMMAND
+    );
+    Ok(session.run(&sql).await?.get(0).filter(|command: &String| !command.is_empty()))
 }
 
 /// Copies the history files of later timelines, such as those of a restore test, from the archive. A promotion

@@ -175,7 +175,7 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
 /// stream ends, and a promotion would wait for the answer.
 async fn leave_archive(server: &Server, session: &Session) -> Result<()> {
     let Some(command) = archive::restore_command(session).await? else { return Ok(()) };
-    if !Receiving::of(session).await?.is_streaming {
+    if bypass::is_on(server)? || !Receiving::of(session).await?.is_streaming {
         return Ok(());
     }
     let _ = timeout(ARCHIVE_WITHIN, archive::fetch_timelines(server, &command)).await;

@@ -167,6 +167,7 @@ async fn wait_for_standby(session: &Session, within: Duration) -> Result<Sending
 /// Lets the archiver reduce its backlog for as long as that shrinks. Both sites would recycle the rest.
 async fn drain_archive(server: &Server, session: &Session) -> Result<()> {
     let works = "SELECT current_setting('archive_mode') <> 'off' AND (last_failed_time > coalesce(last_archived_time, '-infinity')) IS NOT TRUE
+                     AND current_setting('archive_command') || current_setting('archive_library') <> ''
                  FROM pg_stat_archiver";
     let mut least = usize::MAX;
     let mut gained_at = Instant::now();
