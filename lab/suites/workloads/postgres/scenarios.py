@@ -405,6 +405,7 @@ def force(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     lab.expect_no_takeover(standby)
     asked = standby.run(*command, check=False)
     expect(asked.returncode == 2 and "LOSES" in asked.stderr and "MB of WAL" in asked.stderr, f"the loss is named: {asked.stderr}")
+    lab.tiebreak.run("sitegate", "attest-dead", primary.name, "--reason", "off", "--yes-i-have-seen-it-dead", "--no-wait")
     standby.run(*command, "--yes-lose-commits")
     lab.expect_writes(standby)
     lost = lab.forgive(standby)
