@@ -244,6 +244,8 @@ impl Surveyor<'_> {
                 );
                 let grace = match self.facts().settle(name) {
                     _ if has_expired || ticket.is_paused() => Duration::ZERO,
+                    // A replica that is stopping takes its standby's mark away until the last write has arrived.
+                    Outcome::Nowhere(Obstacle::Waits(needed, _)) if self.is_held(&needed) => DEPENDENT_GRACE,
                     Outcome::Nowhere(_) => STRANDED_GRACE,
                     // It waits for other tickets to stop and start, which have problems of their own.
                     _ if !self.prospects.settings.dependencies.needs(name).is_empty() => DEPENDENT_GRACE,
@@ -289,6 +291,11 @@ impl Surveyor<'_> {
             }
         };
         Some((format!("{why}; run `sitegate explain {name}`"), grace))
+    }
+
+    fn is_held(&self, name: &TicketName) -> bool {
+        let holder = self.facts().ticket(name).and_then(|it| it.view.ownership.held()).map(|it| it.site);
+        holder.is_some_and(|site| self.prospects.is_reachable(site))
     }
 
     /// Whether the holder is back with an unknown identity, and so knows nothing of its lease.

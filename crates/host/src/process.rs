@@ -156,6 +156,12 @@ pub fn is_exiting(pid: i32) -> bool {
     has_begun(pid) && threads(pid).all(has_begun)
 }
 
+/// Whether the process belongs to a PostgreSQL server.
+#[must_use]
+pub fn is_postgres(pid: i32) -> bool {
+    matches!(&*name(pid), "postgres" | "postmaster")
+}
+
 /// The numeric fields of a `stat` file, by their numbers in proc(5).
 fn stat_fields(path: &str) -> Option<impl Fn(usize) -> Option<u64> + use<>> {
     let line = fs::read(path).ok()?;

@@ -19,6 +19,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+use crate::cgroup::Cgroup;
 use crate::process::{self, Process, Stat};
 
 mod look;
@@ -228,7 +229,10 @@ impl Job {
 
     fn advance(&mut self, look: &Look, dying: &mut Vec<OwnedFd>) -> Progress {
         self.trouble.clone_from(&look.failed);
-        let found = look.belonging(&self.target, &self.signalled);
+        let mut found = look.belonging(&self.target, &self.signalled);
+        if self.successors.is_some() && self.is_late() {
+            self.excuse_exiting_servers(&mut found, look);
+        }
         if self.is_over(&found, look) {
             // A successor's group is empty until its first process has joined.
             for group in self.target.cgroups.iter().filter(|_| self.spared().is_none()) {
@@ -258,6 +262,25 @@ impl Job {
         left.append(&mut self.populated);
         left.extend(self.trouble.take());
         Progress::Done(Err(NotSwept(left.join(", "))))
+    }
+
+    /// Counts the exiting processes of PostgreSQL as dead, whose buffers may take seconds to unmap. They write only
+    /// synchronously, so nothing of theirs is on its way. Other programs may have asynchronous writes pending.
+    fn excuse_exiting_servers(&mut self, found: &mut Vec<Stat>, look: &Look) {
+        let is_excused = |pid| process::is_postgres(pid) && process::is_exiting(pid);
+        found.retain(|stat| !is_excused(stat.process.pid));
+        if self.populated.is_empty() || !found.is_empty() {
+            return;
+        }
+        // A group is populated by its exiting processes too, but does not list them.
+        let is_drained = |group: &Cgroup| group.pids().into_iter().all(is_excused);
+        if self.populated.iter().all(|it| it.starts_with("in ")) && self.target.cgroups.iter().all(is_drained)
+        {
+            let exiting = Vec::from_iter(look.pids().filter(|pid| process::is_exiting(*pid)));
+            if !exiting.is_empty() && exiting.into_iter().all(process::is_postgres) {
+                self.populated.clear();
+            }
+        }
     }
 
     /// Whether the kill is complete. One scan can miss a process that was forked into a pid that the scan had
