@@ -33,7 +33,7 @@ pub(crate) fn skip_restores(server: &Server) -> Result<()> {
     if server.read(AUTO_CONF)?.contains(&restore_line()) {
         Ok(())
     } else {
-        replace(server, Some(restore_line()))
+        replace(server, Some(&restore_line()))
     }
 }
 
@@ -52,13 +52,13 @@ pub(crate) async fn await_effect(server: &Server) -> Result<()> {
 /// Makes a primary keep its next WAL files for the server that follows it. Call it with the lock.
 pub(crate) fn skip_archiving(server: &Server) -> Result<()> {
     // The archiver would repeat a command that fails, with pauses.
-    replace(server, Some(format!("archive_command = '' # {COMMAND}")))
+    replace(server, Some(&format!("archive_command = '' # {COMMAND}")))
 }
 
 /// Restarts the standby without the archive, and without an upstream. Call it with the lock.
 pub(crate) async fn restart(server: &Server) -> Result<()> {
     server.shut_down(SHUTDOWN_WITHIN).await?;
-    replace(server, Some(restore_line()))?;
+    replace(server, Some(&restore_line()))?;
     server.start_standby("", None, &server.inherited_limits().await?).await
 }
 
@@ -71,9 +71,9 @@ fn restore_line() -> String {
     format!("restore_command = '{COMMAND}'")
 }
 
-fn replace(server: &Server, line: Option<String>) -> Result<()> {
+fn replace(server: &Server, line: Option<&str>) -> Result<()> {
     let text = server.read(AUTO_CONF)?;
-    let lines = text.lines().filter(|line| !line.contains(COMMAND)).chain(line.as_deref());
+    let lines = text.lines().filter(|line| !line.contains(COMMAND)).chain(line);
     server.write(AUTO_CONF, &String::from_iter(lines.flat_map(|line| [line, "\n"])))?;
     server.reload()
 }

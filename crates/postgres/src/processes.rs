@@ -54,7 +54,7 @@ impl DirectoryId {
         let mut found = Vec::new();
         for stat in process::all().map_err(Error::file("read", "/proc".as_ref()))? {
             let pid = stat.process.pid;
-            let is_server = stat.alive() && matches!(&*process::name(pid), "postgres" | "postmaster");
+            let is_server = stat.alive() && process::is_postgres(pid);
             if is_server && Self::of(format!("/proc/{pid}/cwd").as_ref())? == Some(self) {
                 found.push(stat.process);
             }

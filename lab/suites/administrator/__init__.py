@@ -1,6 +1,6 @@
 """A random administrator, with commands, files and signals, and five judges."""
 
-from lab.suite import Ci, Suite, at_once, option, path, switch
+from lab.suite import Ci, Suite, at_once, option, path
 from lab.suites.administrator import main
 
 SUITE = Suite(
@@ -9,10 +9,9 @@ SUITE = Suite(
     options=[
         option("--minutes", "draw a formation after another for so long, from --seed on; else only that seed", type=float, default=0),
         option("--acts", "in each formation", type=int, default=14),
-        switch("--basic", "one fault at a time, and no files of `create`, failing stops, --unmanaged or --force"),
         path("--last-release", "its programs, with which some hosts then begin: python3 tests/release --build-only"),
         at_once(3),
     ],
-    ci=[Ci("chaos", "administrator", "--seed 1 --acts 8 --basic")],
+    ci=[Ci("chaos", "administrator", "--seed 1 --acts 8")],
     whole=["--minutes 20 --seed {seed} --last-release {last_release}"],
 )

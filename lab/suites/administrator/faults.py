@@ -49,7 +49,7 @@ def still_held(desk: Desk, paused: list[str]) -> None:
 
 
 def kinds_of(desk: Desk) -> dict[str, Callable[..., Any]]:
-    return OF_HOSTS | (OF_NODES if set(desk.formation.seats) & set(desk.hosts) else {}) | ({} if desk.options.basic else FURTHER)
+    return OF_HOSTS | (OF_NODES if set(desk.formation.seats) & set(desk.hosts) else {}) | FURTHER
 
 
 def draw_kind(desk: Desk) -> str:

@@ -84,7 +84,7 @@ def fail_prerequisite(desk: Desk) -> None:
 ACTS = {
     command: 40,
     fault: 26,
-    obstruct: 18,
+    obstruct: 50,
     fail_prerequisite: 5,
     forecast: 5,
     edits.edit_formation: 10,
@@ -95,8 +95,9 @@ ACTS = {
     drill: 6,
     run_alone: 10,
     workstations.work_at_once: 6,
+    two_faults: 20,
+    maintain: 12,
 }
-ALL_ACTS = ACTS | {obstruct: 50, two_faults: 20, maintain: 12}
 
 
 def play(desk: Desk, count: int) -> None:
@@ -107,8 +108,7 @@ def play(desk: Desk, count: int) -> None:
         if not grant_somewhere(desk, "paris", name, among=sites[:1]):
             raise RuntimeError(f"the set-up: {name} is not granted")
     upgrades.upgrade_all(desk, restore)
-    known = ACTS if desk.options.basic else ALL_ACTS
-    acts = desk.dice.choices(list(known), [weight * desk.liking(act.__name__) ** 0.5 for act, weight in known.items()], k=count)
+    acts = desk.dice.choices(list(ACTS), [weight * desk.liking(act.__name__) ** 0.5 for act, weight in ACTS.items()], k=count)
     if desk.dice.random() < 0.4:
         acts.insert(desk.dice.randrange(count), change_members)
     for act in acts:
@@ -133,7 +133,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     options.members = len(options.roles)
     is_mixed = options.last_release and dice.random() < 0.25
     options.outdated = dice.sample(sorted(options.roles), dice.randint(1, options.members)) if is_mixed else []
-    options.is_created = not options.basic and not options.seats and not is_mixed and dice.random() < 0.6
+    options.is_created = not options.seats and not is_mixed and dice.random() < 0.6
     if options.is_created:
         create(options, ground, dice)
     desk, why = (CreatedDesk if options.is_created else Desk)(options, ground, say), []

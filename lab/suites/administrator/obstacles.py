@@ -142,7 +142,7 @@ def obstruct(desk: Desk) -> None:
         pairs += [(fault_at_target("node-off"), event) for event in (move, lose_holder)]
     if desk.followers(name):
         pairs += [(paused_follower, move), (excluded_follower, move), (excluded_follower, lose_holder)]
-    if not desk.options.basic and commands.could_move(desk, name, target):
+    if commands.could_move(desk, name, target):
         pairs += [(failed_start, lose_holder), (reported_unready, force), (cut_link, move_at_arbitrator)]
         pairs += [(fault_at_target(kind), crash) for kind in ("start-fails", "power-cut") if desk.drawn[name].fails_over]
         # The back end `process` has no stop that could fail, and a node is reset for reasons of its own.

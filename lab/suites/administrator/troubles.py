@@ -139,7 +139,7 @@ OF_NODES: dict[str, Callable[..., Any]] = {
     "node-reboots": NodeReboots,
     "kill-at-node": NodeDaemonKilled,
 }
-# Without --basic, these add to the others or replace them.
+# These add to the others or replace them.
 FURTHER: dict[str, Callable[..., Any]] = {"stop-fails": StopFails, "disk-full": DiskFills}
 WEIGHTS = {"service-dies": 5, "start-fails": 2, "signal": 2, "power-cut": 2} | dict.fromkeys(OF_NODES, 5)
 # A member is down for as long as these last.

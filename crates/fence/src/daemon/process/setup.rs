@@ -117,10 +117,8 @@ pub(crate) fn set_up(
     let restarter = Restarter::start(restart_machine).map_err(thread())?;
     let (done, ends) = mpsc::channel(COMPLETIONS_MAX);
     let told = done.clone();
-    let notify: Notify = Arc::new(move |event| {
-        // If the queue is full, the cluster's next poll reports the event again.
-        let _ = told.try_send(Completion::Cluster(event));
-    });
+    // If the queue is full, the cluster's next poll reports the event again.
+    let notify: Notify = Arc::new(move |event| drop(told.try_send(Completion::Cluster(event))));
     let setup = ClusterSetup {
         config_file: path.to_path_buf(),
         leases: leases_file,
