@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use sitegate_assess::{Change, Facts, Objection, Obstacle, Outcome, Route};
 use sitegate_protocol::{
-    Command, Done, Event, MemberId, NoReceipt, Registers, Reply, Settings, StandbyMode, TicketName, Token,
+    Command, CommandRefusal, Done, Event, MemberId, NoReceipt, Registers, Reply, Settings, StandbyMode,
+    TicketName, Token,
 };
 use sitegate_sans_io::site::SiteFault;
 
@@ -176,6 +177,11 @@ impl World {
             self.plan.tickets.iter().map(|it| self.predict(it, &facts, &after, trial)).collect();
         predictions.sort_by_key(|it| self.plan.settings.dependencies.depth(&it.ticket));
         self.trace(via, || format!("predicts after {trial:?}: {dry_run:?} {predictions:?}"));
+        // The API refuses a move for which the holder could give no receipt, so the protocol never sees it.
+        let lacks_receipt = |it: &Prediction| matches!(it.outcome, Outcome::Nowhere(Obstacle::NoReceipt(..)));
+        if matches!(dry_run, Some(Ok(_))) && predictions.iter().any(lacks_receipt) {
+            return;
+        }
 
         let began = self.time;
         let reply = self.make(via, trial);
@@ -302,7 +308,10 @@ impl World {
                 ("P1", false)
             }
             (Outcome::Starts(_), None) => ("P1", false),
-            (Outcome::Nowhere(_), _) => ("P2", start.is_none() && self.holder(ticket).is_none()),
+            (Outcome::Nowhere(_), _) => (
+                "P2",
+                start.is_none() && self.holder(ticket).is_none_or(|(i, _)| self.cannot_release(i, ticket)),
+            ),
         };
         if !holds {
             let what = format!(
@@ -312,6 +321,14 @@ impl World {
             self.checks.violate(invariant, self.time, what);
         }
         holds
+    }
+
+    /// Whether site `i` is giving `ticket` up, but keeps the lease because its plan or a follower's fails.
+    fn cannot_release(&self, i: usize, ticket: &TicketName) -> bool {
+        let fails = |name: &TicketName| {
+            !self.nodes[i].fence.running.contains_key(name) && self.injected_plan_fault(i, name).is_some()
+        };
+        self.plan.settings.dependencies.with_followers(ticket).any(fails)
     }
 
     /// Whether the preferred site differs from the ticket's current or last holder.
@@ -333,6 +350,15 @@ impl World {
         let agrees = match (dry_run, reply) {
             (Ok(Route::Attestation(_)), _) => reply == Some(&Reply::Recorded),
             (Ok(_), _) => is_done,
+            // A site does not answer about a ticket that it is still fencing, whatever else is in the way.
+            (Err(_), Some(Reply::Refused(CommandRefusal::Unreachable(site))))
+                if command.ticket().is_some_and(|ticket| {
+                    self.holder(ticket)
+                        .is_some_and(|(i, _)| self.nodes[i].id == *site && self.cannot_release(i, ticket))
+                }) =>
+            {
+                true
+            }
             (Err(Objection::Refused(predicted)), Some(Reply::Refused(real)))
                 if matches!(command, Command::Move(..)) =>
             {

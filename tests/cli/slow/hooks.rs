@@ -12,6 +12,7 @@ use sitegate_test_support::wait::wait_for;
 fn with_command(more: &str) -> Formation {
     let resources = format!(
         r#"monitor-every = "200ms"
+kill-within = "1500ms" # long enough for a busy machine
 [resource.db]
 start = {{ within = "20s", process = '''
   cd {{host}}; echo $$ >main; env >environment; echo >>starts
