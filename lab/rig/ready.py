@@ -3,6 +3,9 @@
 from collections.abc import Collection, Mapping
 from typing import Any
 
+# `status` calls a member unreachable after three heartbeats, but `recover` waits for a retry more.
+MISSED_MS = 5000
+
 
 def is_ready(status: Mapping[str, Any], peers: Collection[str] | None = None) -> bool:
     """The member votes, may renew leases, and reaches its fence daemon and `peers`: by default all. An empty status is not ready."""
@@ -13,4 +16,5 @@ def is_ready(status: Mapping[str, Any], peers: Collection[str] | None = None) ->
 
 def has_lost(status: Mapping[str, Any], dead: Collection[str]) -> bool:
     """The member has noticed that these are gone."""
-    return bool(status) and not any(member["reachable"] for member in status["members"] if member["name"] in dead)
+    lost = [member for member in status.get("members", []) if member["name"] in dead]
+    return bool(status) and all(not member["reachable"] and (member["heard_ago_ms"] or MISSED_MS) >= MISSED_MS for member in lost)
