@@ -70,15 +70,16 @@ class MembershipLab(Lab):
             raise RuntimeError(f"{' '.join(arguments)} at {host}: exit {answer.returncode}: {said}")
         return answer
 
-    def insist(self, *arguments: str, without: str = "", evacuate: str = "") -> None:
+    def insist(self, *arguments: str, without: str = "", evacuate: str = "", has_quorum: bool = True) -> None:
         """Gives a command at any member but `without`, and resumes it until it is done. Tickets in its way are moved to `evacuate`.
 
-        Any other refusal is a finding, unless the lab has struck a member meanwhile.
+        Any other refusal is a finding, unless the lab has struck a member meanwhile. Without a quorum, no member ever becomes ready.
         """
         limit = time.monotonic() + CHANGE_S_MAX
         while True:
             faults = self.faults_healed
-            self.expect_ready(without)
+            if has_quorum:
+                self.expect_ready(without)
             host = self.chance.choice([host for host in self.hosts if host != without])
             answer = self.attempt(host, *arguments)
             if answer.returncode == 0:

@@ -64,7 +64,8 @@ def recovered(lab: MembershipLab) -> None:
         lab.machines[host].power_off()
     lab.hosts = ["lyon"]
     lab.expect_lost(["paris", "tiebreak"])
-    lab.insist("recover", "--dead", "paris,tiebreak", "--reason", "the lab has destroyed them", "--yes-they-are-gone-for-good")
+    recover = ("recover", "--dead", "paris,tiebreak", "--reason", "the lab has destroyed them", "--yes-they-are-gone-for-good")
+    lab.insist(*recover, has_quorum=False)
     if lab.holders() != ["paris"]:
         raise RuntimeError("a ticket was acquired before anybody had resumed it")
     lab.insist("resume", "*")
