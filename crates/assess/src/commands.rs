@@ -101,6 +101,21 @@ impl Facts<'_> {
         self.route_to(ticket, *site).inspect_err(|_| drop(self.intents.remove(ticket)))
     }
 
+    /// Why `site` does not answer about `ticket` although it is reachable, as a clause that names the site. The
+    /// protocol sees only the silence, and refuses with [`CommandRefusal::Unreachable`].
+    #[must_use]
+    pub fn why_silent(&self, ticket: &TicketName, site: MemberId) -> Option<String> {
+        let state = self.state(site, ticket);
+        let hindered = |why| Some(self.prospects.describe_hindrance(site, &why));
+        match self.release_by(ticket, site) {
+            _ if state.lacks_vote => hindered(Hindrance::NotVoting),
+            _ if state.cannot_commit => hindered(Hindrance::Disk),
+            Some(Err(obstacle)) => Some(self.prospects.describe(&obstacle)),
+            Some(Ok(_)) => Some(format!("{} is still stopping {ticket}", self.prospects.name(site))),
+            None => None,
+        }
+    }
+
     /// The answer of `site` to the question with which a move begins.
     fn ask(
         &self,
@@ -109,7 +124,9 @@ impl Facts<'_> {
         is_starting: impl Fn(&TicketName) -> bool,
     ) -> Result<(), Objection> {
         let state = self.state(site, ticket);
-        if state.is_unreachable || state.lacks_vote || state.cannot_commit {
+        // A site answers once it has stopped the ticket, which takes a receipt.
+        let is_stuck = matches!(self.release_by(ticket, site), Some(Err(_)));
+        if state.is_unreachable || state.lacks_vote || state.cannot_commit || is_stuck {
             return Err(CommandRefusal::Unreachable(site).into());
         }
         if self.settle(ticket) == Outcome::Runs(site) {

@@ -262,6 +262,14 @@ impl Facts<'_> {
         self.rules().reason_to_leave(ticket, site, token, self.state(site, ticket))
     }
 
+    /// How `site` frees `ticket`, if it holds the ticket and is giving it up.
+    pub(crate) fn release_by(&self, ticket: &TicketName, site: MemberId) -> Option<Result<Route, Obstacle>> {
+        let tenancy = self.ownership(ticket).held().filter(|it| it.site == site)?;
+        let leader = self.settings.dependencies.needs(ticket).with.as_ref().map(|it| self.settle(it));
+        matches!(self.fate(ticket, tenancy, leader.as_ref()), Fate::GivenUp)
+            .then(|| self.hand_over(ticket, tenancy))
+    }
+
     /// How a holder that gives `ticket` up frees it. The release waits for the receipts of the followers too.
     fn hand_over(&self, ticket: &TicketName, tenancy: &Tenancy) -> Result<Route, Obstacle> {
         let holder = tenancy.site;

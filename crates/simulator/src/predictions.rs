@@ -177,6 +177,14 @@ impl World {
             self.plan.tickets.iter().map(|it| self.predict(it, &facts, &after, trial)).collect();
         predictions.sort_by_key(|it| self.plan.settings.dependencies.depth(&it.ticket));
         self.trace(via, || format!("predicts after {trial:?}: {dry_run:?} {predictions:?}"));
+        if let (Trial::Command(Command::Move(ticket, _)), Some(Err(Objection::Refused(why)))) =
+            (trial, &dry_run)
+            && let CommandRefusal::Unreachable(site) = *why
+            && self.nodes.iter().any(|node| node.id == site && node.process.is_some())
+            && facts.why_silent(ticket, site).is_none()
+        {
+            self.checks.violate("P3", self.time, format!("{trial:?} calls a live site unreachable"));
+        }
         // The API refuses a move for which the holder could give no receipt, so the protocol never sees it.
         let lacks_receipt = |it: &Prediction| matches!(it.outcome, Outcome::Nowhere(Obstacle::NoReceipt(..)));
         if matches!(dry_run, Some(Ok(_))) && predictions.iter().any(lacks_receipt) {
@@ -350,15 +358,6 @@ impl World {
         let agrees = match (dry_run, reply) {
             (Ok(Route::Attestation(_)), _) => reply == Some(&Reply::Recorded),
             (Ok(_), _) => is_done,
-            // A site does not answer about a ticket that it is still fencing, whatever else is in the way.
-            (Err(_), Some(Reply::Refused(CommandRefusal::Unreachable(site))))
-                if command.ticket().is_some_and(|ticket| {
-                    self.holder(ticket)
-                        .is_some_and(|(i, _)| self.nodes[i].id == *site && self.cannot_release(i, ticket))
-                }) =>
-            {
-                true
-            }
             (Err(Objection::Refused(predicted)), Some(Reply::Refused(real)))
                 if matches!(command, Command::Move(..)) =>
             {

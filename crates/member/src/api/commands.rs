@@ -24,7 +24,6 @@ use wildmatch::WildMatch;
 
 use super::conditions;
 use super::error::ApiError;
-use super::refusal::refused;
 use super::state::Api;
 use super::stream::{Lines, lines};
 use super::verdict;
@@ -443,7 +442,7 @@ impl Watched {
                     Some(Reply::Refused(why)) => {
                         let last = match already_holds(&self.api, &self.command, &why).await {
                             Some(text) => Progress::done(text),
-                            None => refused(&self.command, &why, &self.api.shared.names),
+                            None => self.api.refusal(&self.command, &why).await,
                         };
                         return self.end(accepted, last).await;
                     }

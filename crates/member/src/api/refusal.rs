@@ -1,11 +1,13 @@
 //! Why a command was refused, and what to do instead.
 
 use sitegate_api::{Progress, RefusalCode};
+use sitegate_assess::Facts;
 use sitegate_protocol::{
     Attributes, Command, CommandRefusal, MemberId, OnlyIf, Revocation, TicketName, TicketRefusal,
 };
 
 use super::conditions::lack;
+use super::state::Api;
 use crate::state::settings::Names;
 
 /// The last line of a refused command.
@@ -17,6 +19,37 @@ pub(super) fn refused(command: &Command, refusal: &CommandRefusal, names: &Names
         // To callers, a refusal means that nothing was written.
         CommandRefusal::OutcomeUnknown => Progress::Timeout { text: format!("{text}; {hint}") },
         _ => Progress::Refused { code: code(refusal), text, hint },
+    }
+}
+
+/// Like [`refused`], but names the cause if a move is refused because a reachable site does not answer.
+pub(super) fn refused_with_cause(
+    command: &Command,
+    refusal: &CommandRefusal,
+    names: &Names,
+    facts: &Facts<'_>,
+) -> Progress {
+    if let (Command::Move(ticket, _), CommandRefusal::Unreachable(site)) = (command, refusal)
+        && let Some(text) = facts.why_silent(ticket, *site)
+    {
+        let hint =
+            format!("nothing was changed; `sitegate status` shows the problems of {}", names.name(*site));
+        return Progress::Refused { code: RefusalCode::Unwilling, text, hint };
+    }
+    refused(command, refusal, names)
+}
+
+impl Api {
+    /// The last line of a command that the protocol has refused.
+    pub(super) async fn refusal(&self, command: &Command, refusal: &CommandRefusal) -> Progress {
+        let names = &self.shared.names;
+        if matches!(refusal, CommandRefusal::Unreachable(_))
+            && let Ok(observed) = self.look().await
+            && let Ok(outlook) = self.outlook(&observed)
+        {
+            return refused_with_cause(command, refusal, names, &outlook.facts(&observed.snapshot));
+        }
+        refused(command, refusal, names)
     }
 }
 

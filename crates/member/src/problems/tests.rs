@@ -11,10 +11,10 @@ use sitegate_api::{
 };
 use sitegate_assess::{PeerReport, Snapshot};
 use sitegate_protocol::{
-    Asked, Attribute, Attributes, Author, CheckState, Claim, Comparison, Conditions, Date, Dependencies,
-    GuardView, Intent, LocalState, LocalView, MemberId, Needs, Nonce, Ownership, Prerequisite, Settings,
-    Span, StandingView, Suspension, Takeover, Takeovers, Tenancy, TicketName, TicketView, Token, Twice,
-    Wanted,
+    Asked, Attribute, Attributes, Author, CheckState, Claim, Command, CommandRefusal, Comparison, Conditions,
+    Date, Dependencies, GuardView, Intent, LocalState, LocalView, MemberId, Needs, Nonce, Ownership,
+    Prerequisite, Settings, Span, StandingView, Suspension, Takeover, Takeovers, Tenancy, TicketName,
+    TicketView, Token, Twice, Wanted,
 };
 
 use super::{Host, Inputs, Monitor, Sighting};
@@ -662,4 +662,53 @@ fn no_attestation_is_asked_for_unless_a_site_could_then_take_over() {
         problems.contains("ticket-not-running") && !problems.contains("takeover-unconfirmed"),
         "{problems}"
     );
+}
+
+#[test]
+fn a_reachable_site_that_ignores_a_move_has_a_named_cause() {
+    fn vacate(world: &mut World) {
+        let intent = Intent { vacate: Some(example::tenancy().token), ..granted() };
+        world.put(&TicketView { intent: Some(Arc::new(intent)), ..held(example::tenancy()) });
+    }
+    let stuck = |world: &mut World| {
+        vacate(world);
+        world.nodes[PARIS].snapshot.view.fence_up = false;
+    };
+    let cases: [(Fault, Option<&str>, bool); 5] = [
+        (|_| {}, None, false),
+        (|it| it.dead = Some(PARIS), None, true),
+        (vacate, Some("paris is still stopping db"), false),
+        (stuck, Some("paris cannot prove that it has stopped: its fence daemon does not answer"), true),
+        (|it| it.nodes[PARIS].host.is_commit_stuck = true, Some("paris cannot write to its state-dir"), true),
+    ];
+    for (fault, cause, is_refused) in cases {
+        let mut world = World::new();
+        fault(&mut world);
+        world.after(10);
+        let Node { monitor, snapshot, .. } = &world.nodes[LYON];
+        let outlook = monitor.outlook().unwrap();
+        let mut facts = outlook.facts(snapshot);
+        assert_eq!(facts.why_silent(&db(), id(PARIS)).as_deref(), cause);
+        let dry_run = facts.give(&Command::Move(db(), id(PARIS)), |_| false);
+        assert_eq!(dry_run == Err(CommandRefusal::Unreachable(id(PARIS)).into()), is_refused, "{cause:?}");
+    }
+}
+
+#[test]
+fn a_follower_is_no_problem_while_its_leader_hands_over() {
+    let web = TicketName::new("web").unwrap();
+    let mut world = World::new();
+    let vacating = Intent { vacate: Some(example::tenancy().token), ..granted() };
+    world.put(&TicketView { intent: Some(Arc::new(vacating)), ..held(example::tenancy()) });
+    for node in &mut world.nodes {
+        let needs = Needs { with: Some(db()), ..Needs::default() };
+        let settings = Arc::make_mut(&mut node.settings);
+        settings.dependencies = Arc::new(Dependencies::new([(web.clone(), needs)]).unwrap());
+        settings.tickets.insert(web.clone(), Arc::clone(&settings.tickets[&db()]));
+        // No site could start db now, as while a standby awaits the last writes.
+        node.status.standby = node.status.standby.as_ref().map(|_| Standby::Keep);
+        node.put(&web, &free(granted()), false);
+    }
+    assert!(!world.after(20)[TIEBREAK].contains("ticket-not-running"));
+    assert!(world.after(20)[TIEBREAK].contains("ticket-not-running"));
 }

@@ -11,7 +11,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 
-use super::super::refusal::refused;
 use super::super::state::Api;
 use super::super::stream::Lines;
 use super::messages::{self, LOOK_EVERY};
@@ -170,7 +169,7 @@ impl Many {
         }
         self.refused += 1;
         if let Some(command) = command {
-            self.lines.write(&refused(&command, why, &self.api.shared.names).of_ticket(ticket)).await;
+            self.lines.write(&self.api.refusal(&command, why).await.of_ticket(ticket)).await;
         }
     }
 

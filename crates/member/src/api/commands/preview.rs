@@ -11,7 +11,7 @@ use sitegate_protocol::{Command, MemberId, TicketName};
 use super::messages;
 use super::stops::is_starting;
 use crate::api::dependencies::Relations;
-use crate::api::refusal::refused;
+use crate::api::refusal::refused_with_cause;
 use crate::api::state::{Api, Observed};
 use crate::api::verdict::verdict_of;
 
@@ -70,7 +70,7 @@ fn predict(
     for (ticket, command) in commands {
         let no_quorum = no_quorum.clone().filter(|_| !outlook.prospects.settings.is_manual(ticket));
         let refusal = match (facts.give(command, is_starting(outlook, &observed.snapshot)), no_quorum) {
-            (Err(Objection::Refused(why)), _) => refused(command, &why, &api.shared.names),
+            (Err(Objection::Refused(why)), _) => refused_with_cause(command, &why, &api.shared.names, facts),
             (_, Some(text)) => blocked(RefusalCode::NoQuorum, text),
             (Err(Objection::Blocked(why)), None) => {
                 let code = if matches!(why, Obstacle::Hindered(_)) {
