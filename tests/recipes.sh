@@ -1,24 +1,30 @@
 #!/usr/bin/env bash
-# Tests both built-in recipes, one of 0.3.0 without optional verbs, and one with a planted mistake, which must fail:
+# Tests both built-in recipes, one of 0.3.0 without optional verbs, and two with a planted mistake, which must fail:
 # tests/recipes.sh PROGRAMS [OPTION…]
 #
-# Needs root, MariaDB and rsync. The options are those of `sitegate recipe test`, such as --story.
+# Needs root, MariaDB with mariadb-backup, rsync and setfacl. The options are those of `sitegate recipe test`, such as --story.
 set -euo pipefail
 sitegate=${1:?usage: tests/recipes.sh PROGRAMS [OPTION...]}/sitegate
 shift
+root=$(realpath "$(dirname "$0")/..")
+env --chdir="$root" python3 -B -m tests.files_recipe
 "$sitegate" recipe test files "$@"
 "$sitegate" recipe test mariadb "$@"
-"$sitegate" recipe test "$(realpath "$(dirname "$0")/recipe-files-0.3.0")" --max-lag 5s "$@"
+"$sitegate" recipe test "$root/tests/recipe-files-0.3.0" --max-lag 5s "$@"
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
+# finds RECIPE EDIT COMPLAINT OPTION…: the test has to fail the recipe after this edit.
+finds() {
+    sed "$2" "$root/conf/recipes/$1" >"$scratch/$1"
+    chmod +x "$scratch/$1"
+    if "$sitegate" recipe test "$scratch/$1" "${@:4}" >"$scratch/output" 2>&1 || ! grep "FAILED: $3" "$scratch/output"; then
+        cat "$scratch/output"
+        echo "error: the test has not found the planted mistake" >&2
+        exit 1
+    fi
+}
 # Like MariaDB by default, this primary stops waiting for its standby by itself.
-sed 's/^NEVER_MS=.*/NEVER_MS=500/' "$(dirname "$0")/../conf/recipes/mariadb" >"$scratch/impatient"
-chmod +x "$scratch/impatient"
-if "$sitegate" recipe test "$scratch/impatient" --story holder-isolated >"$scratch/output" 2>&1 ||
-    ! grep 'FAILED: acknowledged writes were lost' "$scratch/output"; then
-    cat "$scratch/output"
-    echo "error: the test has not found the planted mistake" >&2
-    exit 1
-fi
-echo "the planted mistake was found"
+finds mariadb 's/^NEVER_MS=.*/NEVER_MS=500/' 'acknowledged writes were lost' --story holder-isolated
+finds files 's/^keep)$/& exit 0/' '.keep. has not saved' --story standby-forced --max-lag 5s
+echo "the planted mistakes were found"

@@ -595,9 +595,13 @@ fn the_options_of_a_ticket_belong_to_the_one_before_them() {
         ("--with nope", "no ticket is named"),
         ("--with db", "cycle"),
         ("--http-check localhost", "not an HTTP URL"),
+        ("--max-lag 2m", "--max-lag does not apply"),
+        ("--ticket files --files /srv/app --max-lag 1s", "use 5s or more"),
     ] {
         desk.refuses(&format!("create acme {MEMBERS} {WORKER} {options} --dir other"), 2, words);
     }
+    desk.json(&format!("create acme {MEMBERS} --ticket files --files /srv/app --max-lag 2m --dir lag"));
+    assert_eq!(parsed("lag/hosts/lyon/fenced.toml")["resource"]["files"]["fence"][0]["max-lag"], "2m");
 }
 
 #[test]

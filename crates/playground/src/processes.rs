@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -54,6 +55,15 @@ pub(crate) fn of_member(root: &Path, member: &str) -> Vec<Process> {
         }
     }
     found
+}
+
+/// The processes in a member's network namespace. Unlike the mark, no program can overwrite that.
+pub(crate) fn in_network_of(member: &str) -> Vec<Process> {
+    let inode = |path: String| std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    let Some(network) = inode(format!("/run/netns/{member}")) else { return Vec::new() };
+    let is_inside =
+        |stat: &Stat| stat.alive() && inode(format!("/proc/{}/ns/net", stat.process.pid)) == Some(network);
+    process::all().unwrap_or_default().into_iter().filter(is_inside).map(|stat| stat.process).collect()
 }
 
 fn is_daemon_of(arguments: &[Vec<u8>], configuration: &Path) -> bool {

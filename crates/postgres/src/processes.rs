@@ -5,86 +5,35 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::io::Errno;
 use rustix::param::clock_ticks_per_second;
 use rustix::process::Signal;
-use serde::{Deserialize, Serialize};
 use sitegate_host::clock::boot_ns;
 use sitegate_host::process::{self, Process};
+pub(crate) use sitegate_replica::processes::DirectoryId;
 
 use crate::error::{Error, Result};
 
-const KILL_AGAIN_AFTER: Duration = Duration::from_millis(2);
-
-/// Identifies a directory by its inode, which distinguishes it from the same path in a container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DirectoryId {
-    device: u64,
-    inode: u64,
-}
-
-impl DirectoryId {
-    /// The id of the directory at `path`; `None` if there is none.
-    pub(crate) fn of(path: &Path) -> Result<Option<Self>> {
-        match path.metadata() {
-            Ok(found) => Ok(Some(Self { device: found.dev(), inode: found.ino() })),
-            Err(error)
-                if error.kind() == ErrorKind::NotFound
-                    || Errno::from_io_error(&error) == Some(Errno::SRCH) =>
-            {
-                Ok(None)
-            }
-            Err(error) => Err(Error::file("look at", path)(error)),
-        }
-    }
-
-    /// The processes that can still act. One that is exiting can acknowledge nothing, although the kernel may
-    /// need seconds to unmap its buffers.
-    pub(crate) fn processes(self) -> Result<Vec<Process>> {
-        Ok(self.remains()?.into_iter().filter(|it| !process::is_exiting(it.pid)).collect())
-    }
-
-    /// The processes that keep a new server from starting, which includes those that are exiting.
-    pub(crate) fn remains(self) -> Result<Vec<Process>> {
-        let mut found = Vec::new();
-        for stat in process::all().map_err(Error::file("read", "/proc".as_ref()))? {
-            let pid = stat.process.pid;
-            let is_server = stat.alive() && process::is_postgres(pid);
-            if is_server && Self::of(format!("/proc/{pid}/cwd").as_ref())? == Some(self) {
-                found.push(stat.process);
-            }
-        }
-        Ok(found)
-    }
-
-    /// Kills until no process can act, which has no time limit. Returns whether there was one.
-    pub(crate) async fn kill_all(self) -> Result<bool> {
-        let mut was_running = false;
-        let mut empty_scans = 0;
-        // One scan can miss the child of a process that ends during it.
-        while empty_scans < 2 {
-            let found = self.processes()?;
-            if found.is_empty() {
-                empty_scans += 1;
-                continue;
-            }
-            was_running = true;
-            empty_scans = 0;
-            found.into_iter().try_for_each(|process| signal(process, Signal::KILL))?;
-            tokio::time::sleep(KILL_AGAIN_AFTER).await;
-        }
-        Ok(was_running)
-    }
-}
-
 /// The server processes of `data_dir`.
 pub(crate) fn of(data_dir: &Path) -> Result<Vec<Process>> {
-    DirectoryId::of(data_dir)?.map_or(Ok(Vec::new()), DirectoryId::processes)
+    Ok(DirectoryId::of(data_dir)?.map_or(Ok(Vec::new()), |it| it.processes(process::is_postgres))?)
+}
+
+/// The same, with those that are exiting. They keep a new server from starting.
+pub(crate) fn remains(data_dir: &Path) -> Result<Vec<Process>> {
+    Ok(DirectoryId::of(data_dir)?.map_or(Ok(Vec::new()), |it| it.remains(process::is_postgres))?)
+}
+
+/// Kills the server in `directory`. Returns whether there was one.
+pub(crate) async fn kill_all(directory: DirectoryId) -> Result<bool> {
+    Ok(directory.kill_all(process::is_postgres).await?)
+}
+
+/// Sends a signal. A process that has ended is no error.
+pub(crate) fn signal(process: Process, signal: Signal) -> Result<()> {
+    Ok(sitegate_replica::processes::signal(process, signal)?)
 }
 
 /// Whether a postmaster of `data_dir` runs, with or without its pid file. Its children replace their command line by
@@ -140,11 +89,4 @@ pub(crate) fn may_listen(process: Process) -> bool {
 
 pub(crate) fn is_alive(process: Process) -> bool {
     process::stat(process.pid).is_some_and(|stat| stat.process == process && stat.alive())
-}
-
-/// Sends a signal. A process that has ended is no error.
-pub(crate) fn signal(process: Process, signal: Signal) -> Result<()> {
-    let sent =
-        process::hold(process).and_then(|held| held.map_or(Ok(()), |held| process::signal(&held, signal)));
-    sent.map_err(Error::file("signal", format!("/proc/{}", process.pid).as_ref()))
 }

@@ -454,8 +454,8 @@ impl Server {
             }
         }
         let Some(directory) = DirectoryId::of(self.data_dir())? else { return Ok(()) };
-        directory.kill_all().await?;
-        while !directory.remains()?.is_empty() {
+        processes::kill_all(directory).await?;
+        while !processes::remains(self.data_dir())?.is_empty() {
             sleep(POLL_EVERY).await;
         }
         Ok(())

@@ -121,14 +121,14 @@ impl State {
     /// anything was killed.
     pub(crate) async fn fence(&self) -> Result<bool> {
         if let Some(gate) = self.gate()? {
-            let was_running = gate.directory.kill_all().await?;
+            let was_running = processes::kill_all(gate.directory).await?;
             return self.remove(GATE).map(|()| was_running);
         }
         let Some(directory) = DirectoryId::of(&self.data_dir)? else { return Ok(false) };
         if !self.has_stray_primary()? {
             return Ok(false);
         }
-        directory.kill_all().await?;
+        processes::kill_all(directory).await?;
         // A disk that fails must not fail the fence.
         let _ = self.note_stray();
         Ok(true)

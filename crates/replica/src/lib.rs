@@ -24,6 +24,7 @@ pub mod marks;
 pub mod pair;
 pub mod policy;
 pub mod primary;
+pub mod processes;
 pub mod product;
 pub mod program;
 pub mod promotion;

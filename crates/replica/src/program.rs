@@ -48,7 +48,9 @@ pub fn answer<E: Display>(program: &str, work: impl Future<Output = Result<Answe
             return ExitCode::FAILURE;
         }
     };
-    outln!("{}", one_line(&text));
+    if !text.is_empty() {
+        outln!("{}", one_line(&text));
+    }
     code.into()
 }
 

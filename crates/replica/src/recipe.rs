@@ -3,9 +3,11 @@
 //! The recipe knows the product and nothing of tickets. This module decides when each verb may run.
 
 mod agent;
+mod built_in;
 pub mod command_line;
 mod disk;
 mod hooks;
+mod kept;
 mod policy;
 mod product;
 mod server;

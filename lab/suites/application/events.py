@@ -82,7 +82,8 @@ EVENTS = {
     "reboot-arbitrator": Event(lambda wiki, *_: reboot(wiki, wiki.lab.tiebreak), PLANNED),
     "reboot-both": Event(reboot_both, PLANNED),
     # Files are copied asynchronously, so the last uploads may be lost: three clients make 45 in the 30 s of `max-lag`.
-    "power-cut": Event(cut_power, UNPLANNED._replace(lost_uploads=45)),
+    # The former primary keeps those for an operator.
+    "power-cut": Event(cut_power, UNPLANNED._replace(lost_uploads=45, operator_acts=1)),
     "short-cut": Event(cut_briefly, UNPLANNED._replace(longest_wait_s=CUT_S + START_S)),
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED),

@@ -4,13 +4,10 @@
 MOVE = {"failed_requests", "health_wrong_s"}
 # The wiki stays down until an operator moves the database.
 STRANDED = {"longest_wait_s", "operator_acts", "health_wrong_s"}
-# The former primary keeps a copy of all files, which an operator has to delete.
-KEPT_COPY = {"operator_acts"}
 ALWAYS = {
     "move": MOVE,
     "reboot-holder": MOVE,
     "reboot-both": MOVE | STRANDED,
-    "power-cut": KEPT_COPY,
     "web-server-broken": STRANDED,
     # A restart of `sitegated` takes the site out of the load balancer.
     "upgrade": {"failed_requests"},
@@ -23,5 +20,5 @@ def known_failures(database: str, is_real_size: bool) -> dict[str, set[str]]:
     """For each event, the figures that may exceed their limits."""
     # These wait for the last copy of the files. A killed MariaDB fails over, although systemd would restart it.
     slow = ["move", "reboot-holder"] * (is_real_size or database == "mariadb") + ["backend-killed"] * (database == "mariadb")
-    lagging = {"power-cut": KEPT_COPY | {"lost_uploads"}} if is_real_size else {}
+    lagging = {"power-cut": {"lost_uploads"}} if is_real_size else {}
     return ALWAYS | lagging | {name: ALWAYS.get(name, set()) | {"longest_wait_s"} for name in slow}

@@ -151,4 +151,4 @@ class Wiki:
 def remedies(problem: dict[str, str]) -> list[tuple[str, str]]:
     """The prompts and commands that a problem's text asks for."""
     copies = [("$", command) for command in re.findall(r"`(sitegate \w+ reinit [^`]*)`", problem["text"])]
-    return copies + [(f"root@{problem['member']}#", f"rm -r {path}") for path in re.findall(r"/\S+\.diverged[-\w]*", problem["text"])]
+    return copies + [(f"root@{problem['member']}#", f"rm -r {path}") for path in re.findall(r"/\S+[./]diverged[-\w]*", problem["text"])]

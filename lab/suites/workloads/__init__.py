@@ -4,7 +4,7 @@ from lab.suite import FAULTS, HOST_NEEDS, HOST_ROOT, PACKAGE, RUNS, SSH_NEEDS, C
 from lab.suites.workloads import main
 
 SERVERS = {"pg_createcluster": "postgresql", "curl": "curl", "named": "bind9", "dig": "bind9-dnsutils", "haproxy": "haproxy"}
-SERVERS |= {"mariadbd": "mariadb-server", "rsync": "rsync"}
+SERVERS |= {"mariadbd": "mariadb-server", "mariadb-backup": "mariadb-backup", "setfacl": "acl", "rsync": "rsync"}
 
 
 SUITE = Suite(
@@ -25,6 +25,6 @@ SUITE = Suite(
     whole=[
         "--runs 1",
         *(f"--runs 1 --patroni {{patroni}} --scenarios {','.join(part)}" for part in main.ON_REQUEST),
-        "--runs 1 --host-root {debian} --scenarios tutorial,mariadb-manual,files-manual",
+        "--runs 1 --host-root {debian} --scenarios tutorial,mariadb-manual,mariadb-exact,files-manual",
     ],
 )

@@ -13,7 +13,7 @@ from typing import Any
 from lab.rig.hosts import Say, chosen
 from lab.suites.workloads import clients as workloads_clients
 from lab.suites.workloads import dependencies as workloads_dependencies
-from lab.suites.workloads import files, mariadb, patroni_pair, rabbitmq, tutorial
+from lab.suites.workloads import files, mariadb, mariadb_copies, patroni_pair, rabbitmq, tutorial
 from lab.suites.workloads import manual as workloads_manual
 from lab.suites.workloads.postgres import main as workloads_postgres
 from lab.suites.workloads.replicas import rules as replicas
@@ -25,6 +25,7 @@ PARTS: dict[str, ModuleType] = {
     "tutorial": tutorial,
     "postgres": workloads_postgres,
     "mariadb": mariadb,
+    "mariadb-copies": mariadb_copies,
     "files": files,
     "replicas": replicas,
     "patroni": patroni_pair,

@@ -7,7 +7,8 @@ import threading
 import time
 from argparse import Namespace
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -26,6 +27,9 @@ SCHEMA = (
     "CREATE DATABASE lab; CREATE TABLE lab.rows_ (id BIGINT PRIMARY KEY); "
     "CREATE USER client IDENTIFIED BY 'client'; GRANT INSERT ON lab.* TO client"
 )
+KEPT = "/var/lib/mysql/.sitegate/diverged-*"
+READ_KEPT = f"""mariadbd --no-defaults --user=mysql --datadir=$(ls -d {KEPT} | tail -n 1) --socket=/tmp/kept --skip-networking 2>/dev/null &
+until mariadb --socket=/tmp/kept -Ne 'SELECT id FROM lab.rows_; SHUTDOWN'; do kill -0 $! && sleep 1 || exit; done; wait; rm -r {KEPT}"""
 EXPIRE_S, ACQUIRE_AFTER_S = 4, 5
 # A fault lasts for a moment, past the standby's timeout, or past a failover.
 LENGTHS_S = (1, 5, EXPIRE_S + ACQUIRE_AFTER_S + 4)
@@ -55,6 +59,7 @@ class MariadbLab(InstallLab):
         self.rows: list[Row] = []
         self.numbers = itertools.count(1)
         self.is_over = threading.Event()
+        self.is_paused = False
 
     def set_up(self) -> None:
         self.boot()
@@ -74,6 +79,8 @@ class MariadbLab(InstallLab):
         """Each site has a client of its own, which no partition cuts off."""
         client = ["mariadb", "--no-defaults", "--connect-timeout=1", f"--host={address(host.place)}", "--user=client", "--password=client"]
         while not self.is_over.wait(0.05):
+            if self.is_paused:
+                continue
             number, sent = next(self.numbers), time.monotonic()
             line = [*self.network.enter(self.desk.place), "timeout", "20", *client, f"--execute=INSERT INTO lab.rows_ VALUES ({number})"]
             if subprocess.run(line, capture_output=True, check=False).returncode == 0:
@@ -183,8 +190,8 @@ def repair(lab: MariadbLab) -> dict[str, Any]:
     lab.tiebreak.run("sitegate", "attest-dead", primary.name, "--reason", "off", "--yes-i-have-seen-it-dead", "--no-wait")
     lab.do("$", f"sitegate replica force db --to {standby.name} --yes-lose-commits")
     expect(lab.heal()[0] is standby, "the forced standby stays primary")
-    lost, kept = lab.lost(standby), primary.out("sh", "-c", "cat /var/lib/mysql.diverged-*")
-    expect(lost and all(f"({row.number})" in kept for row in lost), "the former primary has kept the rows that the force has lost")
+    lost, kept = lab.lost(standby), primary.out("sh", "-c", READ_KEPT).split()
+    expect(lost and all(str(row.number) in kept for row in lost), "the former primary has kept the rows that the force has lost")
     for row in lost:
         lab.rows.remove(row)
     return {"forced_away": len(lost)}
@@ -211,14 +218,17 @@ def faults(lab: MariadbLab) -> dict[str, Any]:
 SCENARIOS = {"mariadb-manual": manual, "mariadb-repair": repair, "mariadb-faults": faults}
 
 
-def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
+def play(scenarios: Mapping[str, Callable[[MariadbLab], object]], options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     lab, why = MariadbLab(options, ground, say), []
     try:
         lab.set_up()
-        for name in (name for name in SCENARIOS if name in options.scenarios.split(",")):
-            say(f"{name}: {SCENARIOS[name](lab)}")
+        for name in (name for name in scenarios if name in options.scenarios.split(",")):
+            say(f"{name}: {scenarios[name](lab)}")
     except (RuntimeError, TimeoutError, subprocess.SubprocessError, systemd.Failed) as error:
         why = [str(error)]
     lab.is_over.set()
     lab.save_logs()
     return {"ok": not why, "why": why}
+
+
+inside = partial(play, SCENARIOS)

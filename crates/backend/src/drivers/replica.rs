@@ -24,6 +24,12 @@ pub const BUILT_IN: [&str; 2] = ["files", "mariadb"];
 /// The default time that a standby may make no progress before the primary continues without it.
 pub const STANDBY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
+/// [`PROGRAM`] as a recipe can call it.
+#[must_use]
+pub fn program() -> PathBuf {
+    Some(beside_daemon(PROGRAM)).filter(|path| path.exists()).unwrap_or_else(|| PROGRAM.into())
+}
+
 /// A hook or level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -12,11 +13,11 @@ use sitegate_replica::recipe::Server;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use super::clients::Clients;
+use super::clients::{Clients, Write, missing};
 use crate::daemon::Program;
 use crate::directory::{Hooks, MEMBERS, RootDirectory, SITES, add, host_of};
 use crate::harness::{Harness, ScenarioError, ScenarioResult};
-use crate::processes::{MARK, mark_of};
+use crate::processes::{MARK, in_network_of, kill_all, mark_of};
 use crate::timeline::{Timeline, To};
 use sitegate_setup::workload::{quoted, replica};
 use sitegate_terminal::exit::Exit;
@@ -89,12 +90,38 @@ impl Pair {
         ran.map_err(|error| ScenarioError(error.to_string()))
     }
 
+    /// Fails unless the recipe has kept something at `site` beyond `earlier`. If it can list that, every write of
+    /// `lost` has to be there.
+    pub(super) async fn expect_kept(
+        &self,
+        site: usize,
+        earlier: &[PathBuf],
+        lost: &[Write],
+    ) -> ScenarioResult {
+        let server = &self.servers[site];
+        let has_content = |path: &PathBuf| match fs::read_dir(path) {
+            Ok(mut entries) => entries.next().is_some(),
+            Err(_) => path.metadata().is_ok_and(|file| file.len() > 0),
+        };
+        let kept = server.kept().into_iter().find(|path| !earlier.contains(path) && has_content(path));
+        let path = kept.ok_or_else(|| ScenarioError("`keep` has not saved the diverged data".to_owned()))?;
+        let failed = |error: sitegate_replica::error::Error| ScenarioError(error.to_string());
+        if server.recipe.has("test-kept", PATIENCE).await.map_err(failed)? {
+            let listing = server.recipe.run("test-kept", &[&path.to_string_lossy()], PATIENCE).await;
+            if !missing(lost, &listing.map_err(failed)?).is_empty() {
+                return Err(ScenarioError("the kept data lacks diverged writes".to_owned()));
+            }
+        }
+        Ok(())
+    }
+
     /// Runs a command through the arbitrator.
     pub(super) async fn command(&self, arguments: &[&str]) -> ScenarioResult {
         self.harness.command(MEMBERS[2], arguments).await
     }
 
     pub(super) async fn power_off(&mut self, site: usize) -> ScenarioResult {
+        kill_all(|| in_network_of(SITES[site]))?;
         self.harness.kill_members(&[SITES[site]]).await?;
         self.harness.root.forget_boot(SITES[site])?;
         Ok(fs::remove_dir_all(&self.servers[site].runtime)?)

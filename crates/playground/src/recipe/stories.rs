@@ -35,6 +35,8 @@ pub(super) enum Story {
     MoveToStaleStandby,
     /// The primary writes alone, and then loses power
     HolderDiesAlone,
+    /// The same, and the standby is forced; the former primary has to keep its own writes
+    StandbyForced,
     /// Both sites lose power, and the standby returns first
     BothSitesDie,
     /// The primary's daemons hang, so its server is not fenced; synchronous mode only
@@ -74,6 +76,8 @@ impl Story {
 
     pub(super) async fn play(self, pair: &mut Pair) -> Outcome {
         let began = Instant::now();
+        let old = pair.primary;
+        let kept_earlier = pair.servers[old].kept();
         sleep(WRITE_FOR).await;
         let played = self.strike(pair).await;
         let healed = pair.heal().await;
@@ -85,7 +89,11 @@ impl Story {
         };
         let lost = Vec::from_iter(lost.into_iter().filter(|write| pair.lost.insert(write.id)));
         let is_whole = healed.is_ok();
-        let judged = healed.and(listed).and_then(|()| self.judge(recent, &lost, &pair.options)).and(played);
+        let mut judged =
+            healed.and(listed).and_then(|()| self.judge(recent, &lost, &pair.options)).and(played);
+        if self == Self::StandbyForced && judged.is_ok() {
+            judged = pair.expect_kept(old, &kept_earlier, &lost).await;
+        }
         Outcome {
             story: self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default(),
             writes: recent.len(),
@@ -103,7 +111,7 @@ impl Story {
         );
         let allowed = options.max_lag.filter(|_| is_failover).map(|limit| limit + LEASE);
         let span = lost.first().zip(lost.last()).map(|(first, last)| last.acknowledged - first.acknowledged);
-        if span > allowed {
+        if span > allowed && self != Self::StandbyForced {
             return Err(ScenarioError("acknowledged writes were lost".to_owned()));
         }
         if has_two_primaries(writes) {
@@ -127,19 +135,25 @@ impl Story {
                 pair.verb(old, "kill").await?;
                 return pair.wait_for_write(None).await;
             }
-            Self::LinkCut | Self::MoveToStaleStandby | Self::HolderDiesAlone => {
+            Self::LinkCut | Self::MoveToStaleStandby | Self::HolderDiesAlone | Self::StandbyForced => {
                 pair.cut(old, new).await?;
                 pair.wait_until_alone().await?;
                 sleep(WRITE_FOR).await;
                 if self == Self::MoveToStaleStandby && pair.command(&move_ticket).await.is_ok() {
                     return Err(ScenarioError("the move was not refused".to_owned()));
                 }
-                if self == Self::HolderDiesAlone {
+                if matches!(self, Self::HolderDiesAlone | Self::StandbyForced) {
                     pair.power_off(old).await?;
                     // The standby has time to take over, but must not.
                     sleep(LEASE + WRITE_FOR).await;
                 }
-                return Ok(());
+                if self != Self::StandbyForced {
+                    return Ok(());
+                }
+                let attest =
+                    ["attest-dead", SITES[old], "--reason", "test", "--yes-i-have-seen-it-dead", "--no-wait"];
+                pair.command(&attest).await?;
+                pair.command(&["replica", "force", "db", "--to", SITES[new], "--yes-lose-commits"]).await?;
             }
             Self::BothSitesDie => {
                 pair.power_off(old).await?;

@@ -20,6 +20,7 @@ use tracing::{error, warn};
 use super::policy::progress::Progress;
 use crate::error::{Error, Result};
 use crate::peer::Peer;
+use crate::processes;
 use crate::product::Postgres;
 use crate::replication::Sending;
 use crate::server::{POLL_EVERY, Server};
@@ -115,7 +116,7 @@ impl<'a> Primary<'a> {
             }
             Err(error @ Error::Replica(ReplicaError::Refused { code: RefusalCode::StaleToken, .. })) => {
                 error!("another lease has begun, and this site has not fenced; killing the primary");
-                finding.failing(&self.gate.directory.kill_all().await.err().unwrap_or(error))
+                finding.failing(&processes::kill_all(self.gate.directory).await.err().unwrap_or(error))
             }
             Err(error) => finding.failing(&error),
         }

@@ -142,7 +142,7 @@ impl<'a> Standby<'a> {
         {
             self.session = None;
             // A shutdown would write its control file into the directory that has its path now.
-            moved.kill_all().await?;
+            processes::kill_all(moved).await?;
         }
         Ok(())
     }
@@ -221,10 +221,7 @@ impl<'a> Standby<'a> {
             local,
             starts: self.memory.starts.attempts,
             is_start_due: self.memory.starts.is_due(),
-            has_leftovers: is_down
-                && !DirectoryId::of(server.data_dir())?
-                    .map_or(Ok(Vec::new()), DirectoryId::remains)?
-                    .is_empty(),
+            has_leftovers: is_down && !processes::remains(server.data_dir())?.is_empty(),
             may_rest: is_down && is_revoked && is_marked && server.is_stopped_primary().await,
             is_foreign: identity.is_some_and(Identity::is_foreign),
             is_restored: server.is_restored(),

@@ -15,7 +15,7 @@ use tracing::info_span;
 use super::server::{Instance, levels};
 use crate::error::{Error, Result};
 use crate::pair::Pair;
-use crate::report::{self, Reporter, Review};
+use crate::report::{self, Reporter};
 use crate::service::{self, Loaded, Tended};
 use crate::store::View;
 
@@ -60,7 +60,7 @@ impl Tended for Instance {
             let context = Context { instance, server, marks, reporter: Reporter::default() };
             tokio::join!(
                 context.tend(),
-                context.review(),
+                context.keep_reviewing(),
                 context.reporter.run(&context.server, &context.marks)
             );
         })
@@ -122,12 +122,10 @@ impl Context {
         }
     }
 
-    /// Runs the recipe's `check` regularly.
-    async fn review(&self) {
+    /// Runs the recipe's `check` and `upkeep` regularly.
+    async fn keep_reviewing(&self) {
         loop {
-            let unready = self.server.check(false).await.err().map(|error| error.to_string());
-            let has_failed = self.reporter.reviewed(Review { unready, problem: None });
-            sleep(if has_failed { PAUSE } else { CHECK_EVERY }).await;
+            sleep(if self.review().await { PAUSE } else { CHECK_EVERY }).await;
         }
     }
 

@@ -1,6 +1,6 @@
 //! The command line of `sitegate-replica`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
@@ -9,11 +9,13 @@ use sitegate_backend::drivers::replica::{PROGRAM, Replica};
 use sitegate_backend::report_by;
 use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::diagnostic::Period;
+use sitegate_host::process;
 use tokio::time::timeout_at;
 
 use super::hooks;
 use super::server::{Instance, Server};
 use crate::error::{Error, Result};
+use crate::processes::DirectoryId;
 use crate::program::{self, Answer};
 
 const AFTER_HELP: &str = "\
@@ -37,6 +39,24 @@ enum Arguments {
         /// The directory of the data
         #[arg(value_name = "DIR", value_parser = parse_data_dir)]
         directory: PathBuf,
+    },
+    /// Write a backup for the other site to standard output; the forced command of its ssh key
+    Send {
+        /// The directory of the data
+        #[arg(value_name = "DIR", value_parser = parse_data_dir)]
+        directory: PathBuf,
+    },
+    /// For recipes: print the ids of the processes that work in a directory
+    Processes {
+        /// Kill them instead, and wait until none can act
+        #[arg(long)]
+        kill: bool,
+        /// Their working directory
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+        /// The names of the server's programs
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
     },
     /// Called by the back end in `sitegate_backend::drivers::replica`
     #[command(hide = true)]
@@ -72,12 +92,30 @@ pub fn main(version: &'static str) -> ExitCode {
             Arguments::Ready { directory } => {
                 hooks::ready(&Instance::published(&directory)?).await.map(Answer::Yes)
             }
+            Arguments::Send { directory } => {
+                let server = Instance::published(&directory)?.server();
+                server.recipe.stream("send", server.options.standby_timeout).await?;
+                Ok(Answer::Yes(String::new()))
+            }
+            Arguments::Processes { kill, directory, names } => {
+                processes(&directory, &names, kill).await.map(Answer::Yes)
+            }
             Arguments::Hook { hook, level, within, token } => {
                 let late = |_| Error::Blocked(format!("the recipe took longer than {within}"));
                 timeout_at(report_by(within.get()), hook.run(&level, within, token)).await.map_err(late)?
             }
         }
     })
+}
+
+async fn processes(directory: &Path, names: &[String], kill: bool) -> Result<String> {
+    let is_server = |pid| names.contains(&process::name(pid));
+    let found = match DirectoryId::of(directory)? {
+        Some(directory) if kill => directory.kill_all(is_server).await.map(|_| Vec::new())?,
+        Some(directory) => directory.processes(is_server)?,
+        None => Vec::new(),
+    };
+    Ok(Vec::from_iter(found.iter().map(|process| process.pid.to_string())).join(" "))
 }
 
 impl Hook {

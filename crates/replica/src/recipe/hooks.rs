@@ -99,7 +99,7 @@ pub(super) async fn monitor(server: &Server, within: Duration) -> Result<Answer>
     }
     let why = match server.recipe.role(within / 2).await {
         Ok(Role::Primary) => return Ok(Answer::Yes("the server is primary".to_owned())),
-        Ok(Role::Stopped) => "the server does not run",
+        Ok(Role::Stopped | Role::Held) => "the server does not run",
         Ok(Role::Standby | Role::Detached) => "the server has become read-only",
         // A server that hangs is down. Any other failure leaves its state unknown.
         Err(hung @ Error::Verb { code: None, .. }) => return Ok(Answer::NotRunning(hung.to_string())),

@@ -12,6 +12,10 @@ use crate::rules::may_take_over;
 /// How many positions of the primary are remembered while the standby does not reach them.
 const SAMPLES_MAX: usize = 1024;
 
+/// The shortest and the longest pause after a failed `rejoin`, and after a failed copy.
+const REJOIN_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(8)];
+const COPY_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
+
 /// One observation of a site that does not hold the ticket.
 #[derive(Clone, Debug)]
 pub(super) struct Observed {
@@ -45,6 +49,7 @@ pub(super) enum Step {
 
 impl Observed {
     pub(super) fn step(&self) -> Step {
+        let was_primary = self.was_primary || self.role == Role::Held;
         let is_unfit = self.role == Role::Detached || !self.has_data;
         match self.role {
             Role::Stopped => Step::Start,
@@ -53,14 +58,31 @@ impl Observed {
             _ if is_unfit && self.own == Some(InSync::Yes) => Step::Withdraw,
             _ if !self.is_peer_holder => Step::Wait,
             // Until its successor has stored `no`, a former primary has the newer data.
-            _ if may_take_over(self.own.as_ref()) && (is_unfit || self.was_primary) => Step::Wait,
+            _ if may_take_over(self.own.as_ref()) && (is_unfit || was_primary) => Step::Wait,
             _ if may_take_over(self.own.as_ref()) => Step::Follow,
             _ if !self.is_peer_primary => Step::Wait,
             _ if !self.has_data || self.own == Some(InSync::Diverged) => Step::Copy,
-            _ if is_unfit || self.was_primary || !self.has_rejoined => Step::Rejoin,
+            _ if is_unfit || was_primary || !self.has_rejoined => Step::Rejoin,
             _ => Step::Follow,
         }
     }
+}
+
+/// What `rejoin` is told about the server's writes. `mark` is the site's, as a quorum has just stored it.
+pub(super) fn history(was_primary: bool, is_synchronous: bool, mark: &InSync) -> &'static str {
+    match (was_primary, is_synchronous, mark) {
+        (false, _, InSync::No) => "standby",
+        (true, true, InSync::No) => "replicated",
+        _ => "diverged",
+    }
+}
+
+/// The pause after a failure of `step`, which `took` so long. `last` is the pause before it.
+pub(super) fn pause_after(step: Step, last: Duration, took: Duration) -> Duration {
+    let [least, most] = if step == Step::Copy { COPY_PAUSES } else { REJOIN_PAUSES };
+    // A copy that fails late has kept the primary busy.
+    let late = if step == Step::Copy { 4 * took } else { Duration::ZERO };
+    (2 * last).clamp(least, most + late)
 }
 
 /// How far a standby is behind in time, from a series of positions.
@@ -160,6 +182,9 @@ mod tests {
             (Observed { has_rejoined: false, ..STALE }, Step::Rejoin),
             (Observed { was_primary: true, ..STALE }, Step::Rejoin),
             (Observed { role: Role::Detached, ..STALE }, Step::Rejoin),
+            (Observed { role: Role::Held, ..IN_SYNC }, Step::Wait),
+            (Observed { role: Role::Held, is_peer_holder: false, ..STALE }, Step::Wait),
+            (Observed { role: Role::Held, ..STALE }, Step::Rejoin),
             (Observed { has_data: false, ..STALE }, Step::Copy),
             (Observed { own: Some(Diverged), ..STALE }, Step::Copy),
         ] {
@@ -190,6 +215,23 @@ mod tests {
                 assert!(step != Step::Follow || !observed.was_primary, "{observed:?}");
             }
         }
+    }
+
+    #[test]
+    fn only_a_synchronous_takeover_lets_a_former_primary_drop_writes() {
+        assert_eq!(history(true, true, &No), "replicated");
+        assert_eq!([history(true, false, &No), history(true, true, &Diverged)], ["diverged"; 2]);
+        assert_eq!(history(false, true, &No), "standby");
+    }
+
+    #[test]
+    fn a_failed_copy_backs_off_by_what_it_has_cost() {
+        let pause = |(step, last, took)| {
+            pause_after(step, Duration::from_secs(last), Duration::from_secs(took)).as_secs()
+        };
+        let copies = [(0, 1), (5, 1), (600, 1), (600, 900)].map(|(last, took)| (Step::Copy, last, took));
+        assert_eq!(copies.map(pause), [5, 10, 64, 1200]);
+        assert_eq!([(Step::Rejoin, 0, 2), (Step::Rejoin, 64, 2)].map(pause), [1, 8]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use sitegate_api::postgres::{Copied, RECIPE};
 use tokio::time::{Instant, sleep};
 
+use super::kept;
 use super::server::{Flag, QUICK, SLOW, Server};
 use super::verbs::Role;
 use crate::error::{Error, Result};
@@ -70,7 +71,7 @@ impl Product for Server {
     }
 
     fn surroundings(&self) -> Surroundings {
-        Surroundings { kept: self.kept(), ..Surroundings::default() }
+        Surroundings { kept: self.kept().first().map(|path| kept::describe(path)), ..Surroundings::default() }
     }
 
     fn attributes(&self, _view: &View) -> Result<Vec<(&'static str, String)>> {

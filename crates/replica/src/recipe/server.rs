@@ -10,13 +10,15 @@ use serde::{Deserialize, Serialize};
 use sitegate_api::postgres::Names;
 use sitegate_backend::Driver;
 use sitegate_backend::config::Config as FenceConfig;
-use sitegate_backend::drivers::replica::{Options, Replica};
+use sitegate_backend::drivers::replica::{Options, Replica, program};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::durable;
 use sitegate_host::lock::Locked;
 use sitegate_host::modes::{PRIVATE_DIRECTORY, ensure_directory};
+use sitegate_host::text::one_line;
 
 use super::verbs::{Recipe, Role};
+use super::{built_in, kept};
 use crate::error::{Error, Result};
 use crate::files;
 use crate::marks::Marks;
@@ -120,6 +122,7 @@ impl Server {
         let durable = files::under(STATE_ROOT, directory);
         let mut recipe = Recipe::new(options);
         recipe.set("SITEGATE_DIRECTORY", &directory.display());
+        recipe.set("SITEGATE_REPLICA", &program().display());
         recipe.set("SITEGATE_RUN", &runtime.display());
         recipe.set("SITEGATE_STATE", &durable.display());
         Self { recipe, runtime, directory: directory.to_owned(), options: options.clone(), durable }
@@ -142,6 +145,21 @@ impl Server {
             )));
         }
         Ok(())
+    }
+
+    /// The warnings of `sitegate check`.
+    pub async fn advice(&self) -> Vec<String> {
+        let advised =
+            self.recipe.optional("advise", QUICK).await.unwrap_or_else(|error| Some(error.to_string()));
+        let mut warnings = built_in::unknown_settings(&self.options);
+        warnings.extend(advised.iter().flat_map(|it| it.lines()).map(|line| one_line(line).into_owned()));
+        warnings
+    }
+
+    /// The diverged data that the recipe has kept.
+    #[must_use]
+    pub fn kept(&self) -> Vec<PathBuf> {
+        kept::list(&self.directory)
     }
 
     pub(super) fn gate(&self) -> Result<Option<u64>> {
@@ -189,19 +207,5 @@ impl Server {
         let identifier = identifier.unwrap_or_else(|| RandomState::new().hash_one(jiff::Timestamp::now()));
         durable::write(&self.directory.join(IDENTIFIER), format!("{identifier}\n").as_bytes())?;
         Ok(identifier)
-    }
-
-    /// The beginning of the path of each copy of diverged data.
-    pub(super) fn kept_prefix(&self) -> String {
-        format!("{}.diverged-", self.directory.display())
-    }
-
-    /// The oldest copy of diverged data that no operator has deleted.
-    pub(super) fn kept(&self) -> Option<String> {
-        let beside = std::fs::read_dir(self.directory.parent()?).ok()?.flatten();
-        beside
-            .map(|entry| entry.path().display().to_string())
-            .filter(|it| it.starts_with(&self.kept_prefix()) && it.rsplit('.').next() != Some("part"))
-            .min()
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -12,10 +13,12 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use sitegate_backend::drivers::replica::Options;
 use sitegate_host::spawn;
 use sitegate_host::text::one_line;
-use tokio::process::Command;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
+use super::built_in;
 use crate::error::{Error, Result};
 
 /// The exit code with which a verb asks for the next remedy: `follow` for `rejoin`, and `rejoin` for `copy`.
@@ -23,17 +26,13 @@ use crate::error::{Error, Result};
 const CANNOT: i32 = 3;
 /// How much of the end of a verb's output is read, in bytes.
 const OUTPUT_BYTES_MAX: u64 = 4 << 20;
+/// How much of a stream is passed on at once, in bytes.
+const CHUNK_BYTES: usize = 64 << 10;
 /// Runs the script on standard input, whose own commands then read nothing.
 const RUN_INPUT: &str = r#"eval "exec </dev/null; $(</dev/stdin)""#;
 
-/// The text of a recipe that the program contains.
-fn built_in(name: &str) -> Option<&'static str> {
-    match name {
-        "files" => Some(include_str!("../../../../conf/recipes/files")),
-        "mariadb" => Some(include_str!("../../../../conf/recipes/mariadb")),
-        _ => None,
-    }
-}
+/// The answers of the verb `guard`.
+const GUARDS: [(&str, Option<bool>); 3] = [("on", Some(true)), ("off", Some(false)), ("none", None)];
 
 /// The answer of the verb `role`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +41,8 @@ pub(super) enum Role {
     Standby,
     /// The server refuses writes, and may lack some that it has confirmed to the primary.
     Detached,
+    /// The server does not run, and must not start before it is known whether it is promoted or rejoins.
+    Held,
     Stopped,
 }
 
@@ -69,6 +70,13 @@ impl Recipe {
         self.variables.insert(variable.to_owned(), value.to_string());
     }
 
+    /// This recipe with one more variable.
+    pub(super) fn with(&self, variable: &str, value: &impl ToString) -> Self {
+        let mut recipe = self.clone();
+        recipe.set(variable, value);
+        recipe
+    }
+
     /// The recipe's name in messages.
     pub(super) fn name(&self) -> String {
         Path::new(&self.program).file_name().unwrap_or_default().to_string_lossy().into_owned()
@@ -94,27 +102,63 @@ impl Recipe {
     /// The exit code and both outputs. They go to files in memory, so that a server which inherits them holds
     /// nothing up.
     async fn exit(&self, verb: &str, arguments: &[&str]) -> io::Result<(Option<i32>, String, String)> {
-        let (program, input) = match built_in(&self.program) {
-            Some(script) => {
+        let in_memory = || memfd_create("output", MemfdFlags::CLOEXEC).map(File::from);
+        let output = in_memory()?;
+        let complaint = in_memory()?;
+        let mut command = self.command(verb)?;
+        command.args(arguments).stdout(output.try_clone()?).stderr(complaint.try_clone()?);
+        let code = Group::of(command.spawn()?).wait().await?;
+        Ok((code, tail(output)?, tail(complaint)?))
+    }
+
+    fn command(&self, verb: &str) -> io::Result<Command> {
+        let (program, input) = match built_in::find(&self.program) {
+            Some((script, _)) => {
                 (vec!["/bin/bash", "-c", RUN_INPUT, &self.program], spawn::input(script.as_bytes())?)
             }
             None => (vec![self.program.as_str()], Stdio::null()),
         };
         let line = Vec::from_iter(self.prefix.iter().map(String::as_str).chain(program));
-        let in_memory = || memfd_create("output", MemfdFlags::CLOEXEC).map(File::from);
-        let output = in_memory()?;
-        let complaint = in_memory()?;
         let mut command = Command::new(line[0]);
-        command.args(&line[1..]).arg(verb).args(arguments).current_dir("/").process_group(0);
+        command.args(&line[1..]).arg(verb).current_dir("/").process_group(0).stdin(input);
         command.env_clear().envs(spawn::base_environment()).envs(&self.variables);
         // The fence daemon finds the processes of a hook by this variable.
         command.envs(std::env::vars_os().filter(|(name, _)| name == sitegate_host::sweep::MARK_VARIABLE));
-        let mut child =
-            command.stdin(input).stdout(output.try_clone()?).stderr(complaint.try_clone()?).spawn()?;
-        let mut group = Group(child.id().and_then(|pid| Pid::from_raw(pid.cast_signed())));
-        let code = child.wait().await?.code();
-        group.0 = None;
-        Ok((code, tail(output)?, tail(complaint)?))
+        Ok(command)
+    }
+
+    /// Runs a verb, and passes its output on. A backup holds locks while it writes, so the verb is killed once
+    /// the reader has taken nothing for `stall_max`.
+    pub(super) async fn stream(&self, verb: &'static str, stall_max: Duration) -> Result<()> {
+        let relay = async {
+            let reader = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+            self.relay(verb, reader.into(), stall_max).await
+        };
+        match relay.await {
+            Ok(Some(0)) => Ok(()),
+            Ok(code) => Err(Error::Verb { verb, code, why: "see above".to_owned() }),
+            Err(error) => Err(Error::Verb { verb, code: None, why: error.to_string() }),
+        }
+    }
+
+    async fn relay(
+        &self,
+        verb: &str,
+        mut to: tokio::fs::File,
+        stall_max: Duration,
+    ) -> io::Result<Option<i32>> {
+        let mut group = Group::of(self.command(verb)?.stdout(Stdio::piped()).spawn()?);
+        let mut from = group.child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let mut chunk = vec![0; CHUNK_BYTES];
+        while let length @ 1.. = from.read(&mut chunk).await? {
+            let write = async {
+                to.write_all(&chunk[..length]).await?;
+                to.flush().await
+            };
+            let stalled = |_| io::Error::other("the other site has read nothing for `standby-timeout`");
+            timeout(stall_max, write).await.map_err(stalled)??;
+        }
+        group.wait().await
     }
 
     /// Runs a verb, and returns false if it exits with [`CANNOT`].
@@ -125,16 +169,30 @@ impl Recipe {
         }
     }
 
-    /// Runs an optional verb; `None` unless the recipe lists it. One that fails `verbs` lists none.
-    pub(super) async fn optional(&self, verb: &'static str, within: Duration) -> Result<Option<String>> {
+    /// Whether the recipe has an optional verb. One that fails `verbs` has none.
+    pub async fn has(&self, verb: &str, within: Duration) -> Result<bool> {
         let list = async || match self.run("verbs", &[], within).await {
             Err(Error::Verb { code: Some(_), .. }) => Ok(String::new()),
             listed => listed,
         };
-        if !self.listed.get_or_try_init(list).await?.split_whitespace().any(|listed| listed == verb) {
-            return Ok(None);
-        }
-        self.run(verb, &[], within).await.map(Some)
+        Ok(self.listed.get_or_try_init(list).await?.split_whitespace().any(|listed| listed == verb))
+    }
+
+    /// Runs an optional verb; `None` unless the recipe has it.
+    pub(super) async fn optional(&self, verb: &'static str, within: Duration) -> Result<Option<String>> {
+        if self.has(verb, within).await? { self.run(verb, &[], within).await.map(Some) } else { Ok(None) }
+    }
+
+    /// The answers of `guard` and `position` from one verb, which succeeds only at a primary.
+    pub(super) async fn observe(&self, within: Duration) -> Result<(Option<bool>, u64)> {
+        let output = self.run("observe", &[], within).await?;
+        let read = |(guard, position): (&str, &str)| {
+            Some((GUARDS.iter().find(|(word, _)| *word == guard)?.1, position.parse().ok()?))
+        };
+        output
+            .split_once(' ')
+            .and_then(read)
+            .ok_or_else(|| unexpected("observe", &output, "a guard and a position"))
     }
 
     /// The position that the standby has applied, and the distance to what it has received, if the recipe knows.
@@ -165,6 +223,7 @@ impl Recipe {
             ("primary", Role::Primary),
             ("standby", Role::Standby),
             ("detached", Role::Detached),
+            ("held", Role::Held),
             ("stopped", Role::Stopped),
         ];
         self.choose("role", &answers, within).await
@@ -172,7 +231,7 @@ impl Recipe {
 
     /// Whether writes wait for the standby; `None` if the product cannot wait.
     pub(super) async fn is_guarded(&self, within: Duration) -> Result<Option<bool>> {
-        self.choose("guard", &[("on", Some(true)), ("off", Some(false)), ("none", None)], within).await
+        self.choose("guard", &GUARDS, within).await
     }
 
     /// Runs `position` or `peer`.
@@ -194,21 +253,32 @@ fn tail(mut file: File) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Kills a process group when it is dropped.
-struct Group(Option<Pid>);
+/// A verb's process group, which is killed if it is dropped before the verb has ended.
+struct Group {
+    child: Child,
+}
+
+impl Group {
+    const fn of(child: Child) -> Self {
+        Self { child }
+    }
+
+    async fn wait(mut self) -> io::Result<Option<i32>> {
+        Ok(self.child.wait().await?.code())
+    }
+}
 
 impl Drop for Group {
     fn drop(&mut self) {
+        let leader = self.child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
         // This fails only if the group has just ended.
-        let _ = self.0.map(|group| kill_process_group(group, Signal::KILL));
+        let _ = leader.map(|group| kill_process_group(group, Signal::KILL));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-
-    use sitegate_backend::drivers::replica::BUILT_IN;
 
     use super::*;
 
@@ -220,9 +290,25 @@ mod tests {
         Recipe { program: "/own".to_owned(), variables: BTreeMap::new(), listed: OnceCell::new(), prefix }
     }
 
-    #[test]
-    fn every_named_recipe_is_built_in() {
-        assert!(BUILT_IN.into_iter().all(|name| built_in(name).is_some()));
+    #[tokio::test]
+    async fn an_observation_needs_both_answers() {
+        assert_eq!(recipe("echo on 7").observe(LONG).await.unwrap(), (Some(true), 7));
+        for script in ["echo on", "echo 7", "echo yes 7"] {
+            assert!(recipe(script).observe(LONG).await.is_err(), "{script}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_stream_ends_when_its_reader_stalls() {
+        let relay = async |script, stall_max| {
+            let (reader, writer) = io::pipe().unwrap();
+            let to = File::from(std::os::fd::OwnedFd::from(writer));
+            (recipe(script).relay("send", to.into(), stall_max).await, reader)
+        };
+        let (code, reader) = relay("printf backup", LONG).await;
+        assert_eq!((code.unwrap(), &*io::read_to_string(reader).unwrap()), (Some(0), "backup"));
+        let (stalled, _reader) = relay("cat /dev/zero", Duration::from_millis(50)).await;
+        assert!(stalled.unwrap_err().to_string().contains("has read nothing"));
     }
 
     #[tokio::test]

@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use sitegate_config::parse_ticket;
-use sitegate_host::diagnostic::Rejected;
+use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_host::text::is_control;
 use sitegate_protocol::TicketName;
 
-use crate::workload::{TicketOptions, Workload};
+use crate::workload::{TicketOptions, Workload, replica};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -19,6 +19,9 @@ const TICKETS: &str = "tickets";
 const WITH: &str = "with";
 const AFTER: &str = "after";
 const HTTP_CHECK: &str = "http-check";
+const MAX_LAG: &str = "max-lag";
+/// The agents make a pass at most once a second, and a standby qualifies at half of the limit.
+const MAX_LAG_MIN: Period = Period::from_secs(5);
 
 /// The option that opens the health check for load balancers.
 #[derive(Clone, Copy, Debug, Args)]
@@ -56,15 +59,18 @@ impl PerTicket {
     /// Gives each ticket's options to its workload.
     ///
     /// # Errors
-    /// A site's seat would run the HTTP check, although its nodes run the service.
+    /// A site's seat would run the HTTP check, although its nodes run the service, or a ticket without files has a
+    /// lag limit.
     pub fn assign(&self, workloads: &mut [Workload]) -> Result<(), Failure> {
         for (position, workload) in workloads.iter_mut().enumerate() {
             workload.options = self.0.get(&position).cloned().unwrap_or_default();
-            if workload.options.http_check.is_some() && workload.kind.on_nodes.is_some() {
-                return Err(Failure::new(
-                    Exit::Usage,
-                    format!("--{HTTP_CHECK} does not apply to --{}", workload.kind.flag),
-                ));
+            let Workload { kind, options, .. } = workload;
+            let misplaced = [
+                (HTTP_CHECK, options.http_check.is_some() && kind.on_nodes.is_some()),
+                (MAX_LAG, options.max_lag.is_some() && kind.flag != replica::FILES.flag),
+            ];
+            if let Some((flag, _)) = misplaced.into_iter().find(|(_, is_misplaced)| *is_misplaced) {
+                return Err(Failure::new(Exit::Usage, format!("--{flag} does not apply to --{}", kind.flag)));
             }
         }
         Ok(())
@@ -92,6 +98,12 @@ impl Args for PerTicket {
                 "Count its service as down when this URL keeps failing at the holder; needs curl there",
             )
             .value_parser(parse_url),
+            flag(
+                MAX_LAG,
+                "TIME",
+                "With --files: let the standby take over only with a copy younger than this [default: 30s]",
+            )
+            .value_parser(parse_max_lag),
         ])
     }
 
@@ -129,6 +141,9 @@ impl FromArgMatches for PerTicket {
                 .replace(url.clone())
                 .map_or(Ok(()), |_| Err(twice(HTTP_CHECK)))?;
         }
+        for (owner, limit) in owners(MAX_LAG).zip(matches.get_many::<Period>(MAX_LAG).into_iter().flatten()) {
+            all.entry(owner).or_default().max_lag.replace(*limit).map_or(Ok(()), |_| Err(twice(MAX_LAG)))?;
+        }
         Ok(Self(all))
     }
 
@@ -145,4 +160,15 @@ fn parse_url(text: &str) -> Result<String, Rejected> {
         return Err(Rejected::new("this is not an HTTP URL", "write it as in http://localhost:8080/health"));
     }
     Ok(text.to_owned())
+}
+
+fn parse_max_lag(text: &str) -> Result<Period, Rejected> {
+    let limit: Period = text.parse()?;
+    if limit.get() < MAX_LAG_MIN.get() {
+        return Err(Rejected::new(
+            "no standby could keep up with this",
+            format!("use {MAX_LAG_MIN} or more"),
+        ));
+    }
+    Ok(limit)
 }

@@ -120,7 +120,7 @@ pub(crate) fn described(
             kind.failover_after.map_or(0, |after| after.get().as_secs())
         ),
     };
-    let TicketOptions { with, after, http_check } = gate.options;
+    let TicketOptions { with, after, http_check, .. } = gate.options;
     let remarks: String = [
         http_check.as_ref().map(|url| format!("Check     three failures of {url} in a row, 10 s apart, count as down")),
         with.as_ref().map(|leader| format!("With      it runs only where {leader} has started")),

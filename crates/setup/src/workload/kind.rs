@@ -90,6 +90,8 @@ pub struct TicketOptions {
     pub after: BTreeSet<TicketName>,
     /// A URL that must answer at the holder.
     pub(crate) http_check: Option<String>,
+    /// How old a copy of files may be for its site to take over.
+    pub(crate) max_lag: Option<Period>,
 }
 
 /// `text` as a TOML string.

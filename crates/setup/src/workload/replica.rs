@@ -9,7 +9,7 @@ use sitegate_replica::recipe::{Server, levels};
 use super::kind::{Gate, Kind, kill_within, quoted};
 
 /// How old a copy of files may be for its site to take over, unless the operator changes it.
-const FILES_MAX_LAG: &str = "30s";
+const FILES_MAX_LAG: Period = Period::from_secs(30);
 
 pub(super) const MARIADB: Kind = Kind {
     flag: "mariadb",
@@ -26,7 +26,8 @@ pub(super) const MARIADB: Kind = Kind {
     level: |gate| level(gate, "recipe = \"mariadb\""),
     checks,
     preparation: |_| {
-        "prepare MariaDB and write /etc/sitegate/mariadb.password, as in docs/mariadb.md".to_owned()
+        "prepare MariaDB, and write mariadb.password and mariadb.key to /etc/sitegate, as in docs/mariadb.md"
+            .to_owned()
     },
     obstacles,
     agent: Some(PROGRAM),
@@ -34,11 +35,14 @@ pub(super) const MARIADB: Kind = Kind {
     on_nodes: None,
 };
 
-pub(super) const FILES: Kind = Kind {
+pub(crate) const FILES: Kind = Kind {
     flag: "files",
     what: "a directory, which the other site copies with rsync",
     short_outages: "move nothing",
-    level: |gate| level(gate, &format!("recipe = \"files\", max-lag = \"{FILES_MAX_LAG}\"")),
+    level: |gate| {
+        let max_lag = gate.options.max_lag.unwrap_or(FILES_MAX_LAG);
+        level(gate, &format!("recipe = \"files\", max-lag = \"{max_lag}\""))
+    },
     preparation: |_| {
         "let the sites reach each other with /etc/sitegate/files.key, as in docs/files.md".to_owned()
     },
@@ -88,21 +92,31 @@ before-acquire = {{ command = ["/usr/sbin/{PROGRAM}", "ready", {}], within = "10
     )
 }
 
-/// The problems that each recipe's `check` finds on this host. Only root can run the verbs.
+/// The problems that each recipe's `check` finds on this host.
 pub(super) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
+    of_each(fenced, async |server| Vec::from_iter(server.check(is_new).await.err().map(|it| it.to_string())))
+}
+
+/// The warnings about each recipe's settings and data.
+pub(super) fn advice(fenced: &FenceConfig) -> Vec<String> {
+    of_each(fenced, Server::advice)
+}
+
+/// The findings of `ask` for each server. Only root can run the verbs.
+fn of_each(fenced: &FenceConfig, ask: impl AsyncFn(&Server) -> Vec<String> + Sync) -> Vec<String> {
     let levels = levels(fenced);
     if levels.is_empty() || !rustix::process::geteuid().is_root() {
         return Vec::new();
     }
-    let check_all = || {
+    let ask_all = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-        let failures = levels.iter().filter_map(|(directory, (ticket, options))| {
-            let error = runtime.block_on(Server::new(directory, options).check(is_new)).err()?;
-            Some(format!("ticket {ticket}: {error}"))
+        let findings = levels.iter().flat_map(|(directory, (ticket, options))| {
+            let found = runtime.block_on(ask(&Server::new(directory, options)));
+            found.into_iter().map(move |text| format!("ticket {ticket}: {text}"))
         });
-        Some(failures.collect())
+        Some(findings.collect())
     };
     // A separate thread, because the caller may already be inside a runtime.
-    let failures = std::thread::scope(|scope| scope.spawn(check_all).join().ok().flatten());
-    failures.unwrap_or_else(|| vec!["the recipes could not be checked".to_owned()])
+    let findings = std::thread::scope(|scope| scope.spawn(ask_all).join().ok().flatten());
+    findings.unwrap_or_else(|| vec!["the recipes could not be checked".to_owned()])
 }

@@ -116,7 +116,7 @@ def copy_progress(lab: ReplicasLab, paris: Host, lyon: Host) -> None:
             lab.expect_server(product, lyon, "copied", "bytes")
             expect("B copied)" in lab.tiebreak.out("sitegate", "status", check=False), "status shows the progress")
         lab.settle(product, paris)
-        lyon.run("sh", "-c", f"rm -rf {product.directory}.diverged-*")
+        lyon.run("sh", "-c", f"rm -rf {product.directory}.diverged-* {product.directory}/.sitegate/diverged-*")
 
 
 def stuck_disk(lab: ReplicasLab, paris: Host, lyon: Host) -> None:

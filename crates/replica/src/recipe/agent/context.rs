@@ -4,8 +4,8 @@ use sitegate_api::postgres::{Names, ServerRole};
 
 use crate::error::Result;
 use crate::marks::Marks;
-use crate::recipe::server::{Instance, Server};
-use crate::report::Reporter;
+use crate::recipe::server::{Instance, QUICK, Server};
+use crate::report::{Reporter, Review};
 use crate::store::{REPLY_BYTES_MAX, View, fitted, value};
 
 /// The inputs of a pass.
@@ -19,6 +19,14 @@ pub(super) struct Context {
 impl Context {
     pub(super) fn peer_role(&self, view: &View) -> Option<ServerRole> {
         value(&view.ticket, &self.instance.pair.peer, Names::RECIPE.role).map(ServerRole::from)
+    }
+
+    /// Runs `check` and `upkeep`, and returns whether the check has failed.
+    pub(super) async fn review(&self) -> bool {
+        let unready = self.server.check(false).await.err().map(|error| error.to_string());
+        let problem = self.server.recipe.optional("upkeep", QUICK).await;
+        let problem = problem.unwrap_or_else(|error| Some(error.to_string())).filter(|it| !it.is_empty());
+        self.reporter.reviewed(Review { unready, problem })
     }
 
     /// Stores the reply to an operator's request.

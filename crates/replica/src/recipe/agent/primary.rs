@@ -52,12 +52,22 @@ impl Primary {
         let options = &server.options;
         let began = Instant::now();
         let probed = disk::probe(server).await;
-        let (position, is_guarded) = tokio::join!(recipe.number("position", QUICK), recipe.is_guarded(QUICK));
+        let has_observe = recipe.has("observe", QUICK).await?;
+        let (position, is_guarded) = if has_observe {
+            match recipe.observe(QUICK).await {
+                Ok((is_guarded, position)) => (Ok(position), Ok(is_guarded)),
+                Err(error) => (Err(Error::Blocked(error.to_string())), Err(error)),
+            }
+        } else {
+            tokio::join!(recipe.number("position", QUICK), recipe.is_guarded(QUICK))
+        };
         let standby = recipe.number("peer", options.standby_timeout).await;
         // This comes last: a primary that has died or restarted must not disqualify the only site that works.
-        let is_guarded = match recipe.role(QUICK).await {
+        let is_well = has_observe && position.is_ok() && standby.is_ok();
+        let role = if is_well { Ok(Role::Primary) } else { recipe.role(QUICK).await };
+        let is_guarded = match role {
             Ok(Role::Primary) => is_guarded,
-            Ok(Role::Stopped) => return Ok(Pass::new(ServerRole::Stopped)),
+            Ok(Role::Stopped | Role::Held) => return Ok(Pass::new(ServerRole::Stopped)),
             Ok(Role::Standby | Role::Detached) => return Ok(Pass::new(ServerRole::Standby)),
             Err(hung @ Error::Verb { code: None, .. }) => return Err(hung),
             Err(error) => Err(error),

@@ -10,7 +10,8 @@ use super::context::Context;
 use crate::backlog::Backlog;
 use crate::error::{Error, Result};
 use crate::promotion;
-use crate::recipe::policy::{Observed, Step};
+use crate::recipe::kept;
+use crate::recipe::policy::{Observed, Step, history, pause_after};
 use crate::recipe::server::{Flag, QUICK, SLOW};
 use crate::recipe::verbs::Role;
 use crate::report::Pass;
@@ -28,6 +29,16 @@ pub(super) struct Standby {
     /// When the site was last in sync.
     in_sync_at: Option<Instant>,
     backlog: Backlog,
+    failed: Option<FailedRepair>,
+}
+
+/// The last `rejoin` or copy, if a verb has failed in it.
+struct FailedRepair {
+    why: String,
+    /// The token of the other site's lease at that time.
+    token: Option<u64>,
+    at: Instant,
+    pause: Duration,
 }
 
 impl Standby {
@@ -46,12 +57,13 @@ impl Standby {
         }
         let report = self.tend(context, role, view).await;
         Some(report.unwrap_or_else(|error| {
+            let is_unready = role == Role::Stopped;
             let role = match role {
-                Role::Stopped => ServerRole::Stopped,
+                Role::Stopped | Role::Held => ServerRole::Stopped,
                 _ if server.has(Flag::Copying) => ServerRole::Empty,
                 _ => ServerRole::Standby,
             };
-            Pass { is_unready: role == ServerRole::Stopped, ..Pass::new(role).failing(&error) }
+            Pass { is_unready, ..Pass::new(role).failing(&error) }
         }))
     }
 
@@ -72,7 +84,13 @@ impl Standby {
         };
         let step = observed.step();
         let request = view.and_then(|view| view.unanswered(&pair.site));
-        if let Some(request) = request.filter(|_| !matches!(step, Step::Start | Step::Kill)) {
+        // Without `fetch`, a recipe may need its server for a copy.
+        let can_reply = match step {
+            Step::Start => request.is_some() && server.recipe.has("fetch", QUICK).await?,
+            step => step != Step::Kill,
+        };
+        if let Some(request) = request.filter(|_| can_reply) {
+            self.failed = None;
             let result = match Request::of(request) {
                 Request::Reinit if observed.is_peer_holder => self.copy(context, marked).await,
                 Request::Reinit => Err(Error::Blocked(format!("{} does not hold the ticket", pair.peer))),
@@ -113,10 +131,12 @@ impl Standby {
                 return Ok(Pass::new(ServerRole::Foreign)
                     .unready(&format!("{directory} holds other data; {advice}")));
             }
-            Step::Copy => self.copy_again(context, marked).await?,
-            Step::Rejoin if rejoin(context).await? => self.rejoined_under = token,
-            Step::Rejoin => self.copy_again(context, marked).await?,
+            Step::Copy | Step::Rejoin => self.repair(context, step, marked, token).await?,
             Step::Follow => return self.follow(context, &observed).await,
+            Step::Wait if role == Role::Held => {
+                let why = "the server stays stopped until this site is promoted, or can follow the primary";
+                return Ok(Pass::new(ServerRole::Stopped).failing(&why));
+            }
             Step::Wait if observed.has_data => return Ok(Pass::new(ServerRole::Standby)),
             Step::Wait => return Ok(Pass::new(ServerRole::Empty)),
         }
@@ -145,11 +165,37 @@ impl Standby {
         )))
     }
 
-    async fn copy_again(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
-        if let Some(at) = self.copied_at {
-            tokio::time::sleep_until(at + COPY_AGAIN_AFTER).await;
+    /// Rejoins or copies. After a failure, it repeats the error until the next attempt is due.
+    async fn repair(
+        &mut self,
+        context: &Context,
+        mut step: Step,
+        data_set: Option<u64>,
+        token: Option<u64>,
+    ) -> Result<()> {
+        self.failed.take_if(|failed| failed.token != token);
+        if let Some(failed) = self.failed.as_ref().filter(|failed| failed.at.elapsed() < failed.pause) {
+            return Err(Error::Blocked(failed.why.clone()));
         }
-        self.copy(context, data_set).await
+        let began = Instant::now();
+        let result = async {
+            if step == Step::Rejoin && rejoin(context).await? {
+                self.rejoined_under = token;
+                return Ok(());
+            }
+            step = Step::Copy;
+            if let Some(at) = self.copied_at {
+                tokio::time::sleep_until(at + COPY_AGAIN_AFTER).await;
+            }
+            self.copy(context, data_set).await
+        }
+        .await;
+        let last = self.failed.take().map(|failed| failed.pause).unwrap_or_default();
+        if let Err(error @ Error::Verb { .. }) = &result {
+            let pause = pause_after(step, last, began.elapsed());
+            self.failed = Some(FailedRepair { why: error.to_string(), token, at: Instant::now(), pause });
+        }
+        result
     }
 
     /// Keeps the data aside, and replaces it by a copy of the primary's.
@@ -157,23 +203,30 @@ impl Standby {
         let server = &context.server;
         let peer = &context.instance.pair.peer;
         context.reporter.set(Pass::new(ServerRole::Cloning));
+        info!("copying the data of {peer}");
         context.marks.withdraw(true).await?;
+        let recipe =
+            server.recipe.with("SITEGATE_DATA_SET", &data_set.map(|it| it.to_string()).unwrap_or_default());
+        // Until the data is changed, `force` can still promote it.
+        recipe.optional("fetch", SLOW).await?;
         // A copy that has never been in sync has nothing of its own.
         let is_worthless =
             self.copied_at.is_some() && !server.has(Flag::WasPrimary) || server.has(Flag::Copying);
         if !is_worthless && !server.recipe.can("empty", QUICK).await? {
-            let path =
-                format!("{}{}", server.kept_prefix(), jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
-            warn!("keeping the data in {path}, because it may have writes that {peer} lacks");
+            info!("keeping the data, because it may have writes that {peer} lacks");
+            let path = kept::new_path(&server.directory);
             server.recipe.run("keep", &[&path], SLOW).await?;
         }
         server.set(Flag::Copying, true)?;
-        info!("copying the data of {peer}");
-        let copied = server.recipe.run("copy", &[], SLOW).await;
+        let copied = recipe.run("copy", &[], SLOW).await;
         self.copied_at = Some(Instant::now());
         self.rejoined_under = None;
         copied?;
         server.name_data_set(data_set)?;
+        // The copy may have shown that the site is not ready. A second failure counts at once.
+        if context.review().await {
+            context.review().await;
+        }
         // This also ends the mark `diverged`.
         context.marks.set_own(None, InSync::No).await?;
         server.set(Flag::WasPrimary, false)?;
@@ -184,9 +237,10 @@ impl Standby {
 /// Runs `rejoin`. Returns false if the server needs a copy instead.
 async fn rejoin(context: &Context) -> Result<bool> {
     let server = &context.server;
-    context.marks.withdraw(true).await?;
+    let mark = context.marks.withdraw(true).await?;
     server.set(Flag::Rejoining, true)?;
-    if !server.recipe.can("rejoin", SLOW).await? {
+    let history = history(server.has(Flag::WasPrimary), server.options.max_lag.is_none(), &mark);
+    if !server.recipe.with("SITEGATE_HISTORY", &history).can("rejoin", SLOW).await? {
         return Ok(false);
     }
     // The primary may have stored a `yes` just before the verb dropped something.

@@ -1,0 +1,171 @@
+"""The verbs of the recipe `files` on real directories. Needs root, rsync and setfacl: python3 -m tests.files_recipe"""
+
+import os
+import shutil
+import sqlite3
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from lab.rig.copied_files import DATA_SET, Site, enter_namespaces
+
+
+def write(site, **files):
+    for name, text in files.items():
+        path = site.data / name.replace("__", "/")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+
+
+def contents(directory):
+    paths = (path for path in directory.rglob("*") if path.is_file())
+    named = {str(path.relative_to(directory)).replace("/", "__"): path for path in paths}
+    return {name: path.read_text() for name, path in named.items() if not name.startswith(".sitegate")}
+
+
+class FilesRecipe(unittest.TestCase):
+    def setUp(self):
+        self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.primary, self.standby = Site(self.home / "primary"), Site(self.home / "standby")
+        write(self.primary, old="old")
+        self.primary.promote()
+        self.addCleanup(self.enterContext(self.primary.serve()).kill)
+        self.follow()
+
+    def follow(self):
+        self.primary.run("position")
+        self.standby.run("follow")
+
+    def copy(self):
+        self.standby.variables["SITEGATE_DATA_SET"] = DATA_SET
+        for words in (["fetch"], ["keep", f"{self.standby.data}.diverged-1"], ["copy"]):
+            self.standby.run(*words)
+        return self.standby.own / "diverged-1"
+
+    def mount(self, path, options="size=1m"):
+        path.mkdir(exist_ok=True)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", options, "volume", path], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--quiet", path], check=False)
+
+    def assert_fails(self, site, verb, words):
+        done = site.attempt(verb)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn(words, done.stderr.splitlines()[-1])
+
+    def test_a_copy_keeps_only_the_files_that_differ(self):
+        self.assertFalse(self.copy().exists())
+        write(self.primary, changed="theirs", new="new")
+        write(self.standby, changed="ours", folder__own="own")
+        kept = self.copy()
+        self.assertEqual(contents(self.standby.data), contents(self.primary.data))
+        self.assertEqual(contents(kept), {"changed": "ours", "folder__own": "own"})
+        self.assertEqual((kept / ".sitegate-note").read_text(), "2 files\n")
+        self.assertEqual(self.standby.own.stat().st_mode & 0o777, 0o700)
+
+    def test_acls_and_extended_attributes_are_copied(self):
+        subprocess.run(["setfacl", "--modify=user:1234:rw", self.primary.data / "old"], check=True)
+        os.setxattr(self.primary.data / "old", "user.origin", b"scanner")
+        self.follow()
+        for name in ("system.posix_acl_access", "user.origin"):
+            self.assertEqual(os.getxattr(self.standby.data / "old", name), os.getxattr(self.primary.data / "old", name))
+
+    def test_a_promotion_undoes_only_unconfirmed_deletions(self):
+        write(self.primary, confirmed="1", folder__missed="2")
+        for path in (self.primary.data, self.primary.data / "folder"):
+            os.chown(path, 1234, 1234)
+        self.follow()
+        (self.primary.data / "confirmed").unlink()
+        self.follow()
+        shutil.rmtree(self.primary.data / "folder")
+        write(self.primary, old="replaced")
+        self.follow()
+        self.assertEqual(list(contents(self.standby.own / "removed").values()), ["2"])
+        self.standby.run("drain")
+        self.assertEqual(contents(self.standby.data), {"old": "replaced", "folder__missed": "2"})
+        self.assertEqual({path.stat().st_uid for path in (self.standby.data, self.standby.data / "folder")}, {1234})
+
+    def test_a_move_undoes_no_deletion(self):
+        (self.primary.data / "old").rename(self.primary.data / "new")
+        self.primary.run("demote")
+        self.follow()
+        self.standby.run("drain")
+        self.assertEqual(contents(self.standby.data), {"new": "old"})
+
+    def test_another_data_set_is_not_copied(self):
+        (self.primary.data / ".sitegate-id").write_text("43\n")
+        write(self.primary, secret="secret")
+        for verb in ("follow", "fetch"):
+            self.assert_fails(self.standby, verb, "its own key")
+        self.assertEqual(contents(self.standby.data), {"old": "old"})
+
+    def test_a_lost_volume_stops_the_copying(self):
+        self.mount(volume := self.primary.data / "mail box")
+        (volume / "letter").write_text("letter")
+        self.follow()
+        subprocess.run(["umount", volume], check=True)
+        # The primary has not noticed yet.
+        for _ in range(3):
+            self.standby.run("follow")
+        self.assert_fails(self.primary, "position", "mail box is no longer mounted")
+        self.assert_fails(self.standby, "follow", "mail box is no longer mounted")
+        self.assertEqual(contents(self.standby.data), {"old": "old", "mail box__letter": "letter"})
+
+    def test_an_emptied_source_leaves_the_copy(self):
+        (self.primary.data / "old").unlink()
+        self.standby.run("follow")
+        self.primary.run("position")
+        self.assert_fails(self.standby, "follow", "directory is empty")
+        self.assertEqual(contents(self.standby.data), {"old": "old"})
+
+    def test_the_position_survives_a_deploy_but_not_another_directory(self):
+        before = int(self.primary.run("position"))
+        shutil.rmtree(self.primary.own)
+        (self.primary.data / ".sitegate-id").unlink()
+        self.assertEqual(int(self.primary.run("position")), before + 1)
+        self.follow()
+        self.mount(self.primary.data)
+        self.assert_fails(self.primary, "position", "not the directory that was promoted")
+        self.assert_fails(self.standby, "follow", "is not mounted")
+
+    def test_the_position_survives_a_full_disk(self):
+        self.mount(self.primary.data)
+        (self.primary.data / ".sitegate-id").write_text(DATA_SET)
+        self.primary.promote()
+        with self.assertRaises(OSError):
+            write(self.primary, upload="x" * 2**20)
+        self.assert_fails(self.primary, "position", "No space left")
+        write(self.primary, upload="")
+        self.assertEqual(self.primary.run("position"), "2")
+
+    def test_a_number_that_means_another_account_fails_the_check(self):
+        for site, accounts in ((self.primary, {"forge": 901}), (self.standby, {"other": 901, "forge": 902})):
+            passwd = site.data.with_name("passwd")
+            passwd.write_text("".join(f"{name}:x:{number}:0::/:\n" for name, number in {"root": 0, **accounts}.items()))
+            site.prefix = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/passwd && exec "$@"', str(passwd)]
+        self.follow()
+        self.standby.run("check")
+        os.chown(self.primary.data / "old", 901, 0)
+        self.follow()
+        self.assert_fails(self.standby, "check", "the user 901 is forge at the primary, and other here")
+        self.standby.variables["RECIPE_OWNERS"] = "numbers"
+        self.standby.run("check")
+
+    def test_excluded_files_stay_at_their_site(self):
+        self.standby.variables |= {"RECIPE_EXCLUDE": "/my cache, *.tmp\n", "RECIPE_BANDWIDTH": "10M"}
+        write(self.primary, **{"my cache__page": "", "a.tmp": "", "cache": "kept"})
+        write(self.standby, **{"b.tmp": "own"})
+        self.standby.run("check")
+        self.follow()
+        self.assertEqual(contents(self.standby.data), {"old": "old", "cache": "kept", "b.tmp": "own"})
+
+    def test_a_live_database_is_named(self):
+        write(self.primary, **{"Thumbs.db": "pictures"})
+        self.assertNotIn("live database", self.primary.run("advise"))
+        sqlite3.connect(self.primary.data / "app.db").execute("CREATE TABLE t (n)").connection.close()
+        self.assertIn("app.db belongs to a live database", self.primary.run("advise"))
+
+
+if __name__ == "__main__":
+    enter_namespaces()
+    unittest.main()
