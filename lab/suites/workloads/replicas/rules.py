@@ -37,6 +37,8 @@ def lone_restart(lab: ReplicasLab, paris: Host, lyon: Host) -> None:
         return all((ticket["forecast"] or {}).get("running_alone") for ticket in paris.status()["tickets"])
 
     until("all tickets run alone", is_alone, PATIENCE_S)
+    for product in lab.products:
+        lab.expect_server(product, lyon, "in_sync", "no")
     lab.tiebreak.end()
     for product in lab.products:
         paris.run("sh", "-c", product.crash)

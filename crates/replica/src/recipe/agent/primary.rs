@@ -88,12 +88,17 @@ impl Primary {
         let is_rebuilding = view.is_some_and(|view| {
             view.unanswered(&marks.peer).is_some() || context.peer_role(view) == Some(ServerRole::Cloning)
         });
+        // A holder that runs alone may lose its quorum before the lag limit is reached, and could then not restart.
+        let runs_alone =
+            view.and_then(|view| view.ticket.forecast.as_ref()).is_some_and(|it| it.running_alone);
+        let lags = self.lags(context, began, matches!(is_guarded, Ok(Some(true))));
         let seen = Observation {
             position: position.as_ref().ok().copied(),
             standby: standby.as_ref().ok().copied(),
             confirmed: standby.as_ref().ok().copied(),
             is_in_doubt: is_unguardable || is_rebuilding,
-            ..self.lags(context, began, matches!(is_guarded, Ok(Some(true))))
+            is_gone: lags.is_gone || (runs_alone && standby.is_err()),
+            ..lags
         };
         let stepped = self.steps.step(server, marks, seen).await;
         let is_busy = stepped?.is_some();
