@@ -109,6 +109,32 @@ def own_statement_is_reported(lab: MariadbLab, _: Host, standby: Host) -> None:
     reinit(lab, standby)
 
 
+def applier_error_is_reported(lab: MariadbLab, primary: Host, standby: Host) -> None:
+    with without_copy(lab):
+        sql(standby, "SET sql_log_bin = 0; INSERT INTO lab.rows_ VALUES (-1)")
+        sql(primary, "INSERT INTO lab.rows_ VALUES (-1)")
+        expect_problem(lab, "repair the standby and START SLAVE")
+        sql(standby, "SET sql_log_bin = 0; DELETE FROM lab.rows_ WHERE id = -1; START SLAVE")
+        lab.heal()
+
+
+def foreign_id_costs_the_mark(lab: MariadbLab, primary: Host, standby: Host) -> None:
+    own = sql(primary, "SELECT @@server_id")
+    sql(primary, "SET GLOBAL server_id = 77")
+    expect_problem(lab, "server_id has been changed")
+    expect(lab.tiebreak.run("sitegate", "move", "db", "--to", standby.name, check=False).returncode == 1, "a move is refused")
+    sql(primary, f"SET GLOBAL server_id = {own}")
+
+
+def failover_needs_no_key(lab: MariadbLab, primary: Host, standby: Host) -> None:
+    lab.on_each(lab.sites, lambda host: host.run("mv", KEY, f"{KEY}.away"))
+    with without_copy(lab):
+        FAULTS["primary is isolated"](lab, primary, standby)
+        until(f"{standby.name} takes over", lambda: lab.rows[-1].site == standby.name, PATIENCE_S)
+        lab.heal()
+    lab.on_each(lab.sites, lambda host: host.run("mv", f"{KEY}.away", KEY))
+
+
 def move_needs_no_root_and_ends_a_job(lab: MariadbLab, primary: Host, standby: Host) -> None:
     primary.run("systemd-run", "mariadb", "-e", "INSERT INTO lab.rows_ SELECT -sleep(600)")
     until("the job runs", lambda: "User sleep" in sql(primary, "SHOW PROCESSLIST"), PATIENCE_S)
@@ -149,7 +175,7 @@ def dump_changes_nothing(lab: MariadbLab, primary: Host, standby: Host) -> None:
 
 RULES: list[Callable[[MariadbLab, Host, Host], None]] = [
     filter_costs_the_mark, killed_commit_is_a_problem, own_statement_is_reported, move_needs_no_root_and_ends_a_job,
-    events_follow_the_primary, dump_changes_nothing,
+    applier_error_is_reported, foreign_id_costs_the_mark, failover_needs_no_key, events_follow_the_primary, dump_changes_nothing,
 ]  # fmt: skip
 
 
