@@ -43,9 +43,9 @@ class FilesRecipe(unittest.TestCase):
             self.standby.run(*words)
         return self.standby.own / "diverged-1"
 
-    def mount(self, path, options="size=1m"):
+    def mount(self, path, kind="tmpfs"):
         path.mkdir(exist_ok=True)
-        subprocess.run(["mount", "-t", "tmpfs", "-o", options, "volume", path], check=True)
+        subprocess.run(["mount", "-t", kind, "-o", "size=1m", "volume", path], check=True)
         self.addCleanup(subprocess.run, ["umount", "--quiet", path], check=False)
 
     def assert_fails(self, site, verb, words):
@@ -84,6 +84,30 @@ class FilesRecipe(unittest.TestCase):
         self.standby.run("drain")
         self.assertEqual(contents(self.standby.data), {"old": "replaced", "folder__missed": "2"})
         self.assertEqual({path.stat().st_uid for path in (self.standby.data, self.standby.data / "folder")}, {1234})
+
+    def test_a_deletion_is_confirmed_at_last_although_files_keep_vanishing(self):
+        write(self.primary, other="")
+        (self.primary.data / "old").unlink()
+        # A real race cannot be had in every pass, so this rsync only claims one.
+        (self.home / "rsync").write_text(f'#!/bin/sh\n{shutil.which("rsync")} "$@" && exit 24\n')
+        (self.home / "rsync").chmod(0o755)
+        self.standby.variables["PATH"] = f"{self.home}:{os.environ['PATH']}"
+        for _ in range(2):
+            self.follow()
+        self.assertEqual(list(contents(self.standby.own / "removed").values()), ["old"])
+        for _ in range(40):
+            self.primary.run("position")
+        self.follow()
+        self.assertEqual(contents(self.standby.own / "removed"), {})
+
+    def test_a_file_system_without_acls_names_the_setting(self):
+        self.mount(self.standby.data, "ramfs")
+        (self.standby.data / ".sitegate-id").write_text(DATA_SET)
+        self.follow()
+        subprocess.run(["setfacl", "--modify=user:1234:rw", self.primary.data / "old"], check=True)
+        self.assert_fails(self.standby, "follow", 'acls = "no"')
+        self.standby.variables["RECIPE_ACLS"] = "no"
+        self.follow()
 
     def test_a_move_undoes_no_deletion(self):
         (self.primary.data / "old").rename(self.primary.data / "new")
