@@ -32,14 +32,25 @@ impl Proxied {
         let lines = daemons[0].give(&json!({ "command": "grant", "ticket": "db", "site": "paris" }));
         let token = lines.last().unwrap()["token"].clone();
         assert!(token.is_u64(), "{lines:?}");
-        for member in &formation.members {
-            for other in formation.members.iter().filter(|other| other.name != member.name) {
+        let proxied = Self { formation, daemons, proxy, token };
+        proxied.wait_for_connections(1);
+        proxied
+    }
+
+    /// Waits until each member has opened `count` connections to each other member on each lane.
+    fn wait_for_connections(&self, count: usize) {
+        let members = &self.formation.members;
+        for member in members {
+            for other in members.iter().filter(|other| other.name != member.name) {
                 for lane in ["pulse", "bulk"] {
-                    member.wait_for_log(&[" connected", &format!("member={}", other.name), lane]);
+                    let words = [" connected", &format!("member={}", other.name), lane];
+                    let is_meant = |line: &&str| words.iter().all(|word| line.contains(word));
+                    wait_for(&format!("{words:?} at {}", member.name), || {
+                        (member.log().lines().filter(is_meant).count() >= count).then_some(())
+                    });
                 }
             }
         }
-        Self { formation, daemons, proxy, token }
     }
 
     /// Paris has kept the ticket, and it can be moved, which needs both lanes.
@@ -47,11 +58,13 @@ impl Proxied {
         let ticket = self.daemons[0].ticket("db");
         assert_eq!((&ticket["local"]["state"], &ticket["token"]), (&json!("held"), &self.token));
         let command = json!({ "command": "move", "ticket": "db", "site": "lyon", "timeout_ms": 25_000 });
-        // Connections are replaced one by one, and a move is refused while the target seems unreachable.
-        let lines = wait_for("lyon to be reachable", || {
-            Some(self.daemons[0].give(&command))
-                .filter(|lines| lines.last().unwrap()["code"] != "unreachable")
+        wait_for("every member to reach the others", || {
+            let reaches_all = |daemon| {
+                status(daemon)["members"].as_array().unwrap().iter().all(|member| member["reachable"] == true)
+            };
+            self.daemons.iter().all(reaches_all).then_some(())
         });
+        let lines = self.daemons[0].give(&command);
         assert_eq!(lines.last().unwrap()["event"], "done", "{lines:?}");
     }
 
@@ -139,6 +152,7 @@ mod slow {
         for member in &proxied.formation.members {
             member.wait_for_log(&["replaced a silent connection"]);
         }
+        proxied.wait_for_connections(2);
         proxied.is_unharmed();
     }
 
