@@ -700,9 +700,12 @@ impl Deadman {
     /// Takes the result of a level of the plan: its proof, or why it failed.
     pub fn level_done(&mut self, now: Now, name: &Name, run: RunId, result: Result<Proof, ActionError>) {
         let Some(fence) = self.fence_of(name) else { return };
-        let FenceStep::Level { run: asked, level, until } = fence.step else { return };
+        let FenceStep::Level { run: asked, level, until, yields_at } = fence.step else { return };
         if asked != run {
             return;
+        }
+        if yields_at.is_some() && result.is_ok() {
+            self.leave_plan(now, name);
         }
         match result {
             Ok(proof) if planted!(KillNotVerified) => self.succeeded(now, name, Some(level), proof),
@@ -720,21 +723,22 @@ impl Deadman {
         }
     }
 
-    /// Gives the level that runs as `run` more time. The caller must know that the plan still ends in time.
-    pub fn prolong(&mut self, name: &Name, run: RunId, by: Span) {
-        if let Some(Resource { tenure: Tenure::Fencing(fence), .. }) = self.touch(name)
-            && let FenceStep::Level { run: current, until, .. } = &mut fence.step
-            && *current == run
-        {
-            *until = Deadline { boot: until.boot.plus(by), raw: until.raw.plus(by) };
+    /// Gives the level that runs as `run` more time, which delays no other plan. The caller must know that the
+    /// plan still ends in time. Returns false if that level has ended.
+    pub fn prolong(&mut self, name: &Name, run: RunId, by: Span) -> bool {
+        let has_room = self.plans.running.contains(name);
+        let Some(Fence { step: FenceStep::Level { run: current, until, yields_at, .. }, .. }) =
+            self.fence_of(name)
+        else {
+            return false;
+        };
+        if *current != run {
+            return false;
         }
+        *yields_at = yields_at.or(has_room.then_some(*until));
+        *until = Deadline { boot: until.boot.plus(by), raw: until.raw.plus(by) };
         self.set_timers();
-    }
-
-    /// Whether a plan may have to wait for another, because there are more resources than run at once.
-    #[must_use]
-    pub fn may_queue(&self) -> bool {
-        self.resources.len() > self.plans.at_once
+        true
     }
 
     /// Fails a step of a fence that has timed out, or starts the plan over after its pause.
@@ -744,6 +748,11 @@ impl Deadman {
             return;
         }
         match fence.step.clone() {
+            FenceStep::Level { run, level, until, yields_at: Some(_) } => {
+                self.enter(name, FenceStep::Level { run, level, until, yields_at: None });
+                self.leave_plan(now, name);
+                self.overrun(now, name);
+            }
             FenceStep::Killing { .. } => {
                 self.killed(now, name, Err(ActionError::new("not all processes died in time")));
             }
@@ -816,7 +825,8 @@ impl Deadman {
         // kill.
         let within_ns =
             resource.schedule.level_within_ns[level].saturating_add(resource.schedule.kill_within_ns);
-        fence.step = FenceStep::Level { run, level, until: now.after(Span::from_nanos(within_ns)) };
+        let until = now.after(Span::from_nanos(within_ns));
+        fence.step = FenceStep::Level { run, level, until, yields_at: None };
         let token = fence.token;
         let reason = fence.reason.clone();
         self.acts.orders.push(Directive::Level { run, resource: name.clone(), token, reason, level });

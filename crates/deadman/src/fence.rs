@@ -29,6 +29,8 @@ pub(crate) enum FenceStep {
         run: RunId,
         level: usize,
         until: Deadline,
+        /// The usual end of a level that has got more time. It then makes room for a waiting plan.
+        yields_at: Option<Deadline>,
     },
     /// A level has succeeded. The kill is repeated, because a receipt states that *no* process is left.
     Verifying {
@@ -71,9 +73,9 @@ impl Fence {
     pub(crate) fn due(&self) -> Option<Deadline> {
         match self.step {
             FenceStep::Killing { until, .. }
-            | FenceStep::Level { until, .. }
             | FenceStep::Verifying { until, .. }
             | FenceStep::Paused { until } => Some(until),
+            FenceStep::Level { until, yields_at, .. } => yields_at.or(Some(until)),
             FenceStep::Waiting | FenceStep::Recording { .. } => None,
         }
     }

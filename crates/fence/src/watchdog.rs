@@ -46,8 +46,8 @@ pub struct WatchdogControl {
     /// The cutoff of the earliest deadline at the last review. A fence that is noticed late gets no later
     /// one.
     armed: u64,
-    /// The cutoff of each unfinished fence.
-    fences: BTreeMap<Name, u64>,
+    /// The cutoff of each unfinished fence, and the extra time that it includes.
+    fences: BTreeMap<Name, (u64, u64)>,
     due: Option<Instant>,
     runtime_dir: PathBuf,
     saved: Record,
@@ -151,8 +151,9 @@ impl WatchdogControl {
     /// Fences a resource through the watchdog: petting stops until the resource has been fenced in another
     /// way.
     pub fn trip(&mut self, resource: Name) {
-        let cutoff = self.fences.entry(resource).or_insert(self.armed);
-        *cutoff = boot_ns().min(*cutoff);
+        let (cutoff, extra) = self.fences.entry(resource).or_insert((self.armed, 0));
+        // No renewal postpones this.
+        (*cutoff, *extra) = (boot_ns().min(*cutoff), u64::MAX);
         self.guard();
     }
 
@@ -162,10 +163,11 @@ impl WatchdogControl {
     }
 
     /// Pets the device until the earliest cutoff, of `armed` resources and of `fences`; stops it when nothing
-    /// `needs` it.
-    pub fn keep(&mut self, needs: bool, armed: u64, mut fences: BTreeMap<Name, u64>) {
-        for (name, cutoff) in &mut fences {
-            *cutoff = self.fences.get(name).copied().unwrap_or(self.armed.min(*cutoff));
+    /// `needs` it. Each fence has a cutoff, and the extra time that its lease allows so far.
+    pub fn keep(&mut self, needs: bool, armed: u64, mut fences: BTreeMap<Name, (u64, u64)>) {
+        for (name, (cutoff, extra)) in &mut fences {
+            let (known, included) = self.fences.get(name).copied().unwrap_or((self.armed.min(*cutoff), 0));
+            (*cutoff, *extra) = (known.saturating_add(extra.saturating_sub(included)), included.max(*extra));
         }
         self.armed = armed;
         self.fences = fences;
@@ -204,7 +206,7 @@ impl WatchdogControl {
     }
 
     fn cutoff(&self) -> u64 {
-        self.fences.values().copied().fold(self.armed, u64::min)
+        self.fences.values().map(|(cutoff, _)| *cutoff).fold(self.armed, u64::min)
     }
 
     fn open(&mut self) -> Result<(), Arc<WatchdogError>> {

@@ -14,6 +14,7 @@ mod waiting;
 pub use self::action::{End, Extended, FenceAction, FenceReply};
 pub use self::asker::{Asker, ClientId};
 pub use self::edit::Edit;
+pub use self::slack::SLACK_MAX;
 pub use self::waiting::WAITING_MAX;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -217,7 +218,7 @@ impl<A: Asker> FencePump<A> {
 
     /// Notes that a failure of the level `run`, whose limit is `within`, would reset the site's only host. If
     /// the fence is voluntary, the site may use that time to hand its other tickets over. Returns the time
-    /// that the level gets beyond its limit.
+    /// that the level gets beyond its limit. Unless that is zero, renewals may raise it to [`SLACK_MAX`].
     pub fn precedes_reset(&mut self, now: Now, resource: &Name, run: RunId, within: Span) -> Span {
         let state = self.view(resource).map(|view| view.state);
         if matches!(state, Some(State::Fencing { rounds: 0, reason, .. }) if reason.is_voluntary())
@@ -225,9 +226,7 @@ impl<A: Asker> FencePump<A> {
         {
             self.hand_over.level_begins(run, now.after(within));
         }
-        let slack = self.slack.spend(resource);
-        self.deadman.prolong(resource, run, slack);
-        slack
+        self.slack.spend(resource, run, &mut self.deadman)
     }
 
     /// By how much the running fence of `resource` may outlast its plan.
@@ -444,6 +443,7 @@ impl<A: Asker> FencePump<A> {
                 Whose::Each(resources) => {
                     let refused = resources.iter().filter_map(|(name, token)| {
                         let refusal = self.deadman.extend(now, name, *token, *deadline, incarnation).err()?;
+                        self.slack.renewed((name, *token), *deadline, &mut self.deadman);
                         Some((name.clone(), *token, refusal))
                     });
                     extended.refused.extend(refused);

@@ -279,7 +279,11 @@ impl Core {
                 // In a cluster, the site outlives this host.
                 if resets(level + 1) && !has_restarted && !config.roster.is_shared() {
                     let extra = self.pump.precedes_reset(leases::now(), &resource, run, span(within));
-                    within += std::time::Duration::from_nanos(extra.as_nanos());
+                    // The deadman cancels the level earlier, unless the lease is renewed.
+                    if extra > sitegate_fence_client::wire::Span::ZERO {
+                        within +=
+                            std::time::Duration::from_nanos(sitegate_sans_io::fence::SLACK_MAX.as_nanos());
+                    }
                 }
                 let boot = match (resets(level), has_restarted) {
                     (true, false) => {

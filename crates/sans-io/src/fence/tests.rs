@@ -161,31 +161,77 @@ fn a_daemon_starts_anew_only_when_that_fences_nothing_and_begins_no_plan_again()
     assert!(pump.is_settled());
 }
 
+const LIMIT: Span = Span::from_secs(1);
+
+fn two_levels() -> Schedule {
+    Schedule { kill_within_ns: KILL.as_nanos(), level_within_ns: vec![LIMIT.as_nanos(); 2] }
+}
+
+fn begun(pump: &mut FencePump<Somebody>, now: Now) -> Vec<Directive> {
+    let begun = |action| if let FenceAction::Begin(it) = action { Some(it) } else { None };
+    work(pump, now, true).into_iter().filter_map(begun).collect()
+}
+
+/// A pump whose first level has begun at 2 s, 8 s before the deadline, and the extra time of that level.
+fn proving(stop: Result<(), &str>, reason: &str) -> (FencePump<Somebody>, Span) {
+    let mut pump = pump_with(two_levels());
+    let now = at(2000);
+    armed(&mut pump);
+    pump.stop(now, Somebody(1), db(), Token(5));
+    let run = begun(&mut pump, now)[0].run();
+    pump.ended(now, &db(), run, End::Stop(stop.map_err(sitegate_deadman::ActionError::new)));
+    pump.fence(now, Somebody(2), db(), Token(5), Reason::new(reason).unwrap());
+    let run = begun(&mut pump, now)[0].run();
+    pump.ended(now, &db(), run, killed());
+    let run = begun(&mut pump, now)[0].run();
+    let extra = pump.precedes_reset(now, &db(), run, LIMIT);
+    (pump, extra)
+}
+
+/// For how many whole seconds the first level outlasts its limit, if the site renews its lease of 8 s until then.
+fn overtime_s(pump: &mut FencePump<Somebody>, renews_until_s: u64) -> u64 {
+    let resets = |second: &u64| {
+        let now = at((2 + second) * 1000 + LIMIT.plus(KILL).as_millis());
+        pump.tick(now);
+        if *second < renews_until_s {
+            let deadline = at((3 + second) * 1000).after(Span::from_secs(8));
+            let whose = sitegate_types::Whose::Each(vec![(db(), Token(5))]);
+            let renewal = sitegate_types::Extension { deadline, whose };
+            pump.extend(now, Somebody(3), Incarnation::default(), &[renewal]);
+        }
+        begun(pump, now).iter().any(|it| matches!(it, Directive::Level { level: 1, .. }))
+    };
+    (0..100).find(resets).unwrap()
+}
+
 #[test]
-fn only_a_clean_stop_gives_the_proof_the_rest_of_the_lease() {
-    let limit = Span::from_secs(1);
-    for (stop, reason, extra) in
-        [(Ok(()), "release", 8), (Ok(()), "revoke", 0), (Err("it hangs"), "release", 0)]
-    {
-        let schedule =
-            Schedule { kill_within_ns: KILL.as_nanos(), level_within_ns: vec![limit.as_nanos(); 2] };
-        let mut pump = pump_with(schedule);
-        let now = at(2000);
-        let begun = |pump: &mut FencePump<Somebody>| {
-            let run = |action| if let FenceAction::Begin(it) = action { Some(it.run()) } else { None };
-            work(pump, now, true).into_iter().find_map(run).unwrap()
-        };
-        armed(&mut pump);
-        pump.stop(now, Somebody(1), db(), Token(5));
-        let run = begun(&mut pump);
-        pump.ended(now, &db(), run, End::Stop(stop.map_err(sitegate_deadman::ActionError::new)));
-        pump.fence(now, Somebody(2), db(), Token(5), Reason::new(reason).unwrap());
-        let run = begun(&mut pump);
-        pump.ended(now, &db(), run, killed());
-        let run = begun(&mut pump);
-        let left = |pump: &FencePump<Somebody>| pump.deadman().next_timeout().unwrap().remaining(now);
-        let usual = left(&pump);
-        assert_eq!(pump.precedes_reset(now, &db(), run, limit), Span::from_secs(extra), "{stop:?} {reason}");
-        assert_eq!(left(&pump), usual.plus(Span::from_secs(extra)));
+fn proof_after_clean_stop_gets_up_to_30_s_while_lease_is_renewed() {
+    for (stop, reason, renews_until_s, expected) in [
+        (Ok(()), "release", 0, 8),
+        (Ok(()), "release", 5, 13),
+        (Ok(()), "release", 100, 30),
+        (Ok(()), "revoke", 100, 0),
+        (Err("it hangs"), "release", 100, 0),
+    ] {
+        let (mut pump, extra) = proving(stop, reason);
+        assert_eq!(extra, Span::from_secs(expected.min(8)));
+        assert_eq!(overtime_s(&mut pump, renews_until_s), expected, "{stop:?} {reason} {renews_until_s}");
+        assert_eq!(pump.extra_time(&db()), Span::from_secs(expected));
     }
+}
+
+#[test]
+fn slow_proof_delays_no_other_plan() {
+    let (mut pump, _) = proving(Ok(()), "release");
+    let other = Name::new("other").unwrap();
+    let now = at(2000);
+    pump.add(other.clone(), two_levels(), None);
+    pump.fence(now, Somebody(3), other.clone(), Token(1), Reason::new("lost").unwrap());
+    let run = begun(&mut pump, now)[0].run();
+    pump.ended(now, &other, run, killed());
+    assert_eq!(begun(&mut pump, now), []);
+    let usual_end = at(2000 + LIMIT.plus(KILL).as_millis());
+    pump.tick(usual_end);
+    let levels = begun(&mut pump, usual_end);
+    assert!(matches!(&levels[..], [Directive::Level { resource, .. }] if *resource == other), "{levels:?}");
 }

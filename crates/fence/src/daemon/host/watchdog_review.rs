@@ -34,8 +34,8 @@ pub(crate) fn review(watchdog: &mut WatchdogControl, config: &Config, pump: &Pum
             State::Fencing { token, began, phase, .. }
                 if phase != FencePhase::Recording && !machine.has_restarted(name, token) =>
             {
-                fences
-                    .insert(name.clone(), began.boot.plus(pump.extra_time(name)).0.saturating_add(petted_ns));
+                let cutoff = began.boot.0.saturating_add(petted_ns);
+                fences.insert(name.clone(), (cutoff, pump.extra_time(name).as_nanos()));
             }
             _ => {}
         }

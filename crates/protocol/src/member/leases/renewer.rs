@@ -354,12 +354,18 @@ impl Renewer<'_> {
     /// Extends a lease that is in no cohort.
     fn extend_loose(&mut self, now: Now, ticket: &TicketName, due: &mut Extensions) {
         let Some(state) = self.tickets.get(ticket).map(|local| &local.state) else { return };
-        if matches!(state, State::Leaving(.., Stage::Fencing)) {
-            return self.cx.drive_soon(now, ticket); // there is no deadline to extend, so check the lease instead
+        // A fence refuses new deadlines, but they give a slow proof more time (docs/resets.md).
+        let is_fencing = matches!(state, State::Leaving(.., Stage::Fencing));
+        if is_fencing {
+            self.cx.drive_soon(now, ticket); // the lease itself counts now
         }
         let tenure = state.tenure().filter(|tenure| tenure.countdown.is_armed() && tenure.cohort.is_none());
         let next = |tenure: &Tenure| {
-            let own = deadlines::next_deadline(self.cx, now, ticket, tenure)?;
+            let own = if is_fencing {
+                deadlines::lease_end(self.cx, ticket, tenure)?.later(tenure.countdown.ordered())
+            } else {
+                deadlines::next_deadline(self.cx, now, ticket, tenure)?
+            };
             let allowed = within_leaders(self.cx, self.tickets, ticket, own)?;
             let ordered = tenure.countdown.ordered();
             let deadline = if allowed == own { own } else { allowed.later(ordered) };
