@@ -31,7 +31,7 @@ pub(crate) struct GiveArgs {
     /// Show what would happen and the expected downtime, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Also wait until the service has started; fail as soon as a start fails
+    /// Also wait until the service and its followers have started; fail as soon as a start fails
     #[arg(long, help_heading = "Waiting", conflicts_with = "no_wait")]
     wait_started: bool,
     /// Like --wait-started, but keep waiting while the site retries a failed start
@@ -64,7 +64,7 @@ pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArg
     // A dry run and `--no-wait` end without a holder.
     let Some(site) = holder else { return Ok(()) };
     let query = StartsQuery { site, ticket: StatusQuery::matching(&tickets).ticket };
-    let start = Start { client, query };
+    let start = Start { client, query, with_followers: is_move || args.wait_started || args.wait_commit };
     // A promotion can be refused after the site has the ticket, and scripts must not take that for a move.
     let is_strict = args.wait_started || (!args.wait_commit && start.is_promotion().await);
     if !is_strict && !args.wait_commit {
@@ -95,7 +95,7 @@ pub(super) async fn until_started(
     query: StartsQuery,
     patience: Duration,
 ) -> Result<(), Failure> {
-    Start { client, query }.wait(true, patience).await
+    Start { client, query, with_followers: false }.wait(true, patience).await
 }
 
 /// Prints how long `ticket` was down if its last change of holder was a move: the best estimate for the next
@@ -114,6 +114,8 @@ async fn show_last_move(client: &Client, ticket: &str) -> Result<(), Failure> {
 struct Start {
     client: Client,
     query: StartsQuery,
+    /// Whether the tickets' followers count too.
+    with_followers: bool,
 }
 
 impl Start {
@@ -179,11 +181,22 @@ impl Start {
     /// Fetches the state of the starts. A site's published state can lag behind the vote that gave it a
     /// ticket, so only a second answer proves that it has given up.
     async fn poll(&self) -> Result<Starts, sitegate_api::Error> {
-        let starts = self.client.starts(&self.query).await?;
+        let starts = self.fetch().await?;
         if starts.given_up == 0 {
             return Ok(starts);
         }
         sleep(POLL_EVERY.1).await;
+        self.fetch().await
+    }
+
+    async fn fetch(&self) -> Result<Starts, sitegate_api::Error> {
+        if self.with_followers {
+            match self.client.group_starts(&self.query).await {
+                // A member of an older release knows only the named tickets.
+                Err(error) if error.is_not_found() => {}
+                answer => return answer,
+            }
+        }
         self.client.starts(&self.query).await
     }
 

@@ -23,7 +23,7 @@ mod render;
 mod since;
 
 pub(crate) use render::line_in;
-use render::with_ends_folded;
+use render::{with_ends_folded, with_incidents_folded};
 
 const HISTORY: &str = "\
 Examples:
@@ -126,7 +126,11 @@ impl HistoryArgs {
             StoryQuery { ticket, since, limit, all: self.all.then_some(true), ..StoryQuery::default() };
         let Story { events, missing } = story(client, &query).await?;
         let zone = TimeZone::system();
-        let events = if self.events || self.follow || self.all { events } else { with_ends_folded(events) };
+        let events = if self.events || self.follow || self.all {
+            events
+        } else {
+            with_ends_folded(with_incidents_folded(events))
+        };
         let mut lines: Vec<Line> = Vec::new();
         for event in &events {
             let text = if self.events { json(event) } else { line_in(event, &zone, self.all) };

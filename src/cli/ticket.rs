@@ -85,7 +85,8 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let name = &args.change.ticket;
     let mut workloads = args.workloads.0.clone();
     args.options.assign(&mut workloads)?;
-    let [workload] = &workloads[..] else {
+    args.balancer.assign_stop_delays(std::slice::from_ref(name), &mut workloads);
+    let [workload] = &mut workloads[..] else {
         let flags = KINDS.map(|kind| format!("--{}", kind.flag)).join(", ");
         return Err(Failure::new(Exit::Usage, format!("say what {name} gates, with one of {flags}")));
     };
@@ -102,6 +103,9 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         .map(|_| releases::require(&status.members, (0, 3), "--health-listen"))
         .transpose()?;
     let mut sites = Sites::find(&old.formation, &wait.place, change.dry_run)?;
+    if !releases::all_have(&status.members, (0, 4)) {
+        (workload.options.is_critical, workload.options.has_stop_delay) = (false, false);
+    }
     let may_run_alone = releases::all_have(&status.members, (0, 2));
     let base =
         Base { file: &old.file, formation: &old.formation, fenced: sites.any_fenced()?, may_run_alone };

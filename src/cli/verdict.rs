@@ -89,14 +89,14 @@ pub(super) fn next_act(status: &Status, now: Timestamp) -> Option<String> {
             .unwrap_or_default()
             .next_multiple_of(1000);
         let when = if ms == 0 { "now".to_owned() } else { format!("in about {}", length(ms)) };
-        Some((
-            ms,
-            format!(
-                "{} hands {} over or restarts it {when}",
-                problem.member.as_ref()?,
-                problem.ticket.as_ref()?
-            ),
-        ))
+        let (site, name) = problem.member.as_ref().zip(problem.ticket.as_ref())?;
+        let follower = status.tickets.iter().find(|ticket| ticket.ticket == *name && ticket.with.is_some());
+        let act = match follower.map(|ticket| &ticket.moves_group_to) {
+            None => format!("hands {name} over or restarts it"),
+            Some(None) => format!("restarts {name}"),
+            Some(Some(to)) => format!("restarts {name} or moves its group to {to}"),
+        };
+        Some((ms, format!("{site} {act} {when}")))
     });
     takeovers.chain(handovers).min().map(|(_, text)| text)
 }

@@ -232,6 +232,17 @@ impl Client {
         self.call(Request::get("/v1/starts").query(query))
     }
 
+    /// `GET /v1/starts/groups`: like [`starts`](Self::starts), with the tickets' followers that should run.
+    pub fn group_starts(&self, query: &StartsQuery) -> Call<'_, Starts> {
+        self.call(Request::get("/v1/starts/groups").query(query))
+    }
+
+    /// `POST /v1/site/catch-up`, which members send a holder before the move `request`.
+    #[doc(hidden)]
+    pub async fn catch_up(&self, request: &CommandRequest) -> Result<Lines<Progress>, Error> {
+        self.progress("/v1/site/catch-up", request).await
+    }
+
     /// `GET /v1/members`.
     pub fn members(&self) -> Call<'_, Members> {
         self.call(Request::get("/v1/members"))

@@ -30,13 +30,40 @@ pub struct Event {
     /// or `problem` is an example.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folded: Option<Folded>,
+    /// In a story: set if followers have changed holders with this ticket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<Box<Incident>>,
+    /// In a story: the ID of the event whose `incident` covers this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part_of: Option<String>,
+}
+
+/// A change of a whole group's holder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Incident {
+    /// How long some ticket of the group was not running; null if not known.
+    pub down_ms: Option<u64>,
+    /// One line for the event and all that are part of it.
+    pub text: String,
 }
 
 impl Event {
     /// An event without a ticket, a member or details.
     #[must_use]
     pub const fn new(id: String, at: String, kind: EventKind, text: String) -> Self {
-        Self { id, at, kind, ticket: None, member: None, text, transfer: None, problem: None, folded: None }
+        Self {
+            id,
+            at,
+            kind,
+            ticket: None,
+            member: None,
+            text,
+            transfer: None,
+            problem: None,
+            folded: None,
+            incident: None,
+            part_of: None,
+        }
     }
 }
 

@@ -271,6 +271,12 @@ pub struct TicketStatus {
     /// The ticket that this one is held with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with: Option<String>,
+    /// Whether this follower moves its group if it stays down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub critical: bool,
+    /// The site to which the group would move now if this follower stayed down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moves_group_to: Option<String>,
     /// The tickets that must have started before this one starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<String>,

@@ -13,6 +13,7 @@ pub mod example;
 mod facts;
 mod forecast;
 mod formation;
+mod group;
 mod outlook;
 mod prospects;
 mod quorum;

@@ -35,6 +35,8 @@ pub struct OwnServices {
     unknown: BTreeSet<TicketName>,
     /// The manual tickets that are starting. The protocol tracks that only for leased ones.
     pub manual_starts: BTreeSet<TicketName>,
+    /// The tickets that are being given up, and keep running until their group's replicas have caught up.
+    pub catching_up: BTreeSet<TicketName>,
 }
 
 /// The services at another site.
@@ -59,6 +61,7 @@ impl OwnServices {
         Self {
             down: with(ProblemId::ServiceDown).map(|(ticket, text)| (ticket, text.clone())).collect(),
             manual_starts,
+            catching_up: BTreeSet::new(),
             unknown: with(ProblemId::ServiceUnknown).map(|(ticket, _)| ticket).collect(),
         }
     }
@@ -73,6 +76,7 @@ impl OwnServices {
                 Some(ServiceState::Starting)
             }
             LocalState::Held if !self.unknown.contains(name) => Some(ServiceState::Running),
+            LocalState::Stopping if self.catching_up.contains(name) => Some(ServiceState::Running),
             _ => None,
         }
     }

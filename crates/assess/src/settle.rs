@@ -346,7 +346,9 @@ impl Facts<'_> {
         let ranked = ranked.map(|site| {
             let returns = intent.displaces(site, self.ownership(ticket).token())
                 && preferred.and_then(hindrance).is_some_and(|why| why != Hindrance::Unreachable);
-            let state = SiteState { is_resting: self.rests(site, ticket), ..self.state(site, ticket) };
+            let splits_group = self.rules().splits_group(ticket, site, |name| self.state(site, name));
+            let state =
+                SiteState { is_resting: self.rests(site, ticket), splits_group, ..self.state(site, ticket) };
             (site, self.rules().rank(ticket, preferred, site, state, returns))
         });
         match ranked.min_by_key(|(site, rank)| (!self.has_quorum(*site), *rank)) {

@@ -239,8 +239,9 @@ impl Surveyor<'_> {
             Some(tenancy) if ticket.has_no_deadline() && !self.is_replaced(tenancy) => {}
             _ => found.not_running.add(|| {
                 let text = format!(
-                    "{name} is not running anywhere: {}",
-                    self.why_not_running(name, ticket, tenancy)
+                    "{name} is not running anywhere: {}{}",
+                    self.why_not_running(name, ticket, tenancy),
+                    self.facts().cure(name)
                 );
                 let grace = match self.facts().settle(name) {
                     _ if has_expired || ticket.is_paused() => Duration::ZERO,
@@ -279,6 +280,7 @@ impl Surveyor<'_> {
             }
             LocalState::Held if local.stalled => ("holds it, but waits to start it", FREE_GRACE),
             LocalState::Held | LocalState::Resuming => return None,
+            LocalState::Stopping if self.services.catching_up.contains(name) => return None,
             _ if local.drill => ("has stopped it in a drill", failover),
             LocalState::Stopped if !self.prospects.has_quorum => {
                 return Some(("has fenced it, and reaches no quorum".to_owned(), FREE_GRACE));

@@ -39,6 +39,12 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Does the slow part of a hand-over while the resource still serves its clients, and fails if that does not
+    /// converge. `hook` is the `stop` hook. Called only with [`Descriptor::catches_up`](crate::Descriptor).
+    fn catch_up(&self, _hook: &Self::Settings, _attempt: Attempt) -> Outcome<()> {
+        Box::pin(ready(Ok(())))
+    }
+
     /// Stops the resource gracefully, and fails if it still runs.
     fn stop(&self, _hook: &Self::Settings, _attempt: Attempt) -> Outcome<()> {
         unsupported::<Self::Settings, _>(Verb::Stop)

@@ -77,6 +77,7 @@ pub trait AnyDriver: Send + Sync {
     fn start(&self, attempt: Attempt) -> Outcome<()>;
     fn why_unready(&self) -> Option<String>;
     fn pid_file(&self) -> Option<PathBuf>;
+    fn catch_up(&self, attempt: Attempt) -> Outcome<()>;
     fn stop(&self, attempt: Attempt) -> Outcome<()>;
     fn status(&self, attempt: Attempt) -> Outcome<Presence>;
     fn monitor(&self, attempt: Attempt) -> Outcome<Health>;
@@ -139,6 +140,10 @@ impl<B: Backend> AnyDriver for Bound<B> {
 
     fn pid_file(&self) -> Option<PathBuf> {
         self.backend.pid_file(&self.settings)
+    }
+
+    fn catch_up(&self, attempt: Attempt) -> Outcome<()> {
+        self.backend.catch_up(&self.settings, attempt)
     }
 
     fn stop(&self, attempt: Attempt) -> Outcome<()> {

@@ -19,7 +19,7 @@ mod role;
 
 pub use adopt::AdoptError;
 pub use exit::{Abort, Exited, ProgramError};
-pub use role::{ANNOUNCE, CHECK_PREFIX, LEVEL_PREFIX, MONITOR, Role};
+pub use role::{ANNOUNCE, CATCH_UP, CHECK_PREFIX, LEVEL_PREFIX, MONITOR, Role};
 
 /// The path of the running program, which stays valid when an upgrade has replaced its file.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";

@@ -110,6 +110,11 @@ impl Backend for Sequencer {
         })
     }
 
+    fn catch_up(&self, hook: &Sequence, attempt: Attempt) -> Outcome<()> {
+        let all = Walk::new(hook, attempt).all(|driver, attempt| driver.catch_up(attempt));
+        Box::pin(async { all.await.map(drop) })
+    }
+
     fn stop(&self, hook: &Sequence, attempt: Attempt) -> Outcome<()> {
         let all = Walk::new(hook, attempt).all(|driver, attempt| driver.stop(attempt));
         Box::pin(async { all.await.map(drop) })

@@ -76,6 +76,8 @@ pub struct Descriptor {
     /// Whether the fence daemon repeats the level's test every few seconds. That test must be cheap, ask only
     /// this host, and run none of the user's programs.
     pub is_tested_regularly: bool,
+    /// Whether the back end has [`catch_up`](crate::Backend::catch_up), so that planned stops wait for it.
+    pub catches_up: bool,
     /// Where the resource runs.
     pub reach: Reach,
     /// The effect of a level.
@@ -93,6 +95,7 @@ impl Descriptor {
             hook_keys: &[],
             public_keys: "",
             is_tested_regularly: false,
+            catches_up: false,
             reach: Reach::Host,
             effect: Effect::StopsResource,
         }

@@ -89,6 +89,15 @@ pub struct CheckedTicket {
     pub takeover: String,
     /// All sites, best first.
     pub order: Vec<String>,
+    /// The ticket that this one is held with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub with: Option<String>,
+    /// `critical`, for a ticket with `with`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub critical: Option<bool>,
+    /// This host's `failover-after`.
+    #[serde(skip)]
+    pub failover_after: Option<std::time::Duration>,
     /// The check that the lease can be renewed in time.
     pub renewal: CheckedRenewal,
     /// The check that fencing ends in time; none if this host has no fence plan for the ticket.

@@ -222,6 +222,9 @@ impl<'a> Host<'a> {
             acquire_after_ms: millis(acquire_after),
             takeover: terms.takeover.to_string(),
             order: terms.order.iter().map(ToString::to_string).collect(),
+            with: terms.needs.with.as_ref().map(ToString::to_string),
+            critical: terms.needs.with.as_ref().map(|_| terms.needs.is_critical),
+            failover_after: self.fence.and_then(|fence| fence.resources.get(name)?.failover_after),
             renewal: CheckedRenewal {
                 needed_ms: millis(renewal.needed),
                 available_ms: millis(renewal.available),

@@ -49,6 +49,13 @@ impl Checked {
             ticket.takeover,
             ticket.order.join(", ")
         )?;
+        if let Some((leader, is_critical)) = ticket.with.as_ref().zip(ticket.critical) {
+            let effect = match is_critical {
+                true => "critical: if it stays down, its group moves once",
+                false => "if it stays down, its group stays here; `critical = true` would move the group",
+            };
+            writeln!(f, "  with      {leader}; {effect}")?;
+        }
         writeln!(
             f,
             "  renewal   ({LOST_HEARTBEATS_MIN}+1)·{} heartbeat + 2·{} rtt-max + {} margin = {} <= {} = expire·(1−drift): \

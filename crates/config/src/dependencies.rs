@@ -17,11 +17,12 @@ const CYCLE_SHOWN_MAX: usize = 8;
 /// The most unknown names for which a similar one is suggested. Each search goes through all tickets.
 const SUGGESTIONS_MAX: usize = 20;
 
-/// The two keys of one table, as written.
+/// The keys of one table, as written.
 #[derive(Clone, Copy)]
 pub(super) struct WrittenNeeds<'f> {
     pub(super) with: Option<&'f Spanned<WrittenTicket>>,
     pub(super) after: Option<&'f List<WrittenTicket>>,
+    pub(super) critical: Option<&'f Spanned<bool>>,
     pub(super) is_manual: bool,
 }
 
@@ -38,7 +39,8 @@ impl<'f> WrittenNeeds<'f> {
         let mut after: Vec<TicketName> = after.map(|(_, name, _)| name.clone()).collect();
         after.sort_unstable();
         after.dedup();
-        Needs { with: self.with.map(|leader| leader.get_ref().0.clone()), after }
+        let is_critical = self.with.and(self.critical).is_some_and(|it| *it.get_ref());
+        Needs { with: self.with.map(|leader| leader.get_ref().0.clone()), after, is_critical }
     }
 }
 
@@ -56,7 +58,18 @@ pub(super) fn resolve(
             .add(Diagnostic::at(source, at, cause).hint(format!("write `{key}` in each ticket's own table")));
     }
     check_names(tickets, source, diagnostics);
-    let needs = tickets.iter().map(|(name, written)| ((*name).clone(), written.needs()));
+    let leaders = tickets.values().filter(|written| written.with.is_none());
+    for critical in leaders.filter_map(|written| written.critical.filter(|it| *it.get_ref())) {
+        let hint = "remove `critical`: a ticket without a leader fails over by itself";
+        let cause = "`critical` applies only to a ticket with `with`";
+        diagnostics.add(Diagnostic::at(source, critical.span(), cause).hint(hint));
+    }
+    let needs = tickets.iter().map(|(name, written)| {
+        (
+            (*name).clone(),
+            WrittenNeeds { critical: written.critical.or(defaults.critical), ..*written }.needs(),
+        )
+    });
     let dependencies =
         Dependencies::new(needs).map_err(|cycle| diagnostics.add(describe(&cycle, tickets, source))).ok()?;
     for (name, leader) in tickets.iter().filter_map(|(name, written)| Some((name, written.with?))) {
@@ -165,6 +178,8 @@ mod tests {
         assert_eq!(digest(""), digest("after = []"));
         assert_ne!(digest(""), digest("after = \"b\""));
         assert_ne!(digest(""), digest("with = \"b\""));
+        assert_eq!(digest("with = \"b\""), digest("with = \"b\"\ncritical = false"));
+        assert_ne!(digest("with = \"b\""), digest("with = \"b\"\ncritical = true"));
     }
 
     #[test]
@@ -186,6 +201,7 @@ mod tests {
             ("[ticket.a]\nwith = \"db\"\nmanual = true\n", "and `a` is one"),
             ("after = \"a\"\n[ticket.a]\nmanual = true\n", "and `a` is one"),
             ("never = \"lyon\"\n[ticket.a]\nwith = \"db\"\nnever = \"paris\"\n", "no site could hold both"),
+            ("critical = true\n", "`critical` applies only to a ticket with `with`"),
             ("[ticket-defaults]\nafter = \"db\"\n", "`after` cannot be a default"),
             (&format!("after = {:?}\n", ["a"; AFTER_MAX + 1]), "more than 16 tickets in `after`"),
         ] {

@@ -102,6 +102,9 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
         if terms.without_quorum != WithoutQuorum::Stop {
             writeln!(text, "without-quorum {name} {}", terms.without_quorum)?;
         }
+        if terms.needs.is_critical {
+            writeln!(text, "critical {name}")?;
+        }
         if let Some(site) = &terms.only {
             writeln!(text, "only {name} {site}")?;
         }
@@ -116,7 +119,7 @@ mod tests {
     /// A new key has to be added to `describe`, and then here.
     #[test]
     fn every_key_of_a_ticket_has_its_place() {
-        let placed = "expire acquire-after takeover without-quorum order failback never only prerequisites with after \
+        let placed = "expire acquire-after takeover without-quorum order failback never only prerequisites with critical after \
                       takeover-limit manual granted-twice";
         assert_eq!(TICKET.keys.iter().map(|key| key.row.name).collect::<Vec<_>>().join(" "), placed);
     }

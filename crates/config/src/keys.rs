@@ -86,6 +86,9 @@ pub const TICKET: Table<Terms> = Table {
             "Hold this ticket only at the site that holds that one. See [Dependencies](dependencies.md). Not in \
             `[ticket-defaults]`.",
             [], it => it.needs.with => |all| list(all)),
+        key!("critical", "`false`",
+            "With `with`: if this ticket stays down, [move its group](dependencies.md#critical-followers) once.",
+            [], it => it.needs.is_critical => ToString::to_string),
         key!("after", "none",
             "Start this ticket only once these have started, at any site. Not in `[ticket-defaults]`.",
             [], it => it.needs.after => |all| list(all)),
@@ -259,6 +262,9 @@ pub const CHECKS: Table<Option<LocalTicket>> = Table {
         key!("check-hold", "`\"10m\"`",
             "A key of the ticket: how long the site then [holds back](#after-a-failed-start-or-check) at most. Up to 720h.",
             [], it => it.as_ref().map(|it| it.check_hold) => |it| it.as_ref().map_or("default".to_owned(), period)),
+        key!("stop-delay", "none",
+            "A key of the ticket: how long a planned stop [waits for load balancers](clients.md#planned-stops). Up to 10m.",
+            [], it => it.as_ref().and_then(|it| it.stop_delay) => |it| it.as_ref().map_or("none".to_owned(), period)),
     ],
 };
 

@@ -130,6 +130,7 @@ pub(super) struct TermsEntry {
     granted_twice: Option<Spanned<GrantedTwice>>,
     with: Option<Spanned<WrittenTicket>>,
     after: Option<List<WrittenTicket>>,
+    critical: Option<Spanned<bool>>,
 }
 
 /// The formation-wide settings that the terms of all tickets are checked against.
@@ -257,11 +258,12 @@ impl TermsEntry {
         }
     }
 
-    /// `with` and `after`.
+    /// `with`, `after` and `critical`.
     pub(super) fn needs(&self, defaults: &Self) -> WrittenNeeds<'_> {
         WrittenNeeds {
             with: self.with.as_ref(),
             after: self.after.as_ref(),
+            critical: self.critical.as_ref(),
             is_manual: self.is_manual(defaults),
         }
     }

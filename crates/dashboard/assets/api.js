@@ -16,13 +16,14 @@
  *   intent_version: number,
  *   holder: ?string, holders?: string[], token: number, takeover: string, expire_ms: number, acquire_after_ms: number,
  *   local: ?{state: string, fence_failing: boolean}, attributes: {site: string, name: string, value: string}[],
- *   service: ?string, forecast: ?Forecast}} Ticket
+ *   service: ?string, forecast: ?Forecast, with?: string, critical?: boolean}} Ticket
  * @typedef {{status: Status, headline: ?string, stranded: Ticket[], now_ms: number, failure: ?string, chosen: ?string, has_fallback: boolean,
  *   is_fallback: boolean, is_host_certificate: boolean, operate: boolean}} Overview
  * @typedef {{tickets: Ticket[], more: ?string}} Page
  * @typedef {{headline: string, reasons: string[], next: {what: string, in_ms: ?number}[], status: Ticket}} Explanation
  * @typedef {{from: ?string, to: ?string, cause: string, down_ms: ?number, silent_since?: string}} Transfer
- * @typedef {{id: string, at: string, kind: string, ticket: ?string, text: string, transfer?: Transfer, problem?: Problem}} StoryEvent
+ * @typedef {{id: string, at: string, kind: string, ticket: ?string, text: string, transfer?: Transfer, problem?: Problem,
+ *   incident?: {text: string}, part_of?: string}} StoryEvent
  * @typedef {{events: StoryEvent[], missing: string[], is_truncated: boolean}} Story
  * @typedef {{command: string, ticket?: string, site?: string, keep?: boolean, reason: string, request: number}} Command
  * @typedef {{event: string, text?: string, hint?: string}} Progress

@@ -38,6 +38,12 @@ export function withEndsFolded(events) {
   });
 }
 
+/** `events`, with one line for each incident of a group. @param {StoryEvent[]} events */
+function withIncidentsFolded(events) {
+  const incidents = new Set(events.filter((event) => event.incident).map((event) => event.id));
+  return events.filter((event) => !incidents.has(event.part_of ?? "")).map((event) => ({ ...event, text: event.incident?.text ?? event.text }));
+}
+
 /** @param {StoryEvent & {endedAt?: number}} event */
 function row(event) {
   const text = withLocalTime(event.text, event.transfer?.silent_since);
@@ -68,7 +74,7 @@ export function history({ value, error }, search, limit, single = []) {
   if (!value) return [failure || empty("Loading…")];
   const words = search.toLowerCase().split(/[\s*?]+/);
   const known = new Set(value.events.map((event) => event.id));
-  const events = [...withEndsFolded(value.events), ...single.filter((event) => !known.has(event.id))]
+  const events = [...withEndsFolded(withIncidentsFolded(value.events)), ...single.filter((event) => !known.has(event.id))]
     .filter((event) => words.every((word) => event.text.toLowerCase().includes(word)))
     .reverse()
     .sort((a, b) => Date.parse(b.at) - Date.parse(a.at));

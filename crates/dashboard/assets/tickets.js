@@ -63,7 +63,12 @@ function row(ticket, status, ageMs, canOperate) {
   return h(
     "tr",
     { "data-key": name },
-    h("th", { scope: "row" }, h("button", { class: "link name", ...action("details", name) }, name)),
+    h(
+      "th",
+      { scope: "row", class: ticket.with && "follower" },
+      h("button", { class: "link name", ...action("details", name) }, name),
+      ticket.with && h("div", { class: "quiet" }, `with ${ticket.with}${ticket.critical ? ", critical" : ""}`),
+    ),
     h(
       "td",
       { class: "holder" },
@@ -79,6 +84,14 @@ function row(ticket, status, ageMs, canOperate) {
         ticket.takeover !== "manual" && button(ticket.paused ? "Resume" : "Pause"),
       ),
   );
+}
+
+/** `tickets`, with each one's followers directly after it. @param {Ticket[]} tickets */
+function byGroup(tickets) {
+  const names = new Set(tickets.map(({ ticket }) => ticket));
+  /** @type {(ticket: Ticket) => Ticket[]} */
+  const withFollowers = (ticket) => [ticket, ...tickets.filter((other) => other.with === ticket.ticket).flatMap(withFollowers)];
+  return tickets.filter((ticket) => !names.has(ticket.with ?? "")).flatMap(withFollowers);
 }
 
 /**
@@ -120,7 +133,7 @@ export function showTickets(page, status, { pageNumber, isFiltered, canOperate, 
             h(
               "tbody",
               {},
-              value.tickets.map((ticket) => row(ticket, status, isLive ? ageMs : 0, canOperate)),
+              byGroup(value.tickets).map((ticket) => row(ticket, status, isLive ? ageMs : 0, canOperate)),
             ),
           )),
     (pageNumber > 1 || Boolean(value?.more)) &&

@@ -127,6 +127,9 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// The end of the forecast for a service that is down. A site whose ticket cannot move alone replaces it.
+    pub const HANDS_OVER: &str = "hands the ticket over, or else restarts the service";
+
     /// A finding with these fields.
     #[must_use]
     pub fn new(why: String, token: Option<Token>) -> Self {

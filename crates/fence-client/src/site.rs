@@ -31,6 +31,15 @@ pub enum Request {
         /// Why the host must not be reset, as a clause for the finding.
         why: String,
     },
+    /// Prepares a started resource for a hand-over, while it keeps running. A stop or a fence cancels that.
+    CatchUp {
+        /// The resource.
+        resource: Name,
+        /// The armed token.
+        token: Token,
+        /// The time limit in milliseconds.
+        within_ms: u64,
+    },
     /// Names the previous holder for the `start` hooks under this token.
     SetPredecessor {
         /// The resource.

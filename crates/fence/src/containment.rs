@@ -14,7 +14,7 @@ use std::{fs, io};
 
 use rustix::io::Errno;
 use sitegate_backend::config::ContainmentChoice;
-use sitegate_backend::program::{ANNOUNCE, CHECK_PREFIX, LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Role};
+use sitegate_backend::program::{ANNOUNCE, CATCH_UP, CHECK_PREFIX, LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Role};
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::cgroup::{Cgroup, Killer, ProbeError};
@@ -414,7 +414,7 @@ fn path(resource: &Name, role: Option<&str>) -> impl Iterator<Item = String> {
     let (first, second) = match role {
         // Routine runs are kept outside their resource's group, so that one stuck in the kernel does not fail
         // a fence. No resource has such a file name.
-        Some(role @ (MONITOR | ANNOUNCE)) => (format!("%{role}"), Some(resource.file_name())),
+        Some(role @ (MONITOR | ANNOUNCE | CATCH_UP)) => (format!("%{role}"), Some(resource.file_name())),
         Some(role) if role.starts_with(CHECK_PREFIX) => ("%checks".to_owned(), Some(role.to_owned())),
         role => (resource.file_name(), role.map(str::to_owned)),
     };

@@ -2,13 +2,16 @@
 //! its socket.
 
 use std::ffi::OsStr;
-use std::io;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::os::fd::BorrowedFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use tracing::{debug, warn};
 
 use crate::clock::monotonic_us;
@@ -73,10 +76,24 @@ impl ServiceManager {
         self.tell(&format!("STATUS={line}"));
     }
 
+    /// Asks the manager to keep `descriptor` open, and to pass it to the next process after a restart. `name` has
+    /// no colon.
+    pub fn keep(&self, name: &str, descriptor: BorrowedFd<'_>) {
+        let Some(socket) = &self.socket else { return };
+        if let Err(error) = send(socket, &format!("FDSTORE=1\nFDNAME={name}"), &[descriptor]) {
+            debug!("systemd does not keep the socket {name}: {error}");
+        }
+    }
+
+    /// Undoes [`keep`](Self::keep).
+    pub fn forget(&self, name: &str) {
+        self.tell(&format!("FDSTOREREMOVE=1\nFDNAME={name}"));
+    }
+
     /// Sends a message. Returns false if it should be sent again later.
     fn tell(&self, what: &str) -> bool {
         let Some(socket) = &self.socket else { return true };
-        match send(socket, what) {
+        match send(socket, what, &[]) {
             Ok(()) => true,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 debug!("systemd is not reading its notification socket: {what} was not sent");
@@ -91,10 +108,17 @@ impl ServiceManager {
     }
 }
 
-fn send(to: &SocketAddr, what: &str) -> io::Result<()> {
+fn send(to: &SocketAddr, what: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     let socket = UnixDatagram::unbound()?;
     socket.set_nonblocking(true)?;
-    socket.send_to_addr(what.as_bytes(), to).map(|_| ())
+    socket.connect_addr(to)?;
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    if !descriptors.is_empty() {
+        control.push(SendAncillaryMessage::ScmRights(descriptors));
+    }
+    sendmsg(&socket, &[IoSlice::new(what.as_bytes())], &mut control, SendFlags::empty())?;
+    Ok(())
 }
 
 /// `NOTIFY_SOCKET`: a path, or after an `@` an abstract name.

@@ -157,6 +157,8 @@ contents! {
     "fence-reloaded" FenceReloaded(Nothing),
     /// The fence daemon has reset the host to fence a ticket. Each start of the member may repeat this entry.
     "host-reset" HostReset(TokenDetail),
+    /// The replicas of a ticket's group have caught up, or their time is over. The ticket's stop begins only now.
+    "caught-up" CaughtUp(TokenDetail),
     /// The fence daemon no longer answers.
     "fence-down" FenceDown(Nothing),
     /// The fence daemon has begun to fence.

@@ -170,6 +170,7 @@ fn all() -> Vec<Content> {
     all.push(Content::Drilled(Drilled { token: TOKEN, passed: true, recovered_ms: Some(29_400) }));
     let (command, by, reason) = ("grant".into(), "alice".into(), String::new());
     all.push(Content::CommandRefused(Command { command, by, reason, request: 7 }));
+    all.push(Content::CaughtUp(TokenDetail { token: TOKEN }));
     all
 }
 

@@ -19,6 +19,7 @@ use crate::tls::Principal;
 mod apply;
 mod attribute_writer;
 mod attributes;
+mod catch_up;
 mod commands;
 mod conditions;
 mod configuration;
@@ -87,7 +88,9 @@ impl Api {
             .route("/v1/commands", post(commands::give))
             .route(commands::CHECK_PATH, post(commands::check))
             .route(stand_down::PATH, post(stand_down::stand_down))
+            .route(catch_up::PATH, post(catch_up::catch_up))
             .route("/v1/starts", get(starts::starts))
+            .route("/v1/starts/groups", get(starts::group_starts))
             .route("/v1/drill", post(drill::drill))
             .route("/v1/reload", post(reload))
             .route("/healthz", get(status::healthz))
@@ -125,7 +128,7 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
         }
         _ => {}
     }
-    let checks = [configuration::CHECK_PATH, commands::CHECK_PATH, stand_down::PATH]
+    let checks = [configuration::CHECK_PATH, commands::CHECK_PATH, stand_down::PATH, catch_up::PATH]
         .contains(&request.uri().path())
         && who.is_some_and(Who::is_member);
     let looks = checks || matches!(*request.method(), Method::GET | Method::HEAD);

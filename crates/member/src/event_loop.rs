@@ -404,13 +404,14 @@ impl EventLoop {
     fn carry_out(&mut self, effects: Effects) -> Result<(), Ended> {
         let now = now();
         let Effects { frames, orders, checks, replies, mut notes, fatal } = effects;
-        let predecessors = Vec::from_iter(notes.extract_if(.., |note| matches!(note, Note::Follows(..))));
+        let tasks = Vec::from_iter(notes.iter().filter_map(SiteTask::of));
+        notes.retain(|note| !matches!(note, Note::Follows(..)));
         // This comes first, so that a client with a reply can wait for the configuration to catch up.
         notes.iter().for_each(|note| self.follow(note));
         self.send(frames);
         if let Some(site) = &self.site {
             orders.iter().for_each(|order| self.shared.ordered(order));
-            site.give(predecessors.into_iter().filter_map(SiteTask::of));
+            site.give(tasks.into_iter());
             site.give(orders.into_iter().map(SiteTask::Order));
             site.give(checks.into_iter().map(|(ticket, check)| SiteTask::Check(ticket, check)));
         }

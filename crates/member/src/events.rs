@@ -14,6 +14,7 @@ use tokio::sync::{Mutex, Notify, watch};
 mod account;
 mod fold;
 mod holders;
+mod incident;
 mod log;
 mod merge;
 pub(crate) mod problems;

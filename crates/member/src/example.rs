@@ -73,6 +73,8 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         round: None,
         attributes: Vec::new(),
         with: None,
+        critical: false,
+        moves_group_to: None,
         after: Vec::new(),
     }
 }

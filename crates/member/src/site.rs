@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_protocol::{
-    Attributes, CheckId, Event, FreeReason, Identity, Incarnation, Note, Order, TicketName, Token,
+    Attributes, CheckId, Event, FreeReason, GiveUp, Identity, Incarnation, Note, Order, TicketName, Token,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -32,6 +32,8 @@ pub enum SiteTask {
     /// The ticket's next lease at this site follows the lease with this token, which has ended with this
     /// proof.
     Predecessor(TicketName, Token, FreeReason),
+    /// The site gives the ticket up. This precedes the orders to stop it and its followers.
+    Leaving(TicketName, GiveUp),
     /// Run the check before acquiring.
     Check(TicketName, CheckId),
     /// The ticket's attributes at this site have changed.
@@ -43,9 +45,12 @@ pub enum SiteTask {
 
 impl SiteTask {
     /// The task that a note gives the site, if any.
-    pub(crate) fn of(note: Note) -> Option<Self> {
-        let Note::Follows(ticket, token, proof) = note else { return None };
-        Some(Self::Predecessor(ticket, token, proof))
+    pub(crate) fn of(note: &Note) -> Option<Self> {
+        match note {
+            Note::Follows(ticket, token, proof) => Some(Self::Predecessor(ticket.clone(), *token, *proof)),
+            Note::Relinquishing(ticket, _, why) => Some(Self::Leaving(ticket.clone(), *why)),
+            _ => None,
+        }
     }
 }
 

@@ -288,6 +288,8 @@ mutants! {
         FollowerOutlivesLeader = "follower-outlives-leader": "a follower's deadline is not cut to its leader's lease";
         CohortOutlivesLeader = "cohort-outlives-leader": "a follower is renewed with its cohort, whatever becomes of its leader";
         FollowerStays = "follower-stays": "a follower is kept while its leader is given up";
+        FollowerLosesLease = "follower-loses-lease": "a follower gives up its lease for a restart of its leader, although it can get no other";
+        GroupBounces = "group-bounces": "a critical follower that is broken everywhere moves its group again and again";
         StoppedBeforeFollowers = "stopped-before-followers": "a leader that is given up is stopped while its followers run";
         RestartedUnderFollowers = "restarted-under-followers": "an ill leader is restarted while its followers run";
         ReleasedBeforeFollowers = "released-before-followers": "a lost leader is released before its followers are fenced";

@@ -55,6 +55,8 @@ enum Hook {
     #[command(hide = true)]
     Promote(Call),
     #[command(hide = true)]
+    CatchUp(Call),
+    #[command(hide = true)]
     Stop(Call),
     #[command(hide = true)]
     Status(Call),
@@ -99,6 +101,7 @@ impl Hook {
     async fn run(&self) -> Result<Answer> {
         let (Self::Claim(call)
         | Self::Promote(call)
+        | Self::CatchUp(call)
         | Self::Stop(call)
         | Self::Status(call)
         | Self::Monitor(call)
@@ -111,6 +114,7 @@ impl Hook {
             Ok(Answer::Yes(match self {
                 Self::Claim(_) => hooks::claim(data_dir, token).await?,
                 Self::Promote(_) => hooks::promote(data_dir, token, within).await?,
+                Self::CatchUp(_) => hooks::catch_up(data_dir).await?,
                 Self::Stop(_) => hooks::stop(data_dir, within).await?,
                 Self::Status(_) => return hooks::status(data_dir),
                 Self::Monitor(_) => return hooks::monitor(data_dir, within).await,

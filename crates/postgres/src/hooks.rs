@@ -22,9 +22,11 @@ use crate::sql::Session;
 use crate::state::{Flag, State};
 use crate::{archive, bypass, cluster, commits, processes, slots};
 
+mod catch_up;
 mod start;
 mod stop;
 
+pub(crate) use catch_up::catch_up;
 pub(crate) use start::{claim, promote};
 pub(crate) use stop::stop;
 

@@ -19,6 +19,9 @@ impl Author {
     /// Limits how much text every member stores per ticket.
     pub const LENGTH_MAX: usize = 128;
 
+    /// The author of a change that no operator has asked for.
+    pub(crate) const AUTOMATIC: &str = "sitegate";
+
     /// Truncates a name or reason to the stored length.
     pub(crate) fn shorten(text: &str) -> String {
         text[..text.floor_char_boundary(Self::LENGTH_MAX)].into()

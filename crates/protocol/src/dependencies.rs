@@ -23,6 +23,8 @@ pub struct Needs {
     pub with: Option<TicketName>,
     /// The ticket starts only once these tickets have started, at any site.
     pub after: Vec<TicketName>,
+    /// Whether this follower moves its group if it stays down.
+    pub is_critical: bool,
 }
 
 /// Tickets of which each depends on the next, and the last on the first.
@@ -33,6 +35,8 @@ pub struct Cycle(pub Vec<TicketName>);
 struct Links {
     needs: Needs,
     followers: Vec<TicketName>,
+    /// The critical tickets among the followers, their followers, and so on.
+    critical: Vec<TicketName>,
     /// The tickets that name this one in `with` or `after`.
     dependents: Vec<TicketName>,
     depth: usize,
@@ -69,6 +73,12 @@ impl Dependencies {
         }
         let mut dependencies = Self { of };
         dependencies.measure_depths()?;
+        let critical = dependencies.of.iter().filter(|(_, links)| links.needs.is_critical);
+        for ticket in Vec::from_iter(critical.map(|(ticket, _)| ticket.clone())) {
+            for leader in Vec::from_iter(dependencies.leaders(&ticket).cloned()) {
+                dependencies.of.or_default(leader).critical.push(ticket.clone());
+            }
+        }
         Ok(dependencies)
     }
 
@@ -119,7 +129,7 @@ impl Dependencies {
     /// The dependencies of `ticket`.
     #[must_use]
     pub fn needs(&self, ticket: &TicketName) -> &Needs {
-        const NONE: &Needs = &Needs { with: None, after: Vec::new() };
+        const NONE: &Needs = &Needs { with: None, after: Vec::new(), is_critical: false };
         self.of.get(ticket).map_or(NONE, |links| &links.needs)
     }
 
@@ -132,6 +142,18 @@ impl Dependencies {
     /// The leader of `ticket`, that one's leader, and so on. The last one decides where all of them are held.
     pub fn leaders(&self, ticket: &TicketName) -> impl Iterator<Item = &TicketName> + use<'_> {
         core::iter::successors(self.leader(ticket), |leader| self.leader(leader))
+    }
+
+    /// The ticket that decides where the group of `ticket` is held: the last of its leaders, or else itself.
+    #[must_use]
+    pub fn head<'d>(&'d self, ticket: &'d TicketName) -> &'d TicketName {
+        self.leaders(ticket).last().unwrap_or(ticket)
+    }
+
+    /// The critical tickets that follow `ticket`, directly or not.
+    #[must_use]
+    pub fn critical_followers(&self, ticket: &TicketName) -> &[TicketName] {
+        self.of.get(ticket).map_or(&[], |links| &links.critical)
     }
 
     /// The tickets that name `ticket` in `with`.
@@ -175,7 +197,8 @@ mod tests {
     }
 
     fn needs(ticket: &str, with: Option<&str>, after: &[&str]) -> (TicketName, Needs) {
-        (name(ticket), Needs { with: with.map(name), after: after.iter().map(|it| name(it)).collect() })
+        let after = after.iter().map(|it| name(it)).collect();
+        (name(ticket), Needs { with: with.map(name), after, is_critical: false })
     }
 
     #[test]

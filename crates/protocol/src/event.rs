@@ -30,7 +30,8 @@ pub enum Event {
     Checked(TicketName, CheckId, CheckResult),
     /// The health check of a held ticket failed too often.
     Unhealthy(TicketName, Token),
-    /// The service of a held ticket has crashed, and a failover would lose data. It is restarted here first.
+    /// The service of a held ticket has crashed, and is restarted here first: a failover would lose data, or the
+    /// ticket is a follower.
     Crashed(TicketName, Token),
     /// An event from the fence daemon.
     Fence(FenceEvent),

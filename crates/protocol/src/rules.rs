@@ -16,6 +16,8 @@ use crate::review::{NoReceipt, Reviews};
 use crate::settings::Settings;
 use crate::value::{Intent, StandbyMode, Wanted};
 
+mod group;
+
 /// The configuration and the replicated registers, as one member knows them.
 pub trait Registers {
     /// The configuration.
@@ -60,6 +62,8 @@ pub struct SiteState {
     pub has_failed_start: bool,
     /// The site has recently handed the ticket over after a failure.
     pub is_resting: bool,
+    /// The result of [`Rules::splits_group`].
+    pub splits_group: bool,
     /// A failed stop of the ticket has reset the site's host, and no fence test has passed there since.
     pub was_reset: bool,
     /// The site's `before-acquire` check fails.
@@ -234,7 +238,8 @@ impl<'r> Rules<'r> {
     ) -> u8 {
         let last = self.registers.ownership(ticket).token();
         let is_given = self.registers.intent(ticket).is_some_and(|it| it.gives(site, last));
-        let is_in_doubt = state.is_resting || ((state.is_unready || state.has_failed_start) && !is_given);
+        let may_fail = state.is_unready || state.has_failed_start || state.splits_group;
+        let is_in_doubt = state.is_resting || (may_fail && !is_given);
         let usual = self.settings().rank(ticket, preferred, site);
         match () {
             () if is_in_doubt => {

@@ -163,6 +163,8 @@ pub struct LocalTicket {
     pub check_repeats: bool,
     /// The longest time for which the site declines the ticket after a failed start or health check.
     pub check_hold: Span,
+    /// How long the service may be down before it moves its group as a critical follower, if that is set.
+    pub failover_after: Option<Span>,
     /// The requirements of the fence plans in force at this site.
     pub plans: Plans,
 }

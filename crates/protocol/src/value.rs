@@ -199,6 +199,20 @@ impl Tenancy {
 }
 
 impl Intent {
+    /// The reason of a move that undoes one whose start has failed.
+    pub(crate) const MOVED_BACK: &str = "the start has failed after a move";
+    /// The reason of a move for a critical follower.
+    pub const GROUP_MOVED: &str = "a critical follower does not run";
+    /// The reason of the change that allows another such move.
+    pub const GROUP_SETTLED: &str = "the group has run whole for ten minutes";
+
+    /// Whether the last change was a move by which a holder reacted to a failure. The layout has no field for
+    /// that, and members of earlier releases must carry the fact along.
+    #[must_use]
+    pub fn is_automatic_move(&self) -> bool {
+        self.author.who == Author::AUTOMATIC && [Self::MOVED_BACK, Self::GROUP_MOVED].contains(&&*self.reason)
+    }
+
     /// The desired state before the first command.
     #[must_use]
     pub const fn initial() -> Self {

@@ -77,14 +77,20 @@ impl PlannedStop {
             return Err(Error::Blocked("it does not follow".to_owned()).into());
         }
         let last = product.last_position().await?;
-        let began = Instant::now();
-        marks.qualify_peer(self.token, async || await_position(product, last, began).await).await?;
+        let until = Instant::now() + product.terms().hand_over_within;
+        let has_last_write = async || await_position(product, last, Some(until), ASK_AGAIN_AFTER).await;
+        marks.qualify_peer(self.token, has_last_write).await?;
         product.set_replicated(true)
     }
 }
 
-/// Waits for a standby for as long as it answers, within the limit that counts from `began`.
-async fn await_position(product: &impl Product, position: u64, began: Instant) -> Result<(), Error> {
+/// Waits for a standby for as long as it answers, at most `until` then. It is asked again after each `pause`.
+pub(crate) async fn await_position(
+    product: &impl Product,
+    position: u64,
+    until: Option<Instant>,
+    pause: Duration,
+) -> Result<(), Error> {
     let terms = product.terms();
     let mut answered_at = Instant::now();
     loop {
@@ -96,9 +102,11 @@ async fn await_position(product: &impl Product, position: u64, began: Instant) -
             }
             Err(error) => error.to_string(),
         };
-        if began.elapsed() >= terms.hand_over_within || answered_at.elapsed() >= terms.standby_timeout {
+        if until.is_some_and(|until| Instant::now() >= until)
+            || answered_at.elapsed() >= terms.standby_timeout
+        {
             return Err(Error::Blocked(why));
         }
-        sleep(ASK_AGAIN_AFTER).await;
+        sleep(pause).await;
     }
 }

@@ -12,10 +12,11 @@
 //! 5. A mark is about one data set, whose identifier is stored with it. No other data set is promoted.
 //!
 //! [`rules`] and [`policy`] decide, and [`marks`] stores. The engine takes the steps, for any
-//! [`Product`](product::Product): [`promotion`], [`primary`], [`hand_over`], [`failure`] and [`report`].
+//! [`Product`](product::Product): [`promotion`], [`primary`], [`catch_up`], [`hand_over`], [`failure`] and [`report`].
 //! PostgreSQL is one product. [`recipe`] is the program `sitegate-replica`, for any that a recipe describes.
 
 pub mod backlog;
+pub mod catch_up;
 pub mod error;
 pub mod failure;
 pub mod files;

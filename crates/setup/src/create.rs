@@ -223,6 +223,7 @@ fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
             .hint("repeat --ticket, or gate a systemd target or a Pacemaker group"));
     }
     args.options.assign(&mut args.workloads.0)?;
+    args.balancer.assign_stop_delays(&args.tickets, &mut args.workloads.0);
     let tickets = args.tickets.iter().map(|ticket| format!("ticket {ticket}"));
     check_kubernetes(&args)?;
     let exclusive = args.workloads.0.iter().filter(|workload| workload.kind.usual_subject.is_none());

@@ -58,6 +58,8 @@ pub(crate) struct Checks {
     pub(crate) unasked: BTreeSet<TicketName>,
     /// For each ticket, the newest token that an operator has attested.
     pub(crate) attested: BTreeMap<TicketName, Token>,
+    /// The versions of intents that a holder has written for an automatic move, and when each was first seen.
+    moves: BTreeMap<(TicketName, u64), Time>,
     /// Whether the current event happens to an old machine whose disk was cloned, while another has its name.
     pub(crate) haunted: bool,
     pub(crate) tenures: u64,
@@ -141,6 +143,7 @@ impl Checks {
             members: Memberships::default(),
             unasked: BTreeSet::new(),
             attested: BTreeMap::new(),
+            moves: BTreeMap::new(),
             haunted: false,
             tenures: 0,
             losses: 0,

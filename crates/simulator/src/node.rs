@@ -35,6 +35,8 @@ pub(crate) struct Node {
     pub(crate) slow_disk: Slow,
     /// Hooks and checks fail more often until this time.
     pub(crate) ill_until: Time,
+    /// A ticket whose every start fails here.
+    pub(crate) broken: Option<sitegate_protocol::TicketName>,
     /// In scenes: the check before acquiring always fails until this time.
     pub(crate) unready_until: Time,
     /// Whether every `start` hook fails here.

@@ -276,6 +276,7 @@ fn draw_settings(
             check,
             check_repeats,
             check_hold: Span::from_secs(8),
+            failover_after: Some(Span::from_secs(3)),
             // Seats move and machines are cloned only in runs with disk faults.
             plans: sitegate_protocol::Plans { is_local: !disks, ..Default::default() },
         }

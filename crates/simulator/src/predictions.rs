@@ -55,6 +55,8 @@ struct Prediction {
     within: Time,
     /// The lease before the change.
     before: Option<(usize, Token)>,
+    /// Whether a critical follower is left without a site, and may move the ticket's group afterwards.
+    may_move_group: bool,
 }
 
 impl World {
@@ -237,7 +239,11 @@ impl World {
             }
             _ => self.aftermath_within(),
         };
-        Prediction { ticket: ticket.clone(), outcome, within, before }
+        let dependencies = &self.plan.settings.dependencies;
+        let is_left =
+            |name: &TicketName| after.rules().is_essential(name) && after.settle(name).site().is_none();
+        let may_move_group = dependencies.critical_followers(dependencies.head(ticket)).iter().any(is_left);
+        Prediction { ticket: ticket.clone(), outcome, within, before, may_move_group }
     }
 
     fn make(&mut self, via: usize, trial: &Trial) -> Option<sitegate_protocol::CommandId> {
@@ -288,7 +294,7 @@ impl World {
     /// Compares one prediction with the ticket's first `start`. False if the result depended on chance, so
     /// that dependent tickets may differ.
     fn compare(&mut self, prediction: &Prediction, start: Option<(usize, Time)>, trial: &Trial) -> bool {
-        let Prediction { ticket, outcome, within, before } = prediction;
+        let Prediction { ticket, outcome, within, before, may_move_group } = prediction;
         // A failback happens whenever it is due, and a ticket may start before a prerequisite ticket has
         // stopped.
         let is_open = match outcome {
@@ -296,7 +302,10 @@ impl World {
             Outcome::Nowhere(Obstacle::Waits(..)) => !matches!(trial, Trial::Lose(_) | Trial::Nothing),
             _ => false,
         };
-        if is_open || (self.fails_back(ticket) && self.may_fail_back(prediction)) {
+        if is_open
+            || *may_move_group
+            || (self.plan.settings.tickets[ticket].failback && self.may_fail_back(prediction))
+        {
             return false;
         }
         let (invariant, holds) = match (outcome, start) {

@@ -91,8 +91,8 @@ impl World {
             self.checks_started(i, name, token, before);
         }
         // A failed hook leaves behind the processes that it has started.
-        let fails = allowed
-            && (self.time < self.starts_fail_until || self.nodes[i].fails_starts || self.hook_fails(i, 3));
+        let is_broken = self.nodes[i].fails_starts || self.nodes[i].broken.as_ref() == Some(name);
+        let fails = allowed && (self.time < self.starts_fail_until || is_broken || self.hook_fails(i, 3));
         let failed = if fails { Some("failed") } else { (!allowed).then_some("lease withdrawn") };
         let ended = Fencing::Started(run, name.clone(), failed.map(str::to_owned));
         self.on_fencing(i, generation, ended);

@@ -13,6 +13,7 @@ mod downtime;
 mod drill;
 mod epochs;
 mod fence_link;
+mod groups;
 mod guards;
 mod leases;
 mod listings;

@@ -221,7 +221,7 @@ impl World {
         let member = self.nodes[lost].process.as_ref().map(Process::member);
         // A ticket that depends on others has no bound of its own.
         let has_bound = |ticket: &TicketName| {
-            !self.fails_back(ticket) && self.plan.settings.dependencies.depth(ticket) == 0
+            !self.moves_itself(ticket) && self.plan.settings.dependencies.depth(ticket) == 0
         };
         for (ticket, _) in tenures.iter().filter(|(ticket, site)| *site == lost && has_bound(ticket)) {
             let tenancy = member.and_then(|member| member.tenancy(ticket)).cloned();
@@ -242,7 +242,7 @@ impl World {
 
     /// The leases of all sites except `lost`, without those that are due to fail back.
     fn tenures_elsewhere(&self, lost: usize) -> Vec<(TicketName, usize, Token)> {
-        let tickets = self.plan.tickets.iter().filter(|ticket| !self.fails_back(ticket));
+        let tickets = self.plan.tickets.iter().filter(|ticket| !self.moves_itself(ticket));
         let held = tickets
             .filter_map(|ticket| self.holder(ticket).map(|(site, token)| (ticket.clone(), site, token)));
         held.filter(|(_, site, _)| *site != lost).collect()

@@ -279,6 +279,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         check: Some(Span::from_millis(100)),
         check_repeats: false,
         check_hold: Span::from_secs(8),
+        failover_after: None,
         plans: sitegate_protocol::Plans { is_local: true, ..Default::default() },
     };
     let settings = Settings {

@@ -193,6 +193,7 @@ impl World {
                 asleep_until: 0,
                 slow_disk: Slow::default(),
                 ill_until: 0,
+                broken: None,
                 unready_until: 0,
                 fails_starts: false,
                 edits: Edits::default(),

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
+use std::time::Duration;
 
 use sitegate_api::ProblemId;
 use sitegate_config::{Configuration, FENCED_FILE};
@@ -45,6 +46,8 @@ pub(crate) struct Errors {
     /// after its followers, so it is among them.
     pub(crate) void: BTreeMap<TicketName, String>,
     others: Vec<String>,
+    /// The `failover-after` of each follower. The fence daemon's status lacks it, so it is read with the errors.
+    pub(crate) failover_after: BTreeMap<TicketName, Duration>,
 }
 
 impl Errors {
@@ -62,9 +65,13 @@ impl Errors {
             let leaders = configuration.formation.dependencies.leaders(ticket);
             void.extend(leaders.chain([ticket]).map(|name| (name.clone(), error.clone())));
         }
+        let followers = checked.tickets.iter().filter(|ticket| ticket.with.is_some());
+        let failover_after = followers
+            .filter_map(|ticket| TicketName::new(&ticket.name).ok().zip(ticket.failover_after))
+            .collect();
         let mut others = checked.problems;
         others.retain(|problem| checked.voiding.iter().all(|(_, error)| error != problem));
-        Self { void, others }
+        Self { void, others, failover_after }
     }
 
     /// Takes the errors that were found after a reload. The daemons reload one after the other, and their

@@ -10,7 +10,7 @@ use sitegate_api::ProblemId;
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::findings::{self as fenced, Change, Kind, Subscription};
 use sitegate_member::site::OwnProblem;
-use sitegate_protocol::{NoReceipt, TicketName, Token};
+use sitegate_protocol::{Dependencies, NoReceipt, TicketName, Token};
 use sitegate_sans_io::site::SiteFault;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -103,21 +103,29 @@ impl FenceFindings {
     }
 
     /// The findings as problems of `site`.
-    pub(super) fn problems(&self, site: &str) -> Vec<OwnProblem> {
+    pub(super) fn problems(&self, site: &str, dependencies: &Dependencies) -> Vec<OwnProblem> {
         let current = self.current.borrow();
         let silence = current.is_silent.then(|| {
             let text = format!("the fence daemon at {site} hangs: it is connected, but does not answer");
             OwnProblem::new(ProblemId::FenceDaemonDown, None, text)
         });
         let found = current.found.iter().filter_map(|((kind, ticket), found)| {
-            let problem = problem(*kind, ticket.as_ref(), site, &found.why)?;
+            let mut problem = problem(*kind, ticket.as_ref(), site, &found.why)?;
+            if ticket.as_ref().is_some_and(|ticket| dependencies.leader(ticket).is_some()) {
+                problem.text = problem.text.replace(fenced::Finding::HANDS_OVER, "restarts the service");
+            }
             Some(OwnProblem { handover_after_ms: found.failover_after_ms, ..problem })
         });
         silence.into_iter().chain(found).collect()
     }
 
     /// The findings that the site acts on.
-    pub(super) fn causes(&self) -> Vec<SiteFault> {
+    pub(super) fn causes(&self, dependencies: &Dependencies) -> Vec<SiteFault> {
+        // A service that has ended for good is due at once. That is too early to move a whole group.
+        let is_crashed_follower = |ticket: &TicketName| {
+            dependencies.leader(ticket).is_some()
+                && self.get(Kind::ServiceDown, ticket).is_some_and(|down| down.failover_after_ms == Some(0))
+        };
         let cause = |((kind, ticket), found): (&(Kind, Option<TicketName>), &fenced::Finding)| {
             Some(match kind {
                 Kind::CannotPublish | Kind::WatchdogFails => SiteFault::CannotArm,
@@ -133,7 +141,9 @@ impl FenceFindings {
                 Kind::AwaitsNodes | Kind::ReceiptNotStored => {
                     SiteFault::AwaitsExpiry(ticket.clone()?, found.token?)
                 }
-                Kind::FailoverDue if found.restarts_here => {
+                Kind::FailoverDue
+                    if found.restarts_here || ticket.as_ref().is_some_and(is_crashed_follower) =>
+                {
                     SiteFault::RestartDue(ticket.clone()?, found.token?)
                 }
                 Kind::FailoverDue => SiteFault::FailoverDue(ticket.clone()?, found.token?),

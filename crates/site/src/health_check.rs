@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -20,16 +21,19 @@ use hyper_util::service::TowerToHyperService;
 use sitegate_api::postgres::{IN_SYNC, InSync, READABLE};
 use sitegate_config::Listen;
 use sitegate_host::causes::with_causes;
+use sitegate_host::service::ServiceManager;
 use sitegate_member::api::ApiThread;
 use sitegate_member::event_loop::{Handle, now};
 use sitegate_member::peers::port::listen;
 use sitegate_member::state::shared::Shared;
-use sitegate_protocol::{LocalState, Suspension, TicketName, Token};
+use sitegate_protocol::{LocalState, Suspension, TicketName};
 use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
+
+use crate::started::Started;
 
 /// The most open connections of one listener. A new one closes the oldest, so that idle clients cannot lock a
 /// load balancer out.
@@ -40,26 +44,6 @@ const CONNECTION_WITHIN: Duration = Duration::from_secs(5);
 const HEAD_BYTES_MAX: usize = 8 * 1024;
 /// The pause after a failure to listen or to accept.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-
-/// The tickets whose start has succeeded here, until their stop or fence begins. The protocol does not track
-/// that for manual tickets. Clones share it.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Started(Arc<Mutex<BTreeMap<TicketName, Token>>>);
-
-impl Started {
-    /// Records the token under which `ticket` runs, or that it does not run.
-    pub(super) fn set(&self, ticket: &TicketName, token: Option<Token>) {
-        let mut started = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match token {
-            Some(token) => started.insert(ticket.clone(), token),
-            None => started.remove(ticket),
-        };
-    }
-
-    fn token(&self, ticket: &TicketName) -> Option<Token> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(ticket).copied()
-    }
-}
 
 #[derive(Clone)]
 struct Site {
@@ -75,6 +59,8 @@ pub(super) struct Listeners {
     /// The listeners' thread, which starts with the first listener.
     thread: Option<ApiThread>,
     tasks: BTreeMap<SocketAddr, AbortHandle>,
+    /// The sockets that systemd has kept open since the last process, until they are served.
+    kept: BTreeMap<SocketAddr, std::net::TcpListener>,
 }
 
 impl Listeners {
@@ -84,7 +70,10 @@ impl Listeners {
             .route("/standbys/{*ticket}", get(check_standby).options(check_standby))
             .fallback(async || (StatusCode::NOT_FOUND, "ask for /tickets/NAME\n"))
             .with_state(Site { started: started.clone(), handle: handle.clone() });
-        let mut listeners = Self { shared: Arc::clone(shared), router, thread: None, tasks: BTreeMap::new() };
+        let kept = sitegate_sys::take_passed_descriptors().into_iter().map(std::net::TcpListener::from);
+        let kept = kept.filter_map(|socket| Some((socket.local_addr().ok()?, socket))).collect();
+        let mut listeners =
+            Self { shared: Arc::clone(shared), router, thread: None, tasks: BTreeMap::new(), kept };
         listeners.follow_configuration();
         listeners
     }
@@ -93,9 +82,13 @@ impl Listeners {
     /// more.
     pub(super) fn follow_configuration(&mut self) {
         let addresses = &self.shared.configuration.get().local.health_listen;
-        self.tasks
-            .extract_if(.., |address, _| !addresses.contains(address))
-            .for_each(|(_, task)| task.abort());
+        let ended = self.tasks.extract_if(.., |address, _| !addresses.contains(address));
+        let ended = ended.inspect(|(_, task)| task.abort()).map(|(address, _)| address);
+        let unused =
+            self.kept.extract_if(.., |address, _| !addresses.contains(address)).map(|(address, _)| address);
+        ended
+            .chain(unused)
+            .for_each(|address| ServiceManager::from_environment().forget(&stored_name(address)));
         if self.thread.is_none() && !addresses.is_empty() {
             let failed =
                 |error: &io::Error| error!(%error, "cannot answer the health checks of load balancers");
@@ -103,7 +96,8 @@ impl Listeners {
         }
         let Some(thread) = &self.thread else { return };
         for &address in addresses {
-            let listen = || thread.spawn(serve(address, self.router.clone(), Arc::clone(&self.shared)));
+            let kept = self.kept.remove(&address);
+            let listen = || thread.spawn(serve(address, kept, self.router.clone(), Arc::clone(&self.shared)));
             self.tasks.entry(address).or_insert_with(listen);
         }
     }
@@ -147,21 +141,45 @@ impl Site {
     /// Succeeds if this site holds the ticket and has started it.
     async fn serves(&self, ticket: &str) -> Result<(), &'static str> {
         let name = TicketName::new(ticket).map_err(|_| "unknown ticket")?;
-        let snapshot = self.handle.look().await.map_err(|_| "shutting down")?;
+        let run = self.started.look_up(&name).await;
+        // The service runs on while this daemon resumes its lease.
+        if run.and_then(|run| run.inherited_until).is_some_and(|deadline| !deadline.has_passed(now())) {
+            return Ok(());
+        }
+        let snapshot =
+            self.handle.look().await.ok().or_else(|| self.handle.latest()).ok_or("shutting down")?;
         let local = snapshot.ticket(&name).ok_or("unknown ticket")?.local.as_deref();
-        let local = local.filter(|local| local.state == LocalState::Held).ok_or("not held here")?;
+        // A ticket that is being given up serves until its own stop is near.
+        let is_held = |state| state == LocalState::Held || (state == LocalState::Stopping && run.is_some());
+        let local = local.filter(|local| is_held(local.state)).ok_or("not held here")?;
         // A loop that hangs publishes nothing, while the fence daemon keeps the deadline.
         if snapshot.view.deadline(local).is_some_and(|deadline| deadline.has_passed(now())) {
             return Err("lease expired");
         }
-        let has_started =
-            !local.starting && self.started.token(&name).is_some_and(|token| Some(token) == local.token);
+        let has_started = !local.starting && run.is_some_and(|run| Some(run.token) == local.token);
         if has_started { Ok(()) } else { Err("not started") }
     }
 }
 
-async fn serve(address: SocketAddr, router: Router, shared: Arc<Shared>) {
-    let listener = bind(address, &shared).await;
+/// The name under which systemd keeps the socket of `address`.
+fn stored_name(address: SocketAddr) -> String {
+    address.to_string().replace(':', "_")
+}
+
+async fn serve(
+    address: SocketAddr,
+    kept: Option<std::net::TcpListener>,
+    router: Router,
+    shared: Arc<Shared>,
+) {
+    let adopt = |socket: std::net::TcpListener| {
+        socket.set_nonblocking(true).and_then(|()| TcpListener::from_std(socket)).ok()
+    };
+    let listener = match kept.and_then(adopt) {
+        Some(listener) => listener,
+        None => bind(address, &shared).await,
+    };
+    ServiceManager::from_environment().keep(&stored_name(address), listener.as_fd());
     let mut open: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {

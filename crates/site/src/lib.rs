@@ -14,6 +14,7 @@ use sitegate_member::site::SitePort;
 
 mod attributes;
 mod budget;
+mod catch_up;
 mod checks;
 mod convert;
 pub mod departure;
@@ -24,6 +25,7 @@ mod hooks;
 mod link;
 mod node;
 mod nodes;
+mod planned_stops;
 mod plans;
 mod predecessors;
 mod reload;
@@ -33,6 +35,7 @@ mod routes;
 pub mod seat;
 mod site_loop;
 mod spare;
+mod started;
 mod unmanaged;
 
 pub use budget::check;
@@ -53,7 +56,7 @@ pub fn attach(port: SitePort) -> Router {
     let identity =
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
     departure::resume(&configuration.local.runtime_dir, &port.handle);
-    let started = health_check::Started::default();
+    let started = started::Started::default();
     let listeners = health_check::Listeners::start(&shared, &port.handle, &started);
     let routes = reload::router(&port)
         .merge(departure::router(port.handle.clone()))

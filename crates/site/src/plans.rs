@@ -1,7 +1,7 @@
 //! The fence plans in force at all nodes of a site. A node may have missed a reload, so each deputy compares
 //! its plans with those of the active node, and sends the result with its requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -28,6 +28,18 @@ static WIDE_DRIVERS: LazyLock<Vec<(&str, Reach)>> = LazyLock::new(|| {
 
 fn reaches(resource: &ResourceStatus, reach: Reach) -> bool {
     resource.plan.levels.iter().any(|level| WIDE_DRIVERS.contains(&(level.as_str(), reach)))
+}
+
+/// The resources whose back ends catch up before a hand-over.
+pub(crate) fn replicas(status: &Status) -> BTreeSet<Name> {
+    let backends = sitegate_backend::drivers::registry();
+    let drivers = Vec::from_iter(
+        backends.entries().map(Entry::descriptor).filter(|it| it.catches_up).map(|it| it.name),
+    );
+    let is_replica = |resource: &&ResourceStatus| {
+        resource.plan.levels.iter().flat_map(|level| level.split('+')).any(|driver| drivers.contains(&driver))
+    };
+    status.resources.iter().filter(is_replica).map(|resource| resource.name.clone()).collect()
 }
 
 /// Whether the resource may run on any node of the cluster.
@@ -75,13 +87,18 @@ pub(crate) fn in_force(status: &Status, deputies: &Deputies) -> BTreeMap<Name, F
     let excess = reports.iter().flatten().map(|report| report.excess).max().unwrap_or_default();
     let unconfirmed = reports.contains(&None);
     let fencing = |resource: &ResourceStatus| match status.worst_case(resource) {
-        within if spans_cluster(&resource) => {
-            Fencing { within: within + excess, unconfirmed, is_local: false, is_void: false }
-        }
+        within if spans_cluster(&resource) => Fencing {
+            within: within + excess,
+            unconfirmed,
+            is_local: false,
+            is_void: false,
+            failover_after: None,
+        },
         within => Fencing {
             within,
             unconfirmed: false,
             is_void: false,
+            failover_after: None,
             is_local: status.nodes.len() < 2 && !reaches(resource, Reach::Nodes),
         },
     };

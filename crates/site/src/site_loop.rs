@@ -20,7 +20,7 @@ use sitegate_member::journal::content::{
 use sitegate_member::journal::{Content, Draft, Moment};
 use sitegate_member::site::{Lookout, OwnProblem, SiteFacts, SitePort, SiteTask};
 use sitegate_member::state::settings::late_plans;
-use sitegate_member::state::shared::TrialCheck;
+use sitegate_member::state::shared::{CatchUp, TrialCheck};
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
 use sitegate_sans_io::SitePump;
 use sitegate_sans_io::site::ActionError;
@@ -29,21 +29,27 @@ use sitegate_sans_io::site::{
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet, spawn_blocking, yield_now};
+use tokio::time::{Instant, sleep_until};
 use tracing::{error, info, warn};
 
 use super::attributes::{SiteAttributes, forward};
 use super::budget::{self, Errors};
+use super::catch_up::CatchUps;
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
 use super::findings::FenceFindings;
-use super::health_check::{Listeners, Started};
+use super::health_check::Listeners;
 use super::hooks::{Launchers, Run};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
-use super::plans::{in_force, resetting};
+use super::planned_stops::PlannedStops;
+use super::plans::{in_force, replicas, resetting};
 use super::predecessors::Predecessors;
+use super::started::Started;
 use super::unmanaged::Unmanaged;
 use super::{requests, spare};
+
+mod leaving;
 
 /// How many orders or answers are handled before yielding to the member's loop, which shares this thread.
 const AT_ONCE: usize = 1024;
@@ -75,6 +81,11 @@ pub(super) struct SiteLoop {
     /// The ends of stops that are held back to spare the host.
     spared: BTreeMap<TicketName, AbortHandle>,
     released: Replies<(Line, Order, OrderOutcome)>,
+    planned: PlannedStops,
+    catch_ups: CatchUps,
+    /// The requests to catch up before a move.
+    moves: mpsc::Receiver<CatchUp>,
+    caught_up: Replies<leaving::Leases>,
     started: Started,
     health_listeners: Listeners,
     link: Option<Link>,
@@ -132,6 +143,8 @@ impl SiteLoop {
     ) -> Self {
         let (ask, trials) = mpsc::channel(WAITING_MAX);
         port.shared.trial_checks.set(ask).expect("a process attaches one site");
+        let (ask, moves) = mpsc::channel(WAITING_MAX);
+        port.shared.catch_ups.set(ask).expect("a process attaches one site");
         let (client, fenced) = watch::channel(None);
         Self {
             lookout: Lookout::new(&port),
@@ -146,6 +159,10 @@ impl SiteLoop {
             may_reset: BTreeSet::new(),
             spared: BTreeMap::new(),
             released: mpsc::unbounded_channel(),
+            planned: PlannedStops::default(),
+            catch_ups: CatchUps::default(),
+            moves,
+            caught_up: mpsc::unbounded_channel(),
             started,
             health_listeners,
             link: None,
@@ -243,6 +260,7 @@ impl SiteLoop {
         }
         let mut work = Vec::new();
         let mut answers = Vec::new();
+        let stop_at = self.planned.next_due();
         tokio::select! {
             told = send_next(&self.events, &mut self.outbox), if !self.outbox.is_empty() => return told,
             count = self.port.work.recv_many(&mut work, AT_ONCE) => {
@@ -273,6 +291,11 @@ impl SiteLoop {
                 }
             }
             Some((line, order, answer)) = self.released.1.recv() => self.pump.answered(line, order, answer),
+            Some(request) = self.moves.recv() => self.catch_up_for_move(request),
+            Some(leases) = self.caught_up.1.recv() => self.caught_up(&leases),
+            () = sleep_until(stop_at.unwrap_or_else(Instant::now)), if stop_at.is_some() => {
+                self.planned.take_due(Instant::now()).into_iter().for_each(|stop| self.pass_on(stop));
+            }
             () = self.findings.changed() => self.findings_changed(),
             () = self.unmanaged.due() => self.findings_changed(),
             () = self.nodes.deputies.plans_changed() => {
@@ -287,7 +310,8 @@ impl SiteLoop {
 
     fn take_on(&mut self, work: SiteTask) {
         match work {
-            SiteTask::Order(order) => self.pump.order(order),
+            SiteTask::Order(order) => self.order(order),
+            SiteTask::Leaving(ticket, why) => self.leaving(&ticket, why),
             SiteTask::Predecessor(ticket, token, proof) => self.predecessors.set(ticket, token, proof),
             SiteTask::Check(ticket, check) => self.pump.check(ticket, check),
             SiteTask::Attributes(ticket, attributes) => {
@@ -305,7 +329,7 @@ impl SiteLoop {
             SiteAction::Renew(line, renewals) => self.renew(line, renewals),
             SiteAction::Check(ticket, check) => self.check(ticket, check),
             SiteAction::Watch(ticket, token) => {
-                self.started.set(&ticket, Some(token));
+                self.started.begin(&ticket, token);
                 self.begin_checking(&ticket, token);
             }
             SiteAction::FailsOver(ticket) => {
@@ -318,7 +342,7 @@ impl SiteLoop {
                 self.note_unhealthy(&ticket, &why, running_at_ns);
             }
             SiteAction::Unwatch(ticket) => {
-                self.started.set(&ticket, None);
+                self.started.end(&ticket);
                 self.checking.remove(&ticket);
             }
             SiteAction::Complain(order, why) => requests::complain(&order, &why),
@@ -369,6 +393,7 @@ impl SiteLoop {
 
     fn linked(&mut self, line: Line, linked: Linked) {
         let Linked { client, events, status } = linked;
+        self.started.inherit(&status);
         self.learn(&status);
         self.findings.follow(self.port.shared.configuration.get().local.fence_socket.clone());
         let forwarding = forward(client.clone(), &self.attributes);
@@ -430,7 +455,10 @@ impl SiteLoop {
         let configuration = self.port.shared.configuration.get();
         let mut runnable = in_force(status, &self.nodes.deputies);
         self.late = late_plans(&configuration.formation, &runnable);
-        runnable.iter_mut().for_each(|(name, fencing)| fencing.is_void = self.errors.void.contains_key(name));
+        for (name, fencing) in &mut runnable {
+            fencing.is_void = self.errors.void.contains_key(name);
+            fencing.failover_after = self.errors.failover_after.get(name).copied();
+        }
         let unfenced = status.resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
         let site = &configuration.local.name;
         let wanted = configuration.formation.tickets.iter().filter(|(_, terms)| !terms.never.contains(site));
@@ -464,6 +492,8 @@ impl SiteLoop {
                 .map(|it| it.name.clone())
                 .collect(),
             resetting: resetting(status),
+            replicas: replicas(status),
+            catching_up: self.port.shared.site().catching_up.clone(),
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
             node: status.node.clone().unwrap_or_default(),
@@ -477,7 +507,7 @@ impl SiteLoop {
     fn review(&mut self) {
         let late = self.late.keys().cloned().map(SiteFault::NotReady);
         let own = late.chain(self.is_store_failed.then_some(SiteFault::CannotArm));
-        let mut causes = self.findings.causes();
+        let mut causes = self.findings.causes(&self.port.shared.settings.get().dependencies);
         causes.retain(
             |cause| !matches!(cause, SiteFault::FailoverDue(ticket, _) | SiteFault::RestartDue(ticket, _) if self.unmanaged.contains(ticket)),
         );
@@ -486,7 +516,7 @@ impl SiteLoop {
 
     fn all_findings(&self) -> Vec<OwnProblem> {
         let site = self.port.shared.configuration.get().local.name.to_string();
-        let mut findings = self.findings.problems(&site);
+        let mut findings = self.findings.problems(&site, &self.port.shared.settings.get().dependencies);
         findings.iter_mut().for_each(|finding| self.unmanaged.reword(finding, &site));
         findings.extend(self.errors.problems(&site));
         findings.extend_from_slice(&self.obstacles);
@@ -536,6 +566,9 @@ impl SiteLoop {
         let name = notice.resource().clone();
         self.record(&name, notice);
         self.time_fence(notice);
+        if matches!(notice, Notice::Fencing { .. }) {
+            self.started.end(&name);
+        }
         let notice = match notice {
             Notice::Receipt(receipt) => PumpNotice::Receipt(name, receipt.token),
             Notice::Fencing { reason, .. } if *reason == Reason::stray() => PumpNotice::Stray(name),
@@ -691,7 +724,7 @@ impl SiteLoop {
 
     fn note_unhealthy(&mut self, ticket: &TicketName, why: &str, running_at_ns: Option<u64>) {
         self.checking.remove(ticket);
-        self.started.set(ticket, None);
+        self.started.end(ticket);
         let text = format!("{ticket} failed its health check: {why}");
         self.note(
             Some(ticket),

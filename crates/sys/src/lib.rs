@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::{CString, OsStr, OsString, c_char, c_int};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -73,6 +73,23 @@ pub fn repeat_early_hangup() {
     if HAS_HUNG_UP.swap(false, Ordering::Relaxed) {
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::HUP);
     }
+}
+
+/// Takes the descriptors that the service manager has passed to this process (sd_listen_fds(3)). Only the first
+/// call gets them.
+pub fn take_passed_descriptors() -> Vec<OwnedFd> {
+    const FIRST: c_int = 3;
+    static ARE_TAKEN: AtomicBool = AtomicBool::new(false);
+    let number = |name| std::env::var(name).ok()?.parse::<u32>().ok();
+    let is_meant =
+        number("LISTEN_PID") == Some(std::process::id()) && !ARE_TAKEN.swap(true, Ordering::Relaxed);
+    let count = number("LISTEN_FDS").filter(|_| is_meant).unwrap_or(0);
+    // SAFETY: the manager has opened these numbers for this very process, nothing else in it owns them, and they
+    // are taken once. `fcntl` fails for a number that is not open, which is then left alone.
+    let take = |fd| unsafe {
+        (libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) == 0).then(|| OwnedFd::from_raw_fd(fd))
+    };
+    (FIRST..).take(count as usize).map_while(take).collect()
 }
 
 /// Gives the pages that the allocator has free back to the kernel (malloc_trim(3)); by itself glibc does that

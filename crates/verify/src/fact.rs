@@ -286,6 +286,7 @@ impl Read {
             | Content::RestartsHere(_)
             | Content::FenceReloaded(_)
             | Content::HostReset(_)
+            | Content::CaughtUp(_)
             | Content::FenceDown(_)
             | Content::Fencing(_)
             | Content::FenceLevelFailed(_)

@@ -1,6 +1,6 @@
 //! Events as lines for people, in local time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -28,6 +28,19 @@ pub(crate) fn line_in(event: &Event, zone: &TimeZone, is_exact: bool) -> String 
         _ => format!("{at} {text}"),
     };
     one_line(&line).into_owned()
+}
+
+/// `events`, with one line for each incident of a group.
+pub(super) fn with_incidents_folded(mut events: Vec<Event>) -> Vec<Event> {
+    let mut incidents = BTreeSet::new();
+    for event in &mut events {
+        if let Some(incident) = event.incident.take() {
+            event.text = incident.text;
+            incidents.insert(event.id.clone());
+        }
+    }
+    events.retain(|event| event.part_of.as_ref().is_none_or(|id| !incidents.contains(id)));
+    events
 }
 
 /// `events`, with the end of each problem folded into the line of its start.

@@ -1,5 +1,7 @@
 //! A status as text.
 
+use std::collections::BTreeMap;
+
 use jiff::{Timestamp, Zoned};
 use sitegate_api::postgres::{Database, ServerRole, size, unreplayed};
 use sitegate_api::{
@@ -244,7 +246,7 @@ fn tickets(status: &Status, is_overview: bool) -> String {
         return text;
     }
     let mut table = Table::new(&["TICKET", "HOLDER", "TOKEN", "DESIRED", "STATE"]);
-    for ticket in &status.tickets {
+    for ticket in by_group(&status.tickets) {
         // The state of a member that does not vote may be stale.
         let is_unknown = ticket.wanted == Wanted::Unset && status.standing != Standing::Voting;
         let is_member = |name: &String| status.members.iter().any(|member| member.name == *name);
@@ -268,6 +270,20 @@ fn tickets(status: &Status, is_overview: bool) -> String {
         ]);
     }
     format!("{text}{}{table}", if text.is_empty() { "" } else { "\n" })
+}
+
+/// `tickets`, with each one's followers directly after it.
+fn by_group(tickets: &[TicketStatus]) -> Vec<&TicketStatus> {
+    let leaders: BTreeMap<&String, &String> =
+        tickets.iter().filter_map(|it| Some((&it.ticket, it.with.as_ref()?))).collect();
+    let mut sorted = Vec::from_iter(tickets);
+    sorted.sort_by_cached_key(|ticket| {
+        let chain = std::iter::successors(Some(&ticket.ticket), |name| leaders.get(name).copied());
+        let mut path = Vec::from_iter(chain.take(leaders.len() + 1));
+        path.reverse();
+        path
+    });
+    sorted
 }
 
 /// The servers of the replicated tickets. An overview has all pairs, even if it only counts their tickets.
@@ -346,6 +362,9 @@ fn held_state(ticket: &TicketStatus, holder: &str, status: &Status) -> String {
 
 fn desired(ticket: &TicketStatus) -> String {
     match (&ticket.wanted, &ticket.preferred) {
+        (Wanted::Managed, _) if let Some(leader) = &ticket.with => {
+            format!("with {leader}{}", if ticket.critical { ", critical" } else { "" })
+        }
         (Wanted::Managed, Some(site)) => format!("prefers {site}"),
         (Wanted::Managed, None) => "any site".to_owned(),
         (Wanted::Unset, _) => "never granted".to_owned(),

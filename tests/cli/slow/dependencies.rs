@@ -19,17 +19,29 @@ with = \"db\"
 after = \"db\"
 ";
 
-/// Every hook appends a line to the file `hooks`, which all hosts share.
 fn formation() -> Formation {
+    formation_with(TICKETS, "")
+}
+
+/// Every hook appends a line to the file `hooks`, which all hosts share. It fails while its host has a file with the
+/// names of the hook and the ticket, such as `start-app`.
+fn formation_with(tickets: &str, hooks: &str) -> Formation {
     let resource = |ticket: &str| {
         let hook = |key: &str| {
-            let script = format!("echo {key} {ticket} {{name}} >>{{host}}/../hooks");
+            let script = format!(
+                "echo {key} {ticket} {{name}} >>{{host}}/../hooks; ! test -e {{host}}/{key}-{ticket}"
+            );
             format!("{key} = {{ command = [\"/bin/sh\", \"-c\", \"{script}\"], within = \"60s\" }}\n")
         };
         format!("[resource.{ticket}]\nfence = []\nunfenced = true\n{}{}", hook("start"), hook("stop"))
     };
     let resources = ["db", "app", "web"].map(resource).concat();
-    Formation::start_with(Setup { tickets: TICKETS.into(), resources, ..Setup::default() })
+    Formation::start_with(Setup {
+        tickets: tickets.into(),
+        hooks: hooks.into(),
+        resources,
+        ..Setup::default()
+    })
 }
 
 /// Waits for the next hooks, which must be exactly these.
@@ -100,4 +112,41 @@ fn no_takeover_is_forecast_for_a_ticket_that_would_wait_for_one_that_stays_behin
     wait_for_output(&formation, "lyon", "status web", 0, &["lyon takes over"]);
     formation.ok("paris", "pause db");
     wait_for_output(&formation, "lyon", "status web", 0, &["it waits for db, which is paused"]);
+}
+
+#[test]
+fn move_fails_with_a_follower_and_status_names_the_cure() {
+    let formation = formation();
+    formation.ok("paris", "grant app --site paris --wait-started");
+    formation.write("lyon/start-app", "");
+    formation.fails("tiebreak", "move db --to lyon", 7, &["app failed to start at lyon"]);
+    let cure = "`sitegate move db --to paris` would start it there";
+    wait_for("the cure", || formation.run("tiebreak", "status").out.contains(cure).then_some(()));
+
+    formation.ok("tiebreak", "move db --to paris");
+    assert!(fs::read_to_string(formation.path("hooks")).unwrap().ends_with("start app paris\n"));
+    let moves = |line: &str| formation.ok("lyon", line).matches(" moved ").count();
+    wait_for("a line for each move", || (moves("history") == 2).then_some(()));
+    assert!(formation.ok("lyon", "history").contains("; followed by app; down for "));
+    assert_eq!(formation.ok("lyon", "history --events").matches("\"kind\":\"moved\"").count(), 4);
+    let status = formation.run("lyon", "status").out;
+    let tickets = status.lines().skip_while(|line| !line.starts_with("TICKET")).skip(1);
+    assert!(tickets.filter_map(|line| line.split(' ').next()).eq(["db", "app", "web"]), "{status}");
+}
+
+#[test]
+fn group_returns_by_itself_if_a_critical_follower_does_not_start() {
+    let formation = formation_with(&TICKETS.replace("with = ", "critical = true\nwith = "), "");
+    formation.ok("paris", "grant app --site paris --wait-started");
+    formation.write("lyon/start-app", "");
+    // The move fails either way: app has failed, or lyon has given db up again.
+    assert_eq!(formation.run("tiebreak", "move db --to lyon").code, Some(7));
+    wait_for_output(
+        &formation,
+        "tiebreak",
+        "history db",
+        0,
+        &["lyon → paris", "a critical follower does not run"],
+    );
+    formation.ok("paris", "grant app --site paris --wait-started");
 }

@@ -94,6 +94,48 @@ fn it_passes_from_the_end_of_the_start_to_the_beginning_of_the_stop() {
 }
 
 #[test]
+fn it_passes_across_a_restart_and_fails_before_a_delayed_stop() {
+    let fixture = Fixture::new();
+    let port = free_port();
+    fixture.write_tickets("[ticket.db]\nexpire = \"10m\"\nacquire-after = \"5s\"\n");
+    fixture.write_member("paris", "stop-delay = \"10m\"");
+    prepend(&fixture, "paris", &format!("health-listen = \"127.0.0.1:{port}\""));
+    let stopped = fixture.of("paris", "stopped");
+    let fenced = format!(
+        "state-dir = \"fstate\"\nruntime-dir = \"frun\"\n[resource.db]\nfence = []\nunfenced = true\n\
+         start = {{ command = [\"/bin/true\"], within = \"1m\" }}\n\
+         stop = {{ command = [\"/bin/touch\", {stopped:?}], within = \"1m\" }}\n"
+    );
+    fs::write(fixture.of("paris", "fenced.toml"), fenced).unwrap();
+    let _fenced = SITES.map(|site| fixture.start_fenced(site));
+    let daemons = SITES.map(|site| fixture.start(site));
+    SITES.iter().for_each(|site| fixture.wait_until_voting(site));
+    let give = |command| fixture.give("paris", &command)["event"].clone();
+    wait_for("the fence daemon", || {
+        (fixture.get("paris", "/v1/status").json()["fence"] == "up").then_some(())
+    });
+    assert_eq!(give(json!({ "command": "grant", "ticket": "db", "site": "paris" })), "done");
+    expect(port, "GET /tickets/db", "200 started");
+
+    // Without a quorum, the new process cannot resume the lease.
+    drop(daemons);
+    let _paris = fixture.start("paris");
+    assert_eq!(wait_for("the health check", || ask(port, "GET /tickets/db")), "200 started");
+    let _lyon = fixture.start("lyon");
+    wait_for("the lease", || {
+        let local = &fixture.get("paris", "/v1/status").json()["tickets"][0]["local"];
+        (local["state"] == "held" && local["starting"] == false).then_some(())
+    });
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| give(json!({ "command": "revoke", "ticket": "db" })));
+        expect(port, "GET /tickets/db", "503 not held here");
+        assert_eq!(give(json!({ "command": "revoke", "ticket": "db", "no_stop": true })), "done");
+    });
+    assert!(!stopped.exists());
+}
+
+#[test]
 fn a_wrong_address_is_refused() {
     let fixture = Fixture::new();
     for (written, cause) in [

@@ -73,6 +73,7 @@ impl Settings for Postgres {
         hook: Some(HookSyntax { key: "postgres", example: "\"/var/lib/postgresql/15/main\"" }),
         public_keys: "postgres data-dir password-file mode max-lag standby-timeout discard-diverged max-rate owner \
             bin-dir config-file",
+        catches_up: true,
         ..Descriptor::new(
             "postgres",
             &[
@@ -301,6 +302,11 @@ impl Backend for PostgresBackend {
             attempt.within = attempt.within.saturating_sub(began.elapsed());
             hook.succeed("promote", attempt).await.map(drop)
         })
+    }
+
+    fn catch_up(&self, hook: &Postgres, attempt: Attempt) -> Outcome<()> {
+        let done = hook.succeed("catch-up", attempt);
+        Box::pin(async { done.await.map(drop) })
     }
 
     fn stop(&self, hook: &Postgres, attempt: Attempt) -> Outcome<()> {

@@ -56,6 +56,7 @@ impl Settings for Replica {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "replica", example: "\"/var/lib/mysql\"" }),
         public_keys: "replica directory recipe max-lag standby-timeout",
+        catches_up: true,
         ..Descriptor::new("replica", &["directory", "recipe", "max-lag", "standby-timeout", "settings"])
     };
 
@@ -165,6 +166,11 @@ impl Backend for ReplicaBackend {
 
     fn start(&self, hook: &Replica, attempt: Attempt) -> Outcome<()> {
         let done = hook.succeed("start", attempt);
+        Box::pin(async { done.await.map(drop) })
+    }
+
+    fn catch_up(&self, hook: &Replica, attempt: Attempt) -> Outcome<()> {
+        let done = hook.succeed("catch-up", attempt);
         Box::pin(async { done.await.map(drop) })
     }
 

@@ -12,6 +12,9 @@ pub const MONITOR: &str = "monitor";
 /// The name of [`Role::Announce`].
 pub const ANNOUNCE: &str = "announce";
 
+/// The name of [`Role::CatchUp`].
+pub const CATCH_UP: &str = "catch-up";
+
 /// The purpose of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -20,6 +23,8 @@ pub enum Role {
     /// Directs clients to this site. It runs outside the resource's containment, and its output is not
     /// logged.
     Announce,
+    /// Prepares a hand-over. It runs outside the resource's containment, so that no fence waits for it.
+    CatchUp,
     /// Stops the resource gracefully.
     Stop,
     /// Checks a started resource. It runs outside the resource's containment, and its output is not logged.
@@ -67,6 +72,7 @@ impl Role {
             Self::Start(0) => "start".to_owned(),
             Self::Start(step) => format!("start-{step}"),
             Self::Announce => ANNOUNCE.to_owned(),
+            Self::CatchUp => CATCH_UP.to_owned(),
             Self::Stop => "stop".to_owned(),
             Self::Monitor => MONITOR.to_owned(),
             Self::Check(slot) => format!("{CHECK_PREFIX}{slot}"),

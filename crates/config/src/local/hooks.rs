@@ -16,6 +16,7 @@ const CHECK_WITHIN_DEFAULT: Period = Period::from_secs(5);
 const CHECK_FAILURES_DEFAULT: NonZeroU32 = NonZeroU32::new(3).expect("3 is not 0");
 const CHECK_HOLD_DEFAULT: Period = Period::from_secs(600);
 const CHECK_HOLD_MAX: Period = Period::from_secs(30 * 24 * 3600);
+const STOP_DELAY_MAX: Period = Period::from_secs(600);
 
 /// The hooks of one ticket on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub struct LocalTicket {
     pub checks: Vec<Check>,
     /// How long this site declines the ticket after its check has failed.
     pub check_hold: Duration,
+    /// The time from the first failed health check of load balancers to a planned stop.
+    pub stop_delay: Option<Duration>,
 }
 
 impl LocalTicket {
@@ -65,6 +68,7 @@ pub(super) struct LocalTicketEntry {
     before_acquire: Option<CheckEntry>,
     check: Option<CheckEntry>,
     check_hold: Option<Spanned<Period>>,
+    stop_delay: Option<Spanned<Period>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -101,7 +105,18 @@ impl LocalTicketEntry {
             .extend(self.check.map(|check| {
                 check.resolve((CHECK_EVERY_DEFAULT, CHECK_WITHIN_DEFAULT), source, diagnostics)
             }));
-        LocalTicket { before_acquire, checks, check_hold: hold }
+        let stop_delay = self.stop_delay.filter(|delay| !delay.get_ref().get().is_zero());
+        if let Some(long) = stop_delay.as_ref().filter(|delay| *delay.get_ref() > STOP_DELAY_MAX) {
+            let cause = format!("{} exceeds the limit of {STOP_DELAY_MAX}", long.get_ref());
+            let hint = "load balancers usually need a few seconds, as in stop-delay = \"2s\"";
+            diagnostics.add(Diagnostic::at(source, long.span(), cause).hint(hint));
+        }
+        LocalTicket {
+            before_acquire,
+            checks,
+            check_hold: hold,
+            stop_delay: stop_delay.map(|it| it.get_ref().get()),
+        }
     }
 }
 

@@ -208,8 +208,10 @@ impl Shared {
         }
         let waiting = queue.waiting.pop_front()?;
         // A test of a plan fences nothing, leaves nothing running, and may hang.
-        let counts =
-            !matches!(waiting.job.role, Role::Trial { .. } | Role::Monitor | Role::Announce | Role::Check(_));
+        let counts = !matches!(
+            waiting.job.role,
+            Role::Trial { .. } | Role::Monitor | Role::Announce | Role::CatchUp | Role::Check(_)
+        );
         queue.under_way = counts.then(|| (waiting.number, waiting.job.resource.clone()));
         Some(waiting)
     }

@@ -46,6 +46,7 @@ use super::socket::queries::{EACH_MAX, Queries, Question};
 use super::socket::requester::Requester;
 use super::socket::status::StatusSource;
 use super::supervision::announcer::Announcer;
+use super::supervision::catch_up::CatchUps;
 use super::supervision::failed_starts::FailedStarts;
 use super::supervision::failed_tests::FailedTests;
 use super::supervision::monitor::{Monitor, span};
@@ -78,6 +79,7 @@ pub(super) struct Core {
     pub(super) status_checks: StatusChecks,
     pub(super) site_checks: SiteChecks,
     pub(super) plan_tries: PlanTries,
+    pub(super) catch_ups: CatchUps,
     pub(super) monitor: Monitor,
     pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
@@ -157,6 +159,7 @@ impl Core {
                 self.site_checks.end(requester.client, number);
                 self.reply(requester, &reply);
             }
+            Completion::CaughtUp(requester, failed) => self.reply(requester, &Reply::Stopped { failed }),
             Completion::Tried(requester, tried) => {
                 self.plan_tries.end(&tried, &mut self.findings);
                 self.reply(requester, &Reply::Stopped { failed: tried.failure });
@@ -252,6 +255,9 @@ impl Core {
     fn begin(&mut self, order: Directive) {
         if let Directive::Kill { resource, .. } | Directive::Start { resource, .. } = &order {
             self.plan_tries.cancel(resource, &mut self.findings);
+        }
+        if let Directive::Kill { resource, .. } | Directive::Stop { resource, .. } = &order {
+            self.catch_ups.cancel(resource);
         }
         let config = &self.plans.config;
         let site = &self.site;
@@ -670,6 +676,18 @@ impl Core {
                     self.runs.predecessors.insert(resource, (token, predecessor));
                 }
                 Some(Reply::Stopped { failed: None })
+            }
+            site::Request::CatchUp { resource, token, within_ms } if rights == Rights::Everything => {
+                match self.pump.view(&resource).map(|view| view.state) {
+                    Some(State::Armed { token: armed, activity: Activity::Started, .. })
+                        if armed == token =>
+                    {
+                        let definition = &self.plans.config.resources[&resource];
+                        let asked = (resource, token, std::time::Duration::from_millis(within_ms));
+                        self.catch_ups.begin(requester, asked, definition, &launcher, &self.runs.done)
+                    }
+                    _ => Some(Reply::refused(Refusal::NotArmed)),
+                }
             }
             site::Request::TryPlan { resource, token, why } if rights == Rights::Everything => {
                 match self.pump.view(&resource).map(|view| view.state) {

@@ -1,6 +1,7 @@
 //! Checks of services, plans and the host, and the announcements of started services.
 
 pub(super) mod announcer;
+pub(super) mod catch_up;
 pub(super) mod failed_starts;
 pub(super) mod failed_tests;
 pub(super) mod monitor;

@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout, timeout_at};
 use wildmatch::WildMatch;
 
+use super::catch_up;
 use super::conditions;
 use super::error::ApiError;
 use super::state::Api;
@@ -104,7 +105,6 @@ pub(super) async fn give(
         api.may_forget(one.chain(many.iter().map(|(ticket, _)| ticket.clone()))).await?;
     }
     let caller = caller(&who, &headers, asked.reason.as_deref(), asked.request)?;
-    let request = caller.request;
     let until = deadline(asked.timeout_ms);
     let (lines, response) = lines();
     lines.keep_alive_if_asked(&headers);
@@ -119,6 +119,8 @@ pub(super) async fn give(
             return Ok(response);
         }
     };
+    let catches_up = asked.command == Kind::Move && !asked.force && !asked.dry_run;
+    let holders = if catches_up { catch_up::holders(&api, &all).await? } else { BTreeSet::new() };
     if asked.dry_run {
         let one = command.ticket().map(|ticket| (ticket.clone(), command.clone()));
         let commands = if many.is_empty() { Vec::from_iter(one) } else { many };
@@ -137,13 +139,55 @@ pub(super) async fn give(
         });
     } else if let Some(refusal) = conditional::needs_upgrade(&api, &asked).await? {
         tokio::spawn(async move { lines.write(&refusal).await });
-    } else if many.len() > 1 {
+    } else if holders.is_empty() {
+        submit(api, lines, (command, many), (caller, notes), until).await?;
+    } else {
+        tokio::spawn(async move {
+            let all =
+                Vec::from_iter(many.iter().map(|(_, it)| it).chain(many.is_empty().then_some(&command)));
+            let caught_up = tokio::select! {
+                caught_up = catch_up::before_move(&api, &asked, holders, until, (&lines, caller.request)) => caught_up,
+                () = lines.closed() => return,
+            };
+            let notes = match caught_up {
+                // Much may have changed meanwhile.
+                Ok(true) => stops::judge(&api, &asked, &all).await.unwrap_or(Ok(notes)),
+                Ok(false) => Ok(notes),
+                Err(refusal) => Err(refusal),
+            };
+            let last = match notes {
+                Ok(notes) => {
+                    match submit(api, lines.clone(), (command, many), (caller, notes), until).await {
+                        Ok(()) => return,
+                        Err(_) => Progress::Timeout {
+                            text: "this member is shutting down; nothing was changed".into(),
+                        },
+                    }
+                }
+                Err(refusal) => refusal,
+            };
+            lines.write(&last).await;
+        });
+    }
+    Ok(response)
+}
+
+/// Hands `command` to the protocol, or else `many` if those are several, and reports to `lines` in the background.
+async fn submit(
+    api: Arc<Api>,
+    lines: Lines,
+    (command, many): (Command, Vec<(TicketName, Command)>),
+    (caller, notes): (Caller, Vec<Progress>),
+    until: Instant,
+) -> Result<(), ApiError> {
+    if many.len() > 1 {
         tokio::spawn(Many::new(api, lines, many, until).follow(caller, notes));
     } else {
+        let request = caller.request;
         let (id, replies) = api.begin(command.clone(), caller).await?;
         tokio::spawn(Watched { api, lines, id, command, request, notes, until }.follow(replies));
     }
-    Ok(response)
+    Ok(())
 }
 
 pub(super) async fn check(

@@ -3,11 +3,13 @@
 //! Only the site itself knows. Its reports to the other members lag, so a member that is asked about another
 //! site forwards the request.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Extension, State};
 use sitegate_api::{Starts, StartsQuery};
+use sitegate_assess::{Facts, Obstacle, Outcome};
 use sitegate_protocol::{LocalState, MemberId, TicketName, TicketView, Token};
 
 use super::error::ApiError;
@@ -21,6 +23,23 @@ pub(super) async fn starts(
     Extension(who): Extension<Who>,
     ApiQuery(query): ApiQuery<StartsQuery>,
 ) -> Result<Json<Starts>, ApiError> {
+    at_site(&api, &who, &query, false).await
+}
+
+pub(super) async fn group_starts(
+    State(api): State<Arc<Api>>,
+    Extension(who): Extension<Who>,
+    ApiQuery(query): ApiQuery<StartsQuery>,
+) -> Result<Json<Starts>, ApiError> {
+    at_site(&api, &who, &query, true).await
+}
+
+async fn at_site(
+    api: &Api,
+    who: &Who,
+    query: &StartsQuery,
+    with_followers: bool,
+) -> Result<Json<Starts>, ApiError> {
     let names = &api.shared.names;
     let unknown = || {
         let error = format!("no member is named `{}`", query.site.escape_debug());
@@ -28,12 +47,13 @@ pub(super) async fn starts(
     };
     let site = names.id(&query.site).ok_or_else(unknown)?;
     if site == names.me() {
-        return api.own_starts(&query).await.map(Json);
+        return api.own_starts(query, with_followers).await.map(Json);
     }
     // A request is forwarded only once, so that members with different configurations cannot pass it in a
     // circle.
     let peer = api.peer(site).filter(|_| !who.is_member()).ok_or_else(unknown)?;
-    peer.starts(&query).await.map(Json).map_err(|error| {
+    let answer = if with_followers { peer.group_starts(query) } else { peer.starts(query) };
+    answer.await.map(Json).map_err(|error| {
         let text = format!("cannot ask {} whether its services have started: {error}", query.site);
         if error.is_not_found() {
             ApiError::not_found(text, "upgrade sitegate at that site")
@@ -44,25 +64,40 @@ pub(super) async fn starts(
 }
 
 impl Api {
-    async fn own_starts(&self, query: &StartsQuery) -> Result<Starts, ApiError> {
+    async fn own_starts(&self, query: &StartsQuery, with_followers: bool) -> Result<Starts, ApiError> {
         let names = &self.shared.names;
         let selection = Selection::parse(query.ticket.as_deref(), None, None, names)?;
         let observed = self.look().await?;
         let mut starts = Starts::default();
         let mut worst = None;
-        for (name, ticket) in selection.page(&observed.snapshot, None, None).tickets {
+        let snapshot = &observed.snapshot;
+        let named = BTreeSet::from_iter(
+            selection.page(snapshot, None, None).tickets.into_iter().map(|(name, _)| name),
+        );
+        let outlook = with_followers.then(|| self.outlook(&observed)).transpose()?;
+        let facts = outlook.as_ref().map(|outlook| outlook.facts(snapshot));
+        let followers = facts
+            .iter()
+            .flat_map(|facts| named.iter().flat_map(move |name| facts.awaited_followers(name, names.me())));
+        let all: BTreeSet<&TicketName> = followers.chain(named.iter().copied()).collect();
+        for (name, ticket) in all.into_iter().filter_map(|name| Some((name, snapshot.tickets.get(name)?))) {
             // The result of a start is recorded before its end, so it is read after the end.
             let is_starting = self.shared.manual_start(name) == Some(ticket.view.ownership.token());
             let stage = match Stage::of(&ticket.view, names.me(), self.shared.failed_start(name)) {
                 Stage::Started if is_starting => Stage::Starting,
                 Stage::Started => self.why_service_down(name, &observed).map_or(Stage::Started, Stage::Down),
+                Stage::GivenUp(error)
+                    if let Some(facts) = facts.as_ref().filter(|_| !named.contains(name)) =>
+                {
+                    Stage::of_free_follower(facts, name, names.me(), error)
+                }
                 stage => stage,
             };
             match stage {
                 Stage::Started => continue,
                 Stage::Starting => starts.starting += 1,
                 Stage::Down(_) | Stage::Failed(_) => starts.failed += 1,
-                Stage::GivenUp(_) => starts.given_up += 1,
+                Stage::Hindered(_) | Stage::GivenUp(_) => starts.given_up += 1,
             }
             if worst.as_ref().is_none_or(|(worst, _)| stage > *worst) {
                 worst = Some((stage, name));
@@ -70,7 +105,9 @@ impl Api {
         }
         if let Some((stage, ticket)) = worst {
             starts.ticket = Some(ticket.to_string());
-            starts.text = stage.describe(&query.site, ticket);
+            let is_complete = matches!(stage, Stage::Starting | Stage::Down(_));
+            let cure = facts.filter(|_| !is_complete).map(|facts| facts.cure(ticket));
+            starts.text = stage.describe(&query.site, ticket) + &cure.unwrap_or_default();
         }
         Ok(starts)
     }
@@ -87,6 +124,8 @@ enum Stage {
     Failed(String),
     /// The site has given the ticket up. The text is the error, if the last start has failed.
     GivenUp(Option<String>),
+    /// The site cannot acquire this follower, for this reason.
+    Hindered(String),
 }
 
 impl Stage {
@@ -104,6 +143,17 @@ impl Stage {
         }
     }
 
+    /// The stage of a follower that `site` does not hold. `error` is from its last start there.
+    fn of_free_follower(facts: &Facts<'_>, name: &TicketName, site: MemberId, error: Option<String>) -> Self {
+        match facts.settle(name) {
+            Outcome::Nowhere(why @ Obstacle::Follows(_, at, _)) if at == site => {
+                Self::Hindered(facts.describe(&why))
+            }
+            outcome if outcome.site().is_some_and(|other| other != site) => Self::GivenUp(error),
+            _ => Self::Starting,
+        }
+    }
+
     fn describe(&self, site: &str, ticket: &TicketName) -> String {
         match self {
             Self::Started => format!("{ticket} has started at {site}"),
@@ -113,6 +163,7 @@ impl Stage {
             Self::GivenUp(Some(error)) => {
                 format!("{ticket} failed to start at {site}: {error}; {site} has given the ticket up")
             }
+            Self::Hindered(why) => format!("{ticket} does not start: {why}"),
             Self::GivenUp(None) => format!("{site} has given up {ticket} again"),
         }
     }

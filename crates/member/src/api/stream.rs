@@ -2,6 +2,8 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -21,7 +23,11 @@ const LINES_WAITING_MAX: usize = 16;
 
 /// The writing end.
 #[derive(Clone, Debug)]
-pub(super) struct Lines(mpsc::Sender<io::Result<Bytes>>);
+pub(super) struct Lines {
+    sender: mpsc::Sender<io::Result<Bytes>>,
+    /// Whether the first line of a command has been written.
+    is_accepted: Arc<AtomicBool>,
+}
 
 impl Lines {
     /// Writes `value` as a line. False once the client has disconnected.
@@ -32,9 +38,11 @@ impl Lines {
         self.write_bytes(line).await
     }
 
-    /// Writes the first line of an accepted command, and its `notes`. False once the client has disconnected.
+    /// Writes the first line of an accepted command, unless that has been done, and its `notes`. False once the
+    /// client has disconnected.
     pub(super) async fn accept(&self, request: u64, notes: &[Progress]) -> bool {
-        let mut is_read = self.write(&Progress::Accepted { request }).await;
+        let is_repeated = self.is_accepted.swap(true, Ordering::Relaxed);
+        let mut is_read = is_repeated || self.write(&Progress::Accepted { request }).await;
         for note in notes {
             is_read = self.write(note).await;
         }
@@ -43,12 +51,12 @@ impl Lines {
 
     /// Writes a line that ends with its line feed. False once the client has disconnected.
     pub(super) async fn write_bytes(&self, line: Vec<u8>) -> bool {
-        self.0.send(Ok(line.into())).await.is_ok()
+        self.sender.send(Ok(line.into())).await.is_ok()
     }
 
     /// Breaks the response off, so that the client does not take it for complete.
     pub(super) async fn abort(self) {
-        let _ = self.0.send(Err(io::ErrorKind::UnexpectedEof.into())).await;
+        let _ = self.sender.send(Err(io::ErrorKind::UnexpectedEof.into())).await;
     }
 
     /// If the request has [`KEEP_ALIVE_HEADER`], writes an empty line now and at intervals until the response
@@ -57,7 +65,7 @@ impl Lines {
         if !headers.contains_key(KEEP_ALIVE_HEADER) {
             return;
         }
-        let weak = self.0.downgrade();
+        let weak = self.sender.downgrade();
         tokio::spawn(async move {
             while let Some(lines) = weak.upgrade() {
                 // A full queue has lines for the client anyway.
@@ -71,12 +79,12 @@ impl Lines {
     /// Writes a serialized line from a thread that may block. False once the client has disconnected.
     pub(super) fn write_blocking(&self, mut line: String) -> bool {
         line.push('\n');
-        self.0.blocking_send(Ok(line.into())).is_ok()
+        self.sender.blocking_send(Ok(line.into())).is_ok()
     }
 
     /// Waits until the client has disconnected.
     pub(super) async fn closed(&self) {
-        self.0.closed().await;
+        self.sender.closed().await;
     }
 }
 
@@ -99,5 +107,8 @@ impl hyper::body::Body for LinesBody {
 pub(super) fn lines() -> (Lines, Response) {
     let (lines, body) = mpsc::channel(LINES_WAITING_MAX);
     let headers = [(CONTENT_TYPE, "application/x-ndjson"), (CACHE_CONTROL, "no-store")];
-    (Lines(lines), (headers, Body::new(LinesBody(body))).into_response())
+    (
+        Lines { sender: lines, is_accepted: Arc::default() },
+        (headers, Body::new(LinesBody(body))).into_response(),
+    )
 }

@@ -92,6 +92,11 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
         }),
         attributes: attributes(view, names),
         with: needs.with.as_ref().map(ToString::to_string),
+        critical: needs.is_critical,
+        moves_group_to: facts
+            .as_ref()
+            .and_then(|facts| facts.moves_group_to(name))
+            .map(|site| names.name(site)),
         after: needs.after.iter().map(ToString::to_string).collect(),
         service: context.outlook.as_ref().and_then(|outlook| outlook.service(name, ticket)),
         forecast: facts.and_then(|facts| facts.forecast(name, observed.now)),

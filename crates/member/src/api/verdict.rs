@@ -49,7 +49,7 @@ pub(super) async fn verdict_of(
     })
 }
 
-fn selection(api: &Api, asked: &CommandRequest) -> Result<Selection, ApiError> {
+pub(super) fn selection(api: &Api, asked: &CommandRequest) -> Result<Selection, ApiError> {
     let patterns: Vec<&str> = asked.ticket.iter().chain(&asked.tickets).map(String::as_str).collect();
     Selection::parse(Some(&patterns.join(",")), None, None, &api.shared.names)
 }

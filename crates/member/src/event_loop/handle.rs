@@ -91,7 +91,8 @@ impl Handle {
     }
 
     /// The last snapshot; `None` before the first commit of this process.
-    pub(crate) fn latest(&self) -> Option<Arc<Snapshot>> {
+    #[must_use]
+    pub fn latest(&self) -> Option<Arc<Snapshot>> {
         self.published.borrow().clone()
     }
 

@@ -25,6 +25,8 @@ struct Group {
     /// A digest of all ids. Members that fold the same events get the same digest, in whatever order they saw
     /// them.
     digest: u64,
+    /// The incidents that the events are part of.
+    incidents: BTreeSet<Option<String>>,
 }
 
 /// Replaces each run of more than `single_max` alike events by one event, in the place of the first.
@@ -97,6 +99,7 @@ impl Group {
         let mut hasher = SipHasher13::new();
         hasher.write(event.id.as_bytes());
         self.digest ^= hasher.finish();
+        self.incidents.insert(event.part_of.clone());
         let down_ms = |event: &Event| event.transfer.as_ref().and_then(|transfer| transfer.down_ms);
         if self.worst.as_ref().is_none_or(|worst| down_ms(worst) < down_ms(&event)) {
             self.worst = Some(event.clone());
@@ -121,6 +124,8 @@ impl Group {
         let (place, first) = &self.events[0];
         let id = format!("folded:{:016x}", self.digest);
         let at = first.at.clone();
-        vec![(*place, Event { id, at, text, ticket: None, folded: Some(folded), ..worst.clone() })]
+        let part_of = worst.part_of.clone().filter(|_| self.incidents.len() == 1);
+        let folded = Some(folded);
+        vec![(*place, Event { id, at, text, ticket: None, folded, incident: None, part_of, ..worst.clone() })]
     }
 }

@@ -1,14 +1,16 @@
 //! Merges the accounts of several members into one story.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use sitegate_api::{Event, EventKind, Story, StoryQuery};
 use sitegate_host::few::ONE_BY_ONE_MAX;
-use sitegate_protocol::{Ballot, Token};
+use sitegate_protocol::{Ballot, Dependencies, Token};
 use wildmatch::WildMatch;
 
 use super::account::{Account, Evidence, Lease, Note};
 use super::fold::fold;
+use super::incident;
 use super::time;
 use super::transfer::{self, HANDOVER_MS_MAX, SiteOf};
 use crate::journal::Entry;
@@ -69,9 +71,15 @@ pub struct Merger {
     /// The notes by id. If one member reports an id twice, those are two events.
     notes: BTreeMap<String, Vec<(Note, Vec<u8>)>>,
     entries: Vec<Event>,
+    dependencies: Arc<Dependencies>,
 }
 
 impl Merger {
+    /// A merger that ties the events of these groups together.
+    pub(crate) fn of_groups(dependencies: Arc<Dependencies>) -> Self {
+        Self { dependencies, ..Self::default() }
+    }
+
     /// Adds an account, or the next part of one, of the member with the id `member`.
     pub fn add(&mut self, member: u8, account: Account) {
         for lease in account.leases {
@@ -147,6 +155,7 @@ impl Merger {
         let mut events = transfers;
         events.retain(is_selected);
         events.sort_by_cached_key(|event| time::parse(&event.at));
+        incident::mark(&mut events, &self.dependencies);
         if selection.folds {
             events = fold(events, ONE_BY_ONE_MAX);
         }

@@ -47,11 +47,15 @@ pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site
         (false, true) => (EventKind::FailedOver, format!("failed over {from} → {to}")),
         (false, false) => (EventKind::Moved, format!("moved {from} → {to}")),
     };
-    let down = down_ms.map(|ms| format!("; down for {}", time::downtime(ms))).unwrap_or_default();
-    let text = format!("{ticket} {what}: {cause}{down}");
+    let text = format!("{ticket} {what}: {cause}{}", down_clause(down_ms));
     let silent_since = silent_since_ms.map(time::format);
     let transfer = Transfer { from: Some(from), cause, down_ms, silent_since, ..transfer };
     event(Event::new(id, time::format(begin.at_ms), kind, text), ticket, transfer)
+}
+
+/// The end of a line about a change of holder.
+pub(super) fn down_clause(down_ms: Option<u64>) -> String {
+    down_ms.map(|ms| format!("; down for {}", time::downtime(ms))).unwrap_or_default()
 }
 
 /// The event for a lease that left its ticket free at `at_ms`.

@@ -347,11 +347,9 @@ impl Memory {
         if !Arc::ptr_eq(&self.site.0, &inputs.site) || self.site.1.manual_starts != inputs.manual_starts {
             let findings = &inputs.site.findings;
             let symptoms = of_findings(findings, inputs.snapshot.view.me);
-            self.site = (
-                Arc::clone(&inputs.site),
-                Arc::new(OwnServices::of(findings, inputs.manual_starts.clone())),
-                symptoms,
-            );
+            let mut services = OwnServices::of(findings, inputs.manual_starts.clone());
+            services.catching_up.clone_from(&inputs.site.catching_up);
+            self.site = (Arc::clone(&inputs.site), Arc::new(services), symptoms);
         }
         let has_expired = self.survey.next_expiry.is_some_and(|expiry| expiry.0 <= inputs.unix_ms);
         let today = self
@@ -457,6 +455,12 @@ impl Memory {
         // The site notices a fence daemon that hangs before the protocol does. Both are one problem.
         let of_site = self.site.2.iter().map(|symptom| match symptom.id {
             ProblemId::FenceDaemonDown => fence_daemon_down(me, &survey.here),
+            ProblemId::ServiceDown
+                if let (Some(ticket), Some(prospects)) = (&symptom.ticket, &self.prospects) =>
+            {
+                let cure = sitegate_assess::Facts::new(prospects, inputs.snapshot).cure(ticket);
+                Symptom { text: symptom.text.clone() + &cure, ..symptom.clone() }
+            }
             _ => symptom.clone(),
         });
         of_site

@@ -24,6 +24,10 @@ pub struct SiteFacts {
     pub sees_only_own_starts: BTreeSet<TicketName>,
     /// The tickets whose plan can reset the host, each with a clause that describes when.
     pub resetting: BTreeMap<TicketName, Arc<str>>,
+    /// The tickets that catch up before a hand-over.
+    pub replicas: BTreeSet<TicketName>,
+    /// The tickets that are being given up, and keep running until their group's replicas have caught up.
+    pub catching_up: BTreeSet<TicketName>,
     /// The names of the cluster's nodes that keep deadlines; empty if this is the only node.
     pub nodes: Vec<String>,
     /// The name of this node.

@@ -112,6 +112,8 @@ pub struct Fencing {
     pub is_local: bool,
     /// Whether an error of the configuration voids their receipts.
     pub is_void: bool,
+    /// The resource's `failover-after`.
+    pub failover_after: Option<Duration>,
 }
 
 impl Fencing {
@@ -276,6 +278,7 @@ fn local_tickets(
                 is_local: fencing.is_some_and(|fencing| fencing.is_local),
                 is_void,
             },
+            failover_after: fencing.and_then(|fencing| fencing.failover_after).map(span),
             check_hold: span(written.map_or(CHECK_HOLD_DEFAULT, |ticket| ticket.check_hold)),
         }
     };
@@ -310,7 +313,13 @@ mod tests {
             &configuration,
             Some(&BTreeMap::from([(
                 db.clone(),
-                Fencing { within: Duration::ZERO, unconfirmed: false, is_local: true, is_void: false },
+                Fencing {
+                    within: Duration::ZERO,
+                    unconfirmed: false,
+                    is_local: true,
+                    is_void: false,
+                    failover_after: None,
+                },
             )])),
         );
         assert_eq!(some.local.keys().collect::<Vec<_>>(), [&db]);
@@ -323,7 +332,13 @@ mod tests {
         let db = TicketName::new("db").unwrap();
         let late = BTreeMap::from([(
             db.clone(),
-            Fencing { within: Duration::from_secs(3600), unconfirmed: false, is_local: true, is_void: false },
+            Fencing {
+                within: Duration::from_secs(3600),
+                unconfirmed: false,
+                is_local: true,
+                is_void: false,
+                failover_after: None,
+            },
         )]);
         let settings = settings(&configuration("paris", ""), Some(&late));
         assert_eq!(settings.local[&db].check, Some(Span::ZERO));

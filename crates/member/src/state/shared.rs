@@ -63,6 +63,8 @@ pub struct Shared {
     manual_starts: Mutex<BTreeMap<TicketName, Token>>,
     /// Runs `before-acquire` checks for dry runs. Set by a site as it starts.
     pub trial_checks: OnceLock<mpsc::Sender<TrialCheck>>,
+    /// Lets replicas catch up before a move. Set by a site as it starts.
+    pub catch_ups: OnceLock<mpsc::Sender<CatchUp>>,
     /// The site's nodes. Set by a site as it starts.
     pub nodes: OnceLock<Arc<dyn SiteNodes>>,
     /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current
@@ -84,6 +86,9 @@ pub struct Shared {
 /// A request to run a ticket's `before-acquire` check without acquiring the ticket. The reply is the error if
 /// the check fails.
 pub type TrialCheck = (TicketName, oneshot::Sender<Option<String>>);
+
+/// A request to let a ticket's replica catch up within this time. The reply is why it has not.
+pub type CatchUp = (TicketName, Duration, oneshot::Sender<Option<String>>);
 
 /// Where this host's configuration lies, and how its daemon checks it.
 #[derive(Clone, Debug)]
@@ -115,6 +120,7 @@ impl Shared {
             failed_starts: Mutex::default(),
             manual_starts: Mutex::default(),
             trial_checks: OnceLock::new(),
+            catch_ups: OnceLock::new(),
             outlook: OnceLock::new(),
             nodes: OnceLock::new(),
             reloading: tokio::sync::Mutex::default(),

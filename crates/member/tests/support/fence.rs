@@ -32,7 +32,10 @@ pub fn attach(mut port: SitePort) -> Router {
                 SiteTask::Reload(_) if port.shared.renew_settings() => {
                     Event::Reload(port.shared.settings.get())
                 }
-                SiteTask::Reload(_) | SiteTask::Attributes(..) | SiteTask::Predecessor(..) => continue,
+                SiteTask::Reload(_)
+                | SiteTask::Attributes(..)
+                | SiteTask::Predecessor(..)
+                | SiteTask::Leaving(..) => continue,
             };
             write(&file, &armed);
             if port.events.send(event).await.is_err() {

@@ -11,18 +11,17 @@ use sitegate_replica::hand_over::PlannedStop;
 use sitegate_replica::marks::Marks;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::catch_up::shorten_shutdown;
 use crate::error::{Error, Result};
 use crate::product::Postgres;
 use crate::replication::Sending;
-use crate::server::{ARCHIVE_WITHIN, Server};
+use crate::server::Server;
 use crate::sql::{ANSWER_WITHIN, NAME, Session};
 use crate::state::State;
 use crate::{archive, bypass, commits, processes};
 
 /// How long to wait for the lock: longer than systemd takes to kill an agent that hangs.
 const LOCK_WITHIN: Duration = Duration::from_secs(15);
-/// A lag that the standby makes up during the shutdown without a noticeable pause.
-const SMALL_LAG_BYTES: u64 = 1 << 20;
 /// How long a standby may take to connect. After a move, the former primary has to start and to switch
 /// timelines first.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -162,41 +161,4 @@ async fn wait_for_standby(session: &Session, within: Duration) -> Result<Sending
         }
         sleep(ASK_AGAIN_AFTER).await;
     }
-}
-
-/// Lets the archiver reduce its backlog for as long as that shrinks. Both sites would recycle the rest.
-async fn drain_archive(server: &Server, session: &Session) -> Result<()> {
-    let works = "SELECT current_setting('archive_mode') <> 'off' AND (last_failed_time > coalesce(last_archived_time, '-infinity')) IS NOT TRUE
-                     AND current_setting('archive_command') || current_setting('archive_library') <> ''
-                 FROM pg_stat_archiver";
-    let mut least = usize::MAX;
-    let mut gained_at = Instant::now();
-    while gained_at.elapsed() < ARCHIVE_WITHIN {
-        match server.unarchived()? {
-            0 => break,
-            _ if !session.run(works).await?.is_true(0) => break,
-            count if count < least => (least, gained_at) = (count, Instant::now()),
-            _ => {}
-        }
-        sleep(ASK_AGAIN_AFTER).await;
-    }
-    Ok(())
-}
-
-/// Writes the dirty pages, and lets a standby catch up for as long as it gains.
-async fn shorten_shutdown(server: &Server, session: &Session) -> Result<()> {
-    drain_archive(server, session).await?;
-    session.checkpoint().await?;
-    let mut least = u64::MAX;
-    let mut gained_at = Instant::now();
-    while gained_at.elapsed() < server.instance.standby_timeout {
-        let sending = Sending::of(session).await?;
-        match sending.standby.and(sending.lag()) {
-            None | Some(..=SMALL_LAG_BYTES) => break,
-            Some(lag) if lag < least => (least, gained_at) = (lag, Instant::now()),
-            Some(_) => {}
-        }
-        sleep(ASK_AGAIN_AFTER).await;
-    }
-    Ok(())
 }

@@ -24,7 +24,6 @@ use crate::author::Author;
 use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Reply, Revocation};
 use crate::ids::{Epoch, MemberId, Nonce, TicketName, Token};
 use crate::key::Key;
-use crate::member::leases::way_back;
 use crate::membership::Membership;
 use crate::message::{Body, RequestId};
 use crate::ownership::Ownership;
@@ -450,7 +449,7 @@ impl Commands {
         let held = held.unwrap_or(Ownership::NEVER);
         let by_sitegate = |current: Intent, reason: &str| Intent {
             version: current.version + 1,
-            author: Author { who: "sitegate".into(), via: Some(cx.settings.me) },
+            author: Author { who: Author::AUTOMATIC.into(), via: Some(cx.settings.me) },
             reason: reason.into(),
             request: 0,
             ..current
@@ -470,15 +469,24 @@ impl Commands {
                     ..by_sitegate(current, "fails back to the preferred site")
                 })
             }
-            (Aim::MoveBack(to, token), Some(current)) => {
-                let is_overruled =
-                    current.paused || current.wanted == Wanted::Revoked || current.vacate >= Some(token);
+            (Aim::MoveBack(to, token) | Aim::MoveGroup(to, token), Some(current)) => {
+                let is_back = matches!(aim, Aim::MoveBack(..));
+                let is_repeated = !is_back && current.is_automatic_move() && !planted!(GroupBounces);
+                let is_overruled = is_repeated
+                    || current.paused
+                    || current.wanted == Wanted::Revoked
+                    || current.vacate >= Some(token);
                 if is_overruled || held.token() != token {
                     return Some(current);
                 }
                 let wanted = Wanted::Given { to, after: token };
-                Some(Intent { wanted, vacate: Some(token), ..by_sitegate(current, way_back::REASON) })
+                let reason = if is_back { Intent::MOVED_BACK } else { Intent::GROUP_MOVED };
+                Some(Intent { wanted, vacate: Some(token), ..by_sitegate(current, reason) })
             }
+            (Aim::SettleGroup(version), Some(current)) if current.version == version => {
+                Some(by_sitegate(current, Intent::GROUP_SETTLED))
+            }
+            (Aim::SettleGroup(_), current) => current,
             (Aim::Command(id) | Aim::Grant(id), current) => {
                 self.command_intent(cx, id, ticket, current, held)
             }

@@ -146,6 +146,8 @@ pub(super) fn round(proposer: &Proposer, ticket: &TicketName) -> Option<RoundVie
             | Aim::Complete
             | Aim::Failback(..)
             | Aim::MoveBack(..)
+            | Aim::MoveGroup(..)
+            | Aim::SettleGroup(_)
             | Aim::Members
             | Aim::PauseAfterRecovery => RoundAim::DesiredState,
         },

@@ -12,6 +12,7 @@ use sitegate_config::Configuration;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info_span;
 
+use super::product::PAUSE;
 use super::server::{Instance, levels};
 use crate::error::{Error, Result};
 use crate::pair::Pair;
@@ -29,10 +30,6 @@ use standby::Standby;
 
 /// How often the agent checks whether a pass is due, which runs no verb.
 const TICK: Duration = Duration::from_millis(100);
-/// The pause between two passes while the pair is in sync and nothing changes.
-const PAUSE: Duration = Duration::from_secs(1);
-/// In asynchronous mode, the pause is the lag limit divided by this number, if that is longer.
-const PASSES_PER_MAX_LAG: u32 = 10;
 const VIEW_WITHIN: Duration = Duration::from_secs(1);
 /// How often the recipe's `check` runs.
 const CHECK_EVERY: Duration = Duration::from_secs(15);
@@ -114,7 +111,7 @@ impl Context {
                 }
             };
             let pause = match &report {
-                Some(report) if !report.is_busy => self.pause(began.elapsed()),
+                Some(report) if !report.is_busy => self.server.pause(began.elapsed()),
                 _ => Duration::ZERO,
             };
             report.into_iter().for_each(|report| self.reporter.set(report));
@@ -137,13 +134,6 @@ impl Context {
             is_peer_primary: view.and_then(|view| self.peer_role(view)) == Some(ServerRole::Primary),
             request: view.and_then(|view| view.unanswered(&self.instance.pair.site)).map(str::to_owned),
         }
-    }
-
-    /// The pause after a pass. One that has taken long, such as a copy of many files, is followed by a longer
-    /// pause.
-    fn pause(&self, took: Duration) -> Duration {
-        let share = self.server.options.max_lag.unwrap_or_default() / PASSES_PER_MAX_LAG;
-        took.clamp(share, 2 * share).max(PAUSE)
     }
 
     /// Ends when a promotion needs the lock.

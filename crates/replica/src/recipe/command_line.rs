@@ -74,6 +74,7 @@ enum Arguments {
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Hook {
     Start,
+    CatchUp,
     Stop,
     Status,
     Monitor,
@@ -129,6 +130,7 @@ impl Hook {
         let server = Server::new(&directory, &options);
         Ok(Answer::Yes(match self {
             Self::Start => hooks::start(&Instance::published(&directory)?, token, within.get()).await?,
+            Self::CatchUp => hooks::catch_up(&Instance::published(&directory)?).await?,
             Self::Stop if server.gate()?.is_none() => "the server is not primary".to_owned(),
             Self::Stop => hooks::stop(&Instance::published(&directory)?, within.get()).await?,
             Self::Status => return hooks::status(&server).await,

@@ -11,9 +11,12 @@ use super::disk;
 use super::product::POLL_EVERY;
 use super::server::{Instance, QUICK, SLOW, Server};
 use super::verbs::Role;
+use crate::backlog::APPLY_WITHIN;
+use crate::catch_up::{Limits, SHORT, while_gaining};
 use crate::error::{Error, Result};
 use crate::failure::{Failure, has_successor};
-use crate::hand_over::PlannedStop;
+use crate::hand_over::{PlannedStop, await_position};
+use crate::product::Product;
 use crate::program::Answer;
 use crate::promotion;
 use crate::rules::{claimed, may_take_over};
@@ -48,6 +51,30 @@ pub(super) async fn start(instance: &Instance, token: u64, within: Duration) -> 
         return Err(promotion::retreat(&server, &marks, error).await);
     }
     promotion::finish(&marks).map(|()| format!("{} is primary, and the only site in sync", marks.site))
+}
+
+/// Lets the standby receive and apply the primary's writes, until little is left for the stop. A pair that does not
+/// work is left to the stop.
+pub(super) async fn catch_up(instance: &Instance) -> Result<String> {
+    let server = instance.server();
+    let marks = instance.marks();
+    let is_in_sync = async || marks.view().await.is_ok_and(|view| may_take_over(view.peer.as_ref()));
+    if !is_in_sync().await || disk::is_stuck(&server).await || server.last_position().await.is_err() {
+        return Ok("there is no working pair to catch up".to_owned());
+    }
+    let terms = server.terms();
+    // A round also waits for the standby's next pass.
+    let limits = Limits { short: SHORT + server.pause(Duration::MAX), tolerable: terms.hand_over_within };
+    let round = async || await_position(&server, server.last_position().await?, None, 4 * POLL_EVERY).await;
+    let outcome = limits.converge(round).await?;
+    let backlog_ms = async || {
+        let view = marks.view().await?;
+        Ok::<_, Error>(value(&view.ticket, &marks.peer, Names::RECIPE.backlog).and_then(|ms| ms.parse().ok()))
+    };
+    while_gaining(APPLY_WITHIN, backlog_ms).await?;
+    // A long round has cost the standby its mark, which the agent gives back in its next pass.
+    let lacks_mark = async || Ok::<_, Error>((!is_in_sync().await).then_some(1));
+    while_gaining(2 * limits.short, lacks_mark).await.map(|()| outcome)
 }
 
 /// Demotes the server, and closes the gate. The server keeps running as the standby.

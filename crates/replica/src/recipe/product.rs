@@ -13,6 +13,10 @@ use crate::product::{Product, Surroundings, Terms};
 use crate::store::{View, fitted};
 
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(100);
+/// The pause between two passes of an agent while the pair is in sync and nothing changes.
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
+/// In asynchronous mode, the pause is the lag limit divided by this number, if that is longer.
+const PASSES_PER_MAX_LAG: u32 = 10;
 /// How long a promotion waits for a stopped server to start.
 const UP_WITHIN: Duration = Duration::from_secs(10);
 const NAME_BYTES_MAX: usize = 40;
@@ -84,6 +88,13 @@ impl Product for Server {
 }
 
 impl Server {
+    /// The agent's pause after a pass. One that has taken long, such as a copy of many files, is followed by a
+    /// longer pause.
+    pub(super) fn pause(&self, took: Duration) -> Duration {
+        let share = self.options.max_lag.unwrap_or_default() / PASSES_PER_MAX_LAG;
+        took.clamp(share, 2 * share).max(PAUSE)
+    }
+
     /// Ends the server if it is primary, and closes the gate.
     pub(super) async fn kill(&self, within: Duration) -> Result<()> {
         self.recipe.run("kill", &[], within).await?;

@@ -297,6 +297,7 @@ fn settings(me: MemberId, tickets: usize) -> Settings {
         check: Some(Span::from_millis(100)),
         check_repeats: false,
         check_hold: Span::from_secs(8),
+        failover_after: None,
         plans: sitegate_protocol::Plans::default(),
     };
     Settings {

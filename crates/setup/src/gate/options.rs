@@ -17,6 +17,7 @@ use sitegate_terminal::failure::Failure;
 /// The id of `--ticket` in `create`.
 const TICKETS: &str = "tickets";
 const WITH: &str = "with";
+const NOT_CRITICAL: &str = "not-critical";
 const AFTER: &str = "after";
 const HTTP_CHECK: &str = "http-check";
 const MAX_LAG: &str = "max-lag";
@@ -33,6 +34,17 @@ pub struct BalancerArgs {
 }
 
 impl BalancerArgs {
+    /// Gives a stop delay to the tickets that clients reach: those that are no replicas, and that only replicas
+    /// follow.
+    pub fn assign_stop_delays(self, tickets: &[TicketName], workloads: &mut [Workload]) {
+        let services = workloads.iter().filter(|workload| !workload.kind.replicates);
+        let leaders = Vec::from_iter(services.filter_map(|workload| workload.options.with.clone()));
+        for (ticket, workload) in tickets.iter().zip(workloads) {
+            workload.options.has_stop_delay =
+                self.health_listen.is_some() && !workload.kind.replicates && !leaders.contains(ticket);
+        }
+    }
+
     /// The summary's line about the health check.
     pub fn described(self) -> String {
         let line = |address: SocketAddr| {
@@ -64,7 +76,9 @@ impl PerTicket {
     pub fn assign(&self, workloads: &mut [Workload]) -> Result<(), Failure> {
         for (position, workload) in workloads.iter_mut().enumerate() {
             workload.options = self.0.get(&position).cloned().unwrap_or_default();
-            let Workload { kind, options, .. } = workload;
+            let Workload { kind, options, subject, .. } = workload;
+            // A timer's job serves no clients.
+            options.is_critical &= !(kind.flag == "unit" && subject.rsplit('.').next() == Some("timer"));
             let misplaced = [
                 (HTTP_CHECK, options.http_check.is_some() && kind.on_nodes.is_some()),
                 (MAX_LAG, options.max_lag.is_some() && kind.flag != replica::FILES.flag),
@@ -90,6 +104,9 @@ impl Args for PerTicket {
         command.args([
             flag(WITH, "TICKET", "Run it only at the site of that ticket, once that has started")
                 .value_parser(parse_ticket),
+            flag(NOT_CRITICAL, "", "With --with: never move the group because this ticket stays down")
+                .num_args(0)
+                .default_missing_value("true"),
             flag(AFTER, "TICKET", "Start it only once that ticket has started at any site; can be repeated")
                 .value_parser(parse_ticket),
             flag(
@@ -128,6 +145,12 @@ impl FromArgMatches for PerTicket {
         let mut all: BTreeMap<usize, TicketOptions> = BTreeMap::new();
         for (owner, leader) in owners(WITH).zip(names(WITH)) {
             all.entry(owner).or_default().with.replace(leader).map_or(Ok(()), |_| Err(twice(WITH)))?;
+        }
+        all.values_mut().for_each(|options| options.is_critical = true);
+        for owner in owners(NOT_CRITICAL) {
+            let misplaced =
+                || clap::Error::raw(ErrorKind::MissingRequiredArgument, "--not-critical needs --with\n");
+            all.get_mut(&owner).ok_or_else(misplaced)?.is_critical = false;
         }
         for (owner, earlier) in owners(AFTER).zip(names(AFTER)) {
             all.entry(owner).or_default().after.insert(earlier);

@@ -32,14 +32,17 @@ pub(crate) fn acquire_after(period: Period) -> String {
     )
 }
 
-/// The keys `with` and `after` of `[ticket.TICKET]` in formation.toml.
-pub(crate) fn dependencies(TicketOptions { with, after, .. }: &TicketOptions) -> String {
+/// The keys `with`, `critical` and `after` of `[ticket.TICKET]` in formation.toml.
+pub(crate) fn dependencies(TicketOptions { with, is_critical, after, .. }: &TicketOptions) -> String {
     let mut text = String::new();
     if let Some(leader) = with {
         text += &format!(
             "# Held only at the site of that ticket, and with its timers.\nwith = {}\n",
             quoted(leader.as_str())
         );
+    }
+    if *is_critical {
+        text += "# If it stays down, the whole group moves to another site, once.\ncritical = true\n";
     }
     if !after.is_empty() {
         let names = Vec::from_iter(after.iter().map(|name| quoted(name.as_str()))).join(", ");
@@ -58,7 +61,8 @@ pub(crate) fn checks(kind: &Kind, gate: &Gate<'_>) -> String {
             quoted(url)
         )
     });
-    (kind.checks)(gate) + &http.unwrap_or_default()
+    let delay = "# Before a planned stop, load balancers get this long to notice it.\nstop-delay = \"2s\"\n";
+    (kind.checks)(gate) + &http.unwrap_or_default() + if gate.options.has_stop_delay { delay } else { "" }
 }
 
 /// The keys of `[resource.TICKET]` in a site's fenced.toml.
@@ -115,7 +119,11 @@ pub(crate) fn described(
             // may have to be reopened.
             ticket.expire_ms.saturating_sub(3 * heartbeat_ms) / 1000,
             kind.short_outages,
-            if gate.options.with.is_some() { "ticket restarts in place" } else { "ticket moves" },
+            match gate.options {
+                TicketOptions { with: None, .. } => "ticket moves",
+                TicketOptions { is_critical: true, .. } => "whole group moves once",
+                TicketOptions { .. } => "ticket restarts in place",
+            },
             if in_pods { "the site has had no node" } else { "the service has been down" },
             kind.failover_after.map_or(0, |after| after.get().as_secs())
         ),

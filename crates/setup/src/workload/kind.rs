@@ -86,6 +86,10 @@ pub struct Gate<'a> {
 pub struct TicketOptions {
     /// The ticket that this one must run with.
     pub with: Option<TicketName>,
+    /// Whether the ticket moves its group if it stays down.
+    pub is_critical: bool,
+    /// Whether a planned stop waits for load balancers.
+    pub has_stop_delay: bool,
     /// The tickets that must have started before this one.
     pub after: BTreeSet<TicketName>,
     /// A URL that must answer at the holder.

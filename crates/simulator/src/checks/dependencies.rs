@@ -1,7 +1,8 @@
-//! I17, I18, I19: tickets that depend on each other run together, and start and stop in order.
+//! I17, I18, I19, I25: tickets that depend on each other run together, start and stop in order, and do not bounce.
 
-use sitegate_protocol::{FenceReason, Now, Order, Step, TicketName, Token};
+use sitegate_protocol::{FenceReason, Intent, Now, Order, Step, TicketName, Token};
 
+use crate::clock::SECOND;
 use crate::plan::KINDS_MAX;
 use crate::world::World;
 
@@ -24,6 +25,23 @@ impl World {
                     format!("{ticket} starts at {:?} while {other} runs at {:?}", self.nodes[i].id, node.id);
                 self.checks.violate("I17", self.time, what);
             }
+        }
+    }
+
+    /// I25: after an automatic move, only a command or ten minutes let a critical follower move the group again.
+    pub(super) fn check_bounce(&mut self, ticket: &TicketName, intent: &Intent) {
+        let moved_at = self.checks.moves.get(&(ticket.clone(), intent.version.saturating_sub(1)));
+        // A clock may run a little fast.
+        let is_early = |at: &_| intent.reason == Intent::GROUP_SETTLED && self.time < at + 500 * SECOND;
+        if moved_at.is_some_and(|at| intent.reason == Intent::GROUP_MOVED || is_early(at)) {
+            self.checks.violate(
+                "I25",
+                self.time,
+                format!("{intent:?} follows an automatic move of {ticket}"),
+            );
+        }
+        if intent.is_automatic_move() {
+            self.checks.moves.entry((ticket.clone(), intent.version)).or_insert(self.time);
         }
     }
 

@@ -66,6 +66,7 @@ impl World {
         match note {
             Note::Lost(..) => self.checks.losses += 1,
             Note::Voting | Note::Retired => self.nodes[i].disk.suspect = false,
+            Note::Intent(ticket, intent) => self.check_bounce(ticket, intent),
             Note::Relinquishing(ticket, token, why) => self.check_kept(ticket, *token, *why),
             _ => {}
         }

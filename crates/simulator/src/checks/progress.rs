@@ -194,7 +194,7 @@ impl World {
         let held_once = |world: &Self, ticket: &TicketName| {
             world.holders(ticket).len() == 1 || world.is_stuck_for_good(ticket)
         };
-        let moves = tickets.iter().any(|ticket| self.fails_back(ticket) && !held_once(self, ticket));
+        let moves = tickets.iter().any(|ticket| self.moves_itself(ticket) && !held_once(self, ticket));
         let within = if moves { self.aftermath_within() } else { within };
         self.until(within, |world| tickets.iter().all(|ticket| held_once(world, ticket)));
         let mut tenures = Vec::new();
@@ -209,8 +209,8 @@ impl World {
                 self.checks.violate("L1", self.time, what);
             }
             // A failback is an intended change of holder.
-            let fails_back = self.fails_back(&ticket);
-            tenures.push((ticket, holders.first().map(|(_, token)| *token).filter(|_| !fails_back)));
+            let moves_itself = self.moves_itself(&ticket);
+            tenures.push((ticket, holders.first().map(|(_, token)| *token).filter(|_| !moves_itself)));
         }
         tenures
     }
@@ -291,8 +291,11 @@ impl World {
         }
     }
 
-    pub(crate) fn fails_back(&self, ticket: &TicketName) -> bool {
-        self.plan.settings.tickets.get(ticket).is_some_and(|t| t.failback)
+    /// Whether a holder may move the ticket by itself: back to the preferred site, or for a critical follower.
+    pub(crate) fn moves_itself(&self, ticket: &TicketName) -> bool {
+        let settings = &self.plan.settings;
+        let critical = settings.dependencies.critical_followers(settings.dependencies.head(ticket));
+        settings.tickets.get(ticket).is_some_and(|t| t.failback) || !critical.is_empty()
     }
 
     /// Whether a lease waits for the receipt of a site whose fence daemon has lost all record of it.

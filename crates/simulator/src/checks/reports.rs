@@ -77,7 +77,7 @@ impl World {
     /// Checks that a holder does not give a lease up for a command that preceded the one that reported it as
     /// held.
     pub(super) fn check_kept(&mut self, ticket: &TicketName, token: Token, why: GiveUp) {
-        let commanded = why == GiveUp::Revoked || (why == GiveUp::Vacate && !self.fails_back(ticket));
+        let commanded = why == GiveUp::Revoked || (why == GiveUp::Vacate && !self.moves_itself(ticket));
         if commanded
             && self.checks.desired_states.held.get(ticket) == Some(&token)
             && !self.may_be_leased(ticket)

@@ -220,6 +220,7 @@ impl World {
             check: None,
             check_repeats: false,
             check_hold: Span::from_nanos(EXPIRE),
+            failover_after: None,
             plans: sitegate_protocol::Plans { is_local: true, ..Default::default() },
         };
         let local: Table<TicketName, LocalTicket> =

@@ -57,6 +57,7 @@ impl Setup {
             check: Some(Span::from_nanos(CHECK_MAX)),
             check_repeats: false,
             check_hold: Span::from_secs(600),
+            failover_after: None,
             plans: sitegate_protocol::Plans::default(),
         };
         let settings = Settings {

@@ -20,6 +20,7 @@ pub(super) fn draw_dependencies(
     if !rng.percent(40) {
         return;
     }
+    let mut critical = Rng::new(seed.rotate_left(40) ^ 0x6372);
     let mut all = Vec::new();
     for (place, ticket) in tickets.iter().enumerate().skip(1).take(DEPENDENT_MAX) {
         let earlier = &tickets[..place];
@@ -31,7 +32,8 @@ pub(super) fn draw_dependencies(
                 terms.insert(ticket.clone(), Arc::clone(&terms[leader]));
             }
         }
-        all.push((ticket.clone(), Needs { with, after }));
+        let is_critical = with.is_some() && critical.percent(40);
+        all.push((ticket.clone(), Needs { with, after, is_critical }));
     }
     settings.dependencies = Arc::new(Dependencies::new(all).expect("each depends only on earlier ones"));
 }

@@ -6,19 +6,19 @@ use sitegate_protocol::{
 
 use super::*;
 
-fn app() -> TicketName {
+pub(super) fn app() -> TicketName {
     TicketName::new("app").unwrap()
 }
 
 fn with_db() -> Needs {
-    Needs { with: Some(db()), after: Vec::new() }
+    Needs { with: Some(db()), ..Needs::default() }
 }
 
 fn after_db() -> Needs {
-    Needs { with: None, after: vec![db()] }
+    Needs { after: vec![db()], ..Needs::default() }
 }
 
-fn formation(needs: Needs) -> Plan {
+pub(super) fn formation(needs: Needs) -> Plan {
     let mut plan = plan(vec![app(), db()], 5 * MS, MS);
     plan.settings.dependencies = Arc::new(Dependencies::new([(app(), needs)]).unwrap());
     plan
@@ -29,7 +29,7 @@ fn running(needs: Needs, site: usize) -> Stage {
     running_with(formation(needs), site)
 }
 
-fn running_with(plan: Plan, site: usize) -> Stage {
+pub(super) fn running_with(plan: Plan, site: usize) -> Stage {
     let mut s = Stage::starting_promptly(plan);
     s.grant();
     s.finish(TIEBREAK, Command::Grant(app(), id_of(site)));
@@ -38,11 +38,11 @@ fn running_with(plan: Plan, site: usize) -> Stage {
     s
 }
 
-fn runs(s: &Stage, i: usize, ticket: &TicketName) -> bool {
+pub(super) fn runs(s: &Stage, i: usize, ticket: &TicketName) -> bool {
     s.world.nodes[i].fence.running.contains_key(ticket)
 }
 
-fn app_token(s: &Stage, i: usize) -> Option<Token> {
+pub(super) fn app_token(s: &Stage, i: usize) -> Option<Token> {
     s.process(i).member().holds(&app()).map(|(token, _)| token)
 }
 

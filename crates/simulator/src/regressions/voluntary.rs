@@ -16,7 +16,7 @@ fn app() -> TicketName {
 /// db, and app as its follower.
 fn with_follower() -> Plan {
     let mut plan = plan(vec![app(), db()], 5 * MS, MS);
-    let needs = Needs { with: Some(db()), after: Vec::new() };
+    let needs = Needs { with: Some(db()), ..Needs::default() };
     plan.settings.dependencies = Arc::new(Dependencies::new([(app(), needs)]).unwrap());
     plan
 }

@@ -113,7 +113,7 @@ impl World {
         // A holder runs nothing while it waits for a ticket that it comes after.
         let is_held = |ticket| self.holders(ticket).iter().any(|(holder, _)| *holder == i);
         let is_idle = self.nodes[i].fence.running.is_empty()
-            && !self.plan.tickets.iter().any(|ticket| self.fails_back(ticket) || is_held(ticket));
+            && !self.plan.tickets.iter().any(|ticket| self.moves_itself(ticket) || is_held(ticket));
         if self.nodes.len() < 3 || !is_idle {
             return;
         }

@@ -139,6 +139,7 @@ pub(crate) fn set_up(
         status_checks: StatusChecks::new(),
         site_checks: crate::daemon::supervision::site_checks::SiteChecks::new(path),
         plan_tries: crate::daemon::supervision::plan_try::PlanTries::default(),
+        catch_ups: crate::daemon::supervision::catch_up::CatchUps::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_starts: FailedStarts::load(&config.state_dir, &mut findings),

@@ -254,7 +254,7 @@ fn with_forecast(why: &str, after: Option<Duration>, plan: &Plan) -> String {
         } else {
             format!("after {} (failover-after)", period(&after))
         };
-        format!("; {when} the site hands the ticket over, or else restarts the service")
+        format!("; {when} the site {}", Finding::HANDS_OVER)
     });
     let reset = Resetting::of(plan.levels.len(), plan.certain()).map(|when| format!("; {when}"));
     let next = next.unwrap_or_default();

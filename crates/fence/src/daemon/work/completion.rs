@@ -44,6 +44,8 @@ pub(crate) enum Completion {
     Readiness(Vec<(Name, Option<String>)>),
     /// The end of the site daemon's check with this number.
     Checked(Requester, u64, Reply),
+    /// The end of a catch-up, with why it has failed.
+    CaughtUp(Requester, Option<String>),
     /// The end of a try of a plan.
     Tried(Requester, Tried),
     /// The end of a test.

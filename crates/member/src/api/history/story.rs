@@ -106,7 +106,7 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
     }
     drop(parts);
     let shared = Arc::clone(&api.shared);
-    let mut merger = Merger::default();
+    let mut merger = Merger::of_groups(Arc::clone(&shared.settings.get().dependencies));
     let mut count = 0;
     let name = move |id| MemberId::new(id).map(|id| shared.names.name(id)).unwrap_or_default();
     let mut add = |id, part| match part {

@@ -125,6 +125,9 @@ impl Ticket {
                 let cause = self.cause_of(why.or_else(|| why_in(&entry.text)), cx);
                 self.stop(of.token, cause, cx);
             }
+            Content::CaughtUp(of) if self.stopping.is_some_and(|(token, _)| token == of.token) => {
+                self.stopping = Some((of.token, cx.boot_ns));
+            }
             Content::Lost(of) => self.lost(of.token, cx),
             Content::Fenced(of)
                 if !self.has_votes && self.stopping.is_some_and(|(token, _)| token == of.token) =>
@@ -374,6 +377,8 @@ impl Ticket {
         } else if let Some(token) = vacate.filter(|_| before.is_granted && vacate != before.vacate) {
             self.lease(token).end.request = Some(request.clone());
             (EventKind::Requested, format!("to be moved to {site}: requested"))
+        } else if intent.reason == sitegate_protocol::Intent::GROUP_SETTLED {
+            return;
         } else if before.is_granted && is_held {
             (EventKind::Requested, format!("stays granted, with {site} preferred: requested"))
         } else {

@@ -53,6 +53,10 @@ pub(crate) enum Aim {
     Failback(MemberId, Token),
     /// To undo the move that began the lease with this token.
     MoveBack(MemberId, Token),
+    /// To move a group whose critical follower stays down under its head's lease with this token.
+    MoveGroup(MemberId, Token),
+    /// To allow another such move, unless the intent has changed since this version.
+    SettleGroup(u64),
     /// To take the next step of a change of members.
     Members,
     /// To pause a ticket after the majority was lost.

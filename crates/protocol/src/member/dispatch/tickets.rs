@@ -259,7 +259,7 @@ impl Member {
         if let Some(local) = tickets.get_mut(ticket) {
             site.on_successor(now, ticket, local, from, request, refusal);
         }
-        let leader = self.cx.settings.dependencies.leaders(ticket).last().unwrap_or(ticket).clone();
+        let leader = self.cx.settings.dependencies.head(ticket).clone();
         if let Some(Local { poll: Some(poll), state, .. }) = self.tickets.get_mut(&leader)
             && poll.record((from, request), (ticket, &leader), refusal)
         {

@@ -96,7 +96,7 @@ fn alone_from(
     tenure: &Tenure,
     soonest: &mut Soonest,
 ) -> Option<Boot> {
-    let ticket = cx.settings.dependencies.leaders(ticket).last().unwrap_or(ticket);
+    let ticket = cx.settings.dependencies.head(ticket);
     if cx.intent(ticket).is_some_and(|intent| intent.paused) {
         return Some(Boot(0));
     }

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use sitegate_types::{Boot, Now};
 
+use super::group::Watch;
 use crate::ids::{MemberId, Nonce, TicketName, Token};
 
 /// The state kept for a ticket that has dependents, or that another site has asked about.
@@ -23,6 +24,8 @@ pub(crate) struct Awaited {
     pub(crate) answer: Option<(Now, Token)>,
     /// The newest request of each site that waits for the ticket to start here.
     pub(crate) askers: BTreeMap<MemberId, (Nonce, Now)>,
+    /// The essential followers, if the ticket is the head of a group.
+    pub(super) group: Watch,
 }
 
 /// The question whether a ticket has started at another site. It is repeated until it is answered.
@@ -46,7 +49,9 @@ pub(crate) enum Presence {
     Starting,
     /// The ticket is held, and has started.
     Running,
-    /// The ticket is about to stop, for a release or a restart.
+    /// The ticket is about to stop, or has stopped, and starts again under the same lease.
+    Restarting,
+    /// The ticket is about to stop, for a release.
     Stopping,
     /// The ticket's lease is over.
     Lost,

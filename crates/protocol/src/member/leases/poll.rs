@@ -31,8 +31,8 @@ impl Poll {
         Box::new(Self { id: cx.request_id(), next, asked: 0, answers: Vec::new() })
     }
 
-    pub(super) fn send(&mut self, cx: &mut Context, ticket: &TicketName, site: MemberId) {
-        let group: Vec<TicketName> = group(cx, ticket).take(ASKED_MAX).cloned().collect();
+    pub(super) fn send(&mut self, cx: &mut Context, now: Now, ticket: &TicketName, site: MemberId) {
+        let group: Vec<TicketName> = cx.rules(now).group(ticket, cx.me()).take(ASKED_MAX).cloned().collect();
         self.asked = group.len();
         group.into_iter().for_each(|ticket| cx.send(site, Body::Willing { ticket, id: self.id }));
     }
@@ -47,7 +47,7 @@ impl Poll {
     ) {
         if now.boot >= self.next {
             self.next = now.boot.plus(cx.settings.timing.heartbeat);
-            sites.iter().for_each(|site| self.send(cx, ticket, *site));
+            sites.iter().for_each(|site| self.send(cx, now, ticket, *site));
         }
     }
 
@@ -76,10 +76,4 @@ impl Poll {
     pub(crate) fn has_agreed(&self, site: MemberId) -> bool {
         self.answers_of(site).filter(Option::is_none).count() == self.asked
     }
-}
-
-/// `ticket`, and those of its followers that this site holds.
-pub(super) fn group<'c>(cx: &'c Context, ticket: &'c TicketName) -> impl Iterator<Item = &'c TicketName> {
-    let is_here = |name: &TicketName| cx.ownership(name).held().is_some_and(|it| it.site == cx.me());
-    cx.settings.dependencies.with_followers(ticket).filter(move |name| *name == ticket || is_here(name))
 }

@@ -8,6 +8,7 @@ use sitegate_types::{Boot, Deadline, Now, Raw, Span};
 
 use super::awaited::{Awaited, Inquiry, Presence};
 use super::deadlines;
+use super::group;
 use super::tenure::Progress;
 use super::ticket::{Local, Locals, Stage, State};
 use crate::ids::{MemberId, Nonce, TicketName, Token};
@@ -113,13 +114,14 @@ impl Related {
         }
         let waits = |ticket: &TicketName| tickets.get(ticket).is_some_and(waits_for_followers);
         for leader in dependencies.leaders(ticket).filter(|leader| waits(leader)) {
-            if !may_run(cx, tickets, ticket, true) {
+            if !may_run(cx, tickets, ticket, Excused { silence: true, stopped: true }) {
                 cx.drive_soon(now, leader);
             }
         }
         if waits(ticket) && !self.was_waiting {
             soonest.boot(now.boot); // its followers may have stopped already
         }
+        group::report(cx, tickets, now, ticket, self.has_leader_started());
         if is_asked_about || !dependencies.dependents(ticket).is_empty() {
             serve_dependents(cx, tickets, now, ticket, soonest);
         }
@@ -161,9 +163,8 @@ fn presence(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> Pr
         State::Held(tenure) => match tenure.progress {
             Progress::Running => Presence::Running,
             Progress::Waiting | Progress::Starting | Progress::Asking { .. } => Presence::Starting,
-            Progress::GivingUp | Progress::Draining | Progress::Restarting | Progress::Unfit(_) => {
-                Presence::Stopping
-            }
+            Progress::Draining | Progress::Restarting | Progress::Unfit(_) => Presence::Restarting,
+            Progress::GivingUp => Presence::Stopping,
         },
         State::Leaving(..) => Presence::Stopping,
         State::Fencing { .. } | State::Stopped { .. } => Presence::Lost,
@@ -182,29 +183,38 @@ fn have_followers_stopped(cx: &Context, tickets: &mut Locals, ticket: &TicketNam
     let followers = cx.settings.dependencies.followers(ticket);
     let first = awaited(tickets, ticket).follower.min(followers.len());
     let mut places = (first..followers.len()).chain(0..first);
-    // A timed leader may stop while silent nodes still run a follower: it releases nothing then, and its
-    // lease outlasts theirs.
-    let excuses_silence = tickets.get(ticket).is_some_and(|local| {
-        matches!(&local.state, State::Leaving(tenure, ..) if tenure.terms.takeover == Takeover::Timed)
-    });
-    let running = places.find(|&place| may_run(cx, tickets, &followers[place], excuses_silence));
+    let state = tickets.get(ticket).map(|local| &local.state);
+    let excused = Excused {
+        silence: matches!(state, Some(State::Leaving(tenure, ..)) if tenure.terms.takeover == Takeover::Timed),
+        stopped: matches!(state, Some(State::Held(_))),
+    };
+    let running = places.find(|&place| may_run(cx, tickets, &followers[place], excused));
     awaited(tickets, ticket).follower = running.unwrap_or(0);
     running.is_none()
 }
 
-/// Whether anything of `ticket` or of its followers may run here; with `excuses_silence`, other than on
-/// silent nodes.
-fn may_run(cx: &Context, tickets: &Locals, ticket: &TicketName, excuses_silence: bool) -> bool {
+/// The followers that a leader need not wait for, although they have no receipt.
+#[derive(Clone, Copy)]
+struct Excused {
+    /// Those that only silent nodes may run. A timed leader releases nothing then, and its lease outlasts theirs.
+    silence: bool,
+    /// Those that have stopped under their lease. That is enough for a restart at this site.
+    stopped: bool,
+}
+
+/// Whether anything of `ticket` or of its followers may run here.
+fn may_run(cx: &Context, tickets: &Locals, ticket: &TicketName, excused: Excused) -> bool {
     let itself = tickets.get(ticket).is_some_and(|local| match local.state {
         State::Idle => local.report.as_ref().is_some_and(|it| it.armed.is_some() || it.fencing.is_some()),
         State::Stopped { .. } => false,
-        State::Fencing { .. } | State::Leaving(.., Stage::Fencing) if excuses_silence => {
+        State::Held(ref tenure) => !(excused.stopped && tenure.has_stopped),
+        State::Fencing { .. } | State::Leaving(.., Stage::Fencing) if excused.silence => {
             cx.reviews.of(ticket).awaits_expiry != Some(cx.ownership(ticket).token())
         }
         _ => true,
     });
     let followers = cx.settings.dependencies.followers(ticket);
-    itself || followers.iter().any(|follower| may_run(cx, tickets, follower, excuses_silence))
+    itself || followers.iter().any(|follower| may_run(cx, tickets, follower, excused))
 }
 
 // `after`: the holder of a ticket is asked whether it has started.

@@ -6,7 +6,7 @@ use alloc::collections::BTreeSet;
 use sitegate_mutant::planted;
 use sitegate_types::Now;
 
-use super::poll::{Poll, group};
+use super::poll::Poll;
 use super::ticket::Local;
 use crate::ids::{MemberId, TicketName};
 use crate::member::conditions::could_take;
@@ -25,7 +25,7 @@ pub(crate) fn may_hand_over(
     fence_up: bool,
 ) -> bool {
     let is_held = |needed: &TicketName| cx.ownership(needed).held().is_some();
-    group(cx, ticket).all(|name| {
+    cx.rules(now).group(ticket, cx.me()).all(|name| {
         (cx.own_state(name, fence_up).no_receipt().is_none() || planted!(LeavesWithoutReceipt))
             && could_take(cx, now, name, site)
             && cx.settings.dependencies.needs(name).after.iter().all(is_held)
@@ -41,7 +41,7 @@ pub(crate) fn ask(
     site: MemberId,
 ) -> RequestId {
     let poll = local.poll.insert(Poll::new(cx, now.boot));
-    poll.send(cx, ticket, site);
+    poll.send(cx, now, ticket, site);
     poll.id
 }
 

@@ -50,6 +50,10 @@ pub(crate) struct Tenure {
     pub(crate) restart_at: Boot,
     /// Whether the last start has failed.
     pub(crate) has_failed_start: bool,
+    /// Whether the service has been down for too long, and has not started since.
+    pub(crate) is_overdue: bool,
+    /// Whether the service has stopped for a restart, and its start has not been ordered yet.
+    pub(crate) has_stopped: bool,
     /// The token of the lease before, until the service has started under this one. It is known only for
     /// tickets with prerequisites, and not after a restart.
     pub(crate) unstarted_since: Option<Token>,
@@ -96,7 +100,7 @@ pub(crate) enum Progress {
 pub(crate) enum Failure {
     Start,
     Check,
-    /// A failover would lose data, so only a failed restart leads to one.
+    /// The service is restarted first, because a failover would lose data or move other services too.
     Crash,
 }
 
@@ -129,6 +133,8 @@ impl Tenure {
             progress: Progress::Starting,
             restart_at: Boot(0),
             has_failed_start: false,
+            is_overdue: false,
+            has_stopped: false,
             unstarted_since: None,
             was_unmanaged: false,
             uncertain: None,

@@ -10,15 +10,14 @@ use crate::key::Key;
 use crate::member::conditions::could_take;
 use crate::member::context::Context;
 use crate::rules::SiteState;
-
-/// The reason of the move back, which is not undone in turn.
-pub(crate) const REASON: &str = "the start has failed after a move";
+use crate::value::Intent;
 
 /// The site to which this holder should move `ticket` back. That site loses no data, because the service has
 /// not started since it stopped there.
 pub(super) fn target(cx: &Context, now: Now, ticket: &TicketName, tenure: &Tenure) -> Option<MemberId> {
     let last = tenure.unstarted_since.filter(|_| tenure.has_failed_start)?;
-    let intent = cx.intent(ticket).filter(|it| !it.paused && it.reason != REASON)?;
+    // The move back is not undone in turn.
+    let intent = cx.intent(ticket).filter(|it| !it.paused && it.reason != Intent::MOVED_BACK)?;
     let others = || cx.settings.sites().filter(|site| *site != cx.me());
     let site = others().find(|site| intent.displaces(*site, last))?;
     // A start that writes attributes under its token knows best whether it has changed the data.

@@ -196,8 +196,9 @@ impl Site<'_> {
         let rank = if self.related.leader.is_some() || local.lapsed {
             0
         } else {
-            let state =
-                SiteState { is_resting: local.resting.is_some(), ..self.cx.own_state(ticket, self.fence_up) };
+            let state_for = |name: &TicketName| self.cx.own_state(name, self.fence_up);
+            let splits_group = self.cx.rules(now).splits_group(ticket, self.cx.me(), state_for);
+            let state = SiteState { is_resting: local.resting.is_some(), splits_group, ..state_for(ticket) };
             let returns =
                 !state.is_resting && takers::has_target_dropped_out(self.cx, now, ticket, local, soonest);
             self.cx.rules(now).rank(ticket, preferred, self.cx.me(), state, returns)

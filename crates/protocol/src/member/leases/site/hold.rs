@@ -16,6 +16,7 @@ use crate::member::leases::alone;
 use crate::member::leases::awaited::Presence;
 use crate::member::leases::deadlines;
 use crate::member::leases::flapping::{self, Retreat};
+use crate::member::leases::group;
 use crate::member::leases::readiness::{self};
 use crate::member::leases::related::Started;
 use crate::member::leases::rest;
@@ -59,10 +60,16 @@ impl Site<'_> {
         {
             return self.leave(ticket, tenure, why);
         }
-        if matches!(self.related.leader, Some(Presence::Absent | Presence::Stopping))
-            && !planted!(FollowerStays)
-        {
-            return self.leave(ticket, tenure, GiveUp::Follows);
+        match self.related.leader.filter(|_| !planted!(FollowerStays)) {
+            Some(Presence::Restarting) if self.needs_its_lease(now, ticket, &tenure) => {
+                if !tenure.has_stopped && tenure.progress != Progress::Restarting {
+                    tenure.progress = Progress::Draining;
+                }
+            }
+            Some(Presence::Absent | Presence::Stopping | Presence::Restarting) => {
+                return self.leave(ticket, tenure, GiveUp::Follows);
+            }
+            _ => {}
         }
         if let Progress::Unfit(id) = tenure.progress {
             self.step_unfit(now, ticket, id, &mut tenure, local, soonest);
@@ -102,6 +109,7 @@ impl Site<'_> {
             rest::begin(self.cx, now, ticket, local);
             return self.leave(ticket, tenure, GiveUp::Unhealthy);
         }
+        self.step_group(now, ticket, &tenure, local, soonest);
         // A move to the holder acquires nothing, so it needs no `before-acquire` check.
         for (to, nonce, id) in core::mem::take(&mut local.askers) {
             self.cx.reply(to, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal: None });
@@ -117,6 +125,20 @@ impl Site<'_> {
             self.begin_or_wait(now, ticket, 0, aim, soonest);
         }
         State::Held(tenure)
+    }
+
+    /// Whether a follower keeps its lease while its leader restarts, because it or one of its own followers might
+    /// get no other.
+    fn needs_its_lease(&self, now: Now, ticket: &TicketName, tenure: &Tenure) -> bool {
+        let me = self.cx.me();
+        let is_held = |name: &&TicketName| self.cx.ownership(name).held().is_some_and(|it| it.site == me);
+        let is_kept_away = |name: &TicketName| {
+            self.cx.intent(name).is_some_and(|it| it.paused)
+                || self.cx.firm_hindrance(now, name, true, Occasion::Takeover).is_some()
+        };
+        let mut group = self.cx.settings.dependencies.with_followers(ticket).filter(is_held);
+        (!tenure.terms.has_deadline || tenure.has_stopped || group.any(is_kept_away))
+            && !planted!(FollowerLosesLease)
     }
 
     /// Why the holder should give the ticket up, and the register whose value must be chosen first.
@@ -345,10 +367,21 @@ impl Site<'_> {
         };
         let mut others = if may_leave { self.successors(now, ticket) } else { BTreeSet::new() };
         let wait = self.cx.settings.timing.retry().times(2).plus(self.cx.check_within(ticket));
+        let head = self.cx.settings.dependencies.head(ticket);
+        let moves_group = failure == Failure::Check
+            && head != ticket
+            && self.cx.rules(now).is_essential(ticket)
+            && !group::sites(self.cx, now, head, self.fence_up).is_empty();
+        let group_moves_by = now.boot.plus(self.cx.asks_again()).plus(self.cx.check_within(head));
         let State::Held(tenure) = &mut local.state else { return };
         let expected = if at_start { Progress::Starting } else { Progress::Running };
         if tenure.terms.token != token || tenure.progress != expected {
             return;
+        }
+        tenure.is_overdue |= failure == Failure::Check;
+        // A restart that seems to succeed would keep the group here.
+        if moves_group {
+            tenure.restart_at = tenure.restart_at.max(group_moves_by);
         }
         others.extend(way_back::target(self.cx, now, ticket, tenure));
         tenure.progress =

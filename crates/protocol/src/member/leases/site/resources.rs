@@ -91,7 +91,8 @@ impl Site<'_> {
         // here.
         let is_new = ballot.token() == token;
         tenure.unstarted_since = local.preceding.filter(|_| is_new);
-        let is_left = is_new && self.related.leader == Some(Presence::Stopping);
+        let is_left =
+            is_new && matches!(self.related.leader, Some(Presence::Stopping | Presence::Restarting));
         let Some(latest) = self.related.latest.filter(|_| !is_left) else {
             let reason = if is_new { FenceReason::Release } else { FenceReason::Lost };
             return self.fence_now(ticket, token, local.receipt, reason);
@@ -133,6 +134,7 @@ impl Site<'_> {
 
     pub(super) fn start(&mut self, ticket: &TicketName, tenure: &mut Tenure) {
         tenure.progress = Progress::Starting;
+        tenure.has_stopped = false;
         let deadline = self.cx.cohorts.countdown(tenure).deadline();
         self.cx.order(Order::Start(ticket.clone(), tenure.terms.token), Some(deadline));
     }
@@ -154,6 +156,7 @@ impl Site<'_> {
             local.retreat = None;
             tenure.unstarted_since = None;
             tenure.was_unmanaged = false;
+            tenure.is_overdue = false;
             tenure.progress = Progress::Running;
             tenure.restart_at = Boot(0);
             self.cx.drive_soon(now, ticket);
@@ -179,6 +182,7 @@ impl Site<'_> {
             State::Held(mut tenure)
                 if tenure.terms.token == token && tenure.progress == Progress::Restarting =>
             {
+                tenure.has_stopped = well;
                 let rechecks = self.cx.settings.local.get(ticket).is_some_and(|it| it.check_repeats);
                 if well && rechecks && !planted!(RestartedUnchecked) {
                     local.readiness = Readiness::Unknown;

@@ -1,0 +1,144 @@
+//! Lets the replicas of a group catch up before its move is recorded, so that a move which would stop the service
+//! for long is refused with nothing stopped.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::extract::rejection::JsonRejection;
+use axum::response::Response;
+use sitegate_api::{CommandRequest, Progress, RefusalCode};
+use sitegate_assess::{Route, Ticket};
+use sitegate_host::few::few;
+use sitegate_protocol::{Command, MemberId, TicketName};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::error::ApiError;
+use super::state::Api;
+use super::stream::{Lines, lines};
+use super::verdict::selection;
+
+/// The route on which a holder catches up. Other members may POST to it.
+pub(super) const PATH: &str = "/v1/site/catch-up";
+/// The longest catch-up, for a command without a timeout.
+const WITHIN_MAX: Duration = Duration::from_secs(3600);
+/// The part of a command's time that is kept for the refusal to arrive.
+const REPLY_TAKES: Duration = Duration::from_millis(500);
+
+/// Reports which replicas are catching up, and ends with a refusal if one has not.
+pub(super) async fn catch_up(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<CommandRequest>, JsonRejection>,
+) -> Result<Response, ApiError> {
+    let Json(asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), "send a move"))?;
+    let (lines, response) = lines();
+    tokio::spawn(async move {
+        if let Some(refusal) = here(&api, &asked, |line| show(&lines, None, line)).await {
+            lines.write(&refusal).await;
+        }
+    });
+    Ok(response)
+}
+
+/// The sites that would hand tickets over for `commands`.
+pub(super) async fn holders(api: &Api, commands: &[&Command]) -> Result<BTreeSet<MemberId>, ApiError> {
+    let observed = api.look().await?;
+    let outlook = api.outlook(&observed)?;
+    let mut facts = outlook.facts(&observed.snapshot);
+    let holder = |command: &&Command| match facts.give(command, |_| false) {
+        Ok(Route::Receipt(holder)) => Some(holder).filter(|site| outlook.prospects.is_reachable(*site)),
+        _ => None,
+    };
+    Ok(commands.iter().filter_map(holder).collect())
+}
+
+/// Lets `holders` catch up for the move `asked`, and shows their progress as that of the command `request`. Returns
+/// whether any had a replica, or the refusal. A holder that cannot be asked catches up once it learns of the move.
+pub(super) async fn before_move(
+    api: &Api,
+    asked: &CommandRequest,
+    holders: BTreeSet<MemberId>,
+    until: Instant,
+    (lines, request): (&Lines, u64),
+) -> Result<bool, Progress> {
+    let mut has_replica = false;
+    for holder in holders {
+        let left = until.saturating_duration_since(Instant::now()).saturating_sub(REPLY_TAKES);
+        let asked = CommandRequest { timeout_ms: left.as_millis().try_into().ok(), ..asked.clone() };
+        let mut refusal = None;
+        if holder == api.shared.names.me() {
+            let show_own = |line| {
+                has_replica = true;
+                show(lines, Some(request), line)
+            };
+            refusal = here(api, &asked, show_own).await;
+        } else if let Some(peer) = api.peer(holder)
+            && let Ok(mut theirs) = peer.catch_up(&asked).await
+        {
+            while let Ok(Some(line)) = theirs.next().await {
+                has_replica = true;
+                match line {
+                    Progress::Refused { .. } => refusal = Some(line),
+                    line => drop(show(lines, Some(request), line).await),
+                }
+            }
+        }
+        refusal.map_or(Ok(()), Err)?;
+    }
+    Ok(has_replica)
+}
+
+/// Writes a line of progress, after the first line of the command `request`. False once the client has gone.
+async fn show(lines: &Lines, request: Option<u64>, line: Progress) -> bool {
+    if let Some(request) = request {
+        lines.accept(request, &[]).await;
+    }
+    lines.write(&line).await
+}
+
+/// Lets this site's replicas catch up, if they are among the tickets of `asked` or follow one. Returns the refusal
+/// if one has not. `show` returns false once the caller has gone.
+async fn here<Shown: Future<Output = bool>>(
+    api: &Api,
+    asked: &CommandRequest,
+    mut show: impl FnMut(Progress) -> Shown,
+) -> Option<Progress> {
+    let replicas = api.shared.site().replicas.clone();
+    let requests = api.shared.catch_ups.get().filter(|_| !replicas.is_empty())?;
+    let observed = api.look().await.ok()?;
+    let snapshot = &observed.snapshot;
+    let moved = selection(api, asked).ok()?.page(snapshot, None, None).tickets;
+    let is_here = |(_, ticket): &(_, &Ticket)| snapshot.holder(ticket) == Some(api.shared.names.me());
+    let moved: BTreeSet<&TicketName> = moved.into_iter().filter(is_here).map(|(name, _)| name).collect();
+    let settings = api.shared.settings.get();
+    let mut open = replicas;
+    open.retain(|name| moved.contains(settings.dependencies.head(name)));
+    let within = asked.timeout_ms.map_or(WITHIN_MAX, Duration::from_millis).min(WITHIN_MAX);
+    let mut results = JoinSet::new();
+    for name in open.clone() {
+        let (reply, result) = oneshot::channel();
+        requests.send((name.clone(), within, reply)).await.ok()?;
+        results.spawn(async { (name, result.await.unwrap_or_default()) });
+    }
+    let me = api.shared.names.name(api.shared.names.me());
+    while !open.is_empty() {
+        let text = format!("catching up {} before the move; {me} still serves the clients", few(open.iter()));
+        show(Progress::Waiting { text }).await.then_some(())?;
+        let (name, failure) = results.join_next().await?.ok()?;
+        if let Some(why) = failure {
+            return Some(Progress::Refused {
+                code: RefusalCode::Unwilling,
+                text: format!("{name} has not caught up, so nothing was stopped: {why}"),
+                hint:
+                    "try again with fewer writes or a longer --timeout; --force moves it after a bounded wait"
+                        .into(),
+            });
+        }
+        open.remove(&name);
+    }
+    None
+}

@@ -1,0 +1,101 @@
+//! The rules for a *group*: a ticket without a leader, which is its *head*, and all that follow it
+//! (docs/dev/protocol.md, "Groups").
+
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+
+use super::{Rules, SiteState};
+use crate::attributes::Occasion;
+use crate::ids::{Ballot, MemberId, TicketName};
+use crate::value::Wanted;
+
+impl<'r> Rules<'r> {
+    /// Whether the follower `ticket` should run once its head does: neither it nor a leader in between is
+    /// revoked or paused.
+    #[must_use]
+    pub fn should_follow(self, ticket: &TicketName) -> bool {
+        let dependencies = &self.settings().dependencies;
+        let chain = dependencies.leaders(ticket).chain([ticket]);
+        chain.filter(|name| dependencies.leader(name).is_some()).all(|name| self.may_be_acquired(name))
+    }
+
+    fn may_be_acquired(self, ticket: &TicketName) -> bool {
+        self.registers.intent(ticket).is_some_and(|it| it.wanted != Wanted::Revoked && !it.paused)
+    }
+
+    /// Whether `ticket` is a critical follower that should run, or leads one.
+    #[must_use]
+    pub fn is_essential(self, ticket: &TicketName) -> bool {
+        let dependencies = &self.settings().dependencies;
+        let itself = dependencies.needs(ticket).is_critical.then_some(ticket);
+        itself.into_iter().chain(dependencies.critical_followers(ticket)).any(|it| self.should_follow(it))
+    }
+
+    /// The tickets that have to start at the new site if `holder` gives `ticket` up: the ticket itself, the
+    /// followers that run with it, and the essential ones.
+    pub fn group(self, ticket: &'r TicketName, holder: MemberId) -> impl Iterator<Item = &'r TicketName> {
+        let is_held = move |name| self.registers.ownership(name).held().is_some_and(|it| it.site == holder);
+        let all = self.settings().dependencies.with_followers(ticket);
+        all.filter(move |name| *name == ticket || is_held(name) || self.is_essential(name))
+    }
+
+    /// The sites to which the group of `head` could move from `holder` without a loss, the best first. The site
+    /// that the last move has left comes before the others.
+    #[must_use]
+    pub fn sites_for_group(
+        self,
+        head: &'r TicketName,
+        holder: MemberId,
+        state: impl Fn(MemberId, &TicketName) -> SiteState,
+    ) -> Vec<MemberId> {
+        let could_run = |site| {
+            self.group(head, holder).all(|name| {
+                self.may_be_acquired(name)
+                    && self.hindrance(name, site, state(site, name), Occasion::Takeover).is_none()
+            })
+        };
+        let settings = self.settings();
+        let mut sites = Vec::from_iter(settings.sites().filter(|site| *site != holder && could_run(*site)));
+        sites.sort_by_key(|site| settings.rank(head, self.moved_from(head, holder), *site));
+        sites
+    }
+
+    /// The site that the last move of `head` has left, unless that is `holder`.
+    pub(crate) fn moved_from(self, head: &TicketName, holder: MemberId) -> Option<MemberId> {
+        let vacated = self.registers.intent(head)?.vacated()?;
+        MemberId::new(Ballot::of(vacated).member()).filter(|site| *site != holder)
+    }
+
+    /// Whether a critical follower that stays down may move the group of `head`. It may only once, since the way
+    /// back would look just as good.
+    #[must_use]
+    pub fn may_move_group(self, head: &TicketName) -> bool {
+        self.registers.intent(head).is_some_and(|it| !it.is_automatic_move() || planted!(GroupBounces))
+    }
+
+    /// Whether an essential follower of `head` may fail to start at `site`, while a third site could run them
+    /// all. Only the registers are known of the other sites.
+    #[must_use]
+    pub fn splits_group(
+        self,
+        head: &'r TicketName,
+        site: MemberId,
+        state: impl Fn(&TicketName) -> SiteState,
+    ) -> bool {
+        let settings = self.settings();
+        if settings.dependencies.critical_followers(head).is_empty() {
+            return false;
+        }
+        let essential = || settings.dependencies.with_followers(head).filter(|name| self.is_essential(name));
+        // A follower's check may need its leader.
+        let could_start = |name, site, state: SiteState| {
+            let state = SiteState { fails_check: false, ..state };
+            !state.has_failed_start && self.hindrance(name, site, state, Occasion::Takeover).is_none()
+        };
+        let last = Ballot::of(self.registers.ownership(head).token());
+        let mut others = settings.sites().filter(|other| *other != site && !last.is_of(*other));
+        !essential().skip(1).all(|name| could_start(name, site, state(name)))
+            && others.any(|other| essential().all(|name| could_start(name, other, SiteState::default())))
+    }
+}

@@ -1,0 +1,173 @@
+//! A group moves as one: for a critical follower, in a failover, and around a restart of its head.
+
+use sitegate_assess::Facts;
+use sitegate_protocol::{Dependencies, Needs, Note, Span, StandbyMode, TicketName, WithoutQuorum};
+use sitegate_sans_io::site::SiteFault;
+
+use super::dependencies::{app, app_token, formation, running_with, runs};
+use super::*;
+
+/// app follows db, and may be down for 5 s.
+fn group(is_critical: bool) -> Plan {
+    let mut plan = formation(Needs { with: Some(db()), is_critical, ..Needs::default() });
+    plan.settings.local.values_mut().for_each(|local| local.failover_after = Some(Span::from_secs(5)));
+    plan
+}
+
+impl Stage {
+    /// app crashes at `i`, and no start succeeds there.
+    fn break_app(&mut self, i: usize) {
+        self.world.nodes[i].broken = Some(app());
+        let token = app_token(self, i).expect("it holds app");
+        self.world.deliver(i, Event::Crashed(app(), token));
+    }
+
+    fn acquisitions_of_db(&self) -> usize {
+        let notes = self.world.noted.iter().flatten();
+        notes.filter(|(.., note)| matches!(note, Note::Acquired(ticket, _) if *ticket == db())).count()
+    }
+
+    fn forecast_group_move(&self) -> Option<MemberId> {
+        let (prospects, snapshot) = self.world.observe(TIEBREAK).expect("it runs");
+        Facts::new(&prospects, &snapshot).moves_group_to(&app())
+    }
+}
+
+#[test]
+fn critical_follower_moves_its_group_after_failover_after() {
+    let mut s = running_with(group(true), PARIS);
+    assert_eq!(s.forecast_group_move(), Some(id_of(LYON)));
+    s.break_app(PARIS);
+    let took = s.wait_for(7 * SECOND, "app runs at lyon", |s| runs(s, LYON, &app()));
+    assert!(took >= 5 * SECOND, "{took}");
+    assert!(!s.noted(PARIS, |note| matches!(note, Note::Lost(..))), "the move is an orderly one");
+}
+
+#[test]
+fn follower_that_has_been_down_for_failover_after_is_not_restarted_first() {
+    let mut s = running_with(group(true), PARIS);
+    let token = app_token(&s, PARIS).expect("it holds app");
+    s.world.deliver(PARIS, Event::Unhealthy(app(), token));
+    s.wait_for(SECOND, "app runs at lyon", |s| runs(s, LYON, &app()));
+}
+
+#[test]
+fn group_stays_for_a_follower_that_is_not_critical_paused_or_unwelcome() {
+    for case in ["not critical", "paused", "unready", "restarted"] {
+        let mut s = running_with(group(case != "not critical"), PARIS);
+        match case {
+            "paused" => drop(s.finish(TIEBREAK, Command::Pause(app()))),
+            "unready" => s.world.inject_findings(LYON, vec![SiteFault::NotReady(app())]),
+            _ => {}
+        }
+        s.run(SECOND);
+        assert_eq!(s.forecast_group_move().is_some(), case == "restarted", "{case}");
+        s.break_app(PARIS);
+        s.world.nodes[PARIS].broken.take_if(|_| case == "restarted");
+        s.run(60 * SECOND);
+        assert_eq!(s.acquisitions_of_db(), 1, "{case}");
+    }
+}
+
+#[test]
+fn follower_that_is_broken_everywhere_moves_its_group_once_for_each_command() {
+    let mut s = running_with(group(true), PARIS);
+    s.world.nodes[LYON].broken = Some(app());
+    s.break_app(PARIS);
+    s.run(60 * SECOND);
+    s.restart_member(LYON);
+    s.run(60 * SECOND);
+    assert_eq!((s.holder(), s.acquisitions_of_db(), s.forecast_group_move()), (Some(LYON), 2, None));
+    s.finish(TIEBREAK, Command::Resume(db()));
+    s.run(60 * SECOND);
+    assert_eq!((s.holder(), s.acquisitions_of_db()), (Some(PARIS), 3));
+}
+
+#[test]
+fn group_may_move_again_after_ten_whole_minutes() {
+    let mut s = running_with(group(true), PARIS);
+    s.break_app(PARIS);
+    s.run(590 * SECOND);
+    assert_eq!((s.holder(), s.forecast_group_move()), (Some(LYON), None));
+    s.world.nodes[PARIS].broken = None;
+    s.run(30 * SECOND);
+    s.break_app(LYON);
+    s.wait_for(7 * SECOND, "app runs at paris", |s| runs(s, PARIS, &app()));
+}
+
+#[test]
+fn group_goes_back_at_once_if_a_critical_follower_fails_to_start_after_a_move() {
+    let mut s = running_with(group(true), PARIS);
+    s.world.nodes[LYON].broken = Some(app());
+    s.finish(TIEBREAK, Command::Move(db(), id_of(LYON)));
+    s.wait_for(2 * SECOND, "app runs at paris again", |s| runs(s, PARIS, &app()));
+}
+
+#[test]
+fn failover_without_the_follower_is_reunited_when_a_site_can_run_both() {
+    let mut s = running_with(group(true), PARIS);
+    s.world.inject_findings(LYON, vec![SiteFault::ResetHost(app())]);
+    s.isolate(PARIS, 30 * SECOND);
+    s.run(25 * SECOND);
+    assert!(runs(&s, LYON, &db()) && !runs(&s, LYON, &app()));
+    s.wait_for(20 * SECOND, "app runs at paris again", |s| runs(s, PARIS, &app()));
+}
+
+#[test]
+fn site_that_can_run_the_whole_group_ranks_first_in_a_failover() {
+    const ROME: usize = 3;
+    for (is_critical, expected) in [(true, ROME), (false, LYON)] {
+        let mut plan = group(is_critical);
+        let clocks = plan.members[LYON].clocks;
+        plan.members.push(MemberPlan { id: id_of(ROME), role: Role::Site, clocks });
+        plan.settings.members.insert(id_of(ROME), Role::Site);
+        let mut s = running_with(plan, PARIS);
+        s.world.inject_findings(LYON, vec![SiteFault::NotReady(app())]);
+        s.run(SECOND);
+        s.world.power_off(PARIS);
+        s.run(15 * SECOND);
+        assert!(runs(&s, expected, &db()) && s.acquisitions_of_db() == 2, "{is_critical}");
+    }
+}
+
+#[test]
+fn follower_that_could_get_no_new_lease_restarts_with_its_leader() {
+    for case in ["alone", "paused", "standby"] {
+        let mut plan = group(false);
+        for tickets in
+            plan.editions.iter_mut().chain([&mut plan.settings.tickets]).filter(|_| case == "alone")
+        {
+            tickets.values_mut().for_each(|it| Arc::make_mut(it).without_quorum = WithoutQuorum::RunIfAlone);
+        }
+        let mut s = running_with(plan, PARIS);
+        s.world.power_off(LYON);
+        match case {
+            "paused" => drop(s.finish(TIEBREAK, Command::Pause(app()))),
+            "standby" => drop(s.finish(TIEBREAK, Command::Standby(id_of(PARIS), StandbyMode::Keep))),
+            _ => {
+                s.run(20 * SECOND);
+                s.world.power_off(TIEBREAK);
+            }
+        }
+        s.run(10 * SECOND);
+        let token = s.token(PARIS).expect("it holds db");
+        s.world.deliver(PARIS, Event::Crashed(db(), token));
+        s.wait_for(SECOND, "db stops", |s| !runs(s, PARIS, &db()));
+        s.wait_for(SECOND, case, |s| runs(s, PARIS, &app()));
+    }
+}
+
+#[test]
+fn one_of_many_critical_followers_moves_them_all() {
+    let follower = |number| TicketName::new(&format!("app{number}")).unwrap();
+    let followers = Vec::from_iter((0..100).map(follower).chain([app()]));
+    let mut plan = plan(followers.iter().cloned().chain([db()]).collect(), 5 * MS, MS);
+    let needs = Needs { with: Some(db()), is_critical: true, ..Needs::default() };
+    plan.settings.dependencies =
+        Arc::new(Dependencies::new(followers.iter().map(|it| (it.clone(), needs.clone()))).unwrap());
+    let mut s = running_with(plan, PARIS);
+    followers.iter().for_each(|name| drop(s.finish(PARIS, Command::Grant(name.clone(), id_of(PARIS)))));
+    s.break_app(PARIS);
+    s.run(45 * SECOND);
+    assert!(followers.iter().all(|name| runs(&s, LYON, name)));
+}
