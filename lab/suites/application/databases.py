@@ -17,6 +17,10 @@ class Database(NamedTuple):
     create: str
     add_gigabyte: str
     kill_backend: str
+    # Changes 500 MB of pages, which stay in the buffers.
+    dirty: str
+    # For both hosts.
+    enlarge_buffers: str
 
 
 PSQL = "runuser -u postgres -- psql -v ON_ERROR_STOP=1"
@@ -28,6 +32,9 @@ DATABASES = {
         create=f"""{PSQL} -c "CREATE USER wiki PASSWORD 'wiki'" -c "CREATE DATABASE wiki OWNER wiki" """,
         add_gigabyte=f'{PSQL} wiki -c "CREATE TABLE old_text AS SELECT id, repeat(md5(id::text), 31) FROM generate_series(1, 1000000) id"',
         kill_backend=rf"printf '%s\n' 'SELECT pg_backend_pid() AS pid \gset' '\setenv PID :pid' '\! kill -KILL $PID' | {PSQL}",
+        dirty=f'{PSQL} wiki -c "DROP TABLE IF EXISTS dirty; CREATE TABLE dirty (id int) WITH (fillfactor = 10)" '
+        '-c "INSERT INTO dirty SELECT generate_series(1, 22 * 64000)"',
+        enlarge_buffers="pg_conftool set shared_buffers 1GB; systemctl restart postgresql",
     ),
     "mariadb": Database(
         MariadbLab,
@@ -37,5 +44,8 @@ DATABASES = {
         add_gigabyte='mariadb wiki -e "CREATE TABLE old_text (PRIMARY KEY (seq)) SELECT seq, REPEAT(MD5(seq), 31) t FROM seq_1_to_1000000"',
         # Its sessions are threads of one process.
         kill_backend="systemctl kill --signal=KILL mariadb",
+        dirty='mariadb wiki -e "CREATE OR REPLACE TABLE dirty (seq int PRIMARY KEY, t varchar(2000));'
+        " $(seq 0 49 | sed 's/.*/INSERT INTO dirty SELECT seq + & * 5000, REPEAT(MD5(seq), 62) FROM seq_1_to_5000;/')\"",
+        enlarge_buffers=r"printf '[mysqld]\ninnodb_buffer_pool_size = 1G\n' >/etc/mysql/conf.d/buffers.cnf; systemctl try-restart mariadb",
     ),
 }

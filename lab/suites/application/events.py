@@ -4,14 +4,14 @@ import contextlib
 import math
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.suites.application.judge import Figures
-from lab.suites.application.wiki import PAGED_AFTER_S, Wiki
+from lab.suites.application.wiki import PAGED_AFTER_S, UPLOADS, Wiki
 
 # What `create` promises for a lost site, and its `failover-after` for a unit.
 FAILOVER_S = 30
@@ -20,6 +20,8 @@ START_S = 15
 # A real host's firmware and kernel take at least so long.
 BOOT_S = 10
 CUT_S = 5
+LARGE_UPLOAD = f"{UPLOADS}/video"
+MISTAKE = "/etc/apache2/conf-enabled/mistake.conf"
 PLANNED = Figures(longest_wait_s=START_S)
 # No member can know of a fault before some heartbeats or a status check have failed.
 UNPLANNED = Figures(failed_requests=math.inf, longest_wait_s=FAILOVER_S + START_S, health_wrong_s=10)
@@ -29,6 +31,24 @@ class Event(NamedTuple):
     # Gets the holder and the standby.
     happen: Callable[[Wiki, Host, Host], object]
     limits: Figures
+
+
+def move(wiki: Wiki, _: Host, standby: Host) -> None:
+    wiki.lab.do("$", f"sitegate move db --to {standby.name}")
+
+
+def move_with_large_upload(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """The file arrives just before the move."""
+    wiki.shell(holder, f"head -c 300M /dev/urandom >/root/video; mv /root/video {LARGE_UPLOAD}")
+    checksum = holder.out("cksum", LARGE_UPLOAD)
+    move(wiki, holder, standby)
+    expect(standby.out("cksum", LARGE_UPLOAD) == checksum, "the large upload has moved")
+    standby.run("rm", LARGE_UPLOAD)
+
+
+def move_with_dirty_buffers(wiki: Wiki, holder: Host, standby: Host) -> None:
+    wiki.shell(holder, wiki.database.dirty)
+    move(wiki, holder, standby)
 
 
 def reboot(wiki: Wiki, host: Host) -> None:
@@ -55,12 +75,33 @@ def cut_briefly(wiki: Wiki, holder: Host, _: Host) -> None:
     wiki.lab.network.heal("cut")
 
 
+@contextlib.contextmanager
+def broken_web_servers(wiki: Wiki, holder: Host, *others: Host) -> Iterator[None]:
+    # A command stands in for the ten minutes after which a group may move again.
+    wiki.lab.do("$", "sitegate resume db")
+    for host in (*others, holder):
+        wiki.shell(host, f"echo NoSuchDirective >{MISTAKE}")
+    wiki.shell(holder, "! systemctl restart apache2")
+    yield
+    for host in (holder, *others):
+        host.run("rm", MISTAKE)
+    # As the problem `start-failed` asks.
+    wiki.lab.do(f"root@{holder.name}#", "sitegate fence test web")
+
+
 def break_web_server(wiki: Wiki, holder: Host, _: Host) -> None:
     """A bad configuration reaches one site, and is corrected only after the wiki is back."""
-    file = "/etc/apache2/conf-enabled/mistake.conf"
-    wiki.shell(holder, f"echo NoSuchDirective >{file}; ! systemctl restart apache2")
-    wiki.restore_service()
-    holder.run("rm", file)
+    with broken_web_servers(wiki, holder):
+        wiki.restore_service()
+
+
+def break_both_web_servers(wiki: Wiki, holder: Host, standby: Host) -> None:
+    with broken_web_servers(wiki, holder, standby):
+        until("the group has moved", lambda: wiki.lab.tiebreak.ticket("db")["holder"] == standby.name, FAILOVER_S + START_S)
+        token = wiki.lab.tiebreak.ticket("db")["token"]
+        # As long as the first move was given.
+        time.sleep(FAILOVER_S + START_S)
+        expect(wiki.lab.tiebreak.ticket("db")["token"] == token, "the group has moved only once")
 
 
 def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:
@@ -76,7 +117,9 @@ def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:
 
 
 EVENTS = {
-    "move": Event(lambda wiki, _, standby: wiki.lab.do("$", f"sitegate move db --to {standby.name}"), PLANNED),
+    "move": Event(move, PLANNED),
+    "move-large-upload": Event(move_with_large_upload, PLANNED),
+    "move-dirty-buffers": Event(move_with_dirty_buffers, PLANNED),
     "reboot-holder": Event(lambda wiki, holder, _: reboot(wiki, holder), PLANNED),
     "reboot-standby": Event(lambda wiki, _, standby: reboot(wiki, standby), PLANNED),
     "reboot-arbitrator": Event(lambda wiki, *_: reboot(wiki, wiki.lab.tiebreak), PLANNED),
@@ -87,5 +130,6 @@ EVENTS = {
     "short-cut": Event(cut_briefly, UNPLANNED._replace(longest_wait_s=CUT_S + START_S)),
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED),
+    "both-web-servers-broken": Event(break_both_web_servers, UNPLANNED._replace(longest_wait_s=math.inf)),
     "upgrade": Event(upgrade, PLANNED),
 }

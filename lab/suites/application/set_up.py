@@ -1,12 +1,16 @@
 """Installs the wiki at paris, and then protects it as the manual says, with all of the defaults of `create`."""
 
+from lab import ROOT
 from lab.rig.bare_hosts import DESK, SITES
+from lab.rig.page import Page
 from lab.rig.text import replaced
+from lab.suites.application.databases import DATABASES
 from lab.suites.application.known import MAX_LAG_AT_REAL_SIZE
 from lab.suites.application.wiki import UPLOADS, Wiki
 from lab.suites.workloads import files
 from lab.suites.workloads.tutorial import TUTORIAL
 
+MANUAL = Page(ROOT / "docs/application.md")
 SETTINGS_FILE = "/etc/mediawiki/LocalSettings.php"
 SETTINGS = """
 # Anonymous users upload text files, as fast as they like.
@@ -31,6 +35,8 @@ def install(wiki: Wiki) -> None:
     lab, (paris, lyon) = wiki.lab, wiki.lab.sites
     lab.boot()
     lab.install_servers()
+    for host in (paris, lyon):
+        wiki.shell(host, wiki.database.enlarge_buffers)
     wiki.shell(paris, wiki.database.create)
     database = f"--dbtype={wiki.database.driver} --dbserver=127.0.0.1 --dbname=wiki --dbuser=wiki --dbpass=wiki"
     site = "--server=http://127.0.0.1 --scriptpath=/mediawiki --confpath=/etc/mediawiki --skins=Vector --pass=a-wiki-in-the-lab"
@@ -47,13 +53,12 @@ def protect(wiki: Wiki) -> None:
     lab = wiki.lab
     lab.prepare_replication()
     lab.do("$", replaced("\n".join(command for _, command in files.MANUAL.commands("ssh-keygen")), "/srv/app", UPLOADS, 2))
-    members = " ".join(f"--site {site}={site}.example.net" for site in SITES) + " --arbitrator tiebreak=tiebreak.example.net"
-    tickets = f"--ticket db {wiki.database.option} --ticket files --files {UPLOADS} --with db --ticket web --unit apache2 --with files"
-    lab.do("$", lab.adapted(f"sitegate create acme {members} {tickets} --health-listen --ssh"))
+    create, grant = (command for _, command in MANUAL.commands("sitegate create"))
+    lab.do("$", lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option)))
     for site in SITES if lab.options.real_size else ():
         lab.hosts[site].edit("/etc/sitegate/fenced.toml", 'max-lag = "30s"', f'max-lag = "{MAX_LAG_AT_REAL_SIZE}"')
         lab.do(f"root@{site}#", "sitegate reload")
-    lab.do("$", "sitegate grant db files web --site paris")
+    lab.do("$", grant)
     # On the clients' host, so that a reboot of the arbitrator does not take it down.
     balancer = replaced(replaced(TUTORIAL.block("haproxy", "httpchk"), ":8080", ":80", 2), "/tickets/app", "/tickets/web")
     (lab.shared / "desk/wiki.cfg").write_text(balancer)

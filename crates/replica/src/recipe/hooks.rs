@@ -26,6 +26,9 @@ use crate::store::{View, value};
 /// stopped it.
 const READY_WITHIN: Duration = Duration::from_secs(5);
 
+/// The attribute with the position for which a primary waits. A new value starts the standby's next pass.
+pub(super) const AWAITED: &str = "replica-awaited";
+
 /// Makes this the only site that is in sync, and promotes its server.
 pub(super) async fn start(instance: &Instance, token: u64, within: Duration) -> Result<String> {
     let began = Instant::now();
@@ -62,10 +65,13 @@ pub(super) async fn catch_up(instance: &Instance) -> Result<String> {
     if !is_in_sync().await || disk::is_stuck(&server).await || server.last_position().await.is_err() {
         return Ok("there is no working pair to catch up".to_owned());
     }
-    let terms = server.terms();
-    // A round also waits for the standby's next pass.
-    let limits = Limits { short: SHORT + server.pause(Duration::MAX), tolerable: terms.hand_over_within };
-    let round = async || await_position(&server, server.last_position().await?, None, 4 * POLL_EVERY).await;
+    let limits = Limits { short: SHORT, tolerable: server.terms().hand_over_within };
+    let round = async || {
+        let position = server.last_position().await?;
+        // Without a quorum, the round waits for the standby's regular pass.
+        let _ = marks.store.report(AWAITED, Some(position.to_string())).await;
+        await_position(&server, position, None, 2 * POLL_EVERY).await
+    };
     let outcome = limits.converge(round).await?;
     let backlog_ms = async || {
         let view = marks.view().await?;
@@ -74,7 +80,7 @@ pub(super) async fn catch_up(instance: &Instance) -> Result<String> {
     while_gaining(APPLY_WITHIN, backlog_ms).await?;
     // A long round has cost the standby its mark, which the agent gives back in its next pass.
     let lacks_mark = async || Ok::<_, Error>((!is_in_sync().await).then_some(1));
-    while_gaining(2 * limits.short, lacks_mark).await.map(|()| outcome)
+    while_gaining(2 * server.pause(Duration::MAX), lacks_mark).await.map(|()| outcome)
 }
 
 /// Demotes the server, and closes the gate. The server keeps running as the standby.
