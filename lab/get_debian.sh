@@ -11,10 +11,11 @@ fi
 mirror=$("$(dirname "$0")/debian_mirror.sh")
 host=(systemd-sysv dbus libpam-systemd openssh-server python3 procps iproute2 sudo curl)
 workloads=(postgresql mariadb-server mariadb-backup rsync haproxy mediawiki apache2 libapache2-mod-php php-pgsql php-mysql php-apcu)
+containers=(docker.io docker-cli docker-compose podman crun busybox-static)
 # The lab creates PostgreSQL's clusters itself. The masked units would configure the kernel, which the hosts share with this machine.
 # shellcheck disable=SC2016 # mmdebstrap passes the directory to each hook.
 unshare --mount --pid --uts --ipc --fork --kill-child --mount-proc mmdebstrap --quiet --mode=root --variant=apt \
-    --include="${host[*]} ${workloads[*]} ${*:2}" --dpkgopt=force-unsafe-io \
+    --include="${host[*]} ${workloads[*]} ${containers[*]} ${*:2}" --dpkgopt=force-unsafe-io \
     --setup-hook='echo "create_main_cluster = false" | install -D -m 644 /dev/stdin "$1/etc/postgresql-common/createcluster.d/lab.conf"' \
     --customize-hook='chroot "$1" systemctl mask systemd-sysctl systemd-binfmt systemd-modules-load' \
     trixie "$root" "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main"

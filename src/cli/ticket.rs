@@ -18,7 +18,7 @@ use crate::api::client::client_of;
 use sitegate_setup::environment::directory;
 use sitegate_setup::gate::tables::check_label;
 use sitegate_setup::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
-use sitegate_setup::reset_risk::ResetArgs;
+use sitegate_setup::risk::RiskArgs;
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::{SiteEdit, without};
 use sitegate_setup::workload::KINDS;
@@ -43,7 +43,7 @@ pub(crate) struct AddTicketArgs {
     #[command(flatten)]
     balancer: BalancerArgs,
     #[command(flatten)]
-    reset: ResetArgs,
+    reset: RiskArgs,
     #[command(flatten)]
     change: ChangeArgs,
 }

@@ -70,6 +70,7 @@ const fn words(id: &ProblemId) -> Option<&'static str> {
         ProblemId::RollIncomplete => "{member} cannot prove that its nodes have stopped a ticket",
         ProblemId::ConfigError => "the configuration of {member} has an error",
         ProblemId::StartFailed => "the last start of {ticket} at {member} has failed",
+        ProblemId::FenceUnproven => "{ticket} could run at {member} without its ticket",
         ProblemId::StopFails => "{member} cannot stop {ticket}",
         ProblemId::PlanBroken => "the fence plan of {ticket} at {member} can no longer run",
         ProblemId::Other(_) => return None,

@@ -152,6 +152,8 @@ open_enum! {
         ReloadRefused = "reload-refused",
         /// A site has given a ticket up because its start has failed there.
         StartFailed = "start-failed",
+        /// A container could outlive its fence, or start without its ticket.
+        FenceUnproven = "fence-unproven",
     }
 }
 

@@ -14,7 +14,7 @@ use crate::error::BackendError;
 use crate::machine::Machine;
 use crate::program::{BoxFuture, Exited};
 use crate::settings::Settings;
-use crate::verb::{NOT_RUNNING, Verb};
+use crate::verb::{CHANGING, CRASHED, ENDED, NOT_RUNNING, UNPROVEN, Verb};
 
 /// Starts, stops, watches and fences what a ticket gates.
 ///
@@ -131,6 +131,33 @@ impl TryFrom<Exited> for Presence {
             code if code == i32::from(NOT_RUNNING) => Ok(Self::Stopped),
             _ => Err(BackendError::Exited(exited)),
         }
+    }
+}
+
+impl TryFrom<Exited> for Health {
+    type Error = BackendError;
+
+    /// Reads the exit code of a back end's own helper.
+    fn try_from(exited: Exited) -> Result<Self, BackendError> {
+        let why = exited.tail.trim().to_owned();
+        match u8::try_from(exited.code) {
+            Ok(0) => Ok(Self::Up),
+            Ok(NOT_RUNNING) => Ok(Self::Down(why)),
+            Ok(CHANGING) => Ok(Self::Changing(why)),
+            Ok(ENDED) => Ok(Self::Ended(why)),
+            Ok(CRASHED) => Ok(Self::Crashed(why)),
+            _ => Err(BackendError::Exited(exited)),
+        }
+    }
+}
+
+/// The result of a test by a back end's own helper.
+pub fn tested(ended: Result<Exited, BackendError>) -> Found {
+    match ended {
+        Err(BackendError::Exited(exited)) if exited.code == i32::from(UNPROVEN) => {
+            Found::Untested { what: exited.tail }
+        }
+        ended => found(ended.map(|exited| exited.tail)),
     }
 }
 

@@ -10,6 +10,7 @@ pub mod agent;
 pub mod announce;
 pub mod cluster_node;
 pub mod command;
+pub mod compose;
 pub mod dns;
 pub mod kubernetes;
 pub mod nodes;
@@ -37,6 +38,7 @@ pub fn registry() -> Registry {
         .with_settings::<kubernetes::Kubernetes>()
         .with_settings::<process::Process>()
         .with_settings::<cluster_node::ClusterNode>()
+        .with_settings::<compose::Compose>()
         .with(reboot::RebootBackend)
         .with_settings::<watchdog::Watchdog>()
 }

@@ -74,7 +74,7 @@ pub struct Descriptor {
     /// hides all others.
     pub public_keys: &'static str,
     /// Whether the fence daemon repeats the level's test every few seconds. That test must be cheap, ask only
-    /// this host, and run none of the user's programs.
+    /// this host, and run none of the user's programs. A result of `Untested` is a problem.
     pub is_tested_regularly: bool,
     /// Whether the back end has [`catch_up`](crate::Backend::catch_up), so that planned stops wait for it.
     pub catches_up: bool,

@@ -17,6 +17,11 @@ pub const ENDED: u8 = 5;
 /// The exit code with which a back end's own helper reports [`Health::Crashed`](crate::Health::Crashed).
 pub const CRASHED: u8 = 6;
 
+/// The exit code with which a back end's own helper reports [`Health::Changing`](crate::Health::Changing).
+pub const CHANGING: u8 = 4;
+/// The exit code with which the test of a back end's own helper reports that the level would prove too little.
+pub const UNPROVEN: u8 = 7;
+
 /// An operation on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {

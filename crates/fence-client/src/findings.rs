@@ -82,6 +82,8 @@ pub enum Kind {
     ReceiptNotStored,
     /// The resource runs, but a regular test has found that its plan would fail.
     PlanWouldFail,
+    /// The resource could outlive its fence, or start without its ticket.
+    Unproven,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

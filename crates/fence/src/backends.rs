@@ -4,9 +4,12 @@ use sitegate_backend::Registry;
 
 pub mod agent;
 pub mod cluster_node;
+pub mod compose;
 pub mod dns;
+pub mod engine;
 pub mod nodes;
 pub mod process;
+pub mod risk;
 mod secret_file;
 pub mod systemd;
 mod watchdog;
@@ -24,5 +27,6 @@ pub fn registry() -> Registry {
         .with(sitegate_pods::KubernetesBackend)
         .with(process::ProcessBackend::default())
         .with(cluster_node::ClusterNodeBackend)
+        .with(compose::ComposeBackend)
         .with(watchdog::WatchdogBackend)
 }

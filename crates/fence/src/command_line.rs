@@ -18,7 +18,7 @@ use sitegate_host::{errln, outln};
 use sitegate_pacemaker::commands::prove;
 use sitegate_pacemaker::while_armed;
 
-use crate::backends::{self, cluster_node, dns, process, systemd};
+use crate::backends::{self, cluster_node, compose, dns, process, systemd};
 use crate::{accepted, daemon, guard, helper, keeper};
 
 const AFTER_HELP: &str = "\
@@ -74,6 +74,7 @@ pub fn main(version: &'static str) -> ExitCode {
         Some(systemd::SUBCOMMAND) => return systemd::run(words),
         Some(process::SUBCOMMAND) => return process::run(words),
         Some(cluster_node::SUBCOMMAND) => return cluster_node::run(words),
+        Some(compose::SUBCOMMAND) => return compose::run(words),
         Some(while_armed::SUBCOMMAND) => return while_armed::run(words),
         _ => {}
     }

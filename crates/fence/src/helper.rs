@@ -5,7 +5,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt;
-use std::process::Command;
+use std::process::{Command, ExitCode};
 
 use sitegate_host::process::{self, Environment};
 
@@ -39,6 +39,12 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
         command.env_remove(name);
     }
     command
+}
+
+/// Prints a helper's result, and returns its exit code.
+pub(crate) fn exit_with(line: &str, code: u8) -> ExitCode {
+    println!("{line}");
+    ExitCode::from(code)
 }
 
 fn names() -> impl Iterator<Item = String> {

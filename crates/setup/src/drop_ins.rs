@@ -1,10 +1,12 @@
-//! Installs and removes the drop-ins that keep gated units from starting without their ticket.
+//! Installs and removes the drop-ins that keep gated units from starting without their ticket, and the overrides
+//! that do so for containers.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use sitegate_backend::config::Config as FenceConfig;
+use sitegate_fence::backends::compose;
 use sitegate_fence::backends::systemd::drop_in::{UNITS, changes};
 use sitegate_host::durable;
 use sitegate_host::few::few;
@@ -15,37 +17,49 @@ use sitegate_terminal::failure::Failure;
 
 /// The drop-ins that differ from what a configuration needs, each with its text or `None`.
 #[derive(Debug, Default)]
-pub struct DropIns(BTreeMap<PathBuf, Option<String>>);
+pub struct DropIns {
+    units: Changes,
+    projects: Changes,
+}
+
+type Changes = BTreeMap<PathBuf, Option<String>>;
 
 impl DropIns {
     /// The drop-ins for `fenced` in `directory`. Only a directory that the shipped units read gets any.
     pub fn of(directory: &Path, fenced: &FenceConfig) -> Self {
         let suffix = suffix(directory).filter(|_| Path::new(UNITS).is_dir());
-        Self(suffix.map(|suffix| changes(Path::new(UNITS), &suffix, fenced)).unwrap_or_default())
+        let units = suffix.map(|suffix| changes(Path::new(UNITS), &suffix, fenced)).unwrap_or_default();
+        Self { units, projects: compose::host::changes(directory, fenced) }
+    }
+
+    fn all(&self) -> impl Iterator<Item = (&PathBuf, &Option<String>)> {
+        self.units.iter().chain(&self.projects)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all().next().is_none()
     }
 
     /// The files that are written.
     pub fn written(&self) -> impl Iterator<Item = PathBuf> {
-        self.0.iter().filter(|(_, text)| text.is_some()).map(|(file, _)| file.clone())
+        self.all().filter(|(_, text)| text.is_some()).map(|(file, _)| file.clone())
     }
 
     /// The files that are removed.
     pub fn removed(&self) -> impl Iterator<Item = PathBuf> {
-        self.0.iter().filter(|(_, text)| text.is_none()).map(|(file, _)| file.clone())
+        self.all().filter(|(_, text)| text.is_none()).map(|(file, _)| file.clone())
     }
 
     /// The warnings of `sitegate check`.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let unit = |file: PathBuf| Some(file.parent()?.file_stem()?.to_string_lossy().into_owned());
+        let unit = |file: PathBuf| self.units.contains_key(&file).then(|| unit(file))?;
         let lacking = few(self.written().filter_map(unit));
         let stale = few(self.removed().filter_map(unit));
         [
             (lacking, "can be started without its ticket, for example by a package upgrade"),
             (stale, "cannot start, although no ticket gates it any more"),
+            (few(self.projects.keys().map(|file| file.display())), "is out of date"),
         ]
         .into_iter()
         .filter(|(units, _)| !units.is_empty())
@@ -54,7 +68,7 @@ impl DropIns {
 
     /// Changes the files, and reloads systemd.
     pub fn install(&self) -> Result<(), Failure> {
-        for (file, text) in &self.0 {
+        for (file, text) in self.all() {
             let directory = file.parent().unwrap_or(Path::new(UNITS));
             let changed = match text {
                 Some(text) => ensure_directory(directory, PUBLIC_DIRECTORY).and_then(|_| {
@@ -66,7 +80,7 @@ impl DropIns {
             };
             changed.map_err(|error| Failure::machine(format!("change {}", file.display()), &error))?;
         }
-        if !self.is_empty() && is_booted() {
+        if !self.units.is_empty() && is_booted() {
             systemctl(&["daemon-reload"]).map_err(|error| Failure::machine("reload systemd", &error))?;
         }
         Ok(())

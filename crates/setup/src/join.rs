@@ -14,7 +14,7 @@ use sitegate_member::daemon::init::init;
 
 use crate::bundle::{Bundle, is_private};
 use crate::drop_ins::DropIns;
-use crate::reset_risk::reset_risks;
+use crate::risk::risks;
 use crate::{drafts, systemctl, workload};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -127,6 +127,9 @@ impl<'a> Join<'a> {
         let new = fenced
             .as_ref()
             .map(|it| if installation.is_installed { only_added(it, &args.config) } else { it.clone() });
+        if let (Some(new), Some(all), false) = (&new, &fenced, args.dry_run) {
+            workload::note_unreplicated(new, all);
+        }
         // On a cluster's other nodes, the fence daemon and the deputy read the files too.
         let is_deputy = fenced.is_some_and(|fenced| fenced.roster.is_shared() && fenced.socket.exists())
             && Client::unix(&local.fence_socket).is_listening().await;
@@ -137,7 +140,7 @@ impl<'a> Join<'a> {
             formation: bundle.formation.to_string(),
             member: bundle.member.to_string(),
             role: me.role.to_string(),
-            reset_risks: new.as_ref().map(reset_risks).unwrap_or_default(),
+            reset_risks: new.as_ref().map(risks).unwrap_or_default(),
             changed: !written.is_empty() || !drop_ins.is_empty() || initialized || !started.is_empty(),
             reloaded: !written.is_empty() && reloads,
             kept: installation.kept.clone(),

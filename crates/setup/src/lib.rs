@@ -16,7 +16,7 @@ pub mod own_directory;
 pub mod pki;
 pub mod redact;
 pub mod repack;
-pub mod reset_risk;
+pub mod risk;
 pub mod roll;
 pub mod rollout;
 pub mod ssh;

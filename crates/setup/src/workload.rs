@@ -13,6 +13,7 @@ use sitegate_host::diagnostic::{ConfigError, Period};
 use crate::drop_ins::DropIns;
 
 mod command;
+mod compose;
 mod kind;
 pub(crate) mod kubernetes;
 pub(crate) mod node;
@@ -29,7 +30,7 @@ pub use kind::{Gate, Kind, Pace, TicketOptions, quoted};
 pub(crate) const CURL: &str = "/usr/bin/curl";
 
 /// Every kind, in the order of the help.
-pub const KINDS: [&Kind; 7] = [
+pub const KINDS: [&Kind; 8] = [
     &unit::KIND,
     &pacemaker::KIND,
     &command::KIND,
@@ -37,6 +38,7 @@ pub const KINDS: [&Kind; 7] = [
     &kubernetes::KIND,
     &replica::MARIADB,
     &replica::FILES,
+    &compose::KIND,
 ];
 
 impl Kind {
@@ -88,6 +90,13 @@ pub(crate) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
     KINDS.iter().flat_map(|kind| (kind.obstacles)(fenced, is_new)).collect()
 }
 
+/// Lists the data of the `added` resources that stays behind in a failover.
+pub(crate) fn note_unreplicated(added: &FenceConfig, all: &FenceConfig) {
+    for note in sitegate_fence::backends::compose::host::unreplicated(added, all) {
+        sitegate_host::errln!("note: {}", sitegate_host::text::one_line(&note));
+    }
+}
+
 /// The services that the resources of `fenced` need beside the daemons.
 pub(crate) fn agents(fenced: &FenceConfig) -> Vec<&'static str> {
     all_agents().filter(|agent| fenced.uses(agent.trim_start_matches("sitegate-"))).collect()
@@ -106,6 +115,7 @@ pub fn check_on_host(path: &Path) -> Result<Checked, ConfigError> {
         checked.warnings.extend(found.warnings);
         checked.warnings.extend(replica::obstacles(fenced, false));
         checked.warnings.extend(replica::advice(fenced));
+        checked.warnings.extend(sitegate_fence::backends::risk::warnings(fenced));
         let directory = if path.is_dir() { path } else { path.parent().unwrap_or(path) };
         checked.warnings.extend(DropIns::of(directory, fenced).warnings());
     })

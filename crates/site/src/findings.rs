@@ -223,6 +223,9 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
             ProblemId::FenceTestFailed,
             format!("the fence plan of {name} at {site} failed its last test: {why}"),
         ),
+        Kind::Unproven => {
+            (ProblemId::FenceUnproven, format!("{name} could run at {site} without its ticket: {why}"))
+        }
         Kind::WatchdogFails => (
             ProblemId::WatchdogFails,
             format!("{site} cannot use its watchdog, and so cannot acquire tickets: {why}"),

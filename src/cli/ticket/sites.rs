@@ -11,7 +11,7 @@ use sitegate_member::tls::Credentials;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
 use sitegate_setup::pki::{HELM_UPGRADE, SetupDirectory};
-use sitegate_setup::reset_risk::ResetRisk;
+use sitegate_setup::risk::Risk;
 use sitegate_setup::rollout::follow::{follow_host, record};
 use sitegate_setup::rollout::installed::Installed;
 use sitegate_setup::ssh::{Host, Reached};
@@ -30,7 +30,7 @@ pub(super) struct Sites<'a> {
     reached: Reached,
     hosts: Vec<Host>,
     /// The reset risks that checking an edit has found.
-    pub(super) risks: Vec<ResetRisk>,
+    pub(super) risks: Vec<Risk>,
 }
 
 impl<'a> Sites<'a> {
@@ -82,7 +82,7 @@ impl<'a> Sites<'a> {
         let (mut is_changed, mut risks) = self.edit_locally(edit, true).await?;
         self.reached.on_each(|host| {
             let out = host.run("ticket edit-site --dry-run", &json(edit))?.out;
-            risks.extend(out.lines().filter_map(|line| serde_json::from_str::<ResetRisk>(line).ok()));
+            risks.extend(out.lines().filter_map(|line| serde_json::from_str::<Risk>(line).ok()));
             let is_done = out.ends_with(UNCHANGED);
             host.tell(if is_done { UNCHANGED } else { "ready" });
             is_changed |= !is_done;
@@ -137,7 +137,7 @@ impl<'a> Sites<'a> {
         found
     }
 
-    async fn edit_locally(&self, edit: &SiteEdit, dry_run: bool) -> Result<(bool, Vec<ResetRisk>), Failure> {
+    async fn edit_locally(&self, edit: &SiteEdit, dry_run: bool) -> Result<(bool, Vec<Risk>), Failure> {
         let (mut is_changed, risks) = match &self.here {
             Some(directory) => edit.on_host(directory, dry_run).await?,
             None => (false, Vec::new()),

@@ -12,10 +12,9 @@ use sitegate_host::text::is_control;
 use tokio::sync::oneshot;
 
 use crate::drivers::command::checked;
-use crate::program::Exited;
 use crate::{
-    Attempt, Backend, BackendError, BoxFuture, CRASHED, Descriptor, ENDED, Health, HookSyntax, Keys, Machine,
-    NOT_RUNNING, Outcome, Presence, Reported, Settings, found,
+    Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
+    Presence, Reported, Settings, found,
 };
 
 /// The program with the hooks and the agent. It is installed beside the daemons.
@@ -235,17 +234,6 @@ pub(super) fn beside_daemon(program: &str) -> PathBuf {
     std::env::current_exe().unwrap_or_else(|_| "/usr/sbin/sitegate".into()).with_file_name(program)
 }
 
-/// Reads the exit code of an agent's hook `monitor`.
-pub(super) fn health(exited: Exited) -> Result<Health, BackendError> {
-    match u8::try_from(exited.code) {
-        Ok(0) => Ok(Health::Up),
-        Ok(NOT_RUNNING) => Ok(Health::Down(exited.tail.trim().to_owned())),
-        Ok(ENDED) => Ok(Health::Ended(exited.tail.trim().to_owned())),
-        Ok(CRASHED) => Ok(Health::Crashed(exited.tail.trim().to_owned())),
-        _ => Err(BackendError::Exited(exited)),
-    }
-}
-
 impl Postgres {
     fn pid_file(&self) -> PathBuf {
         self.data_dir.join("postmaster.pid")
@@ -322,7 +310,7 @@ impl Backend for PostgresBackend {
 
     fn monitor(&self, hook: &Postgres, attempt: Attempt) -> Outcome<Health> {
         let (command, shown) = hook.call("monitor", attempt.within);
-        Box::pin(async { health(attempt.exit(command, shown).await?) })
+        Box::pin(async { attempt.exit(command, shown).await?.try_into() })
     }
 
     fn pid_file(&self, hook: &Postgres) -> Option<PathBuf> {

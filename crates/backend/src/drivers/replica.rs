@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::{Period, Spanned};
 
-use super::postgres::{beside_daemon, data_dir, health};
+use super::postgres::{beside_daemon, data_dir};
 use crate::program::Exited;
 use crate::{
     Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
@@ -187,7 +187,7 @@ impl Backend for ReplicaBackend {
 
     fn monitor(&self, hook: &Replica, attempt: Attempt) -> Outcome<Health> {
         let run = hook.call("monitor", attempt);
-        Box::pin(async { health(run.await?) })
+        Box::pin(async { run.await?.try_into() })
     }
 
     fn fence(&self, level: &Replica, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {

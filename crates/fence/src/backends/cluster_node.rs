@@ -11,10 +11,13 @@ use std::process::{ExitCode, Stdio};
 use std::{fs, io};
 
 use sitegate_backend::drivers::cluster_node::ClusterNode;
+use sitegate_backend::drivers::systemd::{UnitName, kind};
 use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_backend::{Attempt, Backend, BoxFuture, Machine, Outcome, Verb, found};
 use sitegate_fence_client::status::Found;
+use sitegate_fence_client::wire::Name;
 
+use super::systemd;
 use crate::helper;
 
 /// The hidden subcommand.
@@ -85,14 +88,34 @@ fn stop(unit: &str) -> io::Result<String> {
     let mode = if is_pacemaker { "--job-mode=ignore-dependencies" } else { "--job-mode=replace" };
     systemctl(&["stop", mode, "--", unit])?;
     let left = has_left(unit)?;
-    if is_pacemaker {
-        // `status` counts Corosync as part of the service, so the host would be reset if it kept running.
-        systemctl(&["stop", "corosync.service"])?;
+    // `status` counts the members, such as Corosync, so the host would be reset if they kept running.
+    let members = members(unit)?;
+    if !members.is_empty() {
+        let with_members = |words: &[&'static str]| {
+            Vec::from_iter(words.iter().copied().chain(members.iter().map(String::as_str)))
+        };
+        // Some may only stop with others, so the states decide.
+        drop(systemctl(&with_members(&["stop", "--"])));
+        let states = systemctl(&with_members(&["show", "--value", "--property=ActiveState", "--"]))?;
+        let is_up = |(_, state): &(_, &str)| !matches!(*state, "inactive" | "failed");
+        if let Some((member, state)) = members.iter().zip(states.split_whitespace()).find(is_up) {
+            return Err(io::Error::other(format!("{member} is {state}")));
+        }
     }
     match fs::remove_file(MARKER) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(left),
     }
+}
+
+/// The other units that count as running under the ticket of `unit`.
+fn members(unit: &str) -> io::Result<Vec<String>> {
+    let ticket = Name::new(SUBCOMMAND).map_err(io::Error::other)?;
+    let unit = UnitName::new(unit).map_err(io::Error::other)?;
+    let members = systemd::members_of(&[(&ticket, &unit)]).remove(&unit);
+    let members = members
+        .ok_or_else(|| io::Error::other(format!("systemd does not list the units that belong to {unit}")))?;
+    Ok(members.into_iter().map(|member| member.name).filter(|name| kind(name) != "target").collect())
 }
 
 /// Succeeds if `unit` has stopped without failing, and DLM has no lockspace.

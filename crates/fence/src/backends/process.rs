@@ -13,6 +13,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use rustix::process::Signal;
+use sitegate_backend::config::Resource;
 use sitegate_backend::drivers::process::Process as Settings;
 use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_backend::{Attempt, Backend, BackendError, BoxFuture, Health, Machine, Outcome, Presence};
@@ -21,6 +22,7 @@ use sitegate_fence_client::wire::Name;
 use sitegate_host::process::{self, Process, Stat};
 use tokio::time::{sleep, timeout};
 
+use super::engine::Containers;
 use crate::helper;
 
 /// The hidden subcommand.
@@ -127,6 +129,18 @@ impl Backend for ProcessBackend {
     fn test(&self, _level: &Settings, _attempt: Attempt) -> BoxFuture<Found> {
         Box::pin(async { Found::Ready { what: "would kill the command's processes".to_owned() } })
     }
+}
+
+/// The warning for a resource whose command starts a container, if its plan has no level that could stop that.
+pub(crate) fn why_unproven(name: &Name, resource: &Resource) -> Option<String> {
+    let commands =
+        resource.hooks().filter_map(|hook| Some(hook.driver.settings::<Settings>()?.command.clone()));
+    let only_kills = resource
+        .plan
+        .drivers()
+        .all(|level| level.settings::<Settings>().is_some() || level.descriptor().restarts_machine());
+    only_kills
+        .then(|| Containers::of(&Vec::from_iter(commands), &[]).warning(&format!("the command of {name}")))?
 }
 
 fn processes(attempt: &Attempt) -> impl Future<Output = Result<Vec<Stat>, BackendError>> + use<> {

@@ -35,15 +35,17 @@ mod version;
 
 use call::Call;
 pub use call::SUBCOMMAND;
-pub use check::{ResetRisk, reset_risks};
+pub(super) use check::{members as members_of, risks};
 use sitegate_backend::drivers::systemd::Systemd;
 use sitegate_backend::program::Exited;
 use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, CheckContext, ENDED, Health, Machine, NOT_RUNNING, Outcome,
-    Presence, Usage, Verb, found, report_by,
+    Attempt, Backend, BackendError, BoxFuture, CHANGING, CheckContext, ENDED, Health, Machine, NOT_RUNNING,
+    Outcome, Presence, UNPROVEN, Usage, Verb, report_by, tested,
 };
 use sitegate_fence_client::status::Found;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, correct_directory};
+
+use crate::helper::exit_with;
 
 pub(super) struct SystemdBackend;
 
@@ -67,16 +69,7 @@ impl Backend for SystemdBackend {
 
     fn monitor(&self, hook: &Systemd, attempt: Attempt) -> Outcome<Health> {
         let call = Call::new(Verb::Monitor, &attempt.resource, hook, attempt.within);
-        Box::pin(async move {
-            let exited = attempt.exit(call.command(), call.shown()).await?;
-            match u8::try_from(exited.code) {
-                Ok(0) => Ok(Health::Up),
-                Ok(NOT_RUNNING) => Ok(Health::Down(exited.tail)),
-                Ok(ENDED) => Ok(Health::Ended(exited.tail)),
-                Ok(health::CHANGING) => Ok(Health::Changing(exited.tail)),
-                _ => Err(BackendError::Exited(exited)),
-            }
-        })
+        Box::pin(async move { attempt.exit(call.command(), call.shown()).await?.try_into() })
     }
 
     fn fence(&self, level: &Systemd, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
@@ -86,7 +79,7 @@ impl Backend for SystemdBackend {
 
     fn test(&self, level: &Systemd, attempt: Attempt) -> BoxFuture<Found> {
         let done = succeed(Verb::Test, level, attempt);
-        Box::pin(async { found(done.await.map(|exited| exited.tail)) })
+        Box::pin(async { tested(done.await) })
     }
 
     fn warnings(&self, usages: &[Usage<'_, Systemd>], _context: CheckContext<'_>) -> Vec<String> {
@@ -134,12 +127,17 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             Verb::Start => start::start(&call, tickets, until).await,
             Verb::Stop => stop::stop(&call, tickets, until).await,
             Verb::Fence => stop::fence(&call, tickets, until).await,
-            Verb::Test => inspect::test(&call, tickets, until).await,
+            Verb::Test => match inspect::test(&call, tickets, until).await {
+                Ok(Found::Untested { what }) => return Err(exit_with(&what, UNPROVEN)),
+                Ok(Found::Ready { what }) => Ok(what),
+                Ok(Found::Failed { why }) => return Err(exit_with(&why, 1)),
+                Err(why) => Err(why),
+            },
             Verb::Monitor => match health::health(&call, until).await {
                 Ok(Health::Up) => Ok("up".to_owned()),
                 Ok(Health::Down(why)) => return Err(exit_with(&why, NOT_RUNNING)),
                 Ok(Health::Ended(why) | Health::Crashed(why)) => return Err(exit_with(&why, ENDED)),
-                Ok(Health::Changing(why)) => return Err(exit_with(&why, health::CHANGING)),
+                Ok(Health::Changing(why)) => return Err(exit_with(&why, CHANGING)),
                 Err(why) => Err(why),
             },
             Verb::Status => match inspect::running(&call, tickets, until).await {
@@ -151,9 +149,4 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
         .map_err(|why| exit_with(&why.to_string(), 1))
     });
     done.map_or_else(|code| code, |what| exit_with(&what, 0))
-}
-
-fn exit_with(line: &str, code: u8) -> ExitCode {
-    println!("{line}");
-    ExitCode::from(code)
 }

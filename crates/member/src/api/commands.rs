@@ -142,34 +142,46 @@ pub(super) async fn give(
     } else if holders.is_empty() {
         submit(api, lines, (command, many), (caller, notes), until).await?;
     } else {
-        tokio::spawn(async move {
-            let all =
-                Vec::from_iter(many.iter().map(|(_, it)| it).chain(many.is_empty().then_some(&command)));
-            let caught_up = tokio::select! {
-                caught_up = catch_up::before_move(&api, &asked, holders, until, (&lines, caller.request)) => caught_up,
-                () = lines.closed() => return,
-            };
-            let notes = match caught_up {
-                // Much may have changed meanwhile.
-                Ok(true) => stops::judge(&api, &asked, &all).await.unwrap_or(Ok(notes)),
-                Ok(false) => Ok(notes),
-                Err(refusal) => Err(refusal),
-            };
-            let last = match notes {
-                Ok(notes) => {
-                    match submit(api, lines.clone(), (command, many), (caller, notes), until).await {
-                        Ok(()) => return,
-                        Err(_) => Progress::Timeout {
-                            text: "this member is shutting down; nothing was changed".into(),
-                        },
-                    }
-                }
-                Err(refusal) => refusal,
-            };
-            lines.write(&last).await;
-        });
+        tokio::spawn(catch_up_and_submit(
+            api,
+            lines,
+            (asked, holders),
+            (command, many),
+            (caller, notes),
+            until,
+        ));
     }
     Ok(response)
+}
+
+/// Like [`submit`], once the replicas of `holders` have caught up for the move `asked`.
+async fn catch_up_and_submit(
+    api: Arc<Api>,
+    lines: Lines,
+    (asked, holders): (CommandRequest, BTreeSet<MemberId>),
+    (command, many): (Command, Vec<(TicketName, Command)>),
+    (caller, notes): (Caller, Vec<Progress>),
+    until: Instant,
+) {
+    let all = Vec::from_iter(many.iter().map(|(_, it)| it).chain(many.is_empty().then_some(&command)));
+    let caught_up = tokio::select! {
+        caught_up = catch_up::before_move(&api, &asked, holders, until, (&lines, caller.request)) => caught_up,
+        () = lines.closed() => return,
+    };
+    let notes = match caught_up {
+        // Much may have changed meanwhile.
+        Ok(true) => stops::judge(&api, &asked, &all).await.unwrap_or(Ok(notes)),
+        Ok(false) => Ok(notes),
+        Err(refusal) => Err(refusal),
+    };
+    let last = match notes {
+        Ok(notes) => match submit(api, lines.clone(), (command, many), (caller, notes), until).await {
+            Ok(()) => return,
+            Err(_) => Progress::Timeout { text: "this member is shutting down; nothing was changed".into() },
+        },
+        Err(refusal) => refusal,
+    };
+    lines.write(&last).await;
 }
 
 /// Hands `command` to the protocol, or else `many` if those are several, and reports to `lines` in the background.

@@ -43,7 +43,7 @@ pub struct CreateArgs {
     #[command(flatten)]
     pub(super) balancer: BalancerArgs,
     #[command(flatten)]
-    pub(super) reset: crate::reset_risk::ResetArgs,
+    pub(super) reset: crate::risk::RiskArgs,
     /// Start and stop nothing: only record the failovers that would have happened, under the ticket
     /// TICKET.shadow
     #[arg(long, conflicts_with = "kubernetes")]

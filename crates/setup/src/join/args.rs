@@ -7,7 +7,7 @@ use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::diagnostic::Period;
 
 use crate::environment::CONFIG_VARIABLE;
-use crate::reset_risk::ResetArgs;
+use crate::risk::RiskArgs;
 use sitegate_terminal::timeout::parse_timeout;
 
 /// `sitegate join`.
@@ -36,7 +36,7 @@ pub struct JoinArgs {
     #[arg(long, value_name = "UNIT")]
     pub(super) kill_is_enough: Vec<String>,
     #[command(flatten)]
-    pub(super) reset: ResetArgs,
+    pub(super) reset: RiskArgs,
     /// Set `crl` in member.toml if it is not set, so that the bundle's revocation list applies
     #[arg(long)]
     pub(super) use_crl: bool,

@@ -14,7 +14,7 @@ use super::running::{only_added, refuse_unless_ready, refuse_without_curl, reloa
 use super::units;
 use super::write::Write;
 use crate::drop_ins::DropIns;
-use crate::reset_risk::{ResetRisk, reset_risks};
+use crate::risk::{Risk, risks};
 use crate::workload;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -29,7 +29,7 @@ pub(crate) async fn edit_site(
     member: &Source,
     fenced: &Source,
     dry_run: bool,
-) -> Result<(bool, Vec<ResetRisk>), Failure> {
+) -> Result<(bool, Vec<Risk>), Failure> {
     let local = Local::parse(member, None)?;
     let resources = parse(fenced, &registry())?;
     let mut writes = Vec::new();
@@ -45,8 +45,9 @@ pub(crate) async fn edit_site(
     refuse_unless_ready(&added, true)?;
     refuse_without_curl(&local)?;
     if dry_run {
-        return Ok((!writes.is_empty(), reset_risks(&added)));
+        return Ok((!writes.is_empty(), risks(&added)));
     }
+    workload::note_unreplicated(&added, &resources);
     let is_running = Client::unix(&local.fence_socket).is_listening().await;
     let before = workload::check_on_host(directory)?;
     let put_in_force = || {

@@ -6,7 +6,7 @@ use serde::Serialize;
 use sitegate_host::errln;
 use sitegate_host::text::{one_line, printable};
 
-use crate::reset_risk::ResetRisk;
+use crate::risk::Risk;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json};
 
@@ -26,8 +26,8 @@ pub(super) struct Summary {
     pub(super) voting: bool,
     pub(super) waiting_for: Vec<String>,
     pub(super) warnings: Vec<String>,
-    /// The new units whose crash could end in a reset.
-    pub(super) reset_risks: Vec<ResetRisk>,
+    /// The new units whose crash could end in a reset, or whose container could run at two sites.
+    pub(super) reset_risks: Vec<Risk>,
 }
 
 impl Summary {

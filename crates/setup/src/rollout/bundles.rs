@@ -11,7 +11,7 @@ use super::probe::{self, Peer};
 use super::survey::Survey;
 use crate::bundle::Bundle;
 use crate::pki::SetupDirectory;
-use crate::reset_risk::ResetRisk;
+use crate::risk::Risk;
 use crate::ssh::Host;
 use sitegate_terminal::failure::Failure;
 
@@ -34,7 +34,7 @@ pub struct Preview {
     changed: bool,
     written: Vec<PathBuf>,
     #[serde(default)]
-    reset_risks: Vec<ResetRisk>,
+    reset_risks: Vec<Risk>,
 }
 
 impl Host {
@@ -87,7 +87,7 @@ pub(crate) struct Rehearsal {
     pub(crate) is_changed: bool,
     /// Whether the hosts are those of all members.
     is_whole: bool,
-    pub(crate) risks: Vec<ResetRisk>,
+    pub(crate) risks: Vec<Risk>,
 }
 
 impl Rehearsal {

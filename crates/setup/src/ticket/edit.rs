@@ -49,7 +49,7 @@ impl SiteEdit {
         &self,
         directory: &Path,
         dry_run: bool,
-    ) -> Result<(bool, Vec<crate::reset_risk::ResetRisk>), Failure> {
+    ) -> Result<(bool, Vec<crate::risk::Risk>), Failure> {
         let [member, fenced] = self.own_files(directory)?.map(|(file, text)| Source::new(file.file(), text));
         edit_site(directory, &member, &fenced, dry_run).await
     }

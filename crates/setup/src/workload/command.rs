@@ -51,8 +51,8 @@ status = {{ process = true, within = "5s" }}
 
 fn level(Gate { fence_within, .. }: &Gate<'_>) -> String {
     format!(
-        r#"  # Kills the command's processes. If the command hands work to systemd or a container engine, stop that work in a
-  # `command` level instead.
+        r#"  # Kills the command's processes. That does not stop work that it hands to systemd or a container engine
+  # (docs/containers.md).
   {{ driver = "process", within = "{fence_within}" }},
 "#
     )

@@ -5,15 +5,18 @@ use std::path::Path;
 use std::time::Duration;
 use std::{io, thread};
 
-use serde::{Deserialize, Serialize};
 use sitegate_backend::config::Config;
-use sitegate_backend::drivers::systemd::Systemd;
+use sitegate_backend::drivers::systemd::{Systemd, UnitName};
 use sitegate_backend::{Usage, Verb};
-use tokio::time::{Instant, timeout_at};
+use sitegate_fence_client::wire::Name;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::call::Call;
 use super::inspect::forecast;
+use super::manager::Manager;
+use super::members::Snapshot;
 use super::{manager, ticket, version};
+use crate::backends::risk::Risk;
 
 /// The time limit for all queries of one check.
 const WITHIN: Duration = Duration::from_secs(3);
@@ -31,34 +34,58 @@ pub(super) fn warnings(usages: &[Usage<'_, Systemd>]) -> Vec<String> {
         .unwrap_or_else(|error| vec![format!("systemd units were not checked: {error}")])
 }
 
-/// A unit whose crash could end in a reset of its host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResetRisk {
-    /// The unit.
-    pub unit: String,
-    /// How that would happen, and what prevents it.
-    pub warning: String,
-}
-
-/// The risks of the plans in `config`, as far as systemd answers within three seconds.
-#[must_use]
-pub fn reset_risks(config: &Config) -> Vec<ResetRisk> {
-    let resetting = config.resources.iter().filter(|(_, resource)| resource.plan.certain());
-    let levels =
-        resetting.flat_map(|(name, resource)| resource.plan.drivers().map(move |level| (name, level)));
-    let calls: Vec<Call> = levels
-        .filter_map(|(name, level)| Some(Call::new(Verb::Test, name, level.settings()?, WITHIN)))
-        .collect();
+/// The risks of the units in `config`, as far as systemd answers within three seconds.
+pub(crate) fn risks(config: &Config) -> Vec<Risk> {
     let asking = async {
         let until = Instant::now() + WITHIN;
-        let mut fragile = BTreeMap::new();
-        for call in &calls {
-            let Ok(forecast) = forecast(call, Path::new(ticket::DIRECTORY), until).await else { break };
-            fragile.extend(forecast.fragile);
+        let mut risks = Vec::new();
+        for (name, resource) in &config.resources {
+            let levels =
+                Vec::from_iter(resource.plan.drivers().filter_map(|level| level.settings::<Systemd>()));
+            for level in levels {
+                let call = Call::new(Verb::Test, name, level, WITHIN);
+                let Ok(forecast) = forecast(&call, Path::new(ticket::DIRECTORY), until).await else {
+                    return risks;
+                };
+                risks.extend(
+                    forecast.unproven().map(|(unit, warning)| Risk::of_container(unit.to_owned(), warning)),
+                );
+                let fragile = forecast.fragile.into_iter().filter(|_| resource.plan.certain());
+                risks.extend(fragile.map(|(unit, warning)| Risk { unit, warning, is_container: false }));
+            }
         }
-        fragile.into_iter().map(|(unit, warning)| ResetRisk { unit, warning }).collect()
+        risks
     };
     on_own_runtime(asking).unwrap_or_default()
+}
+
+/// The members of each of `roots`, without the root itself. A root is missing if systemd has not answered in time.
+pub(crate) fn members<'r>(roots: &[(&'r Name, &'r UnitName)]) -> BTreeMap<&'r UnitName, Vec<Member>> {
+    if roots.is_empty() || !Path::new(BOOTED).exists() {
+        return BTreeMap::new();
+    }
+    let asking = async {
+        let mut all = BTreeMap::new();
+        for &(resource, unit) in roots {
+            let settings = Systemd { unit: unit.clone(), kill_is_enough: Vec::new() };
+            let call = Call::new(Verb::Test, resource, &settings, WITHIN);
+            let snapshot = async { Manager::connect(&call).await?.snapshot(&[]).await };
+            let Ok(Ok(Snapshot { found, table, .. })) = timeout(WITHIN, snapshot).await else { break };
+            let shared = BTreeMap::from_iter(found.started_otherwise(&table));
+            let member = |name: String| Member { is_shared: shared.contains_key(&name), name };
+            all.insert(unit, found.all.into_iter().skip(1).map(member).collect());
+        }
+        all
+    };
+    on_own_runtime(asking).unwrap_or_default()
+}
+
+/// A unit that belongs to a ticket.
+#[derive(Clone, Debug)]
+pub(crate) struct Member {
+    pub(crate) name: String,
+    /// Whether a unit outside the ticket starts it too.
+    pub(crate) is_shared: bool,
 }
 
 /// Runs `work` on a thread of its own, since the caller's may belong to a runtime.

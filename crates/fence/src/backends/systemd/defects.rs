@@ -3,6 +3,7 @@
 use sitegate_backend::drivers::systemd::{is_special, kind};
 
 use super::members::{Snapshot, Unit};
+use crate::backends::engine::Containers;
 
 const IF_ENOUGH: &str = "if killing its processes is enough, list it in the level's `kill-is-enough`";
 
@@ -68,7 +69,7 @@ pub(super) fn errors(snapshot @ Snapshot { found, table, .. }: &Snapshot) -> Vec
 }
 
 /// Warnings about settings that may let a unit run without its ticket, or keep it from starting.
-pub(super) fn of_starts(Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
+pub(super) fn of_starts(snapshot @ Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
     let otherwise = found.started_otherwise(table).into_iter().map(|(unit, by)| {
         let by = by.join(", ");
         format!("{unit} is started by {by} too, so it can run without its ticket, for example at boot: run systemctl disable on it")
@@ -76,7 +77,14 @@ pub(super) fn of_starts(Snapshot { root, found, table }: &Snapshot) -> Vec<Strin
     let units = found.all.iter().map(|name| &table[name]);
     let masked = joined(root, units, &table[root]).filter(|unit| unit.load == "masked");
     let masked = masked.map(|unit| format!("{} is masked, so the ticket does not start it", unit.id));
-    otherwise.chain(masked).collect()
+    otherwise.chain(masked).chain(of_containers(snapshot).map(|(_, warning)| warning)).collect()
+}
+
+/// The units whose containers are not proven stopped with them, each with its warning.
+pub(super) fn of_containers(
+    Snapshot { found, table, .. }: &Snapshot,
+) -> impl Iterator<Item = (&str, String)> {
+    found.all.iter().filter_map(|name| Some((name.as_str(), table[name].containers.warning(name)?)))
 }
 
 /// The warnings of [`of_starts`], and those about settings that may make the level fail.
@@ -113,11 +121,17 @@ pub(super) fn irreproducible(Unit { id, .. }: &Unit, why: &str) -> String {
 }
 
 /// The warning for a service whose stop command may fail after a crash.
-pub(super) fn fails_after_crash(Unit { id, teardown, .. }: &Unit) -> Option<String> {
-    (kind(id) == "service" && teardown.depends_on_skippable() && !teardown.remains).then(|| {
+pub(super) fn fails_after_crash(Unit { id, teardown, containers, .. }: &Unit) -> Option<String> {
+    let may_fail = kind(id) == "service" && teardown.depends_on_skippable() && !teardown.remains;
+    let cure = match containers {
+        Containers::Unproven | Containers::UnprovenProject => return None,
+        Containers::Removed => "remove it, since ExecStopPost= ends the container".to_owned(),
+        _ => format!("make that command succeed when nothing is left to stop; or, {IF_ENOUGH}"),
+    };
+    may_fail.then(|| {
         format!(
             "if {id} crashes and its ExecStop= fails without the main process, the level fails, and a `reboot` level resets this host: \
-             make that command succeed when nothing is left to stop; or, {IF_ENOUGH}"
+             {cure}"
         )
     })
 }
@@ -128,6 +142,9 @@ fn of_service(unit @ Unit { id, teardown, .. }: &Unit) -> Vec<String> {
         return warnings;
     }
     warnings.extend(fails_after_crash(unit));
+    if unit.containers != Containers::None {
+        return warnings;
+    }
     if teardown.remains && teardown.commands.is_empty() {
         warnings.push(format!(
             "{id} has RemainAfterExit=yes and no ExecStop=, so nothing undoes what it sets up: add one; {IF_ENOUGH}"

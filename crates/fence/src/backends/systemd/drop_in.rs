@@ -8,9 +8,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use sitegate_backend::config::{Config, Resource};
-use sitegate_backend::drivers::systemd::{Systemd, kind};
+use sitegate_backend::drivers::systemd::{Systemd, UnitName, kind};
 use sitegate_fence_client::wire::Name;
 
+use super::check::{Member, members};
 use super::ticket;
 
 /// The directory of the administrator's units.
@@ -23,18 +24,48 @@ const HEADER: &str =
 /// to go. `suffix` is empty, or `@` and the name of the instance.
 #[must_use]
 pub fn changes(units: &Path, suffix: &str, config: &Config) -> BTreeMap<PathBuf, Option<String>> {
+    let roots =
+        config.resources.iter().flat_map(|(name, resource)| started(resource).map(move |unit| (name, unit)));
+    let roots = Vec::from_iter(roots);
+    decide(units, suffix, &roots, &members(&roots))
+}
+
+/// Like [`changes`], for the units that each ticket starts and their `members`.
+fn decide(
+    units: &Path,
+    suffix: &str,
+    roots: &[(&Name, &UnitName)],
+    members: &BTreeMap<&UnitName, Vec<Member>>,
+) -> BTreeMap<PathBuf, Option<String>> {
     let file_name = format!("sitegate{suffix}.conf");
     let present = paths(units).map(|directory| directory.join(&file_name));
     let mut changes: BTreeMap<_, _> =
         present.filter(|file| read_own(file).is_some()).map(|file| (file, None)).collect();
     let mut tickets: BTreeMap<&str, BTreeSet<&Name>> = BTreeMap::new();
-    for (name, resource) in &config.resources {
-        for unit in gated(resource) {
-            tickets.entry(unit).or_default().insert(name);
+    for (name, root) in roots {
+        for member in members.get(root).into_iter().flatten().filter(|member| !member.is_shared) {
+            tickets.entry(&member.name).or_default().insert(name);
         }
     }
+    // A unit that a ticket names goes with that ticket, even if it is another's member.
+    for (_, root) in roots {
+        tickets.remove(root.as_str());
+    }
+    for (name, root) in roots {
+        tickets.entry(root.as_str()).or_default().insert(name);
+    }
+    // If systemd has not listed a ticket's members, they keep their drop-ins.
+    let unlisted = BTreeSet::from_iter(
+        roots.iter().filter(|(_, root)| !members.contains_key(root)).map(|(name, _)| text(name)),
+    );
+    let is_wanted = |file: &Path| {
+        file.parent().and_then(|it| it.file_stem()?.to_str()).is_some_and(|unit| tickets.contains_key(unit))
+    };
+    changes.retain(|file, _| is_wanted(file) || read_own(file).is_none_or(|text| !unlisted.contains(&text)));
     // systemd could only require all of several tickets, or weaken the unit's own conditions.
-    for (unit, tickets) in tickets.into_iter().filter(|(_, tickets)| tickets.len() == 1) {
+    for (unit, tickets) in
+        tickets.into_iter().filter(|(unit, tickets)| tickets.len() == 1 && takes_condition(unit))
+    {
         let file = units.join(format!("{unit}.d")).join(&file_name);
         let wanted = tickets.first().map(|it| text(it));
         let is_foreign = file.exists() && !changes.contains_key(&file);
@@ -49,17 +80,20 @@ pub fn changes(units: &Path, suffix: &str, config: &Config) -> BTreeMap<PathBuf,
 
 /// Why systemd would skip the start of `resource`: one of its units has the drop-in of another ticket.
 pub(crate) fn why_skipped(units: &Path, name: &Name, resource: &Resource) -> Option<String> {
-    let mut files = gated(resource).flat_map(|unit| paths(&units.join(format!("{unit}.d"))));
+    let mut files = started(resource).flat_map(|unit| paths(&units.join(format!("{unit}.d"))));
     let stale = files.find(|file| read_own(file).is_some_and(|found| found != text(name)))?;
     Some(format!("{} is for another ticket; run `sitegate fence drop-ins`", stale.display()))
 }
 
-/// The units that `resource` starts, and that a condition keeps from running. A target starts its members
-/// even if it is skipped.
-fn gated(resource: &Resource) -> impl Iterator<Item = &str> {
+/// The units that the `start` hooks of `resource` name.
+fn started(resource: &Resource) -> impl Iterator<Item = &UnitName> {
     let starts = resource.start.iter().flat_map(|start| start.parts());
-    let units = starts.filter_map(|step| Some(step.driver.settings::<Systemd>()?.unit.as_str()));
-    units.filter(|unit| matches!(kind(unit), "service" | "socket" | "timer" | "path"))
+    starts.filter_map(|step| Some(&step.driver.settings::<Systemd>()?.unit))
+}
+
+/// Whether a condition keeps `unit` from running. A target starts its members even if it is skipped.
+fn takes_condition(unit: &str) -> bool {
+    matches!(kind(unit), "service" | "socket" | "timer" | "path")
 }
 
 fn text(name: &Name) -> String {
@@ -96,6 +130,42 @@ mod tests {
             &sitegate_backend::drivers::registry(),
         )
         .unwrap()
+    }
+
+    #[test]
+    fn member_gets_a_drop_in_unless_others_need_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let [db, web] = ["db", "web"].map(|name| Name::new(name).unwrap());
+        let [db_unit, web_unit] = ["db.service", "web.service"].map(|name| UnitName::new(name).unwrap());
+        let roots = [(&db, &db_unit), (&web, &web_unit)];
+        let listed = |names: &[&str]| {
+            Vec::from_iter(
+                names
+                    .iter()
+                    .map(|name| Member { name: (*name).to_owned(), is_shared: *name == "shared.service" }),
+            )
+        };
+        let members = BTreeMap::from([
+            (
+                &db_unit,
+                listed(&["db@main.service", "web.service", "both.service", "shared.service", "data.mount"]),
+            ),
+            (&web_unit, listed(&["db.service", "both.service"])),
+        ]);
+        let file = |unit: &str| dir.path().join(format!("{unit}.service.d/sitegate.conf"));
+        let wanted = decide(dir.path(), "", &roots, &members);
+        assert_eq!(
+            wanted,
+            [("db", &db), ("db@main", &db), ("web", &web)]
+                .map(|(unit, ticket)| (file(unit), Some(text(ticket))))
+                .into()
+        );
+
+        for (file, text) in wanted {
+            fs::create_dir(file.parent().unwrap()).unwrap();
+            fs::write(file, text.unwrap()).unwrap();
+        }
+        assert!(decide(dir.path(), "", &roots, &BTreeMap::new()).is_empty(), "systemd does not answer");
     }
 
     #[test]

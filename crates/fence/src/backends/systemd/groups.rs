@@ -25,6 +25,14 @@ pub(super) fn processes(group: &str) -> Vec<Stat> {
     at(group).iter().flat_map(Cgroup::pids).filter_map(process::stat).collect()
 }
 
+/// Kills the groups in which Podman runs containers below `group`. A failure leaves `group` populated.
+pub(super) fn kill_containers(group: &str) {
+    let below = at(group).into_iter().flat_map(|group| std::fs::read_dir(group.path())).flatten().flatten();
+    for entry in below.filter(|entry| entry.file_name().to_string_lossy().starts_with("libpod-payload-")) {
+        let _ = Cgroup::at(entry.path()).kill();
+    }
+}
+
 /// Kills `processes`, except for `spared` and its descendants among them.
 pub(super) fn kill_except(processes: &[Stat], spared: Option<i32>) {
     let parent = |pid: &i32| processes.iter().find(|stat| stat.process.pid == *pid).map(|stat| stat.parent);

@@ -9,9 +9,6 @@ use super::error::SystemdError;
 use super::manager::Manager;
 use super::members::{Snapshot, Unit};
 
-/// The exit code of the helper process for [`Health::Changing`].
-pub(super) const CHANGING: u8 = 4;
-
 /// Queries the units' health, and changes nothing.
 pub(super) async fn health(call: &Call, until: Instant) -> Result<Health, SystemdError> {
     let snapshot = async { Manager::connect(call).await?.snapshot(&[]).await };

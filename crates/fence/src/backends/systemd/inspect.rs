@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use sitegate_backend::drivers::systemd::kind;
+use sitegate_fence_client::status::Found;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{Call, POLL};
@@ -13,6 +14,7 @@ use super::ledger::Ledger;
 use super::manager::Manager;
 use super::members::{Snapshot, Unit};
 use super::{defects, skipped};
+use crate::backends::engine::Containers;
 
 /// Describes the units that run or are about to, if there are any.
 ///
@@ -92,6 +94,11 @@ impl Forecast {
     pub(super) fn of_starts(&self) -> Vec<String> {
         defects::of_starts(&self.snapshot)
     }
+
+    /// The units whose containers the fence would miss, each with its warning.
+    pub(super) fn unproven(&self) -> impl Iterator<Item = (&str, String)> {
+        defects::of_containers(&self.snapshot)
+    }
 }
 
 /// Predicts the result of a fence.
@@ -111,7 +118,7 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
     {
         if unit.is_down() && ledger.is_due(&unit.id, unit) {
             errors.push(format!("{} has failed, systemd skipped its ExecStop=, and {why}", unit.id));
-        } else {
+        } else if unit.containers < Containers::Unproven {
             let warning = defects::irreproducible(unit, &why);
             fragile.insert(unit.id.clone(), warning.clone());
             warnings.push(warning);
@@ -152,15 +159,19 @@ async fn irreproducible<'a>(
     Ok(all)
 }
 
-/// Describes the units that a fence would stop and kill.
+/// Describes the units that a fence would stop and kill, or why it would fail or prove too little.
 ///
 /// # Errors
-/// Why the fence would fail.
-pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
-    let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings, .. } =
-        forecast(call, tickets, until).await?;
+/// If systemd or the ledger cannot be read.
+pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<Found, SystemdError> {
+    let forecast = forecast(call, tickets, until).await?;
+    let unproven = forecast.unproven().next().map(|(_, warning)| warning);
+    let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings, .. } = forecast;
     if !errors.is_empty() {
-        return Err(SystemdError::Units(errors));
+        return Ok(Found::Failed { why: errors.join("; ") });
+    }
+    if let Some(what) = unproven {
+        return Ok(Found::Untested { what });
     }
     let mut phrases = vec![format!("would stop and kill {}", found.all.join(", "))];
     let awaited: Vec<&str> =
@@ -169,7 +180,7 @@ pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<
         phrases.push(format!("the stop commands of {} must succeed within the limit", awaited.join(", ")));
     }
     phrases.extend(warnings.iter().map(|warning| format!("WARNING: {warning}")));
-    Ok(phrases.join("; "))
+    Ok(Found::Ready { what: phrases.join("; ") })
 }
 
 async fn snapshot(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, SystemdError> {

@@ -14,6 +14,7 @@ use super::groups::populated;
 use super::members::{Snapshot, Table, Unit, members};
 use super::properties::{Properties, text};
 use super::teardown::Teardown;
+use crate::backends::engine::Containers;
 
 const DESTINATION: &str = "org.freedesktop.systemd1";
 const PATH: &str = "/org/freedesktop/systemd1";
@@ -111,6 +112,9 @@ impl<'a> Manager<'a> {
             .ok_or_else(|| SystemdError::call(name, "systemd does not describe it as a unit"))?;
         if self.call.kill_is_enough.iter().any(|listed| listed.as_str() == unit.id) {
             unit.teardown = Teardown { kill_is_enough: true, ..Teardown::default() };
+            if unit.containers == Containers::Removed {
+                unit.containers = Containers::Unproven;
+            }
         }
         Ok(unit)
     }

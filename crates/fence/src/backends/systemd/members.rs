@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sitegate_backend::drivers::systemd::{is_special, is_systemds, kind};
 
 use super::teardown::Teardown;
+use crate::backends::engine::Containers;
 
 /// The properties of a unit that sitegate uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +37,7 @@ pub(super) struct Unit {
     /// condition.
     pub(super) may_be_inactive: bool,
     pub(super) teardown: Teardown,
+    pub(super) containers: Containers,
     /// How the main process has ended, as in `$EXIT_CODE` and `$EXIT_STATUS`.
     pub(super) main_exit: Option<(&'static str, String)>,
 }

@@ -9,6 +9,7 @@ use zbus::{OwnedVariant, Variant};
 use super::members::Unit;
 use super::signals::Service;
 use super::teardown::{Outcome, StopCommand, Teardown};
+use crate::backends::engine::Containers;
 
 /// The properties that list the units that a unit starts; see `unit_atoms` in systemd's
 /// `unit-dependency-atom.c`, also for the next lists. Older versions lack some, and have nothing in their
@@ -43,7 +44,9 @@ impl Properties {
         let id = self.text("Id")?;
         let has_processes = matches!(kind(&id), "service" | "socket" | "mount" | "swap" | "scope");
         let Variant::U32(job) = fields(self.get("Job")?)?.first()? else { return None };
+        let containers = self.containers();
         Some(Unit {
+            containers,
             load: self.text("LoadState")?,
             active: self.text("ActiveState")?,
             sub: self.text("SubState")?,
@@ -56,7 +59,7 @@ impl Properties {
             stops: self.names(&STOPS),
             may_be_inactive: self.may_be_inactive(),
             main_exit: self.main_exit(),
-            teardown: self.teardown(kind(&id))?,
+            teardown: self.teardown(kind(&id), containers)?,
             id,
         })
     }
@@ -72,7 +75,16 @@ impl Properties {
             || is("Result", "exec-condition")
     }
 
-    fn teardown(&self, kind: &str) -> Option<Teardown> {
+    fn containers(&self) -> Containers {
+        let line = |command: Command| command.words.join(" ");
+        let starts =
+            ["ExecStartPre", "ExecStart", "ExecStartPost"].into_iter().filter_map(|it| self.commands(it));
+        let removals =
+            self.commands("ExecStopPost").into_iter().flatten().filter(|command| !command.may_fail);
+        Containers::of(&Vec::from_iter(starts.flatten().map(line)), &Vec::from_iter(removals.map(line)))
+    }
+
+    fn teardown(&self, kind: &str, containers: Containers) -> Option<Teardown> {
         let (settings, timeout): (&[&'static str], _) = match kind {
             "service" => (&["ExecStop", "ExecStopPost"], "TimeoutStopUSec"),
             "socket" => (&["ExecStopPre", "ExecStopPost"], "TimeoutUSec"),
@@ -85,6 +97,9 @@ impl Properties {
             let timeout_us = u64::try_from(self.get(timeout)?).ok()?;
             for command in self.commands(setting)? {
                 let outcome = match &main[..] {
+                    _ if containers == Containers::InGroup && command.program.ends_with("/podman") => {
+                        Outcome::Irrelevant
+                    }
                     [server]
                         if Service { main: &server.words, pid_file: &pid_file }
                             .is_only_signalled_by(&command.words) =>

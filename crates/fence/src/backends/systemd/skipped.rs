@@ -82,6 +82,11 @@ pub(super) fn reproducible(service: &Properties) -> Result<BTreeSet<String>, Irr
         let file = std::fs::read(&path).map_err(|error| Irreproducible::Unreadable(path.clone(), error))?;
         keys.extend(surroundings::keys(&String::from_utf8_lossy(&file)));
     }
+    if !surroundings::obstacles(service, &keys).is_empty()
+        && let Some(known) = surroundings::keys_of_systemd()
+    {
+        keys.retain(|key| known.contains(key));
+    }
     let obstacles = Vec::from_iter(surroundings::obstacles(service, &keys));
     if obstacles.is_empty() {
         return Ok(keys);

@@ -240,6 +240,7 @@ impl<'a> Stopping<'a> {
         match kill {
             _ if full.is_empty() => {}
             Kill::Nothing => {}
+            Kill::Container => full.into_iter().for_each(|group| groups::kill_containers(group)),
             Kill::All => {
                 let _ = manager.kill(name, "all").await;
                 for group in full {

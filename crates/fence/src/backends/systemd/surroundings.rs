@@ -64,6 +64,14 @@ pub(super) fn keys(file: &str) -> BTreeSet<String> {
     keys
 }
 
+/// The keys that this host's systemd reads in `[Service]`. It ignores all others, such as misspelt ones.
+pub(super) fn keys_of_systemd() -> Option<BTreeSet<String>> {
+    let dump = |program| crate::helper::command(program).arg("--dump-configuration-items").output().ok();
+    let output = ["/usr/lib/systemd/systemd", "/lib/systemd/systemd"].into_iter().find_map(dump)?;
+    Some(keys(&String::from_utf8_lossy(&output.stdout)))
+        .filter(|keys| output.status.success() && keys.contains("ExecStop"))
+}
+
 /// The settings that keep the stop commands of `unit` from running elsewhere. `keys` are those of its files.
 pub(super) fn obstacles(unit: &Properties, keys: &BTreeSet<String>) -> BTreeSet<String> {
     let is_known = |key: &str| [COPIED, TRANSLATED, IRRELEVANT].iter().any(|list| is_in(list, key));

@@ -46,7 +46,7 @@ pub(super) enum Outcome {
     Unrecorded,
     /// The command exited in time, with a code that the unit accepts.
     Succeeded,
-    /// The outcome does not matter, because the command only signals the unit's own processes.
+    /// The outcome does not matter, because the command only ends the unit's own processes.
     Irrelevant,
     /// The command failed in this way.
     Failed(String),

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::backends::process;
 use crate::backends::systemd::drop_in;
 use crate::daemon::pump::{Pump, is_unarmed};
 use crate::daemon::socket::findings::Findings;
@@ -34,6 +35,16 @@ const PROCESS_COST: usize = 34;
 const TEST_WITHIN: Duration = Duration::from_secs(10);
 const KINDS: [Kind; 2] = [Kind::NotReady, Kind::PlanWouldFail];
 
+/// The result of one resource's tests.
+#[derive(Debug)]
+pub(crate) struct Tested {
+    ticket: Name,
+    /// Why its start or its fence would fail.
+    failure: Option<String>,
+    /// Why it could run without its ticket. That refuses nothing, because no other site is better.
+    unproven: Option<String>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
     unready: BTreeSet<Name>,
@@ -48,7 +59,9 @@ impl Readiness {
     pub(crate) fn reloaded(&mut self, config: &Config, findings: &mut Findings) {
         self.not_before = None;
         self.unready.retain(|name| config.resources.contains_key(name));
-        findings.end_where(|kind, name| KINDS.contains(&kind) && !config.resources.contains_key(name));
+        findings.end_where(|kind, name| {
+            (KINDS.contains(&kind) || kind == Kind::Unproven) && !config.resources.contains_key(name)
+        });
     }
 
     /// Voids the result of a resource that changes its state.
@@ -89,11 +102,17 @@ impl Readiness {
         tokio::spawn(async move { tell(&done, Completion::Readiness(test(round, &launcher).await)).await });
     }
 
-    pub(crate) fn end(&mut self, tested: Vec<(Name, Option<String>)>, pump: &Pump, findings: &mut Findings) {
+    pub(crate) fn end(&mut self, tested: Vec<Tested>, pump: &Pump, findings: &mut Findings) {
         let round = self.round.take().unwrap_or_default();
-        for (ticket, why) in
-            tested.into_iter().filter(|(name, _)| round.contains(name) && is_at_rest(pump, name))
-        {
+        let counts = |it: &Tested| round.contains(&it.ticket) && is_at_rest(pump, &it.ticket);
+        for Tested { ticket, failure: why, unproven } in tested.into_iter().filter(counts) {
+            match unproven {
+                Some(why) if findings.restate(Kind::Unproven, Some(&ticket), None, &why) => {
+                    warn!(%ticket, "{why}");
+                }
+                None if why.is_none() => drop(findings.end(&[Kind::Unproven], Some(&ticket))),
+                _ => {}
+            }
             let kind = if is_unarmed(pump, &ticket) { Kind::NotReady } else { Kind::PlanWouldFail };
             // A dead service has its own problem, and nothing may keep an operator from moving it.
             if let Some(why) = why.filter(|_| !findings.has(Kind::ServiceDown, Some(&ticket))) {
@@ -131,27 +150,30 @@ fn one_round<'c>(resources: impl Iterator<Item = (&'c Name, &'c Resource)>) -> V
 }
 
 /// Tests the levels of each resource, and the hooks of those that are marked as idle.
-async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<(Name, Option<String>)> {
+async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<Tested> {
     let of_hooks = |(name, resource, is_idle): (Name, Resource, bool)| {
         let skipped = || drop_in::why_skipped(drop_in::UNITS.as_ref(), &name, &resource);
         let why = is_idle.then(|| resource.why_unready().or_else(skipped)).flatten();
-        (name, resource, why)
+        let unproven = process::why_unproven(&name, &resource);
+        (name, resource, why, unproven)
     };
     let hooks = off_loop("readiness", move || round.into_iter().map(of_hooks).collect::<Vec<_>>()).await;
     let mut tested = Vec::new();
-    for (name, resource, mut why) in hooks.unwrap_or_default() {
+    for (name, resource, mut why, mut unproven) in hooks.unwrap_or_default() {
         for level in Vec::from_iter(resource.plan.drivers().filter(|it| it.descriptor().is_tested_regularly))
         {
             let began = Instant::now();
             let (attempt, _never_cancelled) =
                 launcher.attempt(Verb::Test, name.clone(), boot_ns(), Role::REGULAR_TEST, TEST_WITHIN);
-            if let Found::Failed { why: failure } = level.test(attempt).await
-                && began.elapsed() < TEST_WITHIN / 2
-            {
-                why.get_or_insert(failure);
+            match level.test(attempt).await {
+                Found::Failed { why: failure } if began.elapsed() < TEST_WITHIN / 2 => {
+                    why = why.or(Some(failure));
+                }
+                Found::Untested { what } => unproven = unproven.or(Some(what)),
+                _ => {}
             }
         }
-        tested.push((name, why));
+        tested.push(Tested { ticket: name, failure: why, unproven });
     }
     tested
 }

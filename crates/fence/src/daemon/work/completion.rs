@@ -41,7 +41,7 @@ pub(crate) enum Completion {
     /// The end of a review, unless it could not be done.
     Reviewed(Option<Reviewed>),
     /// The resources whose readiness was tested, each with why it could not start.
-    Readiness(Vec<(Name, Option<String>)>),
+    Readiness(Vec<crate::daemon::supervision::readiness::Tested>),
     /// The end of the site daemon's check with this number.
     Checked(Requester, u64, Reply),
     /// The end of a catch-up, with why it has failed.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use sitegate_backend::drivers::systemd::kind;
 
+use crate::backends::engine::Containers;
 use crate::backends::systemd::members::Unit;
 
 /// How much of its time limit a stop has used.
@@ -30,6 +31,8 @@ impl Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kill {
     Nothing,
+    /// Only the container. Podman's stop command waits for conmon to report its end.
+    Container,
     /// Everything but a stop command, or `umount` or `swapoff`, and its descendants.
     AllButStopCommand,
     All,
@@ -40,6 +43,9 @@ impl Kill {
         let has_commands = unit.teardown.is_needed() || matches!(kind(&unit.id), "mount" | "swap");
         if !has_commands || unit.is_inactive() || unit.sub.starts_with("final-") {
             return Self::All;
+        }
+        if unit.containers == Containers::InGroup && phase < Phase::Last {
+            return Self::Container;
         }
         let from = match (unit.active.as_str(), unit.sub.as_str()) {
             _ if !unit.teardown.may_be_skipped() => Phase::Patient,

@@ -62,7 +62,8 @@ impl Site<'_> {
         }
         match self.related.leader.filter(|_| !planted!(FollowerStays)) {
             Some(Presence::Restarting) if self.needs_its_lease(now, ticket, &tenure) => {
-                if !tenure.has_stopped && tenure.progress != Progress::Restarting {
+                let is_down = tenure.has_stopped || tenure.progress == Progress::Restarting;
+                if !is_down {
                     tenure.progress = Progress::Draining;
                 }
             }

@@ -1,0 +1,165 @@
+//! The operations on a project. None runs `down`, after which anonymous volumes would be lost.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use sitegate_backend::Health;
+use sitegate_host::durable;
+use sitegate_host::few::few;
+use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
+
+use super::containers::{self, Container};
+use super::docker::Docker;
+use super::project::{Model, Outline, Project};
+
+const POLL: Duration = Duration::from_millis(100);
+
+/// Starts the containers, and waits until they are healthy.
+pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
+    write_override(project, &project.model(docker)?.outline())?;
+    let compose = |words: &[&str]| {
+        docker.run(&["compose"], project.options(true).into_iter().chain(words.iter().map(Into::into)))
+    };
+    let pass = project.pass();
+    remove_pass(&pass)?;
+    ensure_directory(pass.parent().unwrap_or(&pass), PUBLIC_DIRECTORY)?;
+    write(&pass, "")?;
+    compose(&["up", "--detach"])?;
+    let active = compose(&["config", "--services"])?;
+    let all = containers::list(docker, project)?;
+    let started =
+        Vec::from_iter(active.lines().filter(|service| all.iter().any(|it| it.service == *service)));
+    write(&pass, &started.join("\n"))?;
+    loop {
+        match health(docker, project)? {
+            Health::Up => return Ok(format!("started {}", few(started.iter()))),
+            Health::Changing(_) if Instant::now() + 10 * POLL < docker.until => thread::sleep(2 * POLL),
+            Health::Changing(why) | Health::Down(why) | Health::Ended(why) | Health::Crashed(why) => {
+                return Err(io::Error::other(why));
+            }
+        }
+    }
+}
+
+/// Stops the containers in their order, each within its own grace period.
+pub(super) fn stop(docker: Docker, project: &Project) -> io::Result<String> {
+    let all = containers::list(docker, project)?;
+    for name in BTreeSet::from_iter(all.iter().filter(|it| it.runs()).map(|it| &it.project)) {
+        // Without a file, Compose goes by the labels. What it misses is stopped below.
+        drop(docker.run(&["compose", "--project-name", name, "stop"], [""; 0]));
+    }
+    stop_all(docker, project, &["stop"]).map(|()| "stopped the project's containers".to_owned())
+}
+
+/// Makes certain that no container runs, and that none with the mount can start.
+pub(super) fn fence(docker: Docker, project: &Project) -> io::Result<String> {
+    remove_pass(&project.pass())?;
+    stop_all(docker, project, &["stop", "-t", "0"])?;
+    Ok(format!("Docker reports that no container of {} runs", project.file.display()))
+}
+
+/// Repeats `verb` until no container runs. It names the stopped containers too: Docker lists one that is starting
+/// as stopped, but lets the verb wait for that start.
+fn stop_all(docker: Docker, project: &Project, verb: &[&str]) -> io::Result<()> {
+    let mut all = containers::list(docker, project)?;
+    while !all.is_empty() {
+        let stopped = docker.run(verb, all.iter().map(|it| &it.id));
+        if stopped.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
+            return stopped.map(drop);
+        }
+        all = containers::list(docker, project)?;
+        match (stopped, runs(&all)) {
+            (Ok(_), None) => break,
+            (Err(error), _) if Instant::now() + 3 * POLL >= docker.until => return Err(error),
+            _ => thread::sleep(POLL),
+        }
+    }
+    Ok(())
+}
+
+/// Names the containers that run, if there are any.
+pub(super) fn running(docker: Docker, project: &Project) -> io::Result<Option<String>> {
+    Ok(runs(&containers::list(docker, project)?))
+}
+
+fn runs(all: &[Container]) -> Option<String> {
+    let names = Vec::from_iter(all.iter().filter(|it| it.runs()).map(|it| &it.name));
+    (!names.is_empty()).then(|| format!("Docker runs {}", few(names.iter())))
+}
+
+pub(super) fn health(docker: Docker, project: &Project) -> io::Result<Health> {
+    let Ok(pass) = fs::read_to_string(project.pass()) else {
+        return Ok(Health::Down(format!(
+            "{} is gone, so no container can restart",
+            project.pass().display()
+        )));
+    };
+    let started = pass.lines().map(str::to_owned).collect();
+    Ok(containers::judge(&containers::inspect(docker, project)?, &started, project.outline().as_ref()))
+}
+
+/// Fails if a fence would, or a standby's start. Returns why a container could run without the ticket. It also keeps
+/// the override up to date with the user's services.
+pub(super) fn test(docker: Docker, project: &Project) -> io::Result<Option<String>> {
+    let all = containers::inspect(docker, project)?;
+    let pass = project.pass();
+    let is_holder = pass.is_file();
+    match project.model(docker) {
+        // A file that is being edited must not keep the holder from giving the ticket up.
+        Err(_) if is_holder => {}
+        Err(error) => return Err(error),
+        Ok(model) => {
+            if project.outline().is_some() {
+                write_override(project, &model.outline())?;
+            }
+            if !is_holder {
+                require_images(docker, &model)?;
+            }
+        }
+    }
+    if project.outline().is_none() {
+        let file = project.generated.display();
+        return Ok(Some(format!(
+            "{file} is missing, so new containers would not need the ticket: run `sitegate fence drop-ins`"
+        )));
+    }
+    let unguarded = Vec::from_iter(all.iter().filter(|it| it.is_unguarded(&pass)).map(|it| it.name.as_str()));
+    Ok(unguarded.first().map(|first| {
+        let cure = if is_holder { project.deploy_command() } else { format!("`docker rm -f {first}`") };
+        format!("Docker can start the container {} without it: run {cure}", few(unguarded.iter()))
+    }))
+}
+
+/// Fails unless this host has the images of the services that run without a profile.
+pub(super) fn require_images(docker: Docker, model: &Model) -> io::Result<()> {
+    let usual = model.services.iter().filter(|(_, service)| service.profiles.is_empty());
+    let images = BTreeSet::from_iter(usual.map(|(name, _)| model.image(name)));
+    let found = docker.run(&["image", "inspect", "--format", "{{.Id}}", "--"], images);
+    found.map(drop).map_err(|error| {
+        io::Error::other(format!("{error}; run `docker compose pull` or `docker compose build`"))
+    })
+}
+
+fn write_override(project: &Project, outline: &Outline) -> io::Result<()> {
+    let changes = project.changes(Some(outline));
+    changes.iter().try_for_each(|(file, text)| {
+        text.as_ref().map_or_else(|| fs::remove_file(file), |text| write(file, text))
+    })
+}
+
+fn write(file: &Path, text: &str) -> io::Result<()> {
+    let written = durable::write_with_mode(file, text.as_bytes(), PUBLIC_FILE);
+    written.map_err(|error| io::Error::other(sitegate_host::causes::with_causes(&error)))
+}
+
+/// Docker creates a directory in its place for a mount in the short syntax.
+fn remove_pass(pass: &Path) -> io::Result<()> {
+    match if pass.is_dir() { fs::remove_dir_all(pass) } else { fs::remove_file(pass) } {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(io::Error::other(format!("cannot remove {}: {error}", pass.display())))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,58 @@
+//! The user's choice for a unit whose crash could end in a reset, and for a container that could run at two sites.
+
+use clap::Args;
+pub use sitegate_fence::backends::risk::{Risk, risks};
+use sitegate_host::errln;
+use sitegate_host::text::one_line;
+
+use sitegate_terminal::ask::is_interactive;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+
+/// The options that accept a risk.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct RiskArgs {
+    /// Go on although a crash of a unit could end in a reset of its host
+    #[arg(long)]
+    accept_reset: bool,
+    /// Go on although a container could run at two sites
+    #[arg(long)]
+    accept_split_brain: bool,
+}
+
+impl RiskArgs {
+    /// On a terminal, refuses unless the `risks` are accepted. A script is only warned.
+    pub fn settle(self, mut risks: Vec<Risk>) -> Result<(), Failure> {
+        risks.sort_by(|a, b| a.unit.cmp(&b.unit));
+        risks.dedup_by(|a, b| a.unit == b.unit);
+        let (containers, resets): (Vec<_>, Vec<_>) = risks.into_iter().partition(|risk| risk.is_container);
+        if !self.accept_split_brain {
+            let hint = "change it as described, or add --accept-split-brain; see docs/containers.md";
+            object(&containers, "a container could run at two sites", hint)?;
+        }
+        if self.accept_reset {
+            return Ok(());
+        }
+        let flags =
+            Vec::from_iter(resets.iter().map(|it| format!("--kill-is-enough {}", one_line(&it.unit))));
+        let hint = format!(
+            "choose: change the unit; or add {}, unless it holds an address, a device or a container; or add --accept-reset",
+            flags.join(" ")
+        );
+        object(&resets, "a crash could reset a host", &hint)
+    }
+}
+
+fn object(risks: &[Risk], danger: &str, hint: &str) -> Result<(), Failure> {
+    if risks.is_empty() {
+        return Ok(());
+    }
+    let warnings = risks.iter().map(|risk| one_line(&risk.warning));
+    if is_interactive() {
+        let causes: String = warnings.map(|warning| format!("\n  {warning}")).collect();
+        return Err(Failure::new(Exit::Refused, format!("{danger}; nothing was changed:{causes}")).hint(hint));
+    }
+    warnings.for_each(|warning| errln!("warning: {warning}"));
+    errln!("hint: {hint}");
+    Ok(())
+}
