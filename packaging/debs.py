@@ -17,6 +17,7 @@ BOOTH_ABOUT = (
     "Empty package that stands in for booth, for crmsh",
     "Tools such as crmsh check that a package named booth is installed. The\ncommands and the daemon are in sitegate-booth.",
 )
+NEEDRESTART = "etc/needrestart/conf.d/sitegate.conf"
 
 
 def build(release: Release, trees: Trees, work: Path) -> Iterator[Path]:
@@ -32,6 +33,8 @@ def build(release: Release, trees: Trees, work: Path) -> Iterator[Path]:
         # The units reload with /bin/kill.
         fields = {"Depends": f"{libraries(tree, work)}, {SYSUSERS}, procps", "Conflicts": other, "Replaces": other}
         if name == "sitegate":
+            write(tree / NEEDRESTART, read(ROOT / "conf/needrestart/sitegate.conf"))
+            write(tree / "DEBIAN/conffiles", f"/{NEEDRESTART}\n")
             fields["Recommends"] = "default-dbus-system-bus | dbus-system-bus | dbus"
             fields["Suggests"] = "pacemaker, resource-agents, fence-agents, python3, python3-yaml, prometheus, prometheus-alertmanager"
         yield package(release, tree, release.version, run("dpkg", "--print-architecture").strip(), fields)

@@ -37,7 +37,7 @@ use super::run::{RunArgs, RunJoinedArgs};
 use super::site::SiteCommand;
 use super::status::StatusArgs;
 use super::text;
-use super::ticket::{AddTicketArgs, ChangeArgs, EditSiteArgs};
+use super::ticket::{AddTicketArgs, EditSiteArgs, RemoveTicketArgs};
 use super::tune::TuneArgs;
 use super::verify::VerifyArgs;
 use crate::simulate::SimulateArgs;
@@ -324,7 +324,10 @@ pub(crate) enum TicketCommand {
     #[command(long_about = text::ADD_TICKET_ABOUT, after_long_help = text::ADD_TICKET)]
     Add(AddTicketArgs),
     /// Remove a revoked ticket from the formation and the sites
-    Remove(ChangeArgs),
+    Remove(RemoveTicketArgs),
+    /// Change the time within which a ticket fails over
+    #[command(after_long_help = "Example:\n  sitegate ticket set db --failover-within 20s --ssh")]
+    Set(super::ticket::set::SetTicketArgs),
     /// Internal to --ssh: edits this site's files as standard input says
     #[command(hide = true)]
     EditSite(EditSiteArgs),

@@ -39,7 +39,7 @@ pub(crate) enum FenceCommand {
     /// query to systemd. Shows how long the plans would take. Changes nothing, and may be run in production.
     #[command(after_long_help = "Exit codes: 0 no level would fail, 1 a level would fail.")]
     Test(FenceTestArgs),
-    /// Keep the gated units and containers from starting without their ticket
+    /// Keep units and containers from starting without their ticket
     ///
     /// Writes a drop-in for each unit that fenced.toml starts, and an override for each Compose project, and
     /// removes those that it no longer needs. `join`, `ticket add` and `ticket remove` do that too. Running units are not affected.

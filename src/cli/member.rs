@@ -13,6 +13,7 @@ use super::command::{Change, HowArgs, NewHost, too_old};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use sitegate_setup::pki::SetupDirectory;
+use sitegate_setup::prepare::{self, PrepareArgs};
 pub(crate) use sitegate_setup::rollout::bundles::{self, Purpose};
 pub(crate) use sitegate_setup::rollout::follow::{Edits, record};
 use sitegate_setup::rollout::probe::{self, Peer};
@@ -48,6 +49,8 @@ pub(crate) struct HostArgs {
     /// remembered one]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
+    #[command(flatten)]
+    preparation: PrepareArgs,
     #[command(flatten)]
     member: MemberArgs,
 }
@@ -172,7 +175,10 @@ impl HostArgs {
         }
         new.failures.append(&mut others.reached.failures);
         // A wrong address should not get into the certificate.
-        let Some(source) = source.filter(|_| new.failures.is_empty()) else { return new.ready() };
+        let Some(source) = source.filter(|_| new.failures.is_empty()) else {
+            return self.prepare(directory, new.ready()?, &others);
+        };
+        let purpose = if self.preparation.prepare { Purpose::Unprepared } else { Purpose::Join };
         new.on_each(|host| {
             let bundle = directory.render_bundles(&source, std::slice::from_ref(name))?.remove(0);
             if bundle.is_doubtful {
@@ -182,9 +188,30 @@ impl HostArgs {
                     format!("the files in {} need the corrections above", files.display()),
                 ));
             }
-            host.try_bundle(&bundle.bytes, Purpose::Join).map(drop)
+            host.try_bundle(&bundle.bytes, purpose).map(drop)
         });
-        new.ready()
+        self.prepare(directory, new.ready()?, &others)
+    }
+
+    /// With `--prepare`, prepares a new site's `hosts`, and has the other sites admit them. Returns `hosts`.
+    fn prepare(
+        &self,
+        directory: &SetupDirectory,
+        hosts: Vec<Host>,
+        others: &Survey,
+    ) -> Result<Vec<Host>, Failure> {
+        let name = &self.member.name;
+        if let Some(fenced) = directory.fenced_text(name).filter(|_| self.preparation.prepare) {
+            let staying =
+                others.members.iter().filter(|it| it.name != *name && it.role == sitegate_config::Role::Site);
+            let sites = Vec::from_iter(
+                staying.map(|it| (&it.name, &it.addresses[..])).chain([(name, &self.address[..])]),
+            );
+            let is_new = |host: &Host| hosts.iter().any(|new| std::ptr::eq(new, host));
+            let all = others.reached.hosts.iter().chain(&hosts);
+            prepare::run(all, &sites, |host| is_new(host).then(|| fenced.clone()), self.member.dry_run)?;
+        }
+        Ok(hosts)
     }
 
     async fn deliver(

@@ -42,6 +42,9 @@ pub(crate) enum OnHostCommand {
     /// Run a confirmed drill, and cancel it when standard input ends
     #[command(hide = true)]
     Drill,
+    /// Prepare this host's services for their tickets
+    #[command(hide = true)]
+    Prepare,
     /// Stop and disable the daemons of a removed member
     #[command(hide = true)]
     Retire,
@@ -62,6 +65,9 @@ pub(super) async fn run(command: &OnHostCommand) -> Result<(), Failure> {
                 .map_err(|error| Failure::new(Exit::Unreachable, error.to_string()))
         }
         OnHostCommand::Drill => drill::run_confirmed(read_json()?, end_of_input()).await,
+        OnHostCommand::Prepare => {
+            print_json_line(&sitegate_setup::prepare::on_host(&directory(), &read_json()?)?)
+        }
         OnHostCommand::Retire => retire().await,
     }
 }

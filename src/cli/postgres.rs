@@ -38,6 +38,9 @@ pub(crate) enum PostgresCommand {
     /// Have the agents leave the servers alone, or look after them again
     #[command(after_long_help = MAINTENANCE)]
     Maintenance(MaintenanceArgs),
+    /// Have both servers read their configuration files again
+    #[command(after_long_help = "Exit codes: 0 done, 1 refused or failed, 3 no member answers, 4 timed out.")]
+    Reload(RequestArgs),
     /// Restart both servers, with one move
     #[command(after_long_help = RESTART)]
     Restart(RequestArgs),
@@ -54,6 +57,7 @@ pub(crate) enum PostgresCommand {
 pub(crate) async fn run(command: &PostgresCommand) -> Result<(), Failure> {
     match command {
         PostgresCommand::Maintenance(args) => requests::maintenance(args).await,
+        PostgresCommand::Reload(args) => requests::reload(args).await,
         PostgresCommand::Restart(args) => requests::restart(args).await,
         PostgresCommand::Reinit(args) => requests::reinit(args).await,
         PostgresCommand::Force(args) => force::run(args).await,

@@ -1,4 +1,4 @@
-//! `sitegate ticket add` and `remove`.
+//! `sitegate ticket add`, `remove` and `set`.
 //!
 //! The formation's configuration names no program, so each site needs its own tables. They come first when a
 //! ticket is added, and go last when it is removed: every site can always fence every ticket.
@@ -18,6 +18,7 @@ use crate::api::client::client_of;
 use sitegate_setup::environment::directory;
 use sitegate_setup::gate::tables::check_label;
 use sitegate_setup::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
+use sitegate_setup::prepare::PrepareArgs;
 use sitegate_setup::risk::RiskArgs;
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::{SiteEdit, without};
@@ -26,7 +27,9 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
 
+mod hand_back;
 mod releases;
+pub(super) mod set;
 mod sites;
 
 use sites::{Sites, UNCHANGED};
@@ -45,10 +48,23 @@ pub(crate) struct AddTicketArgs {
     #[command(flatten)]
     reset: RiskArgs,
     #[command(flatten)]
+    preparation: PrepareArgs,
+    #[command(flatten)]
     change: ChangeArgs,
 }
 
-/// The arguments of `sitegate ticket remove`, which `add` shares.
+/// `sitegate ticket remove`.
+#[derive(Debug, Args)]
+pub(crate) struct RemoveTicketArgs {
+    /// Revoke the ticket, and leave its service running at the holder under its own unit; name the site if the ticket
+    /// is not held
+    #[arg(long, value_name = "SITE", num_args = 0..=1, require_equals = true, default_missing_value = "", requires = "ssh")]
+    hand_back: Option<String>,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// The arguments that `add`, `remove` and `set` share.
 #[derive(Debug, Args)]
 pub(crate) struct ChangeArgs {
     /// The ticket's name
@@ -112,12 +128,20 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let mut draft = base.draft(name, workload, &args.timing)?;
     draft.tables.health_listen = args.balancer.health_listen;
     draft.summary += &args.balancer.described();
-    let edit = SiteEdit { ticket: name.to_string(), tables: Some(draft.tables) };
+    let edit = SiteEdit {
+        ticket: name.to_string(),
+        tables: Some(draft.tables),
+        is_unprepared: args.preparation.prepare,
+        ..SiteEdit::default()
+    };
     let is_new = !old.formation.tickets.contains_key(name);
     let is_changed = sites.check(&edit).await? || is_new;
     args.reset.settle(std::mem::take(&mut sites.risks))?;
     if !wait.json {
         print(&draft.summary)?;
+    }
+    if args.preparation.prepare {
+        sites.prepare(&edit, change.dry_run)?;
     }
     if change.dry_run {
         let result = if is_changed { "would be added" } else { "is set up already" };
@@ -139,7 +163,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         );
     }
     if is_new {
-        change.apply(&wait, &old, draft.formation).await?;
+        change.apply(&wait, &old, draft.formation, "add").await?;
     }
     if !lacking.is_empty() {
         errln!("warning: {name} may not be set up at {names}: {again}");
@@ -154,28 +178,38 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     finish(&wait, &result, is_changed, &lacking)
 }
 
-pub(super) async fn remove(args: &ChangeArgs) -> Result<(), Failure> {
+pub(super) async fn remove(
+    RemoveTicketArgs { hand_back, change: args }: &RemoveTicketArgs,
+) -> Result<(), Failure> {
     let name = &args.ticket;
     let (wait, old) = args.begin().await?;
     let is_listed = old.formation.tickets.contains_key(name);
     let text = without(&old.file, "ticket", name.as_str())?;
     Formation::parse_candidate(&Source::new(FORMATION_FILE, &*text))?;
     let status = client_of(wait.place.resolve()?).status(&StatusQuery::matching(&[name.to_string()])).await?;
-    if is_listed
-        && status.tickets.iter().any(|ticket| ticket.holder.is_some() || ticket.wanted == Wanted::Managed)
-    {
+    let is_granted = is_listed
+        && status.tickets.iter().any(|ticket| ticket.holder.is_some() || ticket.wanted == Wanted::Managed);
+    let heir = hand_back
+        .as_deref()
+        .map(|named| hand_back::site(name, named, &status, &old.formation))
+        .transpose()?;
+    if is_granted && heir.is_none() {
         return Err(Failure::new(Exit::Refused, format!("{name} is granted; nothing was changed"))
-            .hint(format!("stop it first, with `sitegate revoke {name}`")));
+            .hint(format!("stop it first, with `sitegate revoke {name}`; or keep its service running, with --hand-back --ssh")));
     }
     let mut sites = Sites::find(&old.formation, &wait.place, args.dry_run)?;
-    let edit = SiteEdit { ticket: name.to_string(), tables: None };
+    let edit = SiteEdit { ticket: name.to_string(), hand_back: heir.clone(), ..SiteEdit::default() };
     let is_changed = sites.check(&edit).await? || is_listed;
     if args.dry_run {
         let result = if is_changed { "would be removed" } else { "is removed already" };
         return finish(&wait, &format!("dry run: {name} {result}; nothing was changed"), is_changed, &[]);
     }
+    if let Some(site) = heir.as_ref().filter(|_| is_listed) {
+        errln!("handing {name} back at {site}; if this is interrupted, repeat it with --hand-back={site}");
+        hand_back::revoke(name, site, &wait).await?;
+    }
     if is_listed {
-        args.apply(&wait, &old, text.clone()).await?;
+        args.apply(&wait, &old, text.clone(), "remove").await?;
     }
     let forget = CommandRequest {
         ticket: Some(name.to_string()),
@@ -190,6 +224,9 @@ pub(super) async fn remove(args: &ChangeArgs) -> Result<(), Failure> {
     let mut left = sites.plans(&wait.place, name.as_str()).await;
     left.retain(|(_, has)| *has == Some(true));
     let result = match (&left[..], is_changed) {
+        ([], true) if let Some(site) = heir => {
+            format!("{name} is removed, and its service runs at {site} without sitegate")
+        }
         ([], true) => format!("{name} is removed"),
         ([], false) => format!("there is no ticket {name}; nothing was changed"),
         _ => format!(
@@ -218,8 +255,7 @@ impl ChangeArgs {
         Ok((wait, InForce { version, formation: Formation::parse_candidate(&file)?, file }))
     }
 
-    async fn apply(&self, wait: &WaitArgs, old: &InForce, text: String) -> Result<(), Failure> {
-        let verb = if old.formation.tickets.contains_key(&self.ticket) { "remove" } else { "add" };
+    async fn apply(&self, wait: &WaitArgs, old: &InForce, text: String, verb: &str) -> Result<(), Failure> {
         let reason = self.how.reason.clone().or_else(|| Some(format!("{verb} the ticket {}", self.ticket)));
         let request =
             ApplyRequest { text: Some(text), replaces: Some(old.version), reason, ..ApplyRequest::default() };

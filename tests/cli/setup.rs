@@ -587,7 +587,7 @@ fn the_options_of_a_ticket_belong_to_the_one_before_them() {
     let member = parsed("hosts/lyon/member.toml");
     assert_eq!(
         (&formation["ticket"]["app"], &formation["ticket"]["web"]["after"]),
-        (&json!({ "with": "db" }), &json!(["app"]))
+        (&json!({ "with": "db", "critical": true }), &json!(["app"]))
     );
     assert!(member["ticket"]["app"]["check"]["command"].to_string().contains("http://localhost/up"));
     assert_eq!((&member["ticket"]["db"], &member["health-listen"]), (&json!({}), &json!("[::]:9930")));
@@ -616,6 +616,21 @@ fn every_failover_time_from_the_shortest_on_is_accepted() {
     let shortest = (1..30).find(|seconds| create(*seconds).0 == Some(0)).unwrap();
     assert!(create(shortest - 1).2.contains(&format!("allow {shortest}s or more")));
     assert_eq!((shortest..=30).find(|seconds| create(*seconds).0 != Some(0)), None);
+}
+
+#[test]
+fn longer_failover_time_never_has_a_shorter_lease() {
+    let desk = Desk::new();
+    for workload in ["--unit db", "--command db"] {
+        let lease = |seconds| {
+            let created = desk.json(&format!(
+                "create acme {MEMBERS} --ticket db {workload} --dry-run --failover-within {seconds}s"
+            ));
+            created["tickets"][0]["expire_ms"].as_u64().unwrap()
+        };
+        let leases = Vec::from_iter((17..=30).map(lease));
+        assert!(leases.is_sorted(), "{workload}: {leases:?}");
+    }
 }
 
 #[test]

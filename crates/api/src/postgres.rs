@@ -325,6 +325,8 @@ open_enum! {
         Reinit = "reinit",
         /// Restart the standby. A primary only checks that it could restart.
         Restart = "restart",
+        /// Have the server read its configuration files again.
+        Reload = "reload",
     }
 }
 

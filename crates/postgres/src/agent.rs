@@ -20,6 +20,7 @@ use crate::instance::{self, Instance, read_password};
 use crate::peer::Peer;
 use crate::product::Postgres;
 use crate::server::Server;
+use crate::settings::Settings;
 use crate::startup;
 
 mod backoff;
@@ -97,6 +98,19 @@ pub(crate) async fn stop_standbys(directory: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Has every server of this host read its configuration files again.
+pub(crate) async fn reload_servers(directory: &Path) -> Result<()> {
+    let databases = Loaded::<Database>::read(directory).await.servers;
+    databases.into_iter().try_for_each(|database| Server::new(database.instance)?.reload())
+}
+
+/// Reloads a server, and fails if it ignores that.
+async fn reload(server: &Server) -> Result<()> {
+    let mut settings = Settings::default();
+    settings.refresh(&server.connect().await?).await?;
+    settings.mistake.map_or_else(|| server.reload(), |why| Err(Error::Blocked(why)))
+}
+
 enum Duty<'a> {
     Primary(Primary<'a>),
     Standby(Standby<'a>),
@@ -113,6 +127,7 @@ impl Duty<'_> {
                 Some(startup::test(server, server.connect().await.ok().as_ref(), "request").await)
             }
             (Request::Restart, Self::Standby(standby)) => standby.restart_on_request().await.transpose(),
+            (Request::Reload, _) => Some(reload(server).await),
             (Request::Reinit, Self::Primary(_)) => refuse("it is the primary"),
             (Request::Reinit, Self::Standby(standby)) => standby.reinit().await.transpose(),
             _ => refuse("its agent is too old for this"),

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::postgres::Options;
@@ -10,54 +9,17 @@ use sitegate_backend::drivers::postgres::Options;
 use crate::control::{Control, RECOVERY_TARGETS};
 use crate::error::{Error, Result};
 use crate::instance::{levels, read_password};
-use crate::layout::{Layout, QUICK_PROGRAM_WITHIN, debian_cluster};
+use crate::layout::{Layout, QUICK_PROGRAM_WITHIN};
 use crate::owner::Owner;
+use crate::requirements::Circumstances;
 use crate::sql::NAME;
 use crate::state::State;
+use crate::unit::Unit;
 
 /// The first version with the role `pg_checkpoint` and `pg_rewind --config-file`.
 const VERSION_MIN: u32 = 15;
 /// The first version whose standby copies logical slots.
 const SLOT_SYNC_VERSION: u32 = 17;
-
-/// A setting, whether a value will do, and the advice otherwise.
-type Rule = (&'static str, fn(&str) -> bool, &'static str);
-
-const RULES: [Rule; 9] = [
-    ("wal_level", |value| value != "minimal", "set it to replica"),
-    ("hot_standby", |value| value == "on", "set it to on"),
-    ("fsync", |value| value == "on", "set it to on, or a power cut loses commits"),
-    ("full_page_writes", |value| value == "on", "set it to on, which pg_rewind needs"),
-    ("max_wal_senders", |value| value.parse().is_ok_and(|count: u32| count >= 3), "set it to 3 or more"),
-    ("max_replication_slots", |value| value != "0", "set it to 1 or more"),
-    (
-        "max_slot_wal_keep_size",
-        |value| value != "-1",
-        "set a limit such as '10GB', or a lost standby fills the primary's disk",
-    ),
-    (
-        "unix_socket_directories",
-        |value| value.starts_with('/'),
-        "name a directory, because sitegate connects through a socket",
-    ),
-    (
-        "recovery_min_apply_delay",
-        |value| value == "0",
-        "set it to 0, because a promotion has to replay everything",
-    ),
-];
-const SYNCHRONOUS: Rule = (
-    "synchronous_commit",
-    |value| matches!(value, "on" | "remote_apply"),
-    "set it to on, or a failover loses commits",
-);
-const HINTS: Rule =
-    ("wal_log_hints", |value| value == "on", "set it to on, which pg_rewind needs without data checksums");
-const ALTER_SYSTEM: Rule = (
-    "allow_alter_system",
-    |value| value == "on",
-    "set it to on, because sitegate switches replication with it",
-);
 
 /// The results of a check, as sentences that each name their remedy.
 #[derive(Debug, Default)]
@@ -74,15 +36,7 @@ pub fn check(fenced: &FenceConfig, is_new: bool) -> Findings {
     let mut all = Findings::default();
     for (data_dir, (ticket, options)) in levels(fenced) {
         let mut found = Findings::default();
-        // The caller may be in a runtime of its own.
-        let work = || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime
-                .map_err(Error::file("check", data_dir))?
-                .block_on(check_one(data_dir, options, is_new, &mut found))
-        };
-        let result = std::thread::scope(|scope| scope.spawn(work).join())
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        let result = blocking(async || check_one(data_dir, options, is_new, &mut found).await);
         found.problems.extend(result.err().map(|error| error.to_string()));
         let named = |text| format!("resource {ticket}: {text}");
         all.problems.extend(found.problems.into_iter().map(named));
@@ -91,9 +45,34 @@ pub fn check(fenced: &FenceConfig, is_new: bool) -> Findings {
     all
 }
 
+/// Runs `work` on a thread of its own, since the caller's may belong to a runtime.
+pub(crate) fn blocking<T: Send>(work: impl AsyncFnOnce() -> Result<T> + Send) -> Result<T> {
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.map_err(|error| Error::Blocked(format!("cannot create a runtime: {error}")))?.block_on(work())
+    };
+    std::thread::scope(|scope| scope.spawn(run).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// The major version of the server's programs, if it is new enough.
+pub(crate) async fn major_version(layout: &Layout, owner: &Owner) -> Result<u32> {
+    let version = program_output(layout, owner, "postgres", "--version".as_ref()).await?;
+    let major = version
+        .split(|c: char| !c.is_ascii_digit())
+        .find_map(|digits| digits.parse().ok())
+        .unwrap_or_default();
+    if major < VERSION_MIN {
+        return Err(Error::Blocked(format!(
+            "PostgreSQL {major} is too old: sitegate needs {VERSION_MIN} or later"
+        )));
+    }
+    Ok(major)
+}
+
 async fn check_one(data_dir: &Path, options: &Options, is_new: bool, found: &mut Findings) -> Result<()> {
     found.problems.extend(read_password(&options.password_file).err().map(|error| error.to_string()));
-    found.problems.extend(competing_unit(data_dir));
+    found.problems.extend(Unit::of(data_dir).and_then(|unit| unit.why_competing()));
     if is_new && State::of(data_dir).has_stray_primary()? {
         found.problems.push(
             "PostgreSQL is running, and would be killed until its ticket is granted: stop it".to_owned(),
@@ -101,16 +80,7 @@ async fn check_one(data_dir: &Path, options: &Options, is_new: bool, found: &mut
     }
     let owner = Owner::find(&options.owner)?;
     let layout = Layout::find(data_dir, options, &owner)?;
-    let version = program_output(&layout, &owner, "postgres", "--version".as_ref()).await?;
-    let major = version
-        .split(|c: char| !c.is_ascii_digit())
-        .find_map(|digits| digits.parse::<u32>().ok())
-        .unwrap_or_default();
-    if major < VERSION_MIN {
-        return Err(Error::Blocked(format!(
-            "PostgreSQL {major} is too old: sitegate needs {VERSION_MIN} or later"
-        )));
-    }
+    let major = major_version(&layout, &owner).await?;
     let missing = ["psql", "pg_basebackup", "pg_rewind", "pg_controldata"]
         .into_iter()
         .map(|name| layout.bin_dir.join(name))
@@ -129,22 +99,13 @@ async fn check_one(data_dir: &Path, options: &Options, is_new: bool, found: &mut
         }
     }
     let control = program_output(&layout, &owner, "pg_controldata", data_dir).await.map(Control);
-    let has_checksums = control.as_ref().is_ok_and(|control| {
-        control.field::<u32>("Data page checksum version").is_ok_and(|version| version > 0)
-    });
-    let further =
-        [(SYNCHRONOUS, options.max_lag.is_none()), (HINTS, !has_checksums), (ALTER_SYSTEM, major >= 17)];
-    for (name, is_good, advice) in
-        RULES.into_iter().chain(further.into_iter().filter_map(|(rule, applies)| applies.then_some(rule)))
+    let has_checksums =
+        control.ok().map(|it| it.field::<u32>("Data page checksum version").is_ok_and(|version| version > 0));
+    for unmet in (Circumstances { major, is_synchronous: options.max_lag.is_none(), has_checksums })
+        .unmet(&layout, &owner)
+        .await?
     {
-        let value = layout.setting(&owner, name).await?;
-        // Whether the base backup will have checksums is not known yet.
-        let list =
-            if name == HINTS.0 && control.is_err() { &mut found.warnings } else { &mut found.problems };
-        list.extend(
-            (!is_good(&value))
-                .then(|| format!("{name} is '{value}' in {}: {advice}", layout.config_file.display())),
-        );
+        if unmet.is_required { &mut found.problems } else { &mut found.warnings }.push(unmet.text);
     }
     check_recovery(&layout, &owner, major, found).await?;
     check_access(&layout, &owner, found).await
@@ -167,15 +128,6 @@ async fn check_recovery(layout: &Layout, owner: &Owner, major: u32, found: &mut 
             );
         }
     }
-    // Both sizes are printed in megabytes.
-    let megabytes = async |name| Ok::<u64, Error>(setting(name).await?.parse().unwrap_or_default());
-    let needed = megabytes("max_wal_size").await?;
-    if setting("restore_command").await?.is_empty() && megabytes("wal_keep_size").await? < needed {
-        found.warnings.push(format!(
-            "wal_keep_size is less than max_wal_size, so a former primary may need a base backup instead of a rewind: \
-             set it to '{needed}MB', or use a WAL archive"
-        ));
-    }
     for name in RECOVERY_TARGETS {
         if !setting(name).await?.is_empty() {
             found.warnings.push(format!(
@@ -189,12 +141,6 @@ async fn check_recovery(layout: &Layout, owner: &Owner, major: u32, found: &mut 
 /// Checks that the other site can connect. A tunnel or an included file may let it in, so these are only
 /// warnings.
 async fn check_access(layout: &Layout, owner: &Owner, found: &mut Findings) -> Result<()> {
-    let addresses = layout.setting(owner, "listen_addresses").await?;
-    if addresses.split(',').all(|address| matches!(address.trim(), "" | "localhost" | "127.0.0.1" | "::1")) {
-        found.warnings.push(format!(
-            "listen_addresses is '{addresses}', so the other site cannot connect: add this host's address"
-        ));
-    }
     let file = layout.setting(owner, "hba_file").await?;
     let text = owner.act(|| fs::read(&file)).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     for database in ["replication", "postgres"] {
@@ -223,7 +169,7 @@ fn admits_remote(hba: &str, database: &str) -> bool {
     })
 }
 
-async fn program_output(
+pub(crate) async fn program_output(
     layout: &Layout,
     owner: &Owner,
     program: &'static str,
@@ -232,44 +178,6 @@ async fn program_output(
     let mut command = owner.command(&layout.bin_dir.join(program));
     command.arg(argument);
     owner.output(program, command, QUICK_PROGRAM_WITHIN).await
-}
-
-/// The distribution's unit, if it would start this server. After a crash, it would start it as a second
-/// primary.
-fn competing_unit(data_dir: &Path) -> Option<String> {
-    const WHY: &str = "would start the server without its ticket";
-    if let Some((version, name)) = debian_cluster(data_dir) {
-        let unit = format!("postgresql@{version}-{name}.service");
-        let start_conf = format!("/etc/postgresql/{version}/{name}/start.conf");
-        let state = systemctl(&["is-enabled", &unit]);
-        if state.trim() == "enabled" {
-            return Some(format!("{unit} is enabled, and {WHY}: run `systemctl disable --now {unit}`"));
-        }
-        let is_auto = fs::read_to_string(&start_conf).map_or_else(
-            |_| Path::new(&start_conf).with_file_name("postgresql.conf").exists(),
-            |text| text.lines().any(|line| line.split('#').next().unwrap_or_default().trim() == "auto"),
-        );
-        if is_auto && state.trim() != "masked" {
-            return Some(format!("{unit} {WHY}: write `disabled` into {start_conf}"));
-        }
-    }
-    // Red Hat's and the PostgreSQL project's units name their directory in PGDATA.
-    let enabled = systemctl(&["list-unit-files", "--state=enabled", "--no-legend", "postgresql*.service"]);
-    let has_directory = |unit: &&str| {
-        let variables = systemctl(&["show", "--value", "--property=Environment", unit]);
-        variables
-            .split_whitespace()
-            .filter_map(|variable| variable.strip_prefix("PGDATA="))
-            .any(|path| Path::new(path) == data_dir)
-    };
-    let unit = enabled.lines().filter_map(|line| line.split_whitespace().next()).find(has_directory)?;
-    Some(format!("{unit} is enabled, and {WHY}: run `systemctl disable --now {unit}`"))
-}
-
-/// The output of `systemctl`; empty on a host without systemd.
-fn systemctl(arguments: &[&str]) -> String {
-    let output = Command::new("systemctl").args(arguments).output();
-    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
 #[cfg(test)]

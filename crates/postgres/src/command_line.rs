@@ -37,6 +37,12 @@ enum Arguments {
         #[arg(short, long, value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
         config: PathBuf,
     },
+    /// Reload this host's servers; `systemctl reload postgresql` does this
+    ReloadServers {
+        /// The directory with the configuration
+        #[arg(short, long, value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
+        config: PathBuf,
+    },
     /// Exit with 0 if this site could become primary; the `before-acquire` check
     Ready {
         /// The data directory
@@ -92,6 +98,9 @@ async fn run(arguments: Arguments) -> Result<Answer> {
         Arguments::StopStandbys { config } => agent::stop_standbys(directory_of(&config))
             .await
             .map(|()| Answer::Yes("no standby runs".to_owned())),
+        Arguments::ReloadServers { config } => {
+            agent::reload_servers(directory_of(&config)).await.map(|()| Answer::Yes("reloaded".to_owned()))
+        }
         Arguments::Ready { data_dir } => hooks::ready(&data_dir).await.map(Answer::Yes),
         Arguments::Hook(hook) => hook.run().await,
     }

@@ -24,7 +24,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Searches where Debian's and the PostgreSQL project's packages put things.
+    /// Searches where the packages of Debian, SUSE and the PostgreSQL project put things.
     pub(crate) fn find(data_dir: &Path, options: &Options, owner: &Owner) -> Result<Self> {
         let debian = debian_cluster(data_dir);
         let written = owner.act(|| fs::read_to_string(data_dir.join("PG_VERSION"))).ok();
@@ -34,9 +34,13 @@ impl Layout {
             .or_else(|| Some(data_dir.to_str()?.strip_prefix("/var/lib/pgsql/")?.split_once('/')?.0))
             .and_then(|text| text.trim().parse::<u32>().ok());
         let versions: Vec<u32> = known.map_or_else(|| VERSIONS.rev().collect(), |version| vec![version]);
-        let packaged = versions
-            .iter()
-            .flat_map(|v| [format!("/usr/lib/postgresql/{v}/bin"), format!("/usr/pgsql-{v}/bin")]);
+        let packaged = versions.iter().flat_map(|v| {
+            [
+                format!("/usr/lib/postgresql/{v}/bin"),
+                format!("/usr/pgsql-{v}/bin"),
+                format!("/usr/lib/postgresql{v}/bin"),
+            ]
+        });
         let candidates: Vec<PathBuf> = match &options.bin_dir {
             Some(bin_dir) => vec![bin_dir.clone()],
             None => packaged

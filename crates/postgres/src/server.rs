@@ -468,7 +468,7 @@ pub(crate) fn history_file(timeline: u32) -> String {
 
 /// The text of a configuration file without the `removed` settings, and in which `settings` have these
 /// values.
-fn with_settings(text: &str, removed: &[&str], settings: &[(&str, &str)]) -> String {
+pub(crate) fn with_settings(text: &str, removed: &[&str], settings: &[(&str, &str)]) -> String {
     let is_ours = |line: &str| {
         let name = line.trim_start().split(['=', ' ', '\t']).next().unwrap_or_default();
         removed

@@ -25,7 +25,7 @@ const QUERY: &str = "
 pub(crate) struct Settings {
     read_at: Option<Instant>,
     /// A mistake in a configuration file.
-    mistake: Option<String>,
+    pub(crate) mistake: Option<String>,
     /// Why commits do not wait for the standby's disk.
     pub(crate) unsynchronized: Option<String>,
     lacks_fsync: bool,

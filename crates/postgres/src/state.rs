@@ -66,6 +66,14 @@ impl State {
         })
     }
 
+    /// Deletes all of it.
+    pub(crate) fn forget(&self) -> std::io::Result<()> {
+        [&self.runtime, &self.durable]
+            .into_iter()
+            .filter(|path| path.exists())
+            .try_for_each(std::fs::remove_dir_all)
+    }
+
     pub(crate) fn runtime_file(&self, name: &str) -> PathBuf {
         self.runtime.join(name)
     }

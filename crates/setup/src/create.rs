@@ -105,7 +105,7 @@ pub fn run(args: &CreateArgs) -> Result<(), Failure> {
 /// Returns whether anything has changed, and the bundles.
 fn carry_out(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(bool, Vec<Written>), Failure> {
     let directory = SetupDirectory::new(&args.dir);
-    if args.ssh.is_on() && !directory.is_in_use() {
+    if args.preparation.prepare || args.ssh.is_on() && !directory.is_in_use() {
         // A mistyped address should leave no files that the corrected command refuses.
         rehearse(args, draft, formation)?;
     }
@@ -117,16 +117,16 @@ fn carry_out(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(b
     if !args.ssh.is_on() {
         return Ok((changed, written));
     }
-    let rehearsal = try_hosts(args, &directory)?;
+    let rehearsal = try_hosts(args, &directory, Purpose::Join)?;
     let changed = changed || rehearsal.is_changed;
     rehearsal.install(&directory).map(|()| (changed, written))
 }
 
-fn try_hosts(args: &CreateArgs, directory: &SetupDirectory) -> Result<Rehearsal, Failure> {
-    Rehearsal::new(Survey::of_listed(&args.ssh, directory)?, directory, Purpose::Join)
+fn try_hosts(args: &CreateArgs, directory: &SetupDirectory, purpose: Purpose) -> Result<Rehearsal, Failure> {
+    Rehearsal::new(Survey::of_listed(&args.ssh, directory)?, directory, purpose)
 }
 
-/// Like `carry_out`, but writes the missing files to a temporary directory.
+/// Like `carry_out`, but writes the missing files to a temporary directory. It also does the work of `--prepare`.
 fn rehearse(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(bool, Vec<Written>), Failure> {
     let real = SetupDirectory::new(&args.dir);
     let is_complete = missing_files(&real, draft, formation)?.is_empty()
@@ -140,8 +140,20 @@ fn rehearse(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(bo
     if !args.ssh.is_on() {
         return Ok((!is_complete, Vec::new()));
     }
-    let rehearsal = try_hosts(args, &directory)?;
+    let rehearsal = try_hosts(
+        args,
+        &directory,
+        if args.preparation.prepare { Purpose::Unprepared } else { Purpose::Join },
+    )?;
     args.reset.settle(rehearsal.risks)?;
+    if args.preparation.prepare {
+        let sites = draft
+            .members()
+            .filter(|(_, role)| *role == Role::Site)
+            .map(|(site, _)| (&site.name, &site.addresses[..]));
+        let fenced = |host: &crate::ssh::Host| directory.fenced_text(&host.member);
+        crate::prepare::run(&rehearsal.hosts, &Vec::from_iter(sites), fenced, args.dry_run)?;
+    }
     Ok((!is_complete || rehearsal.is_changed, Vec::new()))
 }
 

@@ -7,4 +7,4 @@ mod timers;
 
 pub use args::{TimingArgs, Workloads};
 pub use options::{BalancerArgs, PerTicket};
-pub(crate) use timers::{ACQUIRE_AFTER_MAX, Timers, fitted, invalid};
+pub(crate) use timers::{ACQUIRE_AFTER_MAX, Timers, fitted, fitted_for, invalid};

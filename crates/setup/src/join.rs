@@ -25,7 +25,7 @@ mod edit;
 mod error;
 mod host;
 mod install;
-mod kill_is_enough;
+pub(crate) mod kill_is_enough;
 mod running;
 mod summary;
 mod units;
@@ -34,7 +34,7 @@ mod write;
 
 pub use args::JoinArgs;
 use args::Step;
-pub(crate) use edit::edit_site;
+pub(crate) use edit::{EditMode, edit_site};
 use error::{REPEAT, failed};
 use install::Installation;
 use running::{only_added, refuse_unless_ready, refuse_without_curl, reload};

@@ -14,6 +14,7 @@ pub mod join;
 pub mod keys;
 pub mod own_directory;
 pub mod pki;
+pub mod prepare;
 pub mod redact;
 pub mod repack;
 pub mod risk;

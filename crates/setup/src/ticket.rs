@@ -2,3 +2,5 @@
 
 pub mod draft;
 pub mod edit;
+mod hand_back;
+pub mod retime;

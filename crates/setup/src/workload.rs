@@ -22,7 +22,7 @@ pub(crate) mod patroni;
 mod postgres;
 pub mod replica;
 mod seat;
-mod unit;
+pub(crate) mod unit;
 
 pub use kind::{Gate, Kind, Pace, TicketOptions, quoted};
 

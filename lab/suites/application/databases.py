@@ -20,6 +20,7 @@ class Database(NamedTuple):
     # Changes 500 MB of pages, which stay in the buffers.
     dirty: str
     # For both hosts.
+    program: str
     enlarge_buffers: str
 
 
@@ -34,6 +35,7 @@ DATABASES = {
         kill_backend=rf"printf '%s\n' 'SELECT pg_backend_pid() AS pid \gset' '\setenv PID :pid' '\! kill -KILL $PID' | {PSQL}",
         dirty=f'{PSQL} wiki -c "DROP TABLE IF EXISTS dirty; CREATE TABLE dirty (id int) WITH (fillfactor = 10)" '
         '-c "INSERT INTO dirty SELECT generate_series(1, 22 * 64000)"',
+        program="/usr/lib/postgresql/*/bin/postgres",
         enlarge_buffers="pg_conftool set shared_buffers 1GB; systemctl restart postgresql",
     ),
     "mariadb": Database(
@@ -46,6 +48,7 @@ DATABASES = {
         kill_backend="systemctl kill --signal=KILL mariadb",
         dirty='mariadb wiki -e "CREATE OR REPLACE TABLE dirty (seq int PRIMARY KEY, t varchar(2000));'
         " $(seq 0 49 | sed 's/.*/INSERT INTO dirty SELECT seq + & * 5000, REPEAT(MD5(seq), 62) FROM seq_1_to_5000;/')\"",
+        program="/usr/sbin/mariadbd",
         enlarge_buffers=r"printf '[mysqld]\ninnodb_buffer_pool_size = 1G\n' >/etc/mysql/conf.d/buffers.cnf; systemctl try-restart mariadb",
     ),
 }

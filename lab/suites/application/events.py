@@ -104,6 +104,43 @@ def break_both_web_servers(wiki: Wiki, holder: Host, standby: Host) -> None:
         expect(wiki.lab.tiebreak.ticket("db")["token"] == token, "the group has moved only once")
 
 
+def update_database(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """An update replaces the server's program at both sites, and the operator does what the problem says."""
+    for host in (holder, standby):
+        wiki.shell(host, f'program=$(echo {wiki.database.program}); cp -p "$program" "$program.new"; mv "$program.new" "$program"')
+    until("a restart is due", lambda: "only after a restart" in wiki.lab.tiebreak.out("sitegate", "status", check=False), PATIENCE_S)
+    if wiki.database.driver == "postgres":
+        wiki.lab.do("$", "sitegate postgres restart db")
+        return
+    standby.run("systemctl", "restart", "mariadb")
+    until("the move is possible", lambda: not holder.run("sitegate", "move", "db", "--to", standby.name, "--dry-run", check=False).returncode, PATIENCE_S)
+    move(wiki, holder, standby)
+    holder.run("systemctl", "restart", "mariadb")
+
+
+def reload_database(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """MariaDB has no reload."""
+    ways = [(f"root@{holder.name}#", "systemctl reload postgresql", [holder]), ("$", "sitegate postgres reload db", [holder, standby])]
+    for megabytes, (prompt, command, reloaded) in enumerate(ways if wiki.database.driver == "postgres" else [], 7):
+        for host in (holder, standby):
+            host.run("pg_conftool", "set", "work_mem", f"{megabytes}MB")
+        wiki.lab.do(prompt, command)
+        show = ("runuser", "-u", "postgres", "--", "psql", "-Atc", "SHOW work_mem")
+        for host in reloaded:
+            until(f"`{command}` reloads {host.name}", lambda at=host, size=megabytes, show=show: f"{size}MB" in at.out(*show), PATIENCE_S)
+
+
+def change_failover_time(wiki: Wiki, *_: Host) -> None:
+    for seconds in (20, FAILOVER_S):
+        wiki.lab.do("$", f"sitegate ticket set db --failover-within {seconds}s --ssh", says="db and its followers fail over within")
+
+        def is_forecast(seconds: int = seconds) -> bool:
+            within_ms = (wiki.lab.tiebreak.ticket("db").get("forecast") or {}).get("within_ms") or 0
+            return seconds - 3 < within_ms / 1000 <= seconds
+
+        until(f"the forecast is {seconds} s", is_forecast, PATIENCE_S)
+
+
 def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:
     """One member at a time, as docs/upgrade.md says."""
     lab = wiki.lab
@@ -131,5 +168,8 @@ EVENTS = {
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED),
     "both-web-servers-broken": Event(break_both_web_servers, UNPLANNED._replace(longest_wait_s=math.inf)),
+    "database-update": Event(update_database, PLANNED),
+    "database-reload": Event(reload_database, PLANNED),
+    "failover-time": Event(change_failover_time, PLANNED),
     "upgrade": Event(upgrade, PLANNED),
 }

@@ -42,6 +42,8 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
             for name, runs in measured.items():
                 runs.append(play(wiki, name, options.directory / f"{name}-{number}.json"))
                 say(f"run {number}: {name}: {runs[-1]}")
+        name = "the hand-back"
+        set_up.leave(wiki)
     except (RuntimeError, TimeoutError, subprocess.SubprocessError, systemd.Failed) as error:
         why.append(f"{name}: {error}")
         if wiki.lab.tiebreak.is_running():

@@ -1,12 +1,17 @@
 """Installs the wiki at paris, and then protects it as the manual says, with all of the defaults of `create`."""
 
+import itertools
+import time
+
 from lab import ROOT
 from lab.rig.bare_hosts import DESK, SITES
+from lab.rig.hosts import PATIENCE_S, expect
+from lab.rig.machine import until
 from lab.rig.page import Page
 from lab.rig.text import replaced
 from lab.suites.application.databases import DATABASES
 from lab.suites.application.known import MAX_LAG_AT_REAL_SIZE
-from lab.suites.application.wiki import UPLOADS, Wiki
+from lab.suites.application.wiki import PAGE, UPLOADS, Wiki
 from lab.suites.workloads import files
 from lab.suites.workloads.tutorial import TUTORIAL
 
@@ -29,6 +34,9 @@ $wgShowExceptionDetails = true;
 """
 ADD_FILES = "for n in $(seq 100); do mkdir -p old/$n; head -c 2000000 /dev/urandom | split -a 3 -b 2000 - old/$n/; done"
 ROUND_TRIP_MS = 30
+COMMANDS_MAX = 5
+# The times at which the wiki has answered during the set-up.
+ANSWERS = "/root/answers"
 
 
 def install(wiki: Wiki) -> None:
@@ -49,12 +57,27 @@ def install(wiki: Wiki) -> None:
         wiki.shell(paris, f"cd {UPLOADS}; {ADD_FILES}; chown -R www-data: old")
 
 
+def prepare_by_hand(wiki: Wiki) -> None:
+    wiki.lab.prepare_replication()
+    wiki.lab.do("$", replaced("\n".join(command for _, command in files.MANUAL.commands("ssh-keygen")), "/srv/app", UPLOADS, 2))
+
+
 def protect(wiki: Wiki) -> None:
-    lab = wiki.lab
-    lab.prepare_replication()
-    lab.do("$", replaced("\n".join(command for _, command in files.MANUAL.commands("ssh-keygen")), "/srv/app", UPLOADS, 2))
+    lab, paris = wiki.lab, wiki.lab.sites[0]
     create, grant = (command for _, command in MANUAL.commands("sitegate create"))
-    lab.do("$", lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option)))
+    create = lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option))
+    if "upgrade" in lab.options.events:
+        # The last release has no `--prepare`.
+        prepare_by_hand(wiki)
+        lab.do("$", replaced(create, " --prepare", ""))
+    else:
+        for host in lab.sites:
+            host.run("systemctl", "enable", "--now", "apache2")
+        lab.do("$", f"{create} --dry-run", says="would stop apache2.service")
+        expect(wiki.answers_at(paris), "the wiki runs before sitegate takes it over, also after a dry run")
+        watch = f"for n in $(seq 9000); do curl -fso /dev/null '{PAGE}' && date +%s.%N; sleep 0.5; done >{ANSWERS}"
+        paris.run("systemd-run", "--unit=watch-wiki", "sh", "-c", watch)
+        lab.do("$", create)
     for site in SITES if lab.options.real_size else ():
         lab.hosts[site].edit("/etc/sitegate/fenced.toml", 'max-lag = "30s"', f'max-lag = "{MAX_LAG_AT_REAL_SIZE}"')
         lab.do(f"root@{site}#", "sitegate reload")
@@ -64,6 +87,33 @@ def protect(wiki: Wiki) -> None:
     (lab.shared / "desk/wiki.cfg").write_text(balancer)
     wiki.shell(lab.desk, f"cat {DESK}/wiki.cfg >>/etc/haproxy/haproxy.cfg; systemctl restart haproxy")
     wiki.restore_standby()
+    if "upgrade" not in lab.options.events:
+        commands = 2 + len(wiki.record.acts)
+        expect(commands <= COMMANDS_MAX, f"the set-up has needed only {COMMANDS_MAX} commands, and not also {wiki.record.acts}")
+        expect(" will " not in replaced(lab.do("$", create), "Nothing was changed", ""), "a repeated `create` prepares nothing")
+        until("the wiki answers", lambda: wiki.answers_at(paris), PATIENCE_S)
+        paris.run("systemctl", "stop", "watch-wiki")
+        answered = [*map(float, paris.out("cat", ANSWERS).split()), time.time()]
+        lab.say(f"protected with {commands} commands; down for {max(b - a for a, b in itertools.pairwise(answered)):.1f} s")
     if lab.options.real_size:
         # The relay that adds the delay would make the first copy slow.
         lab.network.delay(lab.hosts["lyon"].place, ROUND_TRIP_MS / 2, 0, lab.options.seed)
+
+
+def leave(wiki: Wiki) -> None:
+    """The wiki is handed back, and outlives sitegate and a reboot."""
+    lab, (holder, other) = wiki.lab, wiki.holder_and_standby()
+    lab.follow(MANUAL, "--hand-back")
+    for host in (holder, other):
+        said = host.out("dpkg", "--purge", "sitegate")
+        expect("is left" not in said, f"nothing is left to do: {said}")
+    for host in (holder, other):
+        with wiki.off(host, is_orderly=True):
+            pass
+    # Without the health check, the load balancer has to be told.
+    direct = f"listen wiki\n bind :80\n timeout connect 5s\n timeout client 1m\n timeout server 1m\n server wiki {holder.name}:80\n"
+    lab.desk.run("sh", "-ec", 'printf %s "$0" >/etc/haproxy/haproxy.cfg; systemctl restart haproxy', direct)
+    wiki.expect_served(PATIENCE_S)
+    expect(not wiki.newly_lost(), "the hand-back has lost nothing")
+    running = other.out("pgrep", "-l", "apache2|postgres|mariadbd", check=False)
+    expect(not running, f"nothing starts at {other.name}: {running}")

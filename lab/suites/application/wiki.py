@@ -21,6 +21,7 @@ from lab.suites.application.databases import DATABASES
 from lab.suites.application.judge import Health, Record, Request, is_served
 
 UPLOADS = "/var/lib/mediawiki/images"
+PAGE = "http://127.0.0.1/mediawiki/index.php?title=Main_Page&action=raw"
 CLIENT, USERS = ("python3", "/srv/lab/wiki_client.py", "/srv/lab/requests.jsonl"), ("First", "Second", "Third")
 # An operator steps in when the wiki has been down for so long.
 PAGED_AFTER_S = 60
@@ -45,6 +46,15 @@ class Wiki:
         return (paris, lyon) if self.lab.tiebreak.ticket("db")["holder"] == paris.name else (lyon, paris)
 
     # The clients.
+
+    def answers_at(self, host: Host) -> bool:
+        return not host.run("curl", "-fso", "/dev/null", PAGE, check=False).returncode
+
+    def newly_lost(self) -> set[str]:
+        """The acknowledged edits and uploads that the wiki has lost since the last call."""
+        lost = set(self.lab.desk.out(*CLIENT, timeout=self.patience_s).split()) - self.lost
+        self.lost |= lost
+        return lost
 
     def start_clients(self) -> None:
         shutil.copy(GUEST / "wiki_client.py", self.lab.shared)
@@ -80,8 +90,7 @@ class Wiki:
         requests = self.requests()
         last_before = max(it.ended for it in requests if it.ended < began and not it.error)
         record.requests = [it for it in requests if it.ended >= last_before]
-        record.lost = set(self.lab.desk.out(*CLIENT, timeout=self.patience_s).split()) - self.lost
-        self.lost |= record.lost
+        record.lost = self.newly_lost()
 
     def poll_health(self, is_over: threading.Event) -> None:
         """Once a second, at the arbitrator unless that is off."""

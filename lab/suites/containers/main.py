@@ -29,6 +29,8 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
             began = time.monotonic()
             SCENARIOS[name](lab)
             expect(all(host.is_running() for host in lab.sites), "no host was reset")
+            # The failovers would add up to `takeover-limit`.
+            lab.do("$", "sitegate resume '*'")
             lab.expect_healthy()
             for ticket in lab.expected:
                 lab.expect_only_at(lab.holder_and_standby(ticket)[0], ticket)

@@ -21,7 +21,7 @@ def tutorial(lab: PostgresLab) -> dict[str, Any]:
         expect(answer in lab.follow(TUTORIAL, answer), f'the application answers "{answer}"')
 
     lab.boot()
-    lab.prepare_servers()
+    lab.install_servers()
     for name, language in FILES.items():
         (lab.shared / "desk" / name).write_text(TUTORIAL.block(language, ""))
     lab.follow(TUTORIAL, "scp visits")

@@ -1,4 +1,4 @@
-//! The commands that an agent carries out: `reinit`, and for PostgreSQL also `maintenance` and `restart`.
+//! The commands that an agent carries out: `reinit`, and for PostgreSQL also `maintenance`, `reload` and `restart`.
 
 use std::time::Duration;
 
@@ -124,6 +124,16 @@ pub(crate) async fn reinit(args: &ReinitArgs) -> Result<(), Failure> {
     print(&format!("Cloning the standby at {site}\n"))?;
     pair.ask(standby, &Request::Reinit).await?;
     print(&format!("{site} is cloned, and is a failover target again once it has caught up\n"))
+}
+
+pub(crate) async fn reload(args: &RequestArgs) -> Result<(), Failure> {
+    let pair = Pair::find(args).await?.of_postgres()?;
+    pair.database.servers.iter().try_for_each(|server| pair.refuse_unless_attended(server))?;
+    for server in &pair.database.servers {
+        pair.ask(server, &Request::Reload).await?;
+        print(&format!("The server at {} has reloaded\n", one_line(&server.site)))?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn restart(args: &RequestArgs) -> Result<(), Failure> {

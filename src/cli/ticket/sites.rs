@@ -29,7 +29,7 @@ pub(super) struct Sites<'a> {
     setup: Option<SetupDirectory>,
     reached: Reached,
     hosts: Vec<Host>,
-    /// The reset risks that checking an edit has found.
+    /// The risks that checking an edit has found.
     pub(super) risks: Vec<Risk>,
 }
 
@@ -93,8 +93,17 @@ impl<'a> Sites<'a> {
         Ok(is_changed)
     }
 
+    /// Prepares the services of the ticket that `edit` adds. Call it after [`check`](Self::check).
+    pub(super) fn prepare(&self, edit: &SiteEdit, dry_run: bool) -> Result<(), Failure> {
+        let sites = Vec::from_iter(self.formation.sites().map(|site| (&site.name, &site.addresses[..])));
+        sitegate_setup::prepare::run(&self.hosts, &sites, |_| edit.resource(), dry_run)
+    }
+
     pub(super) async fn edit(&self, edit: &SiteEdit) -> Result<(), Failure> {
-        for host in &self.hosts {
+        // A service that is handed back starts once no other site can run it.
+        let mut hosts = Vec::from_iter(&self.hosts);
+        hosts.sort_by_key(|host| Some(host.member().as_str()) == edit.hand_back.as_deref());
+        for host in hosts {
             let printed = host.run("ticket edit-site", &json(edit))?;
             host.tell(&printed.messages);
             host.tell(printed.out.lines().last().unwrap_or_default());

@@ -48,6 +48,17 @@ pub(super) async fn run(server: &Server, reporter: &Reporter) {
     }
 }
 
+/// The problem of a server whose program an update has replaced. The package restarts only its own units.
+fn outdated(server: &Server) -> Result<Option<String>> {
+    let program =
+        server.postmaster()?.and_then(|it| std::fs::read_link(format!("/proc/{}/exe", it.pid)).ok());
+    let ticket = &server.instance.pair.ticket;
+    let is_replaced = program.is_some_and(|path| path.to_string_lossy().ends_with(" (deleted)"));
+    Ok(is_replaced.then(|| {
+        format!("an update takes effect only after a restart: run `sitegate postgres restart {ticket}`")
+    }))
+}
+
 impl Reviewer {
     async fn review(&mut self, server: &Server) -> Result<Review> {
         let gate = server.state.gate()?;
@@ -76,7 +87,7 @@ impl Reviewer {
             }
         };
         self.keep_archive(server, session);
-        Ok(Review { unready, problem })
+        Ok(Review { unready, problem: problem.or(outdated(server)?) })
     }
 
     async fn test_start(&mut self, server: &Server, session: &Session) -> Option<String> {

@@ -29,6 +29,7 @@ const STATE_ROOT: &str = "/var/lib/sitegate-replica";
 /// The file with the token under which the server may be primary. It exists from before the promotion until
 /// after the demotion.
 const GATE: &str = "gate";
+const HAND_BACK: &str = "hand-back";
 /// The file in which the agent publishes its [`Instance`] for the hooks.
 const INSTANCE: &str = "instance.json";
 /// The file in the data's directory that identifies the data set.
@@ -154,6 +155,21 @@ impl Server {
         let mut warnings = built_in::unknown_settings(&self.options);
         warnings.extend(advised.iter().flat_map(|it| it.lines()).map(|line| one_line(line).into_owned()));
         warnings
+    }
+
+    /// Whether the recipe can [hand the server back](Self::hand_back).
+    pub async fn can_hand_back(&self) -> Result<bool> {
+        self.recipe.has(HAND_BACK, QUICK).await
+    }
+
+    /// Makes the server an ordinary one if `is_holder`, or else keeps it from starting, and forgets it. No agent may
+    /// tend it any more.
+    pub async fn hand_back(&self, is_holder: bool) -> Result<()> {
+        self.create()?;
+        self.recipe.run(HAND_BACK, &[if is_holder { "holder" } else { "other" }], SLOW).await?;
+        files::remove(&self.directory.join(IDENTIFIER))?;
+        let remove = |path: &PathBuf| std::fs::remove_dir_all(path).map_err(Error::file("remove", path));
+        [&self.runtime, &self.durable].into_iter().try_for_each(remove)
     }
 
     /// The diverged data that the recipe has kept.

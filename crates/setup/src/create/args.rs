@@ -53,6 +53,8 @@ pub struct CreateArgs {
     pub(super) dir: PathBuf,
     #[command(flatten)]
     pub(super) ssh: SshArgs,
+    #[command(flatten)]
+    pub(super) preparation: crate::prepare::PrepareArgs,
     /// Show the result and, with --ssh, check the hosts, but change nothing
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -20,6 +20,10 @@ const EXPIRE_MAX_S: u64 = 24 * 3600;
 /// A failover time below this needs the tight plan.
 const TIGHT_BELOW: Duration = Duration::from_secs(15);
 
+/// The longest lease beside a tight plan. A plan gets time to spare only once the lease is this long, so a longer
+/// failover time never has a shorter lease.
+const TIGHT_EXPIRE_MAX_S: u64 = 9;
+
 /// The longest `acquire-after`. Every plan is measured against it.
 pub(crate) const ACQUIRE_AFTER_MAX: Period = Period::from_secs(24 * 3600);
 
@@ -53,10 +57,20 @@ pub(crate) fn fitted<D>(
     new: &BTreeMap<&TicketName, &Workload>,
     draft: impl Fn(Timers) -> Result<(D, Checked), ConfigError>,
 ) -> Result<(D, Checked), Failure> {
+    let subjects = new.iter().map(|(name, it)| (name.as_str(), &*it.subject)).collect();
+    fitted_for(args, &subjects, new.values().any(|workload| workload.kind.spans_nodes), draft)
+}
+
+/// Like [`fitted`], for tickets that each have the name of what they gate.
+pub(crate) fn fitted_for<D>(
+    args: &TimingArgs,
+    subjects: &BTreeMap<&str, &str>,
+    spans_nodes: bool,
+    draft: impl Fn(Timers) -> Result<(D, Checked), ConfigError>,
+) -> Result<(D, Checked), Failure> {
     let drafted = |timers| draft(timers).map_err(|error| invalid(&error));
-    let subjects: BTreeMap<&str, &str> = new.iter().map(|(name, it)| (name.as_str(), &*it.subject)).collect();
     let relaxed = || drafted(Timers { pace: Pace::Relaxed, expire: args.expire.unwrap_or(EXPIRE_RELAXED) });
-    let is_usual = args.expire.is_none() && new.values().all(|workload| !workload.kind.spans_nodes);
+    let is_usual = args.expire.is_none() && !spans_nodes;
     let Some(target) = args.failover_within.or(is_usual.then_some(FAILOVER_DEFAULT)).map(Period::get) else {
         return relaxed();
     };
@@ -75,7 +89,12 @@ pub(crate) fn fitted<D>(
         let Some((slowest, least_ms)) = timed.max_by_key(|(_, ms)| *ms) else { return relaxed() };
         if let Some(spare) = target.checked_sub(Duration::from_millis(least_ms)) {
             // Each second of lease adds slightly more than a second to the failover, because of clock drift.
-            return with_lease((EXPIRE_MIN_S + spare.div_f64(1.0021).as_secs()).min(EXPIRE_MAX_S));
+            let seconds = EXPIRE_MIN_S + spare.div_f64(1.0021).as_secs();
+            match pace {
+                Pace::Tight => return with_lease(seconds.min(TIGHT_EXPIRE_MAX_S)),
+                _ if seconds < TIGHT_EXPIRE_MAX_S && args.failover_within.is_some() => continue,
+                _ => return with_lease(seconds.min(EXPIRE_MAX_S)),
+            }
         }
         let subject = subjects[&*slowest.name];
         let fencing_s = slowest.acquire_after_ms / 1000;

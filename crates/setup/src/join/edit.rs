@@ -19,6 +19,15 @@ use crate::workload;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
+/// How far an edit goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EditMode {
+    /// A dry run that does not ask whether the services are ready.
+    CheckFiles,
+    Check,
+    Edit,
+}
+
 /// Puts `member` and `fenced` in force in `directory`, or leaves the old files there. Returns whether they
 /// differ from those, and the risks of the new resources.
 ///
@@ -28,7 +37,7 @@ pub(crate) async fn edit_site(
     directory: &Path,
     member: &Source,
     fenced: &Source,
-    dry_run: bool,
+    mode: EditMode,
 ) -> Result<(bool, Vec<Risk>), Failure> {
     let local = Local::parse(member, None)?;
     let resources = parse(fenced, &registry())?;
@@ -42,9 +51,11 @@ pub(crate) async fn edit_site(
         // Hooks are valid only beside their plan, also after a crash between the two writes.
         writes.reverse();
     }
-    refuse_unless_ready(&added, true)?;
+    if mode != EditMode::CheckFiles {
+        refuse_unless_ready(&added, true)?;
+    }
     refuse_without_curl(&local)?;
-    if dry_run {
+    if mode != EditMode::Edit {
         return Ok((!writes.is_empty(), risks(&added)));
     }
     workload::note_unreplicated(&added, &resources);

@@ -39,7 +39,7 @@ pub(super) fn list(text: &str, unit: &str) -> Result<String, Rejected> {
     Ok(document.to_string())
 }
 
-fn levels(plan: &mut Item) -> Vec<&mut dyn TableLike> {
+pub(crate) fn levels(plan: &mut Item) -> Vec<&mut dyn TableLike> {
     match plan {
         Item::ArrayOfTables(tables) => tables.iter_mut().map(|it| it as &mut dyn TableLike).collect(),
         other => {

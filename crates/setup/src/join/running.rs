@@ -79,6 +79,10 @@ pub(super) fn only_added(fenced: &FenceConfig, directory: &Path) -> FenceConfig 
 /// Refuses to give the fence daemon a resource that it would stop while it runs, or could not fence.
 pub(super) fn refuse_unless_ready(fenced: &FenceConfig, is_new: bool) -> Result<(), Failure> {
     let mut obstacles = workload::obstacles(fenced, is_new);
+    let can_prepare = ["systemd", "postgres", "replica"].iter().any(|driver| fenced.uses(driver));
+    if can_prepare && !obstacles.is_empty() {
+        obstacles.push("with --ssh, add --prepare to have sitegate make such changes".to_owned());
+    }
     let watchdog = fenced.watchdog.as_ref().and_then(|watchdog| describe(&watchdog.device).err());
     obstacles.extend(watchdog.map(|error| error.to_string()));
     if obstacles.is_empty() {

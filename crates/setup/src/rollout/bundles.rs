@@ -20,6 +20,8 @@ use sitegate_terminal::failure::Failure;
 pub enum Purpose {
     /// Set the host up, and start its daemons.
     Join,
+    /// Only for a dry run: like `Join`, on a host whose services are prepared afterwards.
+    Unprepared,
     /// Also replace the host's configuration files.
     Overwrite,
     /// Only replace the host's certificate.
@@ -72,6 +74,7 @@ impl Host {
         }
         match (purpose, self.is_further) {
             (Purpose::Join, false) => join!("--no-wait"),
+            (Purpose::Unprepared, _) => join!("--no-start"),
             (Purpose::Overwrite, false) => join!("--no-wait --overwrite"),
             (Purpose::Overwrite, true) => join!("--files-only --overwrite"),
             (Purpose::Join | Purpose::Renew, _) => join!("--files-only"),
@@ -82,7 +85,7 @@ impl Host {
 
 /// Bundles that have passed a dry run on their hosts.
 pub(crate) struct Rehearsal {
-    hosts: Vec<Host>,
+    pub(crate) hosts: Vec<Host>,
     purpose: Purpose,
     pub(crate) is_changed: bool,
     /// Whether the hosts are those of all members.
@@ -116,7 +119,7 @@ impl Rehearsal {
         });
         let peers = peers(&survey.members, &reached.hosts);
         let is_whole = peers.len() == survey.members.len();
-        let probing = reached.hosts.iter().filter(|_| purpose == Purpose::Join);
+        let probing = reached.hosts.iter().filter(|_| matches!(purpose, Purpose::Join | Purpose::Unprepared));
         let unreached =
             probing.filter_map(|host| Some((host.member.clone(), probe::check(host, &peers).err()?)));
         reached.failures.extend(unreached);
@@ -167,4 +170,12 @@ fn show_replaced(host: &Host, installed: Option<&Installed>, bundle: &[u8], prev
 pub fn read(directory: &SetupDirectory, host: &Host) -> Result<Vec<u8>, Failure> {
     let file = directory.bundle_file(&host.member);
     std::fs::read(&file).map_err(|error| Failure::machine(format!("read {}", file.display()), &error))
+}
+
+impl SetupDirectory {
+    /// The text of the fenced.toml that is kept here for `member`.
+    #[must_use]
+    pub fn fenced_text(&self, member: &sitegate_config::MemberName) -> Option<String> {
+        std::fs::read_to_string(self.host(member).ok()?.join(sitegate_config::FENCED_FILE)).ok()
+    }
 }

@@ -59,6 +59,12 @@ impl Host {
         &self.login.destination
     }
 
+    /// The member that this is a host of.
+    #[must_use]
+    pub fn member(&self) -> &MemberName {
+        &self.member
+    }
+
     /// Runs `sitegate` with `words`, and with `input` on its standard input.
     ///
     /// # Errors

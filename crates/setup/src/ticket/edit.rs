@@ -8,20 +8,31 @@ use sitegate_config::{FENCED_FILE, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 use toml_edit::{Array, Decor, DocumentMut, Item, Key, value};
 
+use super::hand_back::HandBack;
+use super::retime::Limits;
 use crate::drafts::editable;
 use crate::gate::tables::{HEALTH_LISTEN, header};
-use crate::join::{Write, edit_site};
+use crate::join::{EditMode, Write, edit_site};
 use crate::pki::NODES_DIRECTORY;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-/// Adds or removes one ticket's tables in a site's files.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// Adds or removes one ticket's tables in a site's files, or changes the limits of plans.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SiteEdit {
     /// The ticket's name.
     pub ticket: String,
     /// `None` removes the ticket.
     pub tables: Option<Tables>,
+    /// Whether the services are prepared after the dry run, which then does not check them.
+    #[serde(default)]
+    pub is_unprepared: bool,
+    /// With a removal: the site at which the service runs on.
+    #[serde(default)]
+    pub hand_back: Option<String>,
+    /// The new limits. `ticket` is empty then, so that an earlier release removes nothing.
+    #[serde(default)]
+    pub limits: Option<Limits>,
 }
 
 /// The keys of a new ticket's tables.
@@ -51,7 +62,26 @@ impl SiteEdit {
         dry_run: bool,
     ) -> Result<(bool, Vec<crate::risk::Risk>), Failure> {
         let [member, fenced] = self.own_files(directory)?.map(|(file, text)| Source::new(file.file(), text));
-        edit_site(directory, &member, &fenced, dry_run).await
+        let mode = match (dry_run, self.is_unprepared) {
+            (false, _) => EditMode::Edit,
+            (true, false) => EditMode::Check,
+            (true, true) => EditMode::CheckFiles,
+        };
+        let service =
+            self.hand_back.as_ref().map(|_| HandBack::find(directory, &self.ticket)).transpose()?.flatten();
+        service.as_ref().filter(|_| !dry_run).map(HandBack::remember).transpose()?;
+        let (is_changed, risks) = edit_site(directory, &member, &fenced, mode).await?;
+        if let Some(service) = service.as_ref().filter(|_| !dry_run) {
+            service
+                .carry_out(self.hand_back.as_deref() == Some(Local::parse(&member, None)?.name.as_str()))?;
+        }
+        Ok((is_changed || service.is_some(), risks))
+    }
+
+    /// A fenced.toml with only the new ticket.
+    #[must_use]
+    pub fn resource(&self) -> Option<String> {
+        Some(header("resource", &self.ticket) + &self.tables.as_ref()?.resource)
     }
 
     /// Edits the files that a workstation keeps for one site.
@@ -83,7 +113,10 @@ impl SiteEdit {
     fn own_files(&self, directory: &Path) -> Result<[(Source, String); 2], Failure> {
         let tables = self.tables.as_ref();
         let path = directory.join(FENCED_FILE);
-        let fenced = self.edited(&path, "resource", tables.map(|it| &*it.resource))?;
+        let mut fenced = self.edited(&path, "resource", tables.map(|it| &*it.resource))?;
+        if let Some(limits) = &self.limits {
+            fenced.1 = limits.applied(&fenced.0)?;
+        }
         if let Some((tables, present)) = tables.zip(table(&editable(&fenced.0)?, "resource", &self.ticket))
             && tables.on_nodes.is_none()
             && !names(present, &tables.subject)

@@ -103,7 +103,7 @@ pub(super) fn advice(fenced: &FenceConfig) -> Vec<String> {
 }
 
 /// The findings of `ask` for each server. Only root can run the verbs.
-fn of_each(fenced: &FenceConfig, ask: impl AsyncFn(&Server) -> Vec<String> + Sync) -> Vec<String> {
+pub(crate) fn of_each(fenced: &FenceConfig, ask: impl AsyncFn(&Server) -> Vec<String> + Sync) -> Vec<String> {
     let levels = levels(fenced);
     if levels.is_empty() || !rustix::process::geteuid().is_root() {
         return Vec::new();

@@ -65,11 +65,14 @@ fn level(Gate { subject, fence_within, kill_is_enough, .. }: &Gate<'_>) -> Strin
     )
 }
 
-fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
+/// The units that the hooks and levels of `fenced` name.
+pub(crate) fn names(fenced: &FenceConfig) -> BTreeSet<String> {
     let drivers = fenced.resources.values().flat_map(Resource::drivers);
-    let units: BTreeSet<String> =
-        drivers.filter_map(|driver| Some(driver.settings::<Systemd>()?.unit.to_string())).collect();
-    units.iter().filter_map(|unit| obstacle(unit, is_new)).collect()
+    drivers.filter_map(|driver| Some(driver.settings::<Systemd>()?.unit.to_string())).collect()
+}
+
+fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
+    names(fenced).iter().filter_map(|unit| obstacle(unit, is_new)).collect()
 }
 
 fn obstacle(unit: &str, is_new: bool) -> Option<String> {

@@ -18,6 +18,7 @@ use super::verbs;
 const LIST: &str = "compose-projects";
 /// The time limit for the questions about one project.
 const WITHIN: Duration = Duration::from_secs(20);
+const START_WITHIN: Duration = Duration::from_secs(300);
 
 fn files(config: &Config) -> BTreeSet<&Path> {
     let drivers = config.resources.values().flat_map(Resource::drivers);
@@ -64,6 +65,17 @@ pub fn obstacles(config: &Config, is_new: bool) -> Vec<String> {
         .into_iter()
         .filter_map(|file| Some(format!("{}: {}", file.display(), check(file).err()?)))
         .collect()
+}
+
+/// Starts the projects of `config` without a ticket.
+///
+/// # Errors
+/// `docker compose up` fails.
+pub fn start(config: &Config) -> io::Result<()> {
+    files(config).into_iter().try_for_each(|file| {
+        let words = Project::at(file).options(false).into_iter().chain(["up", "--detach"].map(Into::into));
+        Docker { until: Instant::now() + START_WITHIN }.run(&["compose"], words).map(drop)
+    })
 }
 
 /// A note for each writable volume in the projects of `added` that no ticket of `all` replicates.

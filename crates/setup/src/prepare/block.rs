@@ -1,0 +1,76 @@
+//! The one marked block that sitegate keeps in a file of another program. The rest may have any encoding.
+
+const BEGIN: &str = "# BEGIN sitegate";
+const END: &str = "# END sitegate";
+
+/// The text before the block, its lines, and the text after it. Without a block, the first is all.
+fn split(text: &[u8]) -> (Vec<u8>, Option<Vec<String>>, Vec<u8>) {
+    let all = Vec::from_iter(text.split_inclusive(|byte| *byte == b'\n'));
+    let find = |mark: &str, from: usize| {
+        Some(from + all[from..].iter().position(|line| line.trim_ascii() == mark.as_bytes())?)
+    };
+    let begin = all.iter().rposition(|line| line.trim_ascii() == BEGIN.as_bytes());
+    let Some((begin, end)) = begin.and_then(|begin| Some((begin, find(END, begin)?))) else {
+        return (text.to_vec(), None, Vec::new());
+    };
+    let lines =
+        all[begin + 1..end].iter().map(|line| String::from_utf8_lossy(line.trim_ascii_end()).into_owned());
+    (all[..begin].concat(), Some(lines.collect()), all[end + 1..].concat())
+}
+
+pub(crate) fn lines(text: &[u8]) -> Vec<String> {
+    split(text).1.unwrap_or_default()
+}
+
+/// Where a new block goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// For files in which the first match counts.
+    Top,
+    Bottom,
+}
+
+/// `text` with `lines` as its block, or without the block if there are none.
+pub(crate) fn with(text: &[u8], lines: &[String], place: Place) -> Vec<u8> {
+    let (mut before, old, mut after) = split(text);
+    if old.is_none() && place == Place::Top {
+        std::mem::swap(&mut before, &mut after);
+    }
+    if lines.is_empty() {
+        return [before, after].concat();
+    }
+    before.extend(before.last().is_some_and(|last| *last != b'\n').then_some(b'\n'));
+    [before, format!("{BEGIN}\n{}\n{END}\n", lines.join("\n")).into_bytes(), after].concat()
+}
+
+/// `text` with the lines `NAME = VALUE` of `settings` at the end of its block, in place of earlier ones of those names.
+pub(super) fn with_settings(text: &[u8], settings: &[String]) -> Vec<u8> {
+    let name = |line: &String| line.split([' ', '=']).next().map(str::to_owned);
+    let mut all = lines(text);
+    all.retain(|line| settings.iter().all(|new| name(new) != name(line)));
+    with(text, &[&all, settings].concat(), Place::Bottom)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn block_is_replaced_in_place_and_leaves_the_rest_alone() {
+        let users = b"# caf\xe9\r\nreject all";
+        let one = |line: &str| [line.to_owned()];
+        let first = with(users, &one("a"), Place::Top);
+        assert!(first.starts_with(b"# BEGIN sitegate\na\n# END sitegate\n# caf\xe9"));
+        let second = with(&first, &one("b"), Place::Bottom);
+        assert_eq!((lines(&second), with(&second, &[], Place::Top)), (one("b").to_vec(), users.to_vec()));
+        assert!(
+            with(users, &one("a"), Place::Bottom)
+                .ends_with(b"reject all\n# BEGIN sitegate\na\n# END sitegate\n")
+        );
+
+        let settings = with_settings(&with_settings(b"", &["a = 1".into(), "b".into()]), &one("a = 2"));
+        assert_eq!(lines(&settings), ["b", "a = 2"]);
+        let torn = with(b"# BEGIN sitegate\nmine\n", &one("a"), Place::Bottom);
+        assert_eq!(with(&torn, &[], Place::Bottom), b"# BEGIN sitegate\nmine\n");
+    }
+}

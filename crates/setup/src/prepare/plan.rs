@@ -1,0 +1,255 @@
+//! A site's part of `--prepare`: the steps that it still lacks.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{fs, io};
+
+use ring::rand::{SecureRandom, SystemRandom};
+use sitegate_backend::config::{Config as FenceConfig, parse};
+use sitegate_config::FENCED_FILE;
+use sitegate_fence::backends::registry;
+use sitegate_host::causes::with_causes;
+use sitegate_host::diagnostic::Source;
+use sitegate_host::durable;
+use sitegate_host::modes::{PRIVATE_DIRECTORY, ensure_directory};
+
+use super::{Reply, Request, Site, Stage, mariadb, postgres, ssh_access};
+use crate::systemctl::{UnitState, systemctl};
+use crate::workload;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+
+/// The mode of a file with a secret.
+pub(super) const SECRET: u32 = 0o600;
+
+struct Step {
+    stage: Stage,
+    /// What it does, after "will".
+    text: String,
+    work: Box<dyn FnOnce() -> io::Result<()>>,
+}
+
+/// The steps of one site, while they are worked out.
+pub(super) struct Plan<'r> {
+    request: &'r Request,
+    /// Whether sitegate runs the resource at hand already. Nothing of it is stopped then.
+    pub(super) is_in_use: bool,
+    pub(super) reply: Reply,
+    steps: Vec<Step>,
+}
+
+/// Carries out `request` on the host whose configuration is in `directory`.
+///
+/// # Errors
+/// A step fails, or has no effect.
+pub fn on_host(directory: &Path, request: &Request) -> Result<Reply, Failure> {
+    let path = directory.join(FENCED_FILE);
+    let present = Source::read(&path).and_then(|file| parse(&file, &registry()));
+    let in_use = present
+        .as_ref()
+        .ok()
+        .filter(|it| it.socket.exists())
+        .map(|it| BTreeSet::from_iter(it.resources.keys().cloned()));
+    let fenced =
+        request.fenced.as_ref().map_or(present, |text| parse(&Source::new(&path, &**text), &registry()))?;
+    let empty = FenceConfig { resources: std::collections::BTreeMap::new(), ..fenced.clone() };
+    let make = || {
+        let mut plan = Plan { request, is_in_use: false, reply: Reply::default(), steps: Vec::new() };
+        // Services stop before the databases that they use.
+        for part in [units, others, ssh_access::files, mariadb::plan, postgres::plan] {
+            for (name, resource) in &fenced.resources {
+                plan.is_in_use = in_use.as_ref().is_some_and(|names| names.contains(name));
+                let one =
+                    FenceConfig { resources: [(name.clone(), resource.clone())].into(), ..empty.clone() };
+                let failure = part(&mut plan, &one).err();
+                plan.reply.needs.extend(failure.map(|error| format!("ticket {name}: {error}")));
+            }
+        }
+        plan
+    };
+    let mut plan = make();
+    if request.stage == Stage::Plan {
+        plan.reply.steps = plan.steps.into_iter().map(|step| step.text).collect();
+        return Ok(plan.reply);
+    }
+    let refuse = |causes: Vec<String>| {
+        if causes.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Refused, causes.join("\n"))) }
+    };
+    refuse(plan.reply.needs)?;
+    for Step { text, work, .. } in plan.steps.into_iter().filter(|step| step.stage == request.stage) {
+        work().map_err(|error| Failure::machine(text, &error))?;
+    }
+    if request.stage == Stage::Configure {
+        let left = make().steps.into_iter().filter(|step| step.stage == Stage::Configure);
+        let left = left.map(|step| format!("another file overrides the step to {}", step.text));
+        refuse(left.chain(workload::obstacles(&fenced, false)).collect())?;
+    }
+    Ok(Reply::default())
+}
+
+fn units(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
+    for unit in workload::unit::names(fenced) {
+        let state = UnitState::of(&unit)?;
+        if !state.is_loaded {
+            return Err(io::Error::other(format!("{unit} is missing or masked: install it")));
+        }
+        if state.is_enabled {
+            plan.systemctl(Stage::Configure, "disable", &unit);
+        }
+        if state.is_active && !plan.is_in_use {
+            plan.systemctl(Stage::Stop, "stop", &unit);
+        }
+    }
+    Ok(())
+}
+
+/// The kinds of workload that the user has to prepare.
+fn others(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
+    let kinds = workload::KINDS.iter().filter(|kind| kind.flag != "unit" && !kind.replicates);
+    let obstacles = Vec::from_iter(kinds.flat_map(|kind| (kind.obstacles)(fenced, !plan.is_in_use)));
+    if obstacles.is_empty() { Ok(()) } else { Err(io::Error::other(obstacles.join("; "))) }
+}
+
+impl<'r> Plan<'r> {
+    pub(super) fn step(
+        &mut self,
+        stage: Stage,
+        text: String,
+        work: impl FnOnce() -> io::Result<()> + 'static,
+    ) {
+        self.steps.push(Step { stage, text, work: Box::new(work) });
+    }
+
+    pub(super) fn systemctl(&mut self, stage: Stage, verb: &'static str, unit: &str) {
+        let unit = unit.to_owned();
+        self.step(stage, format!("{verb} {unit}"), move || systemctl(&[verb, "--", &unit]).map(drop));
+    }
+
+    /// Changes a file of root's as `edit` says, unless it is so already. `what` precedes the path in the list.
+    pub(super) fn edit(
+        &mut self,
+        what: &str,
+        file: &Path,
+        mode: u32,
+        edit: impl Fn(&[u8]) -> Vec<u8> + 'static,
+    ) -> io::Result<()> {
+        let before = read(file)?;
+        if edit(&before) != before {
+            let file = file.to_owned();
+            // An earlier step may change the file too.
+            self.step(Stage::Configure, format!("{what} {}", file.display()), move || {
+                write(&file, &edit(&read(&file)?), mode)
+            });
+        }
+        Ok(())
+    }
+
+    /// The secret that all sites share under `name`. This site has it in `file`, or gets it there. `make` makes one
+    /// if no site has it.
+    pub(super) fn secret(
+        &mut self,
+        name: &str,
+        file: &Path,
+        make: impl FnOnce() -> io::Result<String>,
+    ) -> io::Result<String> {
+        let own = Some(String::from_utf8_lossy(&read(file)?).into_owned()).filter(|text| !text.is_empty());
+        let secret = self.shared(name, own.clone(), make)?;
+        if own.is_none() {
+            let text = secret.clone();
+            self.edit(&format!("write {name} to"), file, SECRET, move |_| text.clone().into_bytes())?;
+        }
+        Ok(secret)
+    }
+
+    /// Like [`secret`](Self::secret), for one that the caller reads and writes.
+    pub(super) fn shared(
+        &mut self,
+        name: &str,
+        own: Option<String>,
+        make: impl FnOnce() -> io::Result<String>,
+    ) -> io::Result<String> {
+        match (self.request.secrets.get(name), own) {
+            (Some(agreed), Some(own)) if agreed.trim() != own.trim() => Err(io::Error::other(format!(
+                "the sites differ in {name}: delete the one that is not in use"
+            ))),
+            (Some(agreed), _) => Ok(agreed.clone()),
+            (None, Some(own)) => Ok(self.reply.present.entry(name.to_owned()).or_insert(own).clone()),
+            (None, None) => Ok(self.reply.offered.entry(name.to_owned()).or_insert(make()?).clone()),
+        }
+    }
+
+    pub(super) fn sites(&self) -> &'r [Site] {
+        &self.request.sites
+    }
+
+    pub(super) fn is_own(&self, site: &Site) -> bool {
+        site.name == self.request.site
+    }
+
+    pub(super) fn note_port(&mut self, port: &str) {
+        self.reply
+            .notes
+            .insert(format!("the firewall has to let the sites reach each other's TCP port {port}"));
+    }
+
+    /// The addresses from which any site may connect: those of its names, and those that it sends from.
+    pub(super) fn addresses(&mut self) -> BTreeSet<IpAddr> {
+        let resolve = |site: &Site| {
+            Vec::from_iter(site.hosts.iter().flat_map(|host| (host.as_str(), 1).to_socket_addrs()).flatten())
+        };
+        for peer in self.sites().iter().filter(|site| site.name != self.request.site).flat_map(resolve) {
+            // This sends nothing.
+            let socket = UdpSocket::bind(if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" });
+            let source = socket.and_then(|socket| socket.connect(peer).and_then(|()| socket.local_addr()));
+            self.reply.facts.source_addresses.extend(source.map(|it| it.ip()));
+        }
+        let named = self.sites().iter().flat_map(resolve).map(|address| address.ip());
+        let sources = self.sites().iter().flat_map(|site| site.facts.source_addresses.iter().copied());
+        named.chain(sources).filter(|address| !address.is_loopback()).collect()
+    }
+}
+
+/// The contents of `file`; empty if it is missing.
+pub(crate) fn read(file: &Path) -> io::Result<Vec<u8>> {
+    Ok(durable::read(file).map_err(|error| io::Error::other(with_causes(&error)))?.unwrap_or_default())
+}
+
+/// Replaces `file`, or creates it with `mode`.
+pub(crate) fn write(file: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    ensure_directory(file.parent().unwrap_or(file), PRIVATE_DIRECTORY)?;
+    let written = fs::canonicalize(file)
+        .map_or_else(|_| durable::write_with_mode(file, bytes, mode), |real| durable::rewrite(&real, bytes));
+    written.map_err(|error| io::Error::other(with_causes(&error)))
+}
+
+pub(super) fn password() -> io::Result<String> {
+    let mut bytes = [0; 16];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("the system has no random numbers"))?;
+    Ok(format!("{:032x}\n", u128::from_be_bytes(bytes)))
+}
+
+/// Fails unless all `programs` are installed. Each has the name of its package on Debian.
+pub(super) fn require(programs: &[(&str, &str)]) -> io::Result<()> {
+    let directories = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/bin"].map(PathBuf::from);
+    let missing =
+        programs.iter().filter(|(program, _)| !directories.iter().any(|it| it.join(program).exists()));
+    let missing =
+        Vec::from_iter(missing.map(|(program, package)| format!("{program} (on Debian: {package})")));
+    if missing.is_empty() { Ok(()) } else { Err(io::Error::other(format!("install {}", missing.join(", ")))) }
+}
+
+/// The output of a program that has to succeed.
+pub(super) fn output(command: &mut Command) -> io::Result<String> {
+    let output = command.stdin(Stdio::null()).output()?;
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr);
+        return Err(io::Error::other(format!(
+            "{} failed: {}",
+            command.get_program().to_string_lossy(),
+            why.trim()
+        )));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
