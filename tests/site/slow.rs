@@ -9,6 +9,7 @@ mod nodes;
 mod output;
 mod reload;
 mod services;
+mod stray;
 mod tickets;
 
 use sitegate_test_support::wait::wait_for;

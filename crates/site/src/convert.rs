@@ -8,7 +8,8 @@ pub(super) fn reports(status: &Status) -> Vec<FenceReport> {
     let report = |resource: &sitegate_fence_client::status::ResourceStatus| {
         let (armed, fencing) = match &resource.state {
             ResourceState::Armed { token, deadline, .. } => (Some((*token, *deadline)), None),
-            ResourceState::Fencing { token, .. } => (None, Some(*token)),
+            // A resource that was never armed is fenced under token 0, which is no lease and gets no receipt here.
+            ResourceState::Fencing { token, .. } => (None, Some(*token).filter(|token| token.0 != 0)),
             ResourceState::Unarmed | ResourceState::Arming { .. } => (None, None),
         };
         let receipt = resource.receipt.as_ref().map(|receipt| receipt.token);

@@ -202,6 +202,10 @@ fn a_ticket_is_added_site_by_site_and_removed_again() {
     assert!(formation.ok("paris", "ticket remove guided/jobs").contains("nothing was changed"));
     assert_eq!(fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap().trim(), before.trim());
     assert_eq!(formation.db("paris"), held);
+
+    formation.ok("paris", "revoke db");
+    formation.ok("lyon", "ticket remove db");
+    assert_eq!(formation.ok("paris", "ticket remove db"), "db is removed\n", "the last ticket can go too");
 }
 
 #[test]

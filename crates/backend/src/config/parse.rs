@@ -53,7 +53,8 @@ struct RawConfig {
     #[serde(default)]
     log: RawLog,
     #[serde(default)]
-    resource: BTreeMap<Name, Spanned<RawResource>>,
+    /// An empty `[resource]` says that the site has no ticket on purpose.
+    resource: Option<BTreeMap<Name, Spanned<RawResource>>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -145,12 +146,12 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
     let status_every = raw.status_every.map_or(DEFAULT_STATUS_EVERY, |every| check.status_every(&every));
     let monitor_every = raw.monitor_every.map_or(DEFAULT_MONITOR_EVERY, |every| check.monitor_every(&every));
     let containment = check.containment(raw.containment, raw.cgroup_parent);
-    if raw.resource.is_empty() {
+    if raw.resource.is_none() {
         let nothing =
             Diagnostic::of_file(source.file(), "no resource is defined, so there is nothing to fence");
         check.diagnostics.add(nothing.hint("add a [resource.NAME] for each ticket that this site may hold"));
     }
-    let resources = raw.resource.into_iter();
+    let resources = raw.resource.into_iter().flatten();
     let resources: BTreeMap<Name, Resource> =
         resources.map(|(name, raw)| (name.clone(), check.resource(&name, raw))).collect();
     check.tickets(&resources);

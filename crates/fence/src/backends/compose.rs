@@ -109,7 +109,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
         Verb::Stop => verbs::stop(docker, &project).map(|what| (what, 0)),
         Verb::Fence => verbs::fence(docker, &project).map(|what| (what, 0)),
         Verb::Status => verbs::running(docker, &project)
-            .map(|what| what.map_or((String::new(), NOT_RUNNING), |what| (what, 0))),
+            .map(|what| what.map_or(("no container runs".to_owned(), NOT_RUNNING), |what| (what, 0))),
         Verb::Monitor => verbs::health(docker, &project).map(|health| match health {
             Health::Up => ("up".to_owned(), 0),
             Health::Changing(why) => (why, CHANGING),

@@ -15,6 +15,7 @@ use super::units;
 use super::write::Write;
 use crate::drop_ins::DropIns;
 use crate::risk::{Risk, risks};
+use crate::systemctl::{suffix, systemctl};
 use crate::workload;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -61,6 +62,8 @@ pub(crate) async fn edit_site(
     workload::note_unreplicated(&added, &resources);
     let is_running = Client::unix(&local.fence_socket).is_listening().await;
     let before = workload::check_on_host(directory)?;
+    let has_new_kill_within =
+        load(fenced.file(), &registry()).is_ok_and(|old| old.kill_within != resources.kill_within);
     let put_in_force = || {
         writes.iter().try_for_each(Write::carry_out).map_err(failed)?;
         DropIns::of(directory, &resources).install()?;
@@ -73,6 +76,13 @@ pub(crate) async fn edit_site(
         }
         let is_new = |warning: &&String| !before.warnings.contains(warning);
         checked.warnings.iter().filter(is_new).for_each(|warning| errln!("warning: {warning}"));
+        // No reload changes `kill-within`, and a restart fences nothing.
+        if is_running
+            && has_new_kill_within
+            && let Some(suffix) = suffix(directory)
+        {
+            systemctl(&["try-restart", &format!("sitegate-fenced{suffix}.service")]).map_err(failed)?;
+        }
         // Reloads even without a change, since an earlier run may have been interrupted here.
         if is_running { reload(directory, true).map(drop) } else { Ok(()) }
     };

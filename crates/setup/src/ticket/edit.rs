@@ -114,6 +114,9 @@ impl SiteEdit {
         let tables = self.tables.as_ref();
         let path = directory.join(FENCED_FILE);
         let mut fenced = self.edited(&path, "resource", tables.map(|it| &*it.resource))?;
+        if !editable(&Source::new(&path, &*fenced.1))?.contains_key("resource") {
+            fenced.1 += "\n[resource]\n";
+        }
         if let Some(limits) = &self.limits {
             fenced.1 = limits.applied(&fenced.0)?;
         }
