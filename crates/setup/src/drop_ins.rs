@@ -54,10 +54,12 @@ impl DropIns {
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let unit = |file: PathBuf| Some(file.parent()?.file_stem()?.to_string_lossy().into_owned());
         let unit = |file: PathBuf| self.units.contains_key(&file).then(|| unit(file))?;
-        let lacking = few(self.written().filter_map(unit));
+        let lacking = few(self.written().filter(|file| !file.exists()).filter_map(unit));
+        let outdated = few(self.written().filter(|file| file.exists()).filter_map(unit));
         let stale = few(self.removed().filter_map(unit));
         [
             (lacking, "can be started without its ticket, for example by a package upgrade"),
+            (outdated, "has an outdated drop-in"),
             (stale, "cannot start, although no ticket gates it any more"),
             (few(self.projects.keys().map(|file| file.display())), "is out of date"),
         ]

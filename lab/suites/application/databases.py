@@ -21,6 +21,8 @@ class Database(NamedTuple):
     dirty: str
     # For both hosts.
     program: str
+    # Leaves the server as its package installs it.
+    reinstall: str
     enlarge_buffers: str
 
 
@@ -35,6 +37,8 @@ DATABASES = {
         kill_backend=rf"printf '%s\n' 'SELECT pg_backend_pid() AS pid \gset' '\setenv PID :pid' '\! kill -KILL $PID' | {PSQL}",
         dirty=f'{PSQL} wiki -c "DROP TABLE IF EXISTS dirty; CREATE TABLE dirty (id int) WITH (fillfactor = 10)" '
         '-c "INSERT INTO dirty SELECT generate_series(1, 22 * 64000)"',
+        reinstall="version=$(ls /usr/lib/postgresql); pkill -9 postgres || true; rm -rf /etc/postgresql/* /var/lib/postgresql/*; "
+        "pg_createcluster $version main --locale=C.UTF-8; systemctl daemon-reload",
         program="/usr/lib/postgresql/*/bin/postgres",
         enlarge_buffers="pg_conftool set shared_buffers 1GB; systemctl restart postgresql",
     ),
@@ -48,6 +52,8 @@ DATABASES = {
         kill_backend="systemctl kill --signal=KILL mariadb",
         dirty='mariadb wiki -e "CREATE OR REPLACE TABLE dirty (seq int PRIMARY KEY, t varchar(2000));'
         " $(seq 0 49 | sed 's/.*/INSERT INTO dirty SELECT seq + & * 5000, REPEAT(MD5(seq), 62) FROM seq_1_to_5000;/')\"",
+        reinstall="systemctl stop mariadb; rm -rf /var/lib/mysql /etc/mysql/sitegate* /etc/mysql/*/60-sitegate.cnf; "
+        "mariadb-install-db --user=mysql --skip-test-db; systemctl start mariadb",
         program="/usr/sbin/mariadbd",
         enlarge_buffers=r"printf '[mysqld]\ninnodb_buffer_pool_size = 1G\n' >/etc/mysql/conf.d/buffers.cnf; systemctl try-restart mariadb",
     ),

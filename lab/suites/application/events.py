@@ -113,7 +113,8 @@ def update_database(wiki: Wiki, holder: Host, standby: Host) -> None:
         wiki.lab.do("$", "sitegate postgres restart db")
         return
     standby.run("systemctl", "restart", "mariadb")
-    until("the move is possible", lambda: not holder.run("sitegate", "move", "db", "--to", standby.name, "--dry-run", check=False).returncode, PATIENCE_S)
+    dry_run = ("sitegate", "move", "db", "--to", standby.name, "--dry-run")
+    until("the move is possible", lambda: not holder.run(*dry_run, check=False).returncode, PATIENCE_S)
     move(wiki, holder, standby)
     holder.run("systemctl", "restart", "mariadb")
 
@@ -139,6 +140,15 @@ def change_failover_time(wiki: Wiki, *_: Host) -> None:
             return seconds - 3 < within_ms / 1000 <= seconds
 
         until(f"the forecast is {seconds} s", is_forecast, PATIENCE_S)
+
+
+def replace_standby(wiki: Wiki, _: Host, standby: Host) -> None:
+    """The standby is installed afresh, and has only the packages and the wiki's settings."""
+    files = f"/etc/sitegate /var/lib/sitegate* /run/sitegate* /root/.ssh/known_hosts {UPLOADS}/* {UPLOADS}/.[!.]*"
+    wiki.shell(standby, f"dpkg --purge sitegate; rm -rf {files}; sed -i '/^# BEGIN sitegate/,$d' /root/.ssh/authorized_keys")
+    wiki.shell(standby, f"{wiki.database.reinstall}; {wiki.database.enlarge_buffers}; systemctl enable --now apache2")
+    standby.run("sh", "-c", "dpkg --install /srv/lab/desk/packages/sitegate_*.deb")
+    wiki.lab.do("$", f"sitegate member replace {standby.name} --address {standby.name}.example.net --ssh --prepare")
 
 
 def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:
@@ -171,5 +181,6 @@ EVENTS = {
     "database-update": Event(update_database, PLANNED),
     "database-reload": Event(reload_database, PLANNED),
     "failover-time": Event(change_failover_time, PLANNED),
+    "replace-standby": Event(replace_standby, PLANNED),
     "upgrade": Event(upgrade, PLANNED),
 }

@@ -100,7 +100,8 @@ def break_files(lab: Engines) -> None:
 
 def remove(lab: Engines) -> None:
     holder, _ = lab.holder_and_standby()
-    lab.do("$", "sitegate revoke shop && sitegate ticket remove shop --ssh")
+    lab.do("$", "sitegate ticket remove shop --hand-back --ssh")
+    lab.expect_only_at(holder)
     lab.in_project(holder, "test ! -e compose.override.yaml && docker compose up -d")
     lab.expect_only_at(holder)
     add = f"sitegate ticket add shop --compose {FILE} --ssh"

@@ -7,7 +7,7 @@ from lab.suites.containers.engines import MANUAL, Engines
 WORKER = replaced(MANUAL.block("ini", "ExecStopPost"), "localhost/app", "--network none -v /srv/lab:/shared localhost/app /app worker deaf")
 QUADLET = "[Container]\nImage=localhost/app\nExec=/app quadlet deaf\nNetwork=none\nVolume=/srv/lab:/shared\n"
 # The first unit only wants the one that works.
-WRAPPER = "[Unit]\nWants=worker.service\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\nExecStop=/bin/true\nNoSuchKey=1\n"
+WRAPPER = "[Unit]\nWants=worker.service\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\nExecStop=/bin/true\nTypo=1\n"
 
 
 def install(lab: Engines, path: str, text: str) -> None:
@@ -23,8 +23,9 @@ def working_forms(lab: Engines) -> None:
     install(lab, "/etc/containers/systemd/quadlet.container", QUADLET)
     install(lab, "/etc/systemd/system/worker.service", WORKER)
     install(lab, "/etc/systemd/system/wrapper.service", WRAPPER)
+    standby.run("systemctl", "add-wants", "multi-user.target", "wrapper.service")
     for ticket, unit in (("quadlet", "quadlet"), ("worker", "wrapper")):
-        said = lab.do("$", f"sitegate ticket add {ticket} --unit {unit} --ssh && sitegate grant {ticket} --site {holder.name}")
+        said = lab.do("$", f"sitegate ticket add {ticket} --unit {unit} --ssh --prepare && sitegate grant {ticket} --site {holder.name}")
         expect("warning" not in said, f"{unit} raises nothing: {said}")
         lab.expect_only_at(holder, ticket)
     standby.run("systemctl", "restart", "wrapper")

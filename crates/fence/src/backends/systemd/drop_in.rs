@@ -12,6 +12,7 @@ use sitegate_backend::drivers::systemd::{Systemd, UnitName, kind};
 use sitegate_fence_client::wire::Name;
 
 use super::check::{Member, members};
+use super::shutdown::HANDOVER;
 use super::ticket;
 
 /// The directory of the administrator's units.
@@ -56,18 +57,20 @@ fn decide(
     }
     // If systemd has not listed a ticket's members, they keep their drop-ins.
     let unlisted = BTreeSet::from_iter(
-        roots.iter().filter(|(_, root)| !members.contains_key(root)).map(|(name, _)| text(name)),
+        roots.iter().filter(|(_, root)| !members.contains_key(root)).map(|(name, _)| condition(name)),
     );
     let is_wanted = |file: &Path| {
         file.parent().and_then(|it| it.file_stem()?.to_str()).is_some_and(|unit| tickets.contains_key(unit))
     };
-    changes.retain(|file, _| is_wanted(file) || read_own(file).is_none_or(|text| !unlisted.contains(&text)));
+    changes.retain(|file, _| {
+        is_wanted(file) || condition_in(file).is_none_or(|found| !unlisted.contains(&found))
+    });
     // systemd could only require all of several tickets, or weaken the unit's own conditions.
     for (unit, tickets) in
         tickets.into_iter().filter(|(unit, tickets)| tickets.len() == 1 && takes_condition(unit))
     {
         let file = units.join(format!("{unit}.d")).join(&file_name);
-        let wanted = tickets.first().map(|it| text(it));
+        let wanted = tickets.first().map(|it| text(it, suffix));
         let is_foreign = file.exists() && !changes.contains_key(&file);
         if is_foreign || read_own(&file) == wanted {
             changes.remove(&file);
@@ -81,7 +84,7 @@ fn decide(
 /// Why systemd would skip the start of `resource`: one of its units has the drop-in of another ticket.
 pub(crate) fn why_skipped(units: &Path, name: &Name, resource: &Resource) -> Option<String> {
     let mut files = started(resource).flat_map(|unit| paths(&units.join(format!("{unit}.d"))));
-    let stale = files.find(|file| read_own(file).is_some_and(|found| found != text(name)))?;
+    let stale = files.find(|file| condition_in(file).is_some_and(|found| found != condition(name)))?;
     Some(format!("{} is for another ticket; run `sitegate fence drop-ins`", stale.display()))
 }
 
@@ -96,11 +99,20 @@ fn takes_condition(unit: &str) -> bool {
     matches!(kind(unit), "service" | "socket" | "timer" | "path")
 }
 
-fn text(name: &Name) -> String {
-    format!(
-        "{HEADER}[Unit]\nConditionPathExists={}\n",
-        ticket::file(Path::new(ticket::DIRECTORY), name).display()
-    )
+/// The drop-in of `name`. Without the order, a shutdown would stop the unit beside the hand-over, while it still has
+/// clients. Only the default instance's stop can overtake that order.
+fn text(name: &Name, suffix: &str) -> String {
+    let order = if suffix.is_empty() { format!("Before={HANDOVER}\n") } else { String::new() };
+    format!("{HEADER}[Unit]\n{order}{}\n", condition(name))
+}
+
+fn condition(name: &Name) -> String {
+    format!("ConditionPathExists={}", ticket::file(Path::new(ticket::DIRECTORY), name).display())
+}
+
+/// The last line of a drop-in, which is its condition in every release.
+fn condition_in(file: &Path) -> Option<String> {
+    read_own(file)?.lines().last().map(str::to_owned)
 }
 
 fn read_own(file: &Path) -> Option<String> {
@@ -157,7 +169,7 @@ mod tests {
         assert_eq!(
             wanted,
             [("db", &db), ("db@main", &db), ("web", &web)]
-                .map(|(unit, ticket)| (file(unit), Some(text(ticket))))
+                .map(|(unit, ticket)| (file(unit), Some(text(ticket, ""))))
                 .into()
         );
 
@@ -186,6 +198,10 @@ mod tests {
         fs::create_dir(file.parent().unwrap()).unwrap();
         fs::write(&file, text).unwrap();
         assert!(changes(units, "", &first).is_empty());
+
+        let older = fs::read_to_string(&file).unwrap().replace("Before=sitegate-handover.service\n", "");
+        fs::write(&file, older).unwrap();
+        assert_eq!(changes(units, "", &first), wanted);
 
         let renamed = config(&[("shop", "web.service")]);
         let skipped =

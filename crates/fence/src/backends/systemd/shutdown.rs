@@ -9,7 +9,7 @@ use zbus::OwnedObjectPath;
 use super::manager::Manager;
 use super::members::Unit;
 
-const HANDOVER: &str = "sitegate-handover.service";
+pub(super) const HANDOVER: &str = "sitegate-handover.service";
 /// A queued job, as `ListJobs` describes it: number, unit, type, state, and the paths of job and unit.
 type Job = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
 
