@@ -102,6 +102,10 @@ impl HostArgs {
     async fn give(&self, request: MembersRequest) -> Result<(), Failure> {
         let wait = &self.member.how.wait.around(self.dir.as_deref(), Some(&self.member.name));
         let directory = self.directory(&wait.place).await?;
+        if self.preparation.prepare && !self.member.dry_run {
+            // Nothing is stopped for a change that would be refused.
+            Change::Members(MembersRequest { dry_run: true, ..request.clone() }).rehearse(wait).await?;
+        }
         let hosts =
             match directory.as_ref().filter(|it| wait.place.ssh.is_on() && !it.is_cluster(&self.member.name))
             {
@@ -176,7 +180,7 @@ impl HostArgs {
         new.failures.append(&mut others.reached.failures);
         // A wrong address should not get into the certificate.
         let Some(source) = source.filter(|_| new.failures.is_empty()) else {
-            return self.prepare(directory, new.ready()?, &others);
+            return self.prepare(directory, new.ready()?, &others, role);
         };
         let purpose = if self.preparation.prepare { Purpose::Unprepared } else { Purpose::Join };
         new.on_each(|host| {
@@ -190,7 +194,7 @@ impl HostArgs {
             }
             host.try_bundle(&bundle.bytes, purpose).map(drop)
         });
-        self.prepare(directory, new.ready()?, &others)
+        self.prepare(directory, new.ready()?, &others, role)
     }
 
     /// With `--prepare`, prepares a new site's `hosts`, and has the other sites admit them. Returns `hosts`.
@@ -199,9 +203,20 @@ impl HostArgs {
         directory: &SetupDirectory,
         hosts: Vec<Host>,
         others: &Survey,
+        role: Option<&sitegate_api::Role>,
     ) -> Result<Vec<Host>, Failure> {
         let name = &self.member.name;
-        if let Some(fenced) = directory.fenced_text(name).filter(|_| self.preparation.prepare) {
+        // A dry run has not copied another site's files for a new one.
+        let of_other = || {
+            others
+                .members
+                .iter()
+                .find_map(|it| directory.fenced_text(&it.name))
+                .filter(|_| role == Some(&sitegate_api::Role::Site))
+        };
+        if let Some(fenced) =
+            directory.fenced_text(name).or_else(of_other).filter(|_| self.preparation.prepare)
+        {
             let staying =
                 others.members.iter().filter(|it| it.name != *name && it.role == sitegate_config::Role::Site);
             let sites = Vec::from_iter(

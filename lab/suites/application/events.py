@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
-from lab.rig.network import Network
+from lab.rig.network import Network, address
 from lab.suites.application.judge import Figures
 from lab.suites.application.wiki import PAGED_AFTER_S, UPLOADS, Wiki
 
@@ -148,7 +148,12 @@ def replace_standby(wiki: Wiki, _: Host, standby: Host) -> None:
     wiki.shell(standby, f"dpkg --purge sitegate; rm -rf {files}; sed -i '/^# BEGIN sitegate/,$d' /root/.ssh/authorized_keys")
     wiki.shell(standby, f"{wiki.database.reinstall}; {wiki.database.enlarge_buffers}; systemctl enable --now apache2")
     standby.run("sh", "-c", "dpkg --install /srv/lab/desk/packages/sitegate_*.deb")
-    wiki.lab.do("$", f"sitegate member replace {standby.name} --address {standby.name}.example.net --ssh --prepare")
+    old, new = f"{standby.name}.example.net", address(standby.place)
+    if new in wiki.lab.tiebreak.out("sitegate", "config", "show"):
+        old, new = new, old
+    replace = f"sitegate member replace {standby.name} --ssh --prepare --address"
+    expect(" will " not in wiki.lab.do("$", f"{replace} {old}", 1, "already has this address"), "a refused change prepares nothing")
+    wiki.lab.do("$", f"{replace} {new}")
 
 
 def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:

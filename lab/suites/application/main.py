@@ -39,8 +39,9 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
         set_up.protect(wiki)
         wiki.start_clients()
         for number in range(1, options.runs + 1):
-            for name, runs in measured.items():
-                runs.append(play(wiki, name, options.directory / f"{name}-{number}.json"))
+            for name in options.events:
+                runs = measured[name]
+                runs.append(play(wiki, name, options.directory / f"{name}-{len(runs) + 1}.json"))
                 say(f"run {number}: {name}: {runs[-1]}")
         name = "the hand-back"
         set_up.leave(wiki)
