@@ -89,7 +89,7 @@ impl Circumstances {
             }));
         }
         let mut advise = |name, wanted: String, text| {
-            unmet.push(Unmet { name, wanted: Some(wanted), text, is_required: false })
+            unmet.push(Unmet { name, wanted: Some(wanted), text, is_required: false });
         };
         // Both sizes are printed in megabytes.
         let needed: u64 = setting("max_wal_size").await?.parse().unwrap_or_default();

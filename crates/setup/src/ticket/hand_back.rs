@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use sitegate_backend::config::{Config as FenceConfig, parse};
+use sitegate_backend::config::{Config as FenceConfig, Resource, parse};
 use sitegate_config::FENCED_FILE;
 use sitegate_fence::backends::{compose, registry};
 use sitegate_host::diagnostic::Source;
@@ -43,11 +43,8 @@ impl HandBack {
         let file = Source::read(&if copy.exists() { copy.clone() } else { directory.join(FENCED_FILE) })?;
         let mut fenced = parse(&file, &registry())?;
         fenced.resources.retain(|name, _| name.as_str() == ticket);
-        let drivers = fenced
-            .resources
-            .values()
-            .flat_map(|resource| resource.drivers())
-            .map(|driver| driver.descriptor().name);
+        let drivers =
+            fenced.resources.values().flat_map(Resource::drivers).map(|driver| driver.descriptor().name);
         let mut obstacles = Vec::from_iter(
             drivers.filter(|name| !KNOWN.contains(name)).map(|name| format!("it uses the back end {name}")),
         );
