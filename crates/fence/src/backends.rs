@@ -1,6 +1,8 @@
 //! The back ends that the fence daemon runs.
 
+use risk::Risk;
 use sitegate_backend::Registry;
+use sitegate_backend::config::Config;
 
 pub mod agent;
 pub mod cluster_node;
@@ -29,4 +31,18 @@ pub fn registry() -> Registry {
         .with(cluster_node::ClusterNodeBackend)
         .with(compose::ComposeBackend)
         .with(watchdog::WatchdogBackend)
+}
+
+/// The risks of the resources in `config`. Blocks for about three seconds at most.
+#[must_use]
+pub fn risks(config: &Config) -> Vec<Risk> {
+    let commands = config.resources.iter().filter_map(|(name, resource)| {
+        Some(Risk::of_container(name.to_string(), process::why_unproven(name, resource)?))
+    });
+    commands.chain(systemd::risks(config)).collect()
+}
+
+/// The warnings of `sitegate check` for commands. Those for units come from their back end.
+pub fn command_warnings(config: &Config) -> impl Iterator<Item = String> {
+    config.resources.iter().filter_map(|(name, resource)| process::why_unproven(name, resource))
 }

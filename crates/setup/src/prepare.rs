@@ -1,16 +1,13 @@
 //! `--prepare`: the changes that the manual asks for before a service is gated.
 //!
-//! The workstation runs each [`Stage`] at all sites before the next. A site works out its steps again each time, from
+//! The workstation runs each stage at all sites before the next. A site works out its steps again each time, from
 //! what it still lacks, so an interrupted command can be repeated. Secrets travel only on standard input and output.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
 use sitegate_config::{Address, MemberName};
 use sitegate_host::errln;
-use sitegate_postgres::installation::Cluster;
 
 use crate::ssh::Host;
 use sitegate_terminal::ask::{Questions, is_interactive};
@@ -19,11 +16,14 @@ use sitegate_terminal::failure::Failure;
 
 pub(crate) mod block;
 mod mariadb;
+mod message;
 mod plan;
 pub(crate) mod postgres;
+mod site;
 pub(crate) mod ssh_access;
 
-pub use plan::on_host;
+use message::{Facts, Reply, Request, Site, Stage};
+pub use site::on_host;
 
 /// The option `--prepare`.
 #[derive(Clone, Copy, Debug, Args)]
@@ -32,63 +32,6 @@ pub struct PrepareArgs {
     /// a terminal
     #[arg(long, requires = "ssh")]
     pub prepare: bool,
-}
-
-/// What a site is asked to do.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Stage {
-    /// Change nothing.
-    Plan,
-    /// Make the changes that stop nothing, and fail unless the rest would make the host ready.
-    Configure,
-    /// Stop and restart the services.
-    Stop,
-}
-
-/// The input of `sitegate on-host prepare`.
-#[derive(Serialize, Deserialize)]
-pub struct Request {
-    stage: Stage,
-    site: String,
-    /// The text of a fenced.toml with the resources, unless they are those of the host's own.
-    fenced: Option<String>,
-    /// All sites, the preferred first.
-    sites: Vec<Site>,
-    /// The secrets that the sites share, by what they are for.
-    secrets: BTreeMap<String, String>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Site {
-    name: String,
-    /// The hosts of its addresses.
-    hosts: Vec<String>,
-    facts: Facts,
-}
-
-/// What a site knows that the others need.
-#[derive(Default, Serialize, Deserialize)]
-struct Facts {
-    /// The addresses from which it reaches the other sites.
-    source_addresses: BTreeSet<IpAddr>,
-    /// The public keys of its ssh server.
-    host_keys: Vec<String>,
-    /// Its PostgreSQL clusters by data directory, each with whether sitegate runs it already.
-    clusters: BTreeMap<String, (Cluster, bool)>,
-}
-
-/// The output of `sitegate on-host prepare`.
-#[derive(Default, Serialize, Deserialize)]
-pub struct Reply {
-    facts: Facts,
-    /// The secrets that the site has.
-    present: BTreeMap<String, String>,
-    /// New values for those that it lacks.
-    offered: BTreeMap<String, String>,
-    steps: Vec<String>,
-    /// What the user has to do first.
-    needs: Vec<String>,
-    notes: BTreeSet<String>,
 }
 
 /// Prepares those of `hosts` that belong to `sites`. `fenced` gives the resources that are new to a host, if any are.

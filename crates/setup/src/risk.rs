@@ -1,7 +1,8 @@
 //! The user's choice for a unit whose crash could end in a reset, and for a container that could run at two sites.
 
 use clap::Args;
-pub use sitegate_fence::backends::risk::{Risk, risks};
+pub use sitegate_fence::backends::risk::Risk;
+pub use sitegate_fence::backends::risks;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 

@@ -3,4 +3,5 @@
 pub mod draft;
 pub mod edit;
 mod hand_back;
+pub mod limits;
 pub mod retime;

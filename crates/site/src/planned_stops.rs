@@ -10,6 +10,9 @@ use tokio::time::Instant;
 /// The longest that a stop waits for replicas.
 pub(super) const CATCH_UP_WITHIN: Duration = Duration::from_secs(60);
 
+/// Leases, each with its token.
+pub(super) type Leases = Vec<(TicketName, Token)>;
+
 /// The leases that this site gives up by plan, until their stops begin.
 #[derive(Debug, Default)]
 pub(super) struct PlannedStops {

@@ -42,7 +42,7 @@ use super::health_check::Listeners;
 use super::hooks::{Launchers, Run};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
-use super::planned_stops::PlannedStops;
+use super::planned_stops::{Leases, PlannedStops};
 use super::plans::{in_force, replicas, resetting};
 use super::predecessors::Predecessors;
 use super::started::Started;
@@ -85,7 +85,7 @@ pub(super) struct SiteLoop {
     catch_ups: CatchUps,
     /// The requests to catch up before a move.
     moves: mpsc::Receiver<CatchUp>,
-    caught_up: Replies<leaving::Leases>,
+    caught_up: Replies<Leases>,
     started: Started,
     health_listeners: Listeners,
     link: Option<Link>,

@@ -1,9 +1,6 @@
 //! The dangers of new resources, about which a user decides before anything is changed.
 
 use serde::{Deserialize, Serialize};
-use sitegate_backend::config::Config;
-
-use super::{process, systemd};
 
 /// A unit whose crash could end in a reset of its host, or whose container could run at two sites.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,18 +18,4 @@ impl Risk {
     pub(super) fn of_container(unit: String, warning: String) -> Self {
         Self { unit, warning, is_container: true }
     }
-}
-
-/// The risks of the resources in `config`. Blocks for about three seconds at most.
-#[must_use]
-pub fn risks(config: &Config) -> Vec<Risk> {
-    let commands = config.resources.iter().filter_map(|(name, resource)| {
-        Some(Risk::of_container(name.to_string(), process::why_unproven(name, resource)?))
-    });
-    commands.chain(systemd::risks(config)).collect()
-}
-
-/// The warnings of `sitegate check` for commands. Those for units come from their back end.
-pub fn warnings(config: &Config) -> impl Iterator<Item = String> {
-    config.resources.iter().filter_map(|(name, resource)| process::why_unproven(name, resource))
 }

@@ -21,4 +21,5 @@ pub(super) mod site;
 pub(super) mod takers;
 pub(super) mod tenure;
 pub(super) mod ticket;
+mod watch;
 mod way_back;

@@ -10,8 +10,9 @@ use sitegate_backend::config::Config as FenceConfig;
 use sitegate_host::modes::PUBLIC_FILE;
 use sitegate_replica::recipe::levels;
 
+use super::message::Stage;
 use super::plan::{Plan, SECRET, output, password, read, require, write};
-use super::{Stage, block, ssh_access};
+use super::{block, ssh_access};
 
 /// The lines that a server needs, apart from those for the network. The recipe's `check` insists on most.
 const SETTINGS: [&str; 8] = [

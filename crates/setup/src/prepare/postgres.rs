@@ -8,8 +8,8 @@ use sitegate_backend::config::Config as FenceConfig;
 use sitegate_host::modes::PUBLIC_FILE;
 use sitegate_postgres::installation::{Cluster, Installation};
 
-use super::Stage;
 use super::block::{self, Place};
+use super::message::Stage;
 use super::plan::{Plan, SECRET, password};
 use crate::systemctl::systemctl;
 

@@ -10,8 +10,8 @@ use sitegate_backend::drivers::replica::{Options, PROGRAM};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 use sitegate_replica::recipe::levels;
 
-use super::Stage;
 use super::block::{self, Place};
+use super::message::Stage;
 use super::plan::{Plan, SECRET, output, read, require, write};
 
 const AUTHORIZED_KEYS: &str = "/root/.ssh/authorized_keys";

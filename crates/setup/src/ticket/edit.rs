@@ -9,7 +9,7 @@ use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 use toml_edit::{Array, Decor, DocumentMut, Item, Key, value};
 
 use super::hand_back::HandBack;
-use super::retime::Limits;
+use super::limits::Limits;
 use crate::drafts::editable;
 use crate::gate::tables::{HEALTH_LISTEN, header};
 use crate::join::{EditMode, Write, edit_site};

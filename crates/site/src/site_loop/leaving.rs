@@ -6,15 +6,12 @@ use sitegate_member::journal::Content;
 use sitegate_member::journal::content::TokenDetail;
 use sitegate_member::site::SiteFacts;
 use sitegate_member::state::shared::CatchUp;
-use sitegate_protocol::{GiveUp, Order, TicketName, Token};
+use sitegate_protocol::{GiveUp, Order, TicketName};
 use tokio::time::Instant;
 use tracing::warn;
 
 use super::SiteLoop;
-use crate::planned_stops::CATCH_UP_WITHIN;
-
-/// Leases, each with its token.
-pub(super) type Leases = Vec<(TicketName, Token)>;
+use crate::planned_stops::{CATCH_UP_WITHIN, Leases};
 
 impl SiteLoop {
     /// Plans the stops of `ticket` and its followers, if the site gives it up by plan.

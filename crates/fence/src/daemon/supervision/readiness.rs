@@ -21,7 +21,7 @@ use crate::backends::process;
 use crate::backends::systemd::drop_in;
 use crate::daemon::pump::{Pump, is_unarmed};
 use crate::daemon::socket::findings::Findings;
-use crate::daemon::work::completion::{Completion, tell};
+use crate::daemon::work::completion::{Completion, Tested, tell};
 use crate::daemon::work::launcher::Launcher;
 
 /// The time between two rounds while all is well. Otherwise there is one at each heartbeat.
@@ -34,16 +34,6 @@ const PROCESS_COST: usize = 34;
 /// The limit of a level's test. One that takes half as long says more about the load than about the level.
 const TEST_WITHIN: Duration = Duration::from_secs(10);
 const KINDS: [Kind; 2] = [Kind::NotReady, Kind::PlanWouldFail];
-
-/// The result of one resource's tests.
-#[derive(Debug)]
-pub(crate) struct Tested {
-    ticket: Name,
-    /// Why its start or its fence would fail.
-    failure: Option<String>,
-    /// Why it could run without its ticket. That refuses nothing, because no other site is better.
-    unproven: Option<String>,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {

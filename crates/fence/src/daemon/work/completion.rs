@@ -15,6 +15,16 @@ use tokio::sync::mpsc;
 use super::joined::NotJoined;
 use crate::daemon::socket::requester::Requester;
 
+/// The result of one resource's regular tests.
+#[derive(Debug)]
+pub(crate) struct Tested {
+    pub(crate) ticket: Name,
+    /// Why its start or its fence would fail.
+    pub(crate) failure: Option<String>,
+    /// Why it could run without its ticket. That refuses nothing, because no other site is better.
+    pub(crate) unproven: Option<String>,
+}
+
 /// How many completions may wait for the loop, which takes them all in one turn. A sender that finds the
 /// queue full waits for that turn.
 pub(crate) const COMPLETIONS_MAX: usize = 1024;
@@ -41,7 +51,7 @@ pub(crate) enum Completion {
     /// The end of a review, unless it could not be done.
     Reviewed(Option<Reviewed>),
     /// The resources whose readiness was tested, each with why it could not start.
-    Readiness(Vec<crate::daemon::supervision::readiness::Tested>),
+    Readiness(Vec<Tested>),
     /// The end of the site daemon's check with this number.
     Checked(Requester, u64, Reply),
     /// The end of a catch-up, with why it has failed.

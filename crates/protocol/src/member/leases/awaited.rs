@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use sitegate_types::{Boot, Now};
 
-use super::group::Watch;
+use super::watch::Watch;
 use crate::ids::{MemberId, Nonce, TicketName, Token};
 
 /// The state kept for a ticket that has dependents, or that another site has asked about.

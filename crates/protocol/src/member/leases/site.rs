@@ -1,6 +1,7 @@
 //! The state machine of one leased ticket at a site (docs/dev/protocol.md, "A site's ticket").
 
 mod acquire;
+mod group;
 mod hold;
 mod propose;
 mod receipts;

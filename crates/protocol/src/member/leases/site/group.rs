@@ -1,0 +1,104 @@
+//! Moves a group once if a critical follower stays down (docs/dev/protocol.md, "Groups").
+
+use sitegate_types::{Boot, Now, Span};
+
+use super::Site;
+use crate::ids::{MemberId, TicketName, Token};
+use crate::key::Key;
+use crate::member::consensus::round::Aim;
+use crate::member::leases::group::sites;
+use crate::member::leases::takers;
+use crate::member::leases::tenure::{Progress, Tenure};
+use crate::member::leases::ticket::Local;
+use crate::member::leases::watch::{Follower, Watch};
+use crate::message::RequestId;
+use crate::timer::Soonest;
+
+/// How long a group has to run whole before it may move again.
+const SETTLED_AFTER: Span = Span::from_secs(600);
+/// The shortest and the longest pause between two questions to other sites. Each runs a check there.
+const ASK_PAUSES: (Span, Span) = (Span::from_secs(1), Span::from_secs(30));
+
+impl Site<'_> {
+    /// Moves the group of `head` when that is due, and allows another move once the group has run whole.
+    pub(super) fn step_group(
+        &mut self,
+        now: Now,
+        head: &TicketName,
+        tenure: &Tenure,
+        local: &mut Local,
+        soonest: &mut Soonest,
+    ) {
+        if self.related.leader.is_some() || self.cx.settings.dependencies.critical_followers(head).is_empty()
+        {
+            return;
+        }
+        let may_move = tenure.progress == Progress::Running && local.drill.is_none();
+        let watch = Watch::of(local, tenure.terms.token);
+        let rules = self.cx.rules(now);
+        let is_missing =
+            |(name, it): &(&TicketName, &Follower)| it.running_since.is_none() && rules.is_essential(name);
+        let missing = || watch.followers.iter().filter(is_missing);
+        let due = missing().filter_map(|(_, follower)| follower.due).min().filter(|_| may_move);
+        let is_whole = may_move && missing().next().is_none();
+        watch.whole_since = is_whole.then(|| watch.whole_since.unwrap_or(now.boot));
+        let whole_since = watch.whole_since;
+        watch.asked.take_if(|_| due.is_none_or(|due| now.boot < due));
+        let moved = self.cx.intent(head).filter(|it| it.is_automatic_move()).map(|it| it.version);
+        let (at, version) = match (due, whole_since.zip(moved)) {
+            (Some(due), _) if rules.may_move_group(head) => (due, None),
+            (_, Some((since, version))) => (since.plus(SETTLED_AFTER), Some(version)),
+            _ => return,
+        };
+        if now.boot < at {
+            return soonest.boot(at);
+        }
+        soonest.boot(now.boot.plus(self.cx.settings.timing.heartbeat.min(ASK_PAUSES.0)));
+        let token = tenure.terms.token;
+        let aim = version
+            .map(Aim::SettleGroup)
+            .or_else(|| Some(Aim::MoveGroup(self.willing_site(now, head, local, (token, at))?, token)));
+        if let Some(aim) = aim {
+            self.proposer.begin(self.cx, now, &Key::Intent(head.clone()), 0, aim);
+        }
+    }
+
+    /// The site that has agreed to take the group, whose move has been `due` since then. Without one, asks the
+    /// sites in turn, with growing pauses.
+    fn willing_site(
+        &mut self,
+        now: Now,
+        head: &TicketName,
+        local: &mut Local,
+        (token, due): (Token, Boot),
+    ) -> Option<MemberId> {
+        let sites = sites(self.cx, now, head, self.fence_up);
+        let &mut Watch { asked, ask_at, .. } = Watch::of(local, token);
+        let has_agreed = |(site, id): &(MemberId, RequestId)| {
+            sites.contains(site)
+                && local.poll.as_ref().is_some_and(|poll| poll.id == *id && poll.has_agreed(*site))
+        };
+        if let Some((site, _)) = asked.filter(has_agreed) {
+            return Some(site);
+        }
+        let is_open = |(site, id): &(MemberId, RequestId)| {
+            local
+                .poll
+                .as_ref()
+                .is_some_and(|poll| poll.id == *id && poll.answers_of(*site).flatten().next().is_none())
+        };
+        // The other site's check may be as slow as this one's.
+        let wait = asked.filter(is_open).map_or(Span::ZERO, |_| self.cx.check_within(head));
+        if now.boot < ask_at.plus(wait) {
+            return None;
+        }
+        let last = asked.and_then(|(site, _)| sites.iter().position(|it| *it == site));
+        let site = *last.and_then(|last| sites.get(last + 1)).or(sites.first())?;
+        let id = takers::ask(self.cx, now, head, local, site);
+        let pause =
+            now.boot.since(due).divided(4).clamp(ASK_PAUSES.0, ASK_PAUSES.1).max(self.cx.asks_again());
+        let watch = Watch::of(local, token);
+        (watch.asked, watch.ask_at) = (Some((site, id)), now.boot.plus(pause));
+        None
+    }
+}
