@@ -16,6 +16,6 @@ SUITE = Suite(
         switch("--real-size", "1 GB in the database, 100 000 files, and a round trip of 30 ms between the sites"),
     ],
     HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap"},
-    [Ci("application", "application", "--scenarios move,power-cut --package {package} --host-root {scratch}/debian")],
+    [Ci("application", "application", "--scenarios move,reboot-holder,power-cut --package {package} --host-root {scratch}/debian")],
     whole=[f"--host-root {{debian}} --database {name}{size}" for size in ("", " --real-size") for name in databases.DATABASES],
 )
