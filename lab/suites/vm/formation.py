@@ -17,6 +17,8 @@ EXPIRE_S, ACQUIRE_AFTER_S = 10, 8
 # An emulated machine that is busy with commands needs seconds to search its processes.
 KILL_WITHIN_S = 4
 POWER_CUTS = 3
+# How long a member reads the other clocks before it can notice every pause.
+CLOCK_BASELINE_S = 8
 
 
 def formation_toml() -> str:
@@ -88,6 +90,7 @@ def start_member(guest: Guest) -> None:
 def paused(guest: Guest) -> str:
     """A paused machine sees no deadline pass. Only storage that checks tokens keeps its late writes out."""
     with formation(guest):
+        expect(guest.outlives(guest.uptime() + CLOCK_BASELINE_S), "the machine was reset")
         guest.control("stop")
         writes = guest.directory / "lyon/writes"
         wait_for("lyon to take over", lambda: writes.read_text().endswith("\n"))

@@ -4,7 +4,7 @@
 //!
 //! - Each other member puts its boot clock into its packets. If that leaps *ahead* of ours, ours was stopped.
 //!   A late packet only makes it seem *behind*, so network delay does not look like a leap, unless it lasts
-//!   for a minute (`WINDOW`) and then ends.
+//!   for a minute (`WINDOW`) and then ends. The first four seconds of readings only set the baseline.
 //! - The wall clock leaps ahead of our boot clock once a guest agent or NTP corrects it.
 //!
 //! One clock alone proves nothing: an administrator or NTP may step the wall clock, and another member's
@@ -126,7 +126,11 @@ impl Clock {
         // Messages that were queued during a pause arrive in a burst, each only a little ahead of the one
         // before. So compare with readings from before any such burst, once there are some.
         let before = furthest(2 * SLICE_NS).or_else(|| furthest(0));
-        if let Some(leap) = before.and_then(|before| u64::try_from(ahead - before).ok())
+        if let [(_, first)] = self.ahead.make_contiguous() {
+            // The first messages may have waited for the connection, so they are no basis for a comparison
+            // until a reading of a later slice has corrected them.
+            *first = ahead.max(*first);
+        } else if let Some(leap) = before.and_then(|before| u64::try_from(ahead - before).ok())
             && leap >= leap_min_ns
         {
             self.leapt = Some((ours, leap));
@@ -240,6 +244,26 @@ mod tests {
         world.wall_ahead += 9000;
         world.suspicion.look(member, 77, now + 30_000 * SECOND, now);
         assert_eq!(world.live(100, 0), None, "its host was restarted");
+    }
+
+    #[test]
+    fn messages_queued_during_an_outage_are_no_leap() {
+        // A new process, and one that was cut off for longer than the window.
+        for connected_s in [0, 100] {
+            // The oldest message may be followed by a fresh one at once, or only by the next heartbeat.
+            for gap_s in [0, 1, 5, 20] {
+                let mut world = World::new();
+                world.live(connected_s, 0);
+                world.ours += 70;
+                for id in [2, 3] {
+                    let member = OtherClock::Member(MemberId::new(id).unwrap());
+                    let sent = world.ours + world.others_ahead * u64::from(id) - 8;
+                    world.suspicion.look(member, u128::from(id), sent * SECOND, world.ours * SECOND);
+                }
+                world.ours += gap_s;
+                assert_eq!(world.live(100, 0), None, "{connected_s} s, {gap_s} s");
+            }
+        }
     }
 
     #[test]
