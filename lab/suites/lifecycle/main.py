@@ -208,8 +208,13 @@ def reinstall(lab: HostsLab, has_lost_store: bool = False) -> None:
 
 
 def shutdown(lab: HostsLab) -> None:
-    """The database takes longer than a lease to stop, and is given that time."""
+    """The database takes longer than a lease to stop, and is given that time. Then a late request queues another stop."""
     paris(lab).run("sh", "-c", f"echo {lab.times.expire_s + 1:.0f} >/run/stop-takes")
+    # The order that `sitegate fence drop-ins` writes, for this boot.
+    order, directory = "[Unit]\nBefore=sitegate-handover.service\n", "/run/systemd/system/mydb.service.d"
+    paris(lab).run("sh", "-ec", f'mkdir -p {directory}; printf %s "$0" >{directory}/order.conf; systemctl daemon-reload', order)
+    late_stop = "while [ -L /run/systemd/units/invocation:mydb.service ]; do sleep 0.01; done; systemctl --no-block stop mydb"
+    paris(lab).run("systemd-run", "--property=DefaultDependencies=no", "--slice=-.slice", "sh", "-c", late_stop)
     paris(lab).shut_down()
     lab.expect_handed_over("lyon")
     paris(lab).expect_off()

@@ -16,7 +16,7 @@ type Job = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
 /// During a hand-over, runs the queued stops of those units in `up` that wait for no other unit in `up`.
 /// Errors are ignored: a unit that stays up is reported as such.
 pub(super) async fn unblock(manager: &Manager<'_>, up: &[&Unit]) {
-    let waiting: Vec<_> = up.iter().filter(|unit| unit.job != 0 && unit.active == "active").collect();
+    let waiting: Vec<_> = up.iter().filter(|unit| has_waiting_stop(unit)).collect();
     if waiting.is_empty() || !manager.unit(HANDOVER).await.is_ok_and(|unit| unit.active == "deactivating") {
         return;
     }
@@ -26,5 +26,24 @@ pub(super) async fn unblock(manager: &Manager<'_>, up: &[&Unit]) {
         if !before.iter().any(|job| up.iter().any(|other| other.id == job.1)) {
             let _ = manager.ask("StopUnit", &(&unit.id, "ignore-dependencies")).await;
         }
+    }
+}
+
+/// Whether a queued stop of `unit` has yet to begin. A request that arrives just after the unit has gone down
+/// queues a stop too, which waits for the same order.
+fn has_waiting_stop(unit: &Unit) -> bool {
+    unit.job != 0 && (unit.active == "active" || unit.is_inactive())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stop_of_an_inactive_unit_is_unblocked_too() {
+        let waits =
+            |active: &str, job| has_waiting_stop(&Unit { active: active.into(), job, ..Unit::default() });
+        assert!(waits("active", 7) && waits("inactive", 7) && waits("failed", 7));
+        assert!(!waits("inactive", 0) && !waits("deactivating", 7) && !waits("activating", 7));
     }
 }
