@@ -39,6 +39,13 @@ fn unreadable(directory: &Path) -> Option<String> {
     })
 }
 
+/// The part of a follower's `failover_after` that is left when this site learns of its failure. That takes
+/// two checks.
+fn left_when_noticed(failover_after: Duration) -> Duration {
+    const NOTICED_WITHIN: Duration = Duration::from_secs(5);
+    failover_after.saturating_sub(NOTICED_WITHIN.min(failover_after / 4))
+}
+
 /// The errors that a site runs with.
 #[derive(Debug, Default)]
 pub(crate) struct Errors {
@@ -46,7 +53,8 @@ pub(crate) struct Errors {
     /// after its followers, so it is among them.
     pub(crate) void: BTreeMap<TicketName, String>,
     others: Vec<String>,
-    /// The `failover-after` of each follower. The fence daemon's status lacks it, so it is read with the errors.
+    /// How long each follower may be down once that is noticed. The fence daemon's status lacks it, so it is read
+    /// with the errors.
     pub(crate) failover_after: BTreeMap<TicketName, Duration>,
 }
 
@@ -67,7 +75,9 @@ impl Errors {
         }
         let followers = checked.tickets.iter().filter(|ticket| ticket.with.is_some());
         let failover_after = followers
-            .filter_map(|ticket| TicketName::new(&ticket.name).ok().zip(ticket.failover_after))
+            .filter_map(|ticket| {
+                TicketName::new(&ticket.name).ok().zip(ticket.failover_after.map(left_when_noticed))
+            })
             .collect();
         let mut others = checked.problems;
         others.retain(|problem| checked.voiding.iter().all(|(_, error)| error != problem));
