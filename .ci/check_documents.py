@@ -175,11 +175,11 @@ def packages() -> list[str]:
 
 
 def words() -> list[str]:
-    """The journal has the kinds that the document lists. A test of the package `api` checks the other words of the API."""
-    api = (ROOT / "docs/api.md").read_text()
+    """The journal has the kinds that its page lists. A test of the package `api` writes the reference of the API."""
+    api = (ROOT / "docs/dev/journal.md").read_text()
     kinds = set(re.findall(r'^    "([a-z-]+)" \w+\(', (ROOT / "crates/journal/src/content.rs").read_text(), re.MULTILINE))
     listed = set(re.findall(r"`([a-z-]+)`", re.search(r"Common kinds: ([^.]*)\.", api)[1]))
-    return [f"docs/api.md: the journal has no kind {kind}" for kind in listed - kinds]
+    return [f"docs/dev/journal.md: the journal has no kind {kind}" for kind in listed - kinds]
 
 
 def listed() -> list[str]:
@@ -190,11 +190,11 @@ def listed() -> list[str]:
             wrong.append(f".ci/check_documents.py: {pattern} matches nothing in {', '.join(paths)}")
         return found
 
-    api, protocol = ((ROOT / f"docs/{name}.md").read_text() for name in ("api", "dev/protocol"))
+    api, internals, protocol = ((ROOT / "docs" / name).read_text() for name in ("openapi.json", "dev/internals.md", "dev/protocol.md"))
     wrong = []
     for route in names(r'\.route\(\s*"([^"{]+)', "crates/member/src/*.rs", "crates/site/src/*.rs"):
-        if f" {route}" not in api:
-            wrong.append(f"docs/api.md: {route} is not listed")
+        if f'"{route}' not in api and f" {route}" not in internals:
+            wrong.append(f"neither docs/openapi.json nor docs/dev/internals.md lists {route}")
     states = "".join(names(r"(?s)enum State \{(.*?)\n\}", "crates/protocol/src/*/ticket.rs"))
     for state in re.findall(r"^    ([A-Z]\w+)", states, re.MULTILINE):
         if f"| `{state}` |" not in protocol:

@@ -79,7 +79,7 @@ def stage_arbitrator(release: Release, programs: Path, tree: Path) -> None:
     man.install(release, tree, man.of_reference("formation.toml", "member.toml", "sitegate-configuration", "sitegate-concepts"))
     # The units and the programs' messages refer to this directory, whichever package is installed.
     documents = tree / "usr/share/doc/sitegate"
-    install(documents, "docs/*.md", "docs/*.png", "README.md", "CHANGELOG.md", "SECURITY.md")
+    install(documents, "docs/*.md", "docs/*.png", "docs/openapi.json", "README.md", "CHANGELOG.md", "SECURITY.md")
     # Labs run where cargo may be missing.
     if not release.is_quick:
         write(documents / notices.FILE, notices.text())

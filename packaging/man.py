@@ -16,7 +16,7 @@ REFERENCE = {
     "member.toml": (5, "the name, certificates and health checks of a sitegate member", "configuration.md", ["member.toml"]),
     "fenced.toml": (5, "how a sitegate site starts, stops and fences resources", "configuration.md", ["fenced.toml"]),
     "booth.toml": (5, "settings of sitegate's boothd", "from-booth.md", ["boothd"]),
-    "sitegate-configuration": (7, "value formats, reloading, and files on disk", "configuration.md", ["", "Reloading", "Files on disk"]),
+    "sitegate-configuration": (7, "value formats, and reloading", "configuration.md", ["", "Reloading"]),
     "sitegate-concepts": (7, "the terms that sitegate uses", "concepts.md", None),
 }
 # An entry of a list in clap's help: an option, an argument, a command or an exit code, and the text on the same line.

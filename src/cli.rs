@@ -29,6 +29,8 @@ mod history;
 mod host;
 mod init;
 mod look;
+#[cfg(test)]
+mod manual_lines;
 mod member;
 mod notify;
 mod on_host;
@@ -69,7 +71,7 @@ pub fn main(version: &'static str) -> ExitCode {
         Ok(code) => code,
         Err(failure) => {
             // If standard error is closed, the exit code still reports the failure.
-            errln!("{failure}");
+            errln!("{}", failure.printed());
             failure.exit.into()
         }
     }

@@ -36,7 +36,7 @@ pub(crate) fn main(version: &'static str, arguments: Vec<OsString>) -> ExitCode 
         runtime.map_err(|error| Failure::machine("start", &error))?.block_on(act(&args))
     });
     let code = result.unwrap_or_else(|failure| {
-        errln!("{failure}");
+        errln!("{}", failure.printed());
         FAILED
     });
     code.into()

@@ -1,6 +1,5 @@
-//! The manual's tables of keys and problems.
+//! The manual's tables of keys.
 
-use sitegate_api::ProblemId;
 use sitegate_host::keys::{Row, Trait};
 use sitegate_test_support::manual::assert_table;
 
@@ -18,10 +17,4 @@ fn the_manual_has_every_key() {
             rows.into_iter().map(cells),
         );
     }
-}
-
-#[test]
-fn the_manual_has_every_problem() {
-    let row = |id: &&str| vec![format!("[`{id}`](#{id})"), ProblemId::from(*id).severity().to_string()];
-    assert_table("runbooks.md", "problems", &["Problem", "Usual severity"], ProblemId::KNOWN.iter().map(row));
 }

@@ -102,7 +102,7 @@ fn stored_status(durable: &Durable, ticket: &TicketName) -> Value {
 }
 
 #[test]
-fn stores_hold_what_the_release_reported_and_take_commits() {
+fn stores_match_the_releases_status_and_take_commits() {
     for release in Release::all() {
         let status: Value = release.answer("status.json");
         let owner = Owner::of(&Configuration::load(&release.path("paris")).unwrap());
@@ -142,7 +142,7 @@ fn journals_are_whole_and_prove_that_no_leases_overlapped() {
 }
 
 #[test]
-fn the_fence_state_and_the_leases_hold_what_the_release_reported() {
+fn fence_state_and_leases_match_the_releases_status() {
     for release in Release::all() {
         let status: Status = release.answer("fence-status.json");
         let state = journal::load(&release.path("paris/fence-state")).unwrap();

@@ -25,7 +25,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// One line of each kind, as `docs/api.md` shows them.
+/// One line of each kind, as `docs/dev/fence-socket.md` shows them.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let deadline = r#"{"boot_ns":5000000000,"raw_ns":5000000001}"#;
     let instant = r#"{"boot_ns":1,"raw_ns":2}"#;

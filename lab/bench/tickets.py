@@ -43,7 +43,7 @@ SETTLED_S = 3
 LOOK_EVERY_S = 0.01
 DAEMONS = {"holder": ("paris", "sitegated"), "fenced": ("paris", "sitegate-fenced"),
            "other": ("lyon", "sitegated"), "arbitrator": ("tiebreak", "sitegate-arbitrator")}
-# What docs/performance.md calls them.
+# What docs/dev/benchmarks.md calls them.
 ROWS = {
     "grant_ms": "grant one: ms",
     "grant_without_ms": "grant one while the other site hangs: ms",
@@ -407,7 +407,7 @@ def main():
     parser.add_argument("--idle", type=float, default=60, help="seconds without work (default: %(default)s)")
     parser.add_argument("--readers-for", type=float, default=60, help="seconds with readers (default: %(default)s)")
     parser.add_argument("--json", action="store_true", help="print one object and no table")
-    parser.add_argument("--write", type=Path, metavar="FILE", help="put the table into FILE, too: docs/performance.md")
+    parser.add_argument("--write", type=Path, metavar="FILE", help="put the table into FILE, too: docs/dev/benchmarks.md")
     options = parser.parse_args()
     if options.booth and (why := lacking(options.booth)):
         parser.error(why)

@@ -10,8 +10,7 @@ pub(super) fn info(text: &str) {
 }
 
 pub(super) fn error(failure: &Failure) {
-    // Sitegate's own message also starts with "error".
-    write("ERROR", failure.to_string().trim_start_matches("error: "));
+    write("ERROR", &failure.to_string());
 }
 
 pub(super) fn error_text(text: &str) {

@@ -5,6 +5,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use sitegate_booth::{Conf, Peer};
 use sitegate_config::{Formation, Host, Member, Role};
 use sitegate_host::diagnostic::ConfigError;
+use sitegate_host::message::unprefixed;
 
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -36,10 +37,7 @@ impl Places {
     }
 
     fn unread(&self) -> String {
-        self.unread
-            .iter()
-            .map(|why| format!("; {}", why.trim_start_matches("error: ").replace('\n', " ")))
-            .collect()
+        self.unread.iter().map(|why| format!("; {}", unprefixed(why).replace('\n', " "))).collect()
     }
 
     /// The address by which booth knows the member `name`.

@@ -399,8 +399,6 @@ impl Cli {
 
 #[cfg(test)]
 mod tests {
-    use sitegate_test_support::manual::assert_table;
-
     use super::*;
 
     #[test]
@@ -418,31 +416,6 @@ mod tests {
         visible.sort_unstable();
         listed.sort_unstable();
         assert_eq!(visible, listed);
-    }
-
-    /// A row for every command below `of`, with its required arguments.
-    fn rows(of: &clap::Command, path: &str, found: &mut Vec<Vec<String>>) {
-        for command in of.get_subcommands().filter(|command| !command.is_hide_set()) {
-            let path = format!("{path} {}", command.get_name());
-            rows(command, &path, found);
-            let shown = command.get_arguments().filter(|it| it.is_positional() || it.is_required_set());
-            let words = shown.map(|it| {
-                let value = it
-                    .get_value_names()
-                    .map_or_else(|| it.get_id().as_str().to_uppercase(), |names| names[0].to_string());
-                match it.get_long() {
-                    Some(flag) => format!(" --{flag} {value}"),
-                    None if it.is_required_set() => format!(" {}", value.replace('|', " or ")),
-                    None => format!(" [{}]", value.replace('|', " or ")),
-                }
-            });
-            if command.get_subcommands().next().is_none() {
-                found.push(vec![
-                    format!("`{path}{}`", words.collect::<String>()),
-                    command.get_about().unwrap().to_string(),
-                ]);
-            }
-        }
     }
 
     /// Collects the help lines of `command` and its subcommands that do not fit in 80 columns.
@@ -467,12 +440,5 @@ mod tests {
         let mut found = Vec::new();
         too_wide(&Cli::command(), &mut found);
         assert_eq!(found, [""; 0]);
-    }
-
-    #[test]
-    fn every_command_stands_in_the_manual() {
-        let mut found = Vec::new();
-        rows(&Cli::command(), "sitegate", &mut found);
-        assert_table("cli.md", "commands", &["Command", "Purpose"], found);
     }
 }

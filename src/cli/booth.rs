@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_needs_a_look_is_marked() {
+    fn lines_that_need_review_are_marked() {
         let line = |line, setting_line: &str, now: &str, attention| Became {
             line,
             setting_line: setting_line.into(),

@@ -10,6 +10,7 @@ use serde::Serialize;
 use sitegate_api::postgres::{Database, InSync};
 use sitegate_api::{Problem, ProblemId, Status, StatusQuery};
 use sitegate_host::diagnostic::Period;
+use sitegate_host::message::headline;
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::timeout;
 
@@ -137,7 +138,7 @@ impl Health {
     }
 
     fn unknown(error: &str) -> Self {
-        let text = error.trim_start_matches("error: ").lines().next().unwrap_or_default().to_owned();
+        let text = headline(error).to_owned();
         Self {
             state: State::Unknown,
             text,

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_takes_both_answers_and_names_the_risk() {
+    fn recover_needs_both_confirmations_and_names_the_risk() {
         let questions = questions(&["lyon".to_owned(), "tiebreak".to_owned()]);
         assert!(
             questions.statement.contains("lyon, tiebreak are gone")

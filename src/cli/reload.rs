@@ -17,6 +17,7 @@ use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
+use sitegate_host::message::printed;
 use sitegate_host::reload::{Accepted, DEPUTY_SOCKET, Outcome, Request, ask};
 use sitegate_host::text::one_line;
 use sitegate_member::daemon::service_user::ServiceUser;
@@ -164,7 +165,7 @@ async fn without_member(failure: Failure, args: &ReloadArgs, summary: &mut Summa
     let deputy = ask(&deputy_socket, &Request::Reload {}).await;
     let mut fence = match sitegate_check::check(&directory()) {
         Ok(checked) if !checked.is_good() => Outcome::Refused {
-            why: format!("error: {}\nhint: `sitegate check` lists all problems", checked.problems[0]),
+            why: printed(format!("{}\nhint: `sitegate check` lists all problems", checked.problems[0])),
         },
         _ => ask(&fence_socket, &args.for_fence_daemon()).await,
     };

@@ -14,6 +14,7 @@ use sitegate_config::{Configuration, FENCED_FILE, FORMATION_FILE, Local, MEMBER_
 use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 use sitegate_host::errln;
+use sitegate_host::message::headline;
 use sitegate_host::text::one_line;
 use sitegate_member::events::{Merger, Reader, Selection};
 use sitegate_member::journal::{read_all, redacted};
@@ -311,10 +312,7 @@ async fn output(command: &mut Command) -> Result<String, String> {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let error = String::from_utf8_lossy(&output.stderr);
-    Err(error
-        .lines()
-        .next()
-        .map_or_else(|| output.status.to_string(), |line| line.trim_start_matches("error: ").to_owned()))
+    Err(error.lines().next().map_or_else(|| output.status.to_string(), |line| headline(line).to_owned()))
 }
 
 fn readme(now: Timestamp, status: Option<&Status>, notes: &[String]) -> String {

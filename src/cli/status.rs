@@ -103,7 +103,7 @@ async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
             match answer.and_then(|answer| read::<Status>(&answer)) {
                 Ok(status) => render(&status, &args.layout()),
                 // The member may come back, so keep watching.
-                Err(failure) => format!("{}\n", printable(&failure.to_string())),
+                Err(failure) => format!("{}\n", printable(&failure.printed())),
             }
         };
         let text = if terminal && !args.json { format!("{CLEAR_SCREEN}{text}") } else { format!("{text}\n") };

@@ -193,14 +193,14 @@ Examples:
   sitegate move db --to lyon --wait-started
   sitegate move 'web/*' mail --to lyon
 
-Waits until the new site holds the ticket, and warns if the start fails right away. If the new site fails during the move, \
+Waits until the ticket and its followers have started at the new site. If the new site fails during the move, \
 any other site may take the ticket.
 
 --dry-run runs the new site's before-acquire check, shows the steps and the expected downtime, and exits with 1 if the move \
 would be refused.
 
 Exit codes: 0 the site holds the ticket, 1 at least one ticket was refused, 3 no member answers, 4 timed out: the request \
-may still take effect. With --wait-started or --wait-commit: 7 the start failed.";
+may still take effect, 7 a start failed.";
 
 pub(crate) const PAUSE_ABOUT: &str = "\
 Disable failover of a ticket; the holder keeps it
@@ -222,7 +222,7 @@ pub(crate) const RESUME: &str = "\
 Example:
   sitegate resume db
 
-Also resumes a ticket that was paused automatically after too many failovers.";
+Also resumes a ticket that `sitegate recover` has paused, and resets the count for takeover-limit.";
 
 pub(crate) const STANDBY_ABOUT: &str = "\
 Move all tickets off a site, and keep them off
@@ -340,7 +340,7 @@ Examples:
   sitegate playground --scenario all --json
   sitegate playground --figures
 
-Scenarios are judged by the shared file and the process table, not by the daemons' own reports.
+The lease is 3 s, and acquire-after 2 s. Daemons that you kill stay down. Scenarios are judged by the shared file and the process table, not by the daemons' own reports.
 
 Exit codes: 0 all scenarios passed, 1 a scenario failed, 7 the playground could not run.";
 

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn intervals_are_those_of_the_tables() {
+    fn intervals_match_published_tables() {
         assert_eq!(interval_95(0), (0.0, 3.0));
         // The exact intervals: 0.03 to 5.57, 4.80 to 18.39, 81.4 to 121.6.
         for (count, low, high) in [(1, 0.03, 5.57), (10, 4.80, 18.39), (100, 81.36, 121.63)] {

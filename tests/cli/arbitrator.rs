@@ -118,7 +118,7 @@ fn prepare_grants_access_to_the_named_files_and_the_state_only() {
 
 #[test]
 #[ignore = "needs root: changes the owners of files"]
-fn prepare_leaves_what_other_services_may_use() {
+fn prepare_leaves_shared_files_unchanged() {
     for state_dir in [".", "../other"] {
         let host = Host::new(state_dir);
         host.chmod("other", 0o755);

@@ -45,7 +45,7 @@ impl Booth {
 }
 
 #[test]
-fn it_stays_until_it_is_told_to_end() {
+fn boothd_runs_until_it_is_signalled() {
     let booth = Booth::new();
     let begun = booth.run(CONF, &[]);
     assert!(begun.status.success(), "{}", String::from_utf8_lossy(&begun.stderr));

@@ -126,7 +126,7 @@ fn a_formation_file_alone_can_be_checked() {
 }
 
 #[test]
-fn what_is_missing_on_this_host_is_a_warning() {
+fn file_missing_on_this_host_is_a_warning() {
     let member = MEMBER.replace("/bin/sh", "/nonexistent/ready").replace("paris.key", "none.key");
     let directory = host(&[("formation.toml", FORMATION), ("member.toml", &member)]);
     let checked = check(directory.path()).unwrap();
@@ -234,7 +234,7 @@ fn the_defaults_of_booth_are_pointed_out() {
 }
 
 #[test]
-fn a_file_is_checked_together_with_those_beside_it() {
+fn file_is_checked_together_with_its_neighbours() {
     let short = FORMATION.replace("45s", "10s");
     let slow = FENCED.replace("8s", "80s");
     let files = [("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", FENCED)];
@@ -259,7 +259,7 @@ fn the_watchdog_counts_towards_the_plan() {
 }
 
 #[test]
-fn what_a_daemon_refuses_is_a_problem_on_its_host_only() {
+fn unusable_file_is_an_error_only_on_its_own_host() {
     let fenced =
         FENCED.replace("/bin/sh", "/nonexistent/stop") + "[watchdog]\ndevice = \"none\"\ntimeout = \"2s\"\n";
     let host = host(&[("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", &fenced)]);

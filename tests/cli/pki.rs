@@ -83,7 +83,7 @@ fn init_makes_all_that_a_formation_needs() {
 }
 
 #[test]
-fn validities_are_those_of_the_manual() {
+fn validities_match_the_manual() {
     let directory = initialised();
     let json = pki(directory.path(), "show @/pki --json").unwrap();
     let shown: serde_json::Value = serde_json::from_str(&json).unwrap();
@@ -178,7 +178,7 @@ fn issue_makes_one_more() {
 }
 
 #[test]
-fn ordinary_tls_clients_can_verify_a_member_but_take_nobody_else_for_one() {
+fn ordinary_tls_clients_verify_members_and_reject_users() {
     let directory = initialised();
     pki(directory.path(), "issue --pki @/pki --viewer grafana").unwrap();
     let [paris, lyon, tiebreak] =
@@ -394,7 +394,7 @@ fn a_renewal_keeps_the_lifetime() {
 }
 
 #[test]
-fn what_does_not_fit_is_named() {
+fn mismatching_key_or_ca_is_named() {
     let directory = initialised();
     let at = |file: &str| directory.path().join("pki").join(file);
     fs::copy(at("tiebreak/tiebreak.key"), at("paris/paris.key")).unwrap();

@@ -86,7 +86,7 @@ async fn under_nohup_a_hangup_is_ignored() {
 }
 
 #[tokio::test]
-async fn the_command_has_its_own_session_and_ends_although_it_is_stopped() {
+async fn command_has_its_own_session_and_ends_even_if_stopped() {
     let site = FenceSite::new("10s");
     site.connect().await.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     let run = Run::start(&site, &[], "cut -d' ' -f1,6,7 /proc/$$/stat > $D/ids; kill -STOP $$");
@@ -101,7 +101,7 @@ async fn the_command_has_its_own_session_and_ends_although_it_is_stopped() {
 }
 
 #[tokio::test]
-async fn what_ends_a_command_is_passed_on() {
+async fn signals_are_forwarded_to_the_command() {
     let site = FenceSite::new("10s");
     let client = site.connect().await;
     client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
@@ -174,7 +174,7 @@ async fn runs_again_when_the_ticket_comes_back() {
 }
 
 #[tokio::test]
-async fn says_why_nothing_can_run() {
+async fn failure_to_run_names_its_cause() {
     let site = FenceSite::new("10s");
     let client = site.connect().await;
     client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
@@ -205,7 +205,7 @@ mod slow {
     use super::*;
 
     #[tokio::test]
-    async fn a_command_is_told_to_end_before_its_deadline() {
+    async fn command_gets_sigterm_before_its_deadline() {
         let site = FenceSite::new("3s");
         let client = site.connect().await;
         client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
@@ -225,7 +225,7 @@ mod slow {
 
     /// The lease continues after a late renewal, and after a restart of the resource.
     #[tokio::test]
-    async fn runs_again_under_the_same_tenure() {
+    async fn command_runs_again_under_the_same_token() {
         let site = FenceSite::new("30s");
         let client = site.connect().await;
         client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();

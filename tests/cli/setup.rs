@@ -124,7 +124,7 @@ fn unpacked(bundle: &Path) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn create_writes_private_bundles_and_says_what_a_failover_costs() {
+fn create_writes_private_bundles_and_prints_the_failover_time() {
     let desk = Desk::new();
     let create = format!("create acme {MEMBERS} --ticket db --unit mydb");
     let out = desk.ok(&create);

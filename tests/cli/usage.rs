@@ -125,7 +125,7 @@ fn health_is_unknown_without_an_answer_or_with_a_wrong_command_line() {
 }
 
 #[test]
-fn attest_dead_needs_somebody_to_ask() {
+fn attest_dead_needs_a_terminal_or_its_flag() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sitegate"));
     command.args(["attest-dead", "lyon", "--reason", "seen"]).stdin(std::process::Stdio::null());
     let output = command.output().unwrap();
@@ -134,7 +134,7 @@ fn attest_dead_needs_somebody_to_ask() {
 }
 
 #[test]
-fn nobody_there_is_3() {
+fn missing_daemon_exits_with_3() {
     for line in [&["status"][..], &["grant", "db", "--site", "paris"], &["explain", "db"], &["reload"]] {
         let printed = failure(&[line, &["--socket", "/nonexistent/sock"]].concat(), 3);
         assert!(printed.starts_with("error: cannot connect to /nonexistent/sock: "), "{printed}");

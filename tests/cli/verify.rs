@@ -116,7 +116,7 @@ fn an_orderly_handover_is_proven() {
 }
 
 #[test]
-fn an_overlap_is_shown_with_what_led_to_it() {
+fn overlap_is_shown_with_its_entries() {
     let journals = Journals::handed_over(false);
     let (code, found) = journals.verify(&[0, 1, 2]);
     assert_eq!((code, &found["verdict"]), (8, &json!("violated")), "{found:#}");
@@ -149,14 +149,14 @@ fn a_journal_that_ends_early_proves_less() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn missing_journals_are_named() {
     let (code, found) = Journals::handed_over(true).verify(&[1, 2]);
     assert_eq!((code, &found["verdict"]), (0, &json!("consistent")), "{found:#}");
     assert!(found["missing"][0].as_str().unwrap().contains("paris"), "{found:#}");
 }
 
 #[test]
-fn what_is_no_journal_is_said() {
+fn invalid_journal_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("notes.txt");
     std::fs::write(&file, "hello\n").unwrap();

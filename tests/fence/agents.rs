@@ -97,7 +97,7 @@ contained! {
 }
 
 #[tokio::test]
-async fn what_fails_is_done_again_until_the_status_says_off() {
+async fn failed_agent_is_retried_until_the_status_is_off() {
     let mut site = Site::new();
     // `off` refuses, dies, then succeeds. `status` fails, reports on, then reports off.
     let agent = agent(

@@ -117,7 +117,7 @@ async fn a_script_that_closes_its_end_still_gets_its_answer() {
 }
 
 #[tokio::test]
-async fn without_room_for_another_thread_it_goes_on() {
+async fn daemon_survives_the_thread_limit() {
     let mut site = Site::new();
     site.configure_db("exit 0", "exit 0", "exit 0");
     let (client, mut events) = site.up().await;
@@ -134,7 +134,7 @@ async fn without_room_for_another_thread_it_goes_on() {
 }
 
 #[tokio::test]
-async fn a_second_daemon_is_told_who_is_there() {
+async fn second_daemon_names_the_running_one() {
     let mut site = Site::new();
     site.configure_db("exit 0", "exit 0", "exit 0");
     let (client, _events) = site.up().await;

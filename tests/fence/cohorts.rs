@@ -39,7 +39,7 @@ async fn deadlines(client: &Client) -> Vec<Option<Deadline>> {
 
 /// This also holds across a crash, since the newest deadline is in the runtime directory.
 #[tokio::test]
-async fn a_number_stands_for_those_that_it_was_given_to_until_one_leaves() {
+async fn cohort_number_is_valid_until_a_member_leaves() {
     let (mut site, client, events) = armed().await;
     let (watcher, mut watched, _) = Client::connect(&site.socket(), None, false).await.unwrap();
     watcher.watch(name("web")).await.unwrap();
@@ -90,7 +90,7 @@ async fn deadlines_are_all_that_has_to_be_asked_for_until_something_else_changes
 }
 
 #[tokio::test]
-async fn a_quiet_client_hears_of_fences_and_of_nothing_before() {
+async fn quiet_client_gets_only_fence_events() {
     let (mut site, _other, _told) = armed().await;
     let (client, mut events) = site.connect().await;
     client.send(&Request::Quiet {}, drop);

@@ -182,7 +182,7 @@ async fn a_client_that_goes_changes_nothing() {
 }
 
 #[tokio::test]
-async fn without_its_runtime_directory_it_extends_nothing_but_still_fences() {
+async fn lost_runtime_directory_prevents_extensions_but_not_fences() {
     let mut site = Site::new();
     site.configure_db(START, "exit 0", "exit 0");
     let (client, _events) = site.running(Token(4)).await;

@@ -214,7 +214,7 @@ contained! {
 }
 
 #[tokio::test]
-async fn what_does_not_end_in_time_is_told_and_fenced() {
+async fn joined_process_that_outlasts_its_stop_is_reported_and_fenced() {
     let mut site = Site::new();
     configure(&site, "200ms", "exit 0");
     let (client, _events) = site.up().await;
@@ -231,7 +231,7 @@ async fn what_does_not_end_in_time_is_told_and_fenced() {
 }
 
 #[tokio::test]
-async fn only_who_is_listed_may_join_and_only_what_is_armed() {
+async fn only_listed_users_may_join_and_only_armed_tickets() {
     let mut site = Site::new();
     configure(&site, "10s", "until [ -e $D/go ]; do sleep 0.05; done");
     let (client, mut events) = site.up().await;
@@ -258,7 +258,7 @@ async fn only_who_is_listed_may_join_and_only_what_is_armed() {
 /// A client cannot get another user's process killed: only the connecting process joins, and the daemon's own
 /// parent is spared.
 #[tokio::test]
-async fn nobody_joins_for_another() {
+async fn process_cannot_join_for_another() {
     let mut site = Site::new();
     configure(&site, "10s", "exit 0");
     let (client, _events) = site.up().await;
@@ -280,7 +280,7 @@ async fn nobody_joins_for_another() {
 
 /// Without this rule, the first ticket's fence would miss a process that the second has taken.
 #[tokio::test]
-async fn what_belongs_to_one_ticket_cannot_join_another() {
+async fn process_cannot_join_two_tickets() {
     let mut site = Site::new();
     let uid = geteuid().as_raw();
     let join = std::env::current_exe().unwrap().display().to_string();
@@ -301,7 +301,7 @@ async fn what_belongs_to_one_ticket_cannot_join_another() {
 }
 
 #[tokio::test]
-async fn who_watches_a_resource_is_told_its_deadlines() {
+async fn watcher_gets_the_resources_deadlines() {
     let mut site = Site::new();
     configure(&site, "10s", "exit 0");
     let (client, mut events) = site.up().await;

@@ -93,7 +93,7 @@ contained! {
 
 /// The caller must learn that the resource may still be running before it starts it again.
 #[tokio::test]
-async fn why_a_program_cannot_be_started_is_told() {
+async fn spawn_failure_is_reported_with_its_cause() {
     let mut site = Site::new();
     let level = site.script("level", "exit 0");
     let ring = site.path("ring").display().to_string();
@@ -119,7 +119,7 @@ async fn why_a_program_cannot_be_started_is_told() {
 }
 
 #[tokio::test]
-async fn a_stop_that_fails_is_told_as_answer_event_and_state() {
+async fn failed_stop_shows_in_reply_event_and_state() {
     let mut site = Site::new();
     site.configure_db("exit 0", "echo still in use; test -e $D/free || exit 3", "exit 0");
     let (client, mut events) = site.running(Token(1)).await;
@@ -155,7 +155,7 @@ async fn a_stop_gives_up_a_start_that_hangs() {
 }
 
 #[tokio::test]
-async fn says_what_is_wrong_with_a_program() {
+async fn unusable_program_is_reported() {
     let mut site = Site::new();
     fs::write(site.path("plain"), "#!/bin/sh\n").unwrap();
     let dir = site.dir.path().display();
@@ -234,7 +234,7 @@ mod slow {
     use super::*;
 
     #[tokio::test]
-    async fn a_frozen_daemon_does_not_stop_what_talks_to_it() {
+    async fn frozen_daemon_does_not_block_services_that_write_output() {
         let mut site = Site::new();
         let start =
             "setsid sh -c 'while :; do head -c 2000 /dev/zero; echo x >> $0/lines; sleep 0.005; done' $D &";

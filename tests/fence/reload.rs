@@ -81,7 +81,7 @@ async fn a_wrong_file_changes_nothing() {
 }
 
 #[tokio::test]
-async fn with_more_resources_more_files_may_be_open() {
+async fn file_limit_grows_with_the_resources() {
     let mut site = Site::new();
     site.configure(&table(&site, "db", "first", "60s"));
     let (_client, mut events) = site.up().await;
@@ -135,7 +135,7 @@ fn with_addresses(site: &Site, addresses: &[&str], within: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_was_started_is_fenced_although_its_step_is_gone_or_edited() {
+async fn started_step_is_fenced_after_its_removal_or_edit() {
     for (now, restarts) in [(&[][..], false), (&["b"], false), (&[], true), (&["b"], true)] {
         let mut site = Site::new();
         site.configure(&with_addresses(&site, &["a"], "60s"));
@@ -224,7 +224,7 @@ async fn a_longer_plan_waits_for_the_end_of_the_tenure_and_a_shorter_one_does_no
 }
 
 #[tokio::test]
-async fn what_would_make_fencing_all_take_longer_waits_until_nothing_is_armed() {
+async fn longer_total_fencing_time_waits_until_nothing_is_armed() {
     let mut site = Site::new();
     configure_two_at_once(&site, &[("db", "60s"), ("web", "30s")]);
     let (client, mut events) = site.up().await;
@@ -249,7 +249,7 @@ async fn what_would_make_fencing_all_take_longer_waits_until_nothing_is_armed() 
 }
 
 #[tokio::test]
-async fn a_resource_that_is_taken_out_keeps_its_plan_until_it_is_fenced_and_its_token_for_ever() {
+async fn removed_resource_keeps_its_plan_until_fenced_and_its_token_for_good() {
     let mut site = Site::new();
     let both = || {
         let mine = table(&site, "db", "first", "60s");
@@ -282,7 +282,7 @@ async fn a_resource_that_is_taken_out_keeps_its_plan_until_it_is_fenced_and_its_
 }
 
 #[tokio::test]
-async fn a_plan_that_is_put_back_fences_what_was_left_without_one() {
+async fn restored_plan_fences_the_resource_that_lacked_one() {
     let mut site = Site::new();
     site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");
     drop(site.running(Token(10)).await);
@@ -315,7 +315,7 @@ fn configure_version(site: &Site, version: &str) {
 }
 
 #[tokio::test]
-async fn after_a_power_cut_the_old_plan_fences_what_the_old_step_has_started() {
+async fn old_plan_fences_the_old_step_after_a_power_cut() {
     for edit in ["reloaded", "not reloaded", "invalid"] {
         let mut site = Site::new();
         configure_version(&site, "old");

@@ -119,7 +119,7 @@ async fn receipts_are_remembered() {
 }
 
 #[tokio::test]
-async fn another_boot_is_fenced_whatever_the_lease_says() {
+async fn arming_from_another_boot_is_fenced_despite_its_lease() {
     let mut site = Site::new();
     site.configure_db("exit 0", "exit 0", "exit 0");
     drop(site.running(Token(10)).await);
@@ -168,7 +168,7 @@ async fn a_damaged_journal_fences_everything_that_is_not_provably_armed() {
 }
 
 #[tokio::test]
-async fn files_of_a_later_version_are_kept_and_what_it_left_running_is_fenced() {
+async fn files_of_a_later_version_are_kept_and_its_resources_fenced() {
     const JOURNAL: &str = "sitegate-fenced journal 3 boot\n";
     let mut site = Site::new();
     site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");
@@ -231,7 +231,7 @@ async fn a_daemon_frozen_past_the_deadline_fences_when_it_thaws() {
 }
 
 #[tokio::test]
-async fn tells_the_service_manager_how_it_is() {
+async fn service_manager_gets_the_daemons_state() {
     let mut site = Site::new();
     site.configure_db("exit 0", "exit 0", "exit 0");
     let manager = UnixDatagram::bind(site.path("notify")).unwrap();

@@ -91,7 +91,7 @@ mod slow {
     use super::*;
 
     #[tokio::test]
-    async fn a_client_that_does_not_read_is_told_by_the_end_of_its_connection() {
+    async fn client_that_does_not_read_is_disconnected() {
         let mut site = Site::new();
         site.configure_db(RUNS, "exit 0", "exit 0");
         drop(site.up().await);

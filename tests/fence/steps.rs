@@ -84,7 +84,7 @@ async fn a_failure_ends_a_start_but_neither_a_stop_nor_a_level() {
 }
 
 #[tokio::test]
-async fn a_stop_cancels_the_step_that_is_starting_and_those_after_it() {
+async fn stop_cancels_the_starting_step_and_later_ones() {
     let mut site = Site::new();
     configure(&site);
     fs::write(site.path("start-b.hangs"), "").unwrap();

@@ -62,7 +62,7 @@ mod slow {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_armed_may_run_and_what_cannot_be_told_is_left_alone() {
+    async fn armed_resource_and_unknown_status_are_not_fenced() {
         let mut site = Site::new();
         configure(&site);
         std::fs::write(site.path("ill"), "").unwrap();
@@ -79,7 +79,7 @@ mod slow {
     }
 
     #[tokio::test]
-    async fn what_runs_without_being_armed_is_fenced() {
+    async fn stray_is_fenced() {
         let mut site = Site::new();
         configure(&site);
         let (client, mut events) = site.up().await;

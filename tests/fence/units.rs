@@ -16,7 +16,7 @@ mod slow {
 
     /// Neither a misspelt unit name nor an unreachable systemd proves a stop.
     #[tokio::test]
-    async fn what_systemd_does_not_know_is_not_fenced_by_it() {
+    async fn unknown_unit_fails_the_level() {
         let mut site = Site::new();
         let command = site.script("next", "touch $D/fenced");
         site.configure(&format!(

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::site::{FAR_MS, Site, ahead, db, name};
 
 #[tokio::test]
-async fn what_has_no_start_counts_as_started_until_it_is_stopped() {
+async fn resource_without_start_counts_as_started_until_stopped() {
     let mut site = Site::new();
     site.configure_db("exit 0", "exit 0", "exit 0");
     let text = site.text("fenced.toml") + "[resource.bare]\nfence = []\nunfenced = true\n";

@@ -60,7 +60,7 @@ async fn the_worst_case_includes_the_reset() {
 }
 
 #[tokio::test]
-async fn it_counts_as_long_as_something_is_armed() {
+async fn watchdog_runs_only_while_a_ticket_is_armed() {
     let mut site = Site::new();
     let level = site.script("level", "exit 0");
     configure(&site, &format!("{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}"));

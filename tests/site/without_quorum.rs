@@ -25,7 +25,7 @@ fn too_little_time_to_fence_is_an_error_with_numbers() {
 
 /// Such a deputy would keep no deadline, which would go unnoticed until the seat died.
 #[test]
-fn a_deputy_without_a_cluster_says_so() {
+fn deputy_without_a_cluster_reports_it() {
     let fixture = Fixture::new();
     let _fenced = fixture.start_fenced("paris");
     let _deputy = fixture.start_deputy("paris");

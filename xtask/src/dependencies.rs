@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_unwanted_is_found() {
+    fn unwanted_dependency_is_found() {
         let checked = |names: &[&str]| {
             let dependencies = names.iter().map(|name| (*name).to_owned()).collect();
             verdict(check("daemon", &dependencies, |name| is_among(name, &["zbus"])).into_iter().collect())

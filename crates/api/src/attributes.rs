@@ -11,6 +11,7 @@ use crate::status::AttributeStatus;
 
 /// The query of `GET /v1/attributes/TICKET`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AttributesQuery {
     /// The site whose attributes to read; all sites by default.
@@ -19,6 +20,7 @@ pub struct AttributesQuery {
 
 /// `GET /v1/attributes/TICKET`: a ticket's attributes as a quorum has them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TicketAttributes {
     /// The ticket.
     pub ticket: String,
@@ -36,6 +38,7 @@ impl TicketAttributes {
 
 /// A ticket's attributes at one site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SiteAttributes {
     /// The site.
     pub site: String,

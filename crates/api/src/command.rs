@@ -11,6 +11,7 @@ use crate::status::FreeReason;
 /// The body of `POST /v1/commands`. Unset fields are not sent, because an older member refuses the fields
 /// that it does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CommandRequest {
     /// The command.
@@ -23,7 +24,8 @@ pub struct CommandRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tickets: Vec<String>,
     /// For `grant`, `move`, `standby`, `online`, `attest-dead`; for `revoke` of a manual ticket that several
-    /// sites hold; for attributes if not the site that is asked.
+    /// sites hold; for attributes if not the site that is asked. The revoke of a leased ticket ignores it with
+    /// `ticket`, and is refused with `tickets`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     /// For `readmit`: the member's name.
@@ -60,7 +62,7 @@ pub struct CommandRequest {
     /// refuses the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
-    /// The reason, for the history. Required for `attest-dead`.
+    /// The reason, for the history: up to 1000 bytes. Required for `attest-dead`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// An id that the caller chooses, so that a repeated request counts as the same command. 0 or null starts
@@ -137,6 +139,7 @@ open_enum! {
 
 /// One line of the answer to `POST /v1/commands`, `POST /v1/members/change` or `POST /v1/config`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Progress {
     /// The member has taken the command.
@@ -214,6 +217,7 @@ pub enum Progress {
     },
     /// An event that this release does not know.
     #[serde(other)]
+    #[cfg_attr(test, schemars(skip))]
     Unknown,
 }
 
@@ -239,6 +243,7 @@ impl Progress {
 
 /// The answer to `POST /v1/commands/check`: a site's own part of a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SiteVerdict {
     /// A [`Progress::TicketRefused`] for each ticket that the site would decline.
     pub refusals: Vec<Progress>,
@@ -256,6 +261,7 @@ pub struct SiteVerdict {
 
 /// The query of `GET /v1/starts`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StartsQuery {
     /// The site that was given the tickets.
@@ -267,6 +273,7 @@ pub struct StartsQuery {
 /// `GET /v1/starts`: the selected tickets whose services have not started at the site. All counts are 0 once
 /// all have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Starts {
     /// How many are still starting.
     pub starting: usize,

@@ -7,6 +7,7 @@ use crate::problem::Problem;
 
 /// Something that happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Event {
     /// The event's ID, which is the same on all members so that receivers can deduplicate.
     pub id: String,
@@ -40,6 +41,7 @@ pub struct Event {
 
 /// A change of a whole group's holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Incident {
     /// How long some ticket of the group was not running; null if not known.
     pub down_ms: Option<u64>,
@@ -69,6 +71,7 @@ impl Event {
 
 /// The tickets of a folded event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Folded {
     /// How many tickets there are.
     pub count: usize,
@@ -78,6 +81,7 @@ pub struct Folded {
 
 /// A change of a ticket's holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Transfer {
     /// The previous holder; null for a grant.
     pub from: Option<String>,
@@ -97,6 +101,7 @@ pub struct Transfer {
 
 /// `GET /v1/story`: the events of all reachable members, merged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Story {
     /// The newest events, oldest first.
     pub events: Vec<Event>,
@@ -106,6 +111,7 @@ pub struct Story {
 
 /// The parameters of `GET /v1/story`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StoryQuery {
     /// Only events about these tickets: comma-separated names, with `*` and `?` as wildcards.
@@ -133,6 +139,7 @@ impl StoryQuery {
 
 /// The parameters of `GET /v1/events`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct EventsQuery {
     /// The `cursor` of the last line that was read from this member. By default, the stream begins with the
@@ -142,6 +149,7 @@ pub struct EventsQuery {
 
 /// A line of `GET /v1/events`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EventLine {
     /// Where to resume after this line.
     pub cursor: String,
@@ -153,6 +161,7 @@ pub struct EventLine {
 
 /// `POST /v1/notify/test`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NotifyTest {
     /// One result for each receiver in `[notify]`.
     pub receivers: Vec<Delivery>,
@@ -160,6 +169,7 @@ pub struct NotifyTest {
 
 /// The result of sending an event to one receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Delivery {
     /// The receiver, without secrets: `command /path`, or `webhook https://host`.
     pub receiver: String,
@@ -170,7 +180,7 @@ pub struct Delivery {
 }
 
 open_enum! {
-    /// The kinds of events.
+    /// The kinds of events. Notifications and `GET /v1/events` have only changes of holders, problems and tests.
     EventKind {
         /// A site acquired a ticket that was not granted before.
         Granted = "granted",
@@ -178,9 +188,9 @@ open_enum! {
         Moved = "moved",
         /// A ticket changed sites because its holder failed.
         FailedOver = "failed-over",
-        /// A site gave a ticket up, and no site has it.
+        /// A ticket was revoked, or has stayed free for 5 seconds.
         Released = "released",
-        /// A problem began.
+        /// A problem began, or changed its severity.
         ProblemBegan = "problem-began",
         /// A problem ended.
         ProblemEnded = "problem-ended",

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_forecast_tells_a_healthy_holder_from_an_outage() {
+    fn forecast_distinguishes_healthy_holder_from_outage() {
         for (holder_unreachable_ms, successor, within_ms, expected) in [
             (None, Some("lyon"), Some(90_200), "if paris fails now, lyon takes over within 91 s"),
             (None, None, None, "if paris fails now, no site takes over: lyon is on standby"),

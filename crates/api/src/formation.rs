@@ -7,6 +7,7 @@ use crate::status::Role;
 
 /// The body of `POST /v1/members/change`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MembersRequest {
     /// The kind of change.
@@ -66,6 +67,7 @@ open_enum! {
 
 /// The body of `POST /v1/config`. It has either `text` or `rollback`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct ApplyRequest {
     /// The new formation.toml.
@@ -88,6 +90,7 @@ pub struct ApplyRequest {
 
 /// The formation after a change of its members or its configuration; for a dry run, as it would be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Outcome {
     /// The members whose votes count.
     pub voters: Vec<String>,
@@ -99,6 +102,7 @@ pub struct Outcome {
 
 /// `GET /v1/config`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigText {
     /// The configuration's version; 0 if none was ever applied, and the text is this member's file.
     pub version: u64,
@@ -108,6 +112,7 @@ pub struct ConfigText {
 
 /// `GET /v1/config/history`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigHistory {
     /// The version that this member runs with; 0 if none was ever applied.
     pub version: u64,
@@ -117,6 +122,7 @@ pub struct ConfigHistory {
 
 /// One committed version of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigVersion {
     /// The version's number, from 1.
     pub version: u64,
@@ -132,6 +138,7 @@ pub struct ConfigVersion {
 
 /// The body of `POST /v1/config/check`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CheckRequest {
     /// The formation.toml to check against the host of the member that is asked.
@@ -140,6 +147,7 @@ pub struct CheckRequest {
 
 /// The answer to `POST /v1/config/check`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Verdict {
     /// Why the member cannot run with the text; null if it can.
     pub problem: Option<String>,
@@ -150,6 +158,7 @@ pub struct Verdict {
 /// The reply to a successful `POST /v1/reload`.
 #[cfg(feature = "client")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReloadAnswer {
     /// The changes that the reload has made.
     #[serde(flatten)]
@@ -162,10 +171,12 @@ pub struct ReloadAnswer {
 /// The changes that a reload has made.
 #[cfg(feature = "client")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Reloaded {
     /// One phrase for each change.
     pub changed: Vec<String>,
     /// The keys that changed, with their old and new values. Older members omit it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<serde_json::Value>"))]
     pub changes: Vec<sitegate_host::reload::Change>,
 }

@@ -15,6 +15,7 @@ pub const MEMBER_DNS_NAME: &str = "sitegate.invalid";
 
 /// The body of every error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ErrorBody {
     /// The failure and its cause.
     pub error: String,

@@ -1,5 +1,5 @@
 //! The HTTP API of a sitegate member: its requests and replies as types, and a [`Client`]. `docs/api.md` is
-//! the reference.
+//! the manual, and the tests generate the reference `docs/openapi.json` from the types.
 //!
 //! Members are identified by name, durations are milliseconds, and times are RFC 3339. Members of different
 //! releases answer, so replies may have fields that these types lack, and every enum keeps a value that it
@@ -15,11 +15,16 @@ mod formation;
 mod headline;
 mod http;
 mod open_enum;
+#[cfg(all(test, feature = "client"))]
+mod openapi;
 pub mod postgres;
 mod problem;
 mod query;
 mod site;
 mod status;
+#[cfg(feature = "client")]
+#[doc(hidden)]
+pub mod tls_errors;
 
 pub use attributes::{AttributeWrite, AttributesQuery, SiteAttributes, TicketAttributes, WriteOutcome};
 #[cfg(feature = "client")]

@@ -5,9 +5,11 @@ macro_rules! open_enum {
     ($(#[$attribute:meta])* $name:ident { $($(#[$variant_attribute:meta])* $variant:ident = $text:literal,)+ }) => {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
         pub enum $name {
-            $($(#[$variant_attribute])* $variant,)+
+            $($(#[$variant_attribute])* #[cfg_attr(test, schemars(rename = $text))] $variant,)+
             /// A value that this release does not know. `From<&str>` never puts a known one here.
+            #[cfg_attr(test, schemars(untagged, description = "A value of a later release."))]
             Other(String),
         }
 

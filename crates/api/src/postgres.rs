@@ -98,6 +98,7 @@ impl Names {
 
 /// A primary and its standby.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Database {
     /// The ticket that gates being primary.
     pub ticket: String,
@@ -119,6 +120,7 @@ pub struct Database {
 
 /// The server at one site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Server {
     /// The site.
     pub site: String,
@@ -142,6 +144,7 @@ pub struct Server {
 
 /// The progress of a copy of all data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Copied {
     /// The bytes that have arrived.
     pub bytes: u64,

@@ -6,6 +6,7 @@ use crate::open_enum::open_enum;
 
 /// Something that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Problem {
     /// The kind of problem.
     pub id: ProblemId,
@@ -31,6 +32,7 @@ pub struct Problem {
 
 /// `GET /v1/problems`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Problems {
     /// The member that answers.
     pub member: String,
@@ -127,7 +129,8 @@ open_enum! {
         LogBlocked = "log-blocked",
         /// A change of the members is waiting.
         MemberChangeWaiting = "member-change-waiting",
-        /// A member's formation.toml differs from the configuration in force.
+        /// A member's formation.toml differs from the configuration in force. Only members before 0.2.0 raise
+        /// this, and it has no runbook.
         ConfigFileOutdated = "config-file-outdated",
         /// A member's member.toml has settings without effect.
         ConfigUnused = "config-unused",
@@ -154,6 +157,8 @@ open_enum! {
         StartFailed = "start-failed",
         /// A container could outlive its fence, or start without its ticket.
         FenceUnproven = "fence-unproven",
+        /// A crash of a gated unit could end in a reset of its host.
+        CrashMayReset = "crash-may-reset",
     }
 }
 

@@ -6,6 +6,7 @@ use crate::open_enum::open_enum;
 
 /// The query of `GET /v1/status`. The default selects all tickets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StatusQuery {
     /// One ticket, confirmed by a quorum. The other parameters are ignored then.
@@ -45,13 +46,15 @@ open_enum! {
         Free = "free",
         /// The ticket is paused.
         Paused = "paused",
-        /// The ticket should run and does not, is paused, or is being fenced.
+        /// The ticket should run and does not, is paused, is being fenced, is held twice, or could not fail over
+        /// now.
         Attention = "attention",
     }
 }
 
 /// The query of `GET /v1/watch`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct WatchQuery {
     /// The ticket selection, as in [`StatusQuery`].
@@ -62,6 +65,7 @@ pub struct WatchQuery {
 
 /// The query of `GET /v1/history` and `GET /v1/fence/history`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
     /// Only the entries about this ticket.
@@ -72,6 +76,7 @@ pub struct HistoryQuery {
 
 /// The query of `GET /v1/config`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ConfigQuery {
     /// The configuration version to return; by default, the one in force.
@@ -80,6 +85,7 @@ pub struct ConfigQuery {
 
 /// The query of `GET /metrics`. Scrapers may add parameters of their own, so unknown ones are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MetricsQuery {
     /// False leaves out the series of single tickets. The page then costs the same however many tickets there
     /// are.
@@ -88,6 +94,7 @@ pub struct MetricsQuery {
 
 /// The query of `GET /metrics/tickets`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TicketMetricsQuery {
     /// The ticket selection, as in [`StatusQuery`].

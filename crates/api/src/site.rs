@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The request and the reply of `POST /v1/departure`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Departure {
     /// Whether the site hands its tickets over and takes none, because it is about to shut down.
@@ -12,6 +13,7 @@ pub struct Departure {
 
 /// `POST /v1/drill`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DrillRequest {
     /// The ticket.
@@ -24,6 +26,7 @@ pub struct DrillRequest {
 
 /// A step of a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum DrillStep {
     /// Stop renewing the ticket.
@@ -43,6 +46,7 @@ pub enum DrillStep {
 
 /// The reply to `POST /v1/drill`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DrillReply {
     /// Whether a drill of the ticket is under way now.
     pub drill: bool,
@@ -50,6 +54,7 @@ pub struct DrillReply {
 
 /// `GET /v1/site/identity`: the data that another node needs to run the site's member too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SiteIdentity {
     /// The random number that `init` chose, in hexadecimal.
     pub identity: String,

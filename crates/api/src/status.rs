@@ -10,6 +10,7 @@ use crate::problem::Problem;
 
 /// `GET /v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Status {
     /// The name of the member that answers.
     pub member: String,
@@ -73,6 +74,7 @@ pub struct Status {
 
 /// Counts of all tickets by state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Summary {
     /// The number of tickets.
     pub tickets: usize,
@@ -102,6 +104,7 @@ pub struct Summary {
 
 /// A line of `GET /v1/watch`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Changes {
     /// The position from which a later watch can resume.
     pub position: String,
@@ -113,6 +116,7 @@ pub struct Changes {
 
 /// One member, from the view of the answering member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MemberStatus {
     /// The member's name.
     pub name: String,
@@ -123,7 +127,8 @@ pub struct MemberStatus {
     /// Whether the member's votes count.
     #[serde(default)]
     pub membership: Vote,
-    /// Whether the member is reachable, as far as the answering member knows.
+    /// Whether the member was heard within three heartbeats or two seconds, whichever is longer. Between
+    /// arbitrators, whether it is connected.
     pub reachable: bool,
     /// The time since the member's last message; null if none has arrived since this process began, and for
     /// the answering member.
@@ -140,6 +145,9 @@ pub struct MemberStatus {
     pub standby: Option<Standby>,
     /// Why connecting to the member fails; null if it does not.
     pub problem: Option<String>,
+    /// The kind of `problem`, if it is a common one. Older members omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_kind: Option<LinkFault>,
     /// The version of the member's program; null if not known, or if it speaks only version 1 of the members'
     /// protocol.
     #[serde(default)]
@@ -158,6 +166,7 @@ pub struct MemberStatus {
 
 /// A member's report about itself to the others.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MemberReport {
     /// Whether the member's fence daemon answers.
     pub fence: FenceDaemon,
@@ -182,6 +191,7 @@ pub struct MemberReport {
 
 /// One member's view of its link to another.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LinkReport {
     /// The other member.
     pub member: String,
@@ -193,6 +203,7 @@ pub struct LinkReport {
 
 /// One node of a site's cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeStatus {
     /// The node's name in the cluster.
     pub name: String,
@@ -209,6 +220,7 @@ pub struct NodeStatus {
 
 /// One ticket, as the member that answers knows it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TicketStatus {
     /// The ticket's name.
     pub ticket: String,
@@ -291,6 +303,7 @@ pub struct TicketStatus {
 
 /// The most that a failover loses. If both fields are null, it loses nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Loss {
     /// The writes of this last span of time.
     pub at_most_ms: Option<u64>,
@@ -300,6 +313,7 @@ pub struct Loss {
 
 /// The next failover of a ticket, from live state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Forecast {
     /// How long the holder has been unreachable; null while it is reachable.
     pub holder_unreachable_ms: Option<u64>,
@@ -337,6 +351,7 @@ open_enum! {
 
 /// An attribute of a ticket at one site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AttributeStatus {
     /// The site that the attribute is set at.
     pub site: String,
@@ -352,6 +367,7 @@ pub struct AttributeStatus {
 
 /// A ticket's state at one site.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LocalStatus {
     /// The ticket's state at this site.
     pub state: LocalState,
@@ -380,6 +396,7 @@ pub struct LocalStatus {
 
 /// A round of votes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RoundStatus {
     /// The purpose of the round.
     pub aim: Aim,
@@ -395,6 +412,7 @@ pub struct RoundStatus {
 
 /// A member that refuses a round because a lease has not expired.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LeasedStatus {
     /// The member that refuses.
     pub by: String,
@@ -406,6 +424,7 @@ pub struct LeasedStatus {
 
 /// `GET /v1/explain/TICKET`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Explanation {
     /// The ticket.
     pub ticket: String,
@@ -424,6 +443,7 @@ pub struct Explanation {
 
 /// An expected event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NextStep {
     /// The event, in a sentence.
     pub what: String,
@@ -433,6 +453,7 @@ pub struct NextStep {
 
 /// `GET /v1/members`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Members {
     /// All members, by number.
     pub members: Vec<MemberStatus>,
@@ -443,6 +464,7 @@ pub struct Members {
 
 /// A member that was removed. Its id is never used again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RetiredMember {
     /// The retired member's name, which a current member may have by now.
     pub name: String,
@@ -459,6 +481,20 @@ open_enum! {
         Site = "site",
         /// A member that only votes.
         Arbitrator = "arbitrator",
+    }
+}
+
+open_enum! {
+    /// Why connecting to a member fails.
+    LinkFault {
+        /// The lookup of its name fails.
+        Unresolved = "unresolved",
+        /// Nothing listens on its port, or a firewall rejects the connection.
+        Rejected = "rejected",
+        /// There is no route to it, or it does not answer.
+        Silent = "silent",
+        /// Something answers, but with the wrong certificate or protocol, or it rejects our certificate.
+        Mismatch = "mismatch",
     }
 }
 

@@ -4,10 +4,9 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-use super::trust::CertificateRefusal;
-
 /// Why connecting, accepting, reading or writing failed: the TLS error if there is one, or else the operating
 /// system's.
+#[must_use]
 pub fn explain(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(error) => explain_tls(error),
@@ -17,19 +16,16 @@ pub fn explain(error: &io::Error) -> String {
 }
 
 /// Whether TLS has failed, and not the connection below it.
+#[must_use]
 pub fn is_tls(error: &io::Error) -> bool {
     error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<Error>)
 }
 
 /// Like [`explain`], for an error of rustls itself.
+#[must_use]
 pub fn explain_tls(error: &Error) -> String {
     match error {
-        Error::InvalidCertificate(CertificateError::Other(other)) => {
-            match other.0.downcast_ref::<CertificateRefusal>() {
-                Some(refusal) => refusal.to_string(),
-                None => other.to_string(),
-            }
-        }
+        Error::InvalidCertificate(CertificateError::Other(refusal)) => refusal.to_string(),
         Error::AlertReceived(alert) => match refused_because(*alert) {
             Some(why) => format!("the peer rejected our certificate: {why}"),
             None => error.to_string(),
@@ -44,7 +40,8 @@ pub fn explain_tls(error: &Error) -> String {
     }
 }
 
-/// The meaning of an alert from the other side (RFC 8446 §6.2). [`CertificateRefusal`] chooses the alerts.
+/// The meaning of an alert from the other side (RFC 8446 §6.2). A member's `CertificateRefusal` chooses
+/// the alerts.
 const fn refused_because(alert: AlertDescription) -> Option<&'static str> {
     match alert {
         AlertDescription::CertificateExpired => Some("it has expired, or one of the clocks is wrong"),

@@ -8,11 +8,7 @@ use axum::http::{StatusCode, Uri};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde_json::{Value, json};
-use sitegate_api::{
-    Aim, Bar, CheckState, Client, Command, CommandRequest, Error, FenceDaemon, FreeReason, LocalState,
-    MembersChange, Progress, RefusalCode, Role, Standby, Standing, StatusQuery, Takeover, TicketFilter, Vote,
-    Wanted,
-};
+use sitegate_api::{Client, Command, CommandRequest, Error, Progress, Role, Standby, StatusQuery};
 use tempfile::TempDir;
 use tokio::net::UnixListener;
 
@@ -93,7 +89,7 @@ async fn a_read_that_is_rate_limited_is_repeated() {
 }
 
 #[tokio::test]
-async fn errors_tell_what_failed() {
+async fn errors_name_the_failed_operation() {
     let missing =
         async |uri: Uri| (StatusCode::NOT_FOUND, Json(json!({"error": uri.path(), "hint": "look"})));
     let (directory, client) =
@@ -104,30 +100,4 @@ async fn errors_tell_what_failed() {
     assert!(matches!(client.members().await, Err(Error::Decode { .. })));
     assert!(matches!(client.with_reply_limit(4).members().await, Err(Error::Incomplete { .. })));
     assert!(matches!(Client::unix(directory.path().join("none")).health().await, Err(Error::Connect { .. })));
-}
-
-#[test]
-fn the_manual_has_every_value() {
-    let manual = include_str!("../../../docs/api.md");
-    let enums = [
-        Aim::KNOWN,
-        Bar::KNOWN,
-        CheckState::KNOWN,
-        Command::KNOWN,
-        FenceDaemon::KNOWN,
-        FreeReason::KNOWN,
-        LocalState::KNOWN,
-        MembersChange::KNOWN,
-        RefusalCode::KNOWN,
-        Role::KNOWN,
-        Standby::KNOWN,
-        Standing::KNOWN,
-        Takeover::KNOWN,
-        TicketFilter::KNOWN,
-        Vote::KNOWN,
-        Wanted::KNOWN,
-    ];
-    for value in enums.concat() {
-        assert!(manual.contains(&format!("`{value}`")), "docs/api.md lacks `{value}`");
-    }
 }

@@ -24,6 +24,7 @@ pub fn member_status(name: &str) -> MemberStatus {
         config_digest: None,
         certificate_days_left: None,
         problem: None,
+        problem_kind: None,
         version: None,
         protocol_version: None,
         addresses: Vec::new(),

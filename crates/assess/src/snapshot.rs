@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn only_attestations_are_told_apart_by_their_request() {
+    fn only_attestations_differ_by_request() {
         for (attested, shared) in [(None, true), (Some(Token(257)), false)] {
             let mut snapshot = Snapshot::new(example::view(), example::now(0));
             let [db, web] = ["db", "web"].map(|name| TicketName::new(name).unwrap());

@@ -82,6 +82,12 @@ pub trait Backend: Send + Sync + 'static {
     /// Finds out whether [`fence`](Self::fence) would work, and fences nothing: `sitegate fence test`.
     fn test(&self, level: &Self::Settings, attempt: Attempt) -> BoxFuture<Found>;
 
+    /// The regular test of a level, if [`Descriptor::is_tested_regularly`](crate::Descriptor::is_tested_regularly).
+    fn review(&self, level: &Self::Settings, attempt: Attempt) -> BoxFuture<Review> {
+        let found = self.test(level, attempt);
+        Box::pin(async { Review { found: found.await, fragile: None } })
+    }
+
     /// Checks the back end's levels against this host. An error refuses a reload. May block for some seconds;
     /// never runs in the daemon's loop.
     fn check(&self, _levels: &[(&LevelSpans, &Self::Settings)], _context: CheckContext<'_>) -> Findings {
@@ -149,6 +155,15 @@ impl TryFrom<Exited> for Health {
             _ => Err(BackendError::Exited(exited)),
         }
     }
+}
+
+/// The result of a level's regular test.
+#[derive(Debug)]
+pub struct Review {
+    /// Whether the level would work now.
+    pub found: Found,
+    /// Why the level may fail after a crash of the service, and the cure.
+    pub fragile: Option<String>,
 }
 
 /// The result of a test by a back end's own helper.

@@ -10,7 +10,7 @@ use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::Name;
 
 use crate::attempt::Attempt;
-use crate::backend::{Backend, Health, Outcome, Presence};
+use crate::backend::{Backend, Health, Outcome, Presence, Review};
 use crate::check::{CheckContext, Findings, LevelSpans, Usage};
 use crate::cluster::{Cluster, ClusterSetup};
 use crate::keys::{Keys, Reported};
@@ -83,6 +83,7 @@ pub trait AnyDriver: Send + Sync {
     fn monitor(&self, attempt: Attempt) -> Outcome<Health>;
     fn fence(&self, attempt: Attempt, machine: &mut dyn Machine) -> Outcome<String>;
     fn test(&self, attempt: Attempt) -> BoxFuture<Found>;
+    fn review(&self, attempt: Attempt) -> BoxFuture<Review>;
     #[doc(hidden)]
     fn settings(&self) -> &dyn Any;
     #[doc(hidden)]
@@ -164,6 +165,10 @@ impl<B: Backend> AnyDriver for Bound<B> {
 
     fn test(&self, attempt: Attempt) -> BoxFuture<Found> {
         self.backend.test(&self.settings, attempt)
+    }
+
+    fn review(&self, attempt: Attempt) -> BoxFuture<Review> {
+        self.backend.review(&self.settings, attempt)
     }
 
     fn settings(&self) -> &dyn Any {

@@ -21,6 +21,8 @@ pub const CRASHED: u8 = 6;
 pub const CHANGING: u8 = 4;
 /// The exit code with which the test of a back end's own helper reports that the level would prove too little.
 pub const UNPROVEN: u8 = 7;
+/// The exit code with which the regular test of a back end's own helper reports [`Review::fragile`](crate::Review::fragile).
+pub const FRAGILE: u8 = 8;
 
 /// An operation on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

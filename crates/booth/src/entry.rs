@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_booth_stumbles_over() {
+    fn entries_that_booth_refuses_are_recognised() {
         for (line, cause) in [
             ("= 5", "no key"),
             ("expire 600", "expected `=` after the key"),

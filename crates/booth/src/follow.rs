@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_with_the_rest_is_refused() {
+    fn inconsistent_change_is_refused() {
         let mut files = files();
         let text = files.fenced.as_ref().unwrap().text().replace("within = \"20s\"", "within = \"90s\"");
         files.fenced = Some(Source::new("fenced.toml", text));

@@ -89,7 +89,7 @@ fn site_of(conf: &Conf) -> usize {
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_line_and_what_to_do() {
+fn errors_have_a_line_and_a_hint() {
     let mut rendered = String::new();
     for (name, text) in files(BROKEN) {
         let error = imported(name, text).expect_err(name);

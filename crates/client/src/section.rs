@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn is_entered_only_with_enough_time_left() {
+    fn section_is_entered_only_with_enough_time_left() {
         let (tell, known) = watch::channel(Known::default());
         let enter = |now| Section::enter(known.clone(), Duration::from_nanos(10), at(now));
         assert_eq!(enter(0).unwrap_err(), NotHeld::Elsewhere);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn says_at_its_end_whether_the_tenure_stood() {
+    fn leaving_a_section_reports_whether_the_lease_held() {
         let (tell, known) = watch::channel(until(Token(7), 100));
         let enter = || Section::enter(known.clone(), Duration::ZERO, at(0)).unwrap();
         assert_eq!(enter().leave_at(at(99)), Ok(()));

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_over_on_either_clock() {
+    fn lease_ends_on_either_clock() {
         let tenure = Tenure { token: Token(1), deadline: Deadline { boot: Boot(100), raw: Raw(50) } };
         assert!(tenure.is_valid(Now { boot: Boot(99), raw: Raw(49) }));
         assert!(!tenure.is_valid(Now { boot: Boot(100), raw: Raw(0) }));

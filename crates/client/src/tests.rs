@@ -72,14 +72,6 @@ impl Drop for Program {
     }
 }
 
-#[test]
-fn the_manual_shows_the_client_in_python_as_it_is_run() {
-    let manual = include_str!("../../../docs/clients.md");
-    let script = include_str!("../examples/watch.py");
-    assert!(manual.contains(&format!("```python\n{script}```\n")), "docs/clients.md shows another watch.py");
-    assert!(script.lines().count() <= 30);
-}
-
 /// The example, which cargo builds before it runs tests unless targets are selected, as with `--lib`.
 fn replicated() -> PathBuf {
     let own = std::env::current_exe().unwrap();
@@ -145,7 +137,7 @@ mod slow {
     use super::*;
 
     #[tokio::test]
-    async fn a_tenure_is_lost_at_its_deadline_though_nobody_says_so() {
+    async fn lease_ends_at_its_deadline_without_an_event() {
         let mut site = FenceSite::new("10s");
         let client = site.connect().await;
         let mut watch = Watch::connect(&site.socket(), db()).await.unwrap();

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong_with_an_address() {
+    fn invalid_address_is_rejected() {
         for (bad, cause) in [
             ("", "\"\" is neither a DNS name nor an IP address"),
             ("-a.example", "\"-a.example\" is neither a DNS name nor an IP address"),

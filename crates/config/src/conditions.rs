@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prerequisite_is_written_as_it_is_shown() {
+    fn prerequisite_round_trips_through_text() {
         for text in [
             "auto replica eq ok",
             "manual checked ne no",
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_pacemaker_would_change_cannot_be_set() {
+    fn attribute_that_pacemaker_would_change_is_rejected() {
         for (name, value) in [("build", "build++"), ("lag", "lag+=5"), ("xmlns", "urn:x")] {
             assert!(check_assignment(name, value).is_err(), "{name} {value}");
         }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_condition_is_rejected() {
         for (text, expected) in [
             ("auto replica ok", "four words"),
             ("sometimes replica eq ok", "`sometimes`"),

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_its_cause() {
+    fn invalid_dependency_is_rejected_with_its_cause() {
         let chain = |key: &str, length: usize, last: &str| {
             let mut text = "[ticket-defaults]\nacquire-after = \"9s\"\n".to_owned();
             (1..length).for_each(|n| writeln!(text, "[ticket.t{n}]\n{key} = \"t{}\"", n + 1).unwrap());

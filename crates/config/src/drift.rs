@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong() {
+    fn invalid_drift_is_rejected() {
         for (bad, cause) in [
             ("0.1%", "\"0.1%\" does not end in ppm"),
             ("ppm", "\"ppm\" is not a whole number of ppm"),

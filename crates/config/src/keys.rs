@@ -93,9 +93,7 @@ pub const TICKET: Table<Terms> = Table {
             "Start this ticket only once these have started, at any site. Not in `[ticket-defaults]`.",
             [], it => it.needs.after => |all| list(all)),
         key!("takeover-limit", "`3`",
-            "After so many takeovers in a row, no site takes over from a lost holder, and a service that dies restarts in \
-            place. A holder that fails again waits before it starts: 10 s, doubling up to 10 min. If it cannot start, \
-            another site may. Any command for the ticket, or an hour held, resets the count.",
+            "How many failovers in a row the ticket may make. See [Repeated failovers](#repeated-failovers).",
             [], it => it.takeover_limit => ToString::to_string),
         key!("manual", "`false`",
             "Make it a [manual ticket](operations.md#run-without-an-arbitrator). Of the keys above, only `prerequisites` \

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepts_what_issue_2_names() {
+    fn valid_names_are_accepted() {
         for good in ["a", "paris-2", "A.b_c", &"x".repeat(63)] {
             assert_eq!(good.parse::<MemberName>().unwrap().as_str(), good);
         }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong_with_a_name() {
+    fn invalid_name_is_rejected() {
         for (bad, cause) in [
             ("", "the name of a member is empty"),
             ("a b", "invalid character ` ` in the name of a member"),

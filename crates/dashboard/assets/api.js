@@ -1,4 +1,4 @@
-// Requests to the dashboard's server (src/routes.rs). The types are the fields of docs/api.md that the page uses.
+// Requests to the dashboard's server (src/routes.rs). The types are the fields of docs/openapi.json that the page uses.
 
 /**
  * @typedef {{id: string, severity: string, ticket: ?string, member: ?string, started_at: string, text: string, runbook: string,

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use sitegate_api::ErrorBody;
+use sitegate_host::message::headline;
 
 /// Why a request was not served.
 #[derive(Clone, Debug)]
@@ -44,6 +45,7 @@ impl IntoResponse for RequestError {
 pub(crate) fn describe(error: &sitegate_api::Error) -> String {
     let Some(cause) = error.source().map(ToString::to_string) else { return error.to_string() };
     // The connectors of the command line fail with a whole message, and a hint in further lines.
-    let cause = cause.lines().next().unwrap_or_default();
-    cause.strip_prefix("error: ").map_or_else(|| format!("{error}: {cause}"), str::to_owned)
+    let is_whole =
+        matches!(error, sitegate_api::Error::Connect { source, .. } if !source.is::<std::io::Error>());
+    if is_whole { headline(&cause).to_owned() } else { format!("{error}: {}", headline(&cause)) }
 }

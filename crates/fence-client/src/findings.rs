@@ -84,6 +84,8 @@ pub enum Kind {
     PlanWouldFail,
     /// The resource could outlive its fence, or start without its ticket.
     Unproven,
+    /// A crash of the service could make its plan go on to the level that resets the host.
+    Fragile,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_token_of_a_test_is_no_tenures() {
+    fn token_of_a_test_is_rejected() {
         assert_eq!(TokenGate::new().admit(Token(0)).map(|admitted| admitted.token()), Err(Refused::NoTenure));
         assert_eq!(
             TokenGate::restored(Token(1)).admit(Token(0)).map(|admitted| admitted.token()),
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn in_all_runs_of_five_events_no_write_lies_behind_one_under_a_greater_token() {
+    fn no_write_follows_one_with_a_greater_token() {
         assert_eq!(disorder(&Store::default(), 5, |_, _| true), None);
     }
 

@@ -1,4 +1,4 @@
-//! Requests, replies and events: one JSON object a line, in each direction. `docs/api.md` shows them as a
+//! Requests, replies and events: one JSON object a line, in each direction. `docs/dev/fence-socket.md` shows them as a
 //! shell script would write them.
 
 use std::collections::BTreeMap;

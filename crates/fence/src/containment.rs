@@ -493,7 +493,7 @@ mod tests {
         use super::*;
 
         #[tokio::test]
-        async fn a_kill_of_all_waits_for_what_is_just_being_started() {
+        async fn kill_waits_for_a_process_that_is_being_started() {
             let dir = tempfile::tempdir().unwrap();
             let tree = Containment::set_up(&ContainmentChoice::Tree, dir.path(), dir.path()).unwrap();
             let [db, web] = ["db", "web"].map(|name| Name::new(name).unwrap());

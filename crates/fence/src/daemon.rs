@@ -199,8 +199,8 @@ fn take_completions(core: &mut Core, done: &mut mpsc::Receiver<Completion>) {
 /// Opens the socket, and returns its access control. A failure ends the start, unless a resource is armed or
 /// being fenced: fencing it without clients is better than not running.
 async fn begin_to_listen(core: &Core, to: mpsc::Sender<FromClient>) -> Result<Access, DaemonError> {
-    let (access, gate) = Access::new(&core.plans.config);
-    let made = socket::listen::start(core.plans.config.socket.clone(), gate, to)?;
+    let (access, rules) = Access::new(&core.plans.config);
+    let made = socket::listen::start(core.plans.config.socket.clone(), rules, to)?;
     match made.await.unwrap_or(Err(DaemonError::Gone("the thread that serves clients"))) {
         Ok(()) => {}
         Err(error) if core.is_idle() => return Err(error),

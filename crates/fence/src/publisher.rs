@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_could_not_be_published_is_published_with_the_next() {
+    async fn failed_publication_is_included_in_the_next() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(leases::FILE_NAME);
         fs::create_dir(&path).unwrap();

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tells_of_what_is_durable() {
+    async fn durable_records_are_reported() {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::begin(dir.path(), &Loaded::empty(), "this boot").unwrap();
         let mut store = Store::start(Ok(journal), dir.path().into()).unwrap();

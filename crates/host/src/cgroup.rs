@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_empty_only_if_the_kernel_says_so() {
+    fn group_is_empty_only_if_the_kernel_confirms_it() {
         let dir = tempfile::tempdir().unwrap();
         for (events, populated) in [("populated 0\nfrozen 0\n", false), ("populated 1\n", true), ("", true)] {
             fs::write(dir.path().join("cgroup.events"), events).unwrap();

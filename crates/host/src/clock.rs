@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn does_not_oversleep_under_the_strongest_slew() {
+    fn alarm_is_not_late_under_the_strongest_slew() {
         for rest in [2 * RAW_AIM_NS, NS_PER_S, 3600 * NS_PER_S] {
             // The boot clock advances by 899 ns for every 1000 of the raw clock.
             assert!(sleep_for(rest) * 1000 / 899 <= rest, "{rest}");

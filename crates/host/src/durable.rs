@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_its_owner_could_read_stays_so() {
+    fn private_file_stays_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("own");
         assert!(rewrite(&path, b"new").is_err());

@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_named_is_counted() {
+    fn omitted_items_are_counted() {
         assert_eq!(few(["a"].iter()), "a");
         assert_eq!(few(["a", "b", "c"].iter()), "a, b, c");
         assert_eq!(few(["a", "b", "c", "d", "e"].iter()), "a, b, c and 2 more");

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn every_line_has_its_priority_and_all_that_was_said() {
+    fn every_line_has_its_priority_and_all_fields() {
         let written = Written::default();
         let to = written.clone();
         let layer = fmt::layer().with_writer(move || to.clone()).with_ansi(false).event_format(JournalLines);

@@ -15,6 +15,7 @@ pub mod journald;
 pub mod keys;
 pub mod lock;
 pub mod log;
+pub mod message;
 pub mod modes;
 pub mod output;
 pub mod process;

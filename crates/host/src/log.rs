@@ -295,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_that_hangs_holds_up_nobody() {
+    fn blocked_log_delays_no_caller() {
         let (read, write) = io::pipe().unwrap();
         let lines = Lines::start(write, LogFormat::Journald).unwrap();
         let progress = Arc::clone(&lines.progress);

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_takes_more_room_when_it_is_made_printable_counts_as_that() {
+    async fn output_limit_counts_escaped_bytes() {
         let line = [b"\x01".repeat(1000), b"\n".to_vec()].concat();
         let printed = "\\u{1}".repeat(1000).len() as u64 + 1 + LINE_OVERHEAD_BYTES;
         let mut collector = Collector::new("db", "/bin/flood");

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reused_pid_is_somebody_else() {
+    fn reused_pid_is_another_process() {
         let mut me = stat(i32::try_from(std::process::id()).unwrap()).unwrap().process;
         assert!(hold(me).unwrap().is_some());
         me.started += 1;

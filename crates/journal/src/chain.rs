@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_api_gives_is_checked_where_it_follows() {
+    fn partial_chain_is_checked_where_entries_are_consecutive() {
         let entries: Vec<Entry> =
             journal().iter().filter_map(|line| serde_json::from_str(line).ok()).collect();
         let follow = |entries: &[Entry]| {

@@ -14,7 +14,7 @@ mod vote;
 pub use detail::{
     Acquiring, Armed, Ballot, Changes, Command, Count, Drilled, EpochDetail, Failed, Fence, FenceLevel, Gap,
     GivingUp, Holders, Intent, Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process,
-    Receipt, RecoveryPeers, Silence, TokenDetail, Until, Wanted,
+    Receipt, RecoveryPeers, Silence, Stop, TokenDetail, Until, Wanted,
 };
 pub use formation::{Configured, ListedMember, MemberList, MemberState};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
@@ -89,8 +89,8 @@ contents! {
     // Entries about a process.
     /// The first entry of a process, with the context that `verify` needs for the rest.
     "started" Started(Process),
-    /// The last entry of a process that has stopped cleanly.
-    "stopped" Stopped(Nothing),
+    /// The last entry of a process that has exited by itself.
+    "stopped" Stopped(Stop),
     /// Another configuration is in force.
     "reloaded" Reloaded(Changes),
     /// This machine was paused, or put back in time.

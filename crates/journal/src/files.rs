@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_a_later_format_is_left_as_it_is() {
+    fn file_of_a_later_format_is_unchanged() {
         let directory = tempfile::tempdir().unwrap();
         fill(&mut Files::open(directory.path()).unwrap(), 3, 10);
         let path = list(directory.path()).unwrap().pop().unwrap();
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn is_bounded_and_still_holds_together() {
+    fn rotation_bounds_the_size_and_keeps_the_chain() {
         let directory = tempfile::tempdir().unwrap();
         let padding = 200_000;
         let per_file = FILE_BYTES_MAX / padding as u64 + 1;
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_ours_stays() {
+    fn foreign_files_are_kept() {
         let directory = tempfile::tempdir().unwrap();
         let foreign = directory.path().join("000000000007.jsonl");
         fs::write(&foreign, "garbage\n").unwrap();

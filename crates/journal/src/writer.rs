@@ -172,7 +172,7 @@ mod tests {
     use crate::content::Nothing;
 
     #[test]
-    fn a_gap_is_told_of_once_there_is_room() {
+    fn lost_entries_are_recorded_once_there_is_room() {
         let (work, mut queue) = channel(1);
         let journal = Journal {
             directory: Path::new("/nowhere").into(),
@@ -197,10 +197,12 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_the_end_of_a_rush_keeps_its_place_and_is_there_at_the_end() {
+    fn entry_deferred_by_a_burst_keeps_its_order() {
         let directory = tempfile::tempdir().unwrap();
         let journal = Journal::open(directory.path()).unwrap();
-        for (count, content) in [(RUSH_MIN, Content::Voting(Nothing {})), (1, Content::Stopped(Nothing {}))] {
+        for (count, content) in
+            [(RUSH_MIN, Content::Voting(Nothing {})), (1, Content::Stopped(crate::content::Stop::default()))]
+        {
             let drafts = vec![Draft::new(String::new(), content); count];
             assert_eq!(journal.write(drafts, Moment::new(Now::default())), 0);
         }

@@ -133,7 +133,7 @@ fn all() -> Vec<Content> {
     );
     all.extend(
         [
-            Content::Stopped,
+            |_| Content::Stopped(sitegate_journal::content::Stop::default()),
             Content::CheckFailed,
             Content::Flapping,
             |_| Content::CheckFailedTooOften(Failed { why: None, running_at_ns: None }),
@@ -256,7 +256,7 @@ fn every_kind_is_written_as_ever() {
 }
 
 #[test]
-fn what_was_written_is_read() {
+fn every_kind_round_trips() {
     assert_eq!(verify(GOLDEN.lines()), Ok(all().len() as u64));
     let entries = GOLDEN.lines().skip(1).map(|line| serde_json::from_str::<Entry>(line).unwrap());
     for (entry, content) in entries.zip(all()) {
@@ -265,7 +265,7 @@ fn what_was_written_is_read() {
 }
 
 #[test]
-fn what_is_of_another_version_reads_as_such() {
+fn entry_of_another_version_is_recognised() {
     assert_eq!(Content::read("held-upside-down", &json!({})), Err(Unread::Kind));
     let shape = |kind, detail: Value| matches!(Content::read(kind, &detail), Err(Unread::Shape(_)));
     assert!(shape("acquired", json!({ "tokens": 257 })));

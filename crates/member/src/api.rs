@@ -11,6 +11,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use sitegate_api::{ROLL_PATH, ReloadAnswer};
+use sitegate_host::message::printed;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -158,7 +159,7 @@ async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<ReloadAnswer>,
             Ok(axum::Json(ReloadAnswer { reloaded, outdated }))
         }
         Ok(Ok(Err(ReloadRefused(why)))) => {
-            Err(ApiError::unprocessable(why, "nothing was changed; fix the files and reload again"))
+            Err(ApiError::unprocessable(printed(why), "nothing was changed; fix the files and reload again"))
         }
         Ok(Err(_)) => Err(gone()),
         Err(_elapsed) => Err(ApiError::unavailable(
@@ -176,10 +177,10 @@ async fn nothing_there(request: Request) -> ApiError {
     if path.starts_with("/v1/fence/") {
         return ApiError::not_found("an arbitrator has no fence daemon".into(), "ask a site");
     }
-    ApiError::not_found(format!("there is no {path}"), "docs/api.md lists the routes")
+    ApiError::not_found(format!("there is no {path}"), "docs/openapi.json lists the routes")
 }
 
 async fn wrong_method(request: Request) -> ApiError {
     let text = format!("{} does not support {}", request.uri().path(), request.method());
-    ApiError::method_not_allowed(text, "docs/api.md lists the routes")
+    ApiError::method_not_allowed(text, "docs/openapi.json lists the routes")
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use sitegate_config::directory_of;
+use sitegate_host::message::printed;
 use sitegate_host::{errln, outln};
 
 use crate::tls::MemberTls;
@@ -51,7 +52,7 @@ pub fn start(program: &Program, words: impl IntoIterator<Item = OsString>) -> Ex
         }
     };
     done.unwrap_or_else(|failure| {
-        errln!("{}", failure.text);
+        errln!("{}", printed(failure.text));
         failure.exit
     })
 }

@@ -15,7 +15,6 @@ mod call;
 mod callers;
 mod certificate;
 mod credentials;
-mod explain;
 mod files;
 mod live;
 mod member;
@@ -33,12 +32,12 @@ pub use certificate::{
     subject_of, validity_of,
 };
 pub use credentials::Credentials;
-pub use explain::{explain, explain_tls, is_tls};
 pub use live::LiveTls;
 pub use member::MemberTls;
 pub use principal::{Principal, Subject};
 pub use refused::with_refusal;
 pub use service::Service;
+pub use sitegate_api::tls_errors::{explain, explain_tls, is_tls};
 pub use trust::{CertificateRefusal, Peer, Role};
 
 /// The identity at the other end of a connection that [`Credentials`] have accepted.

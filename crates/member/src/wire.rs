@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_too_long_comes_in_parts() {
+    async fn oversized_frame_is_split() {
         let name = |i: usize| TicketName::new(&format!("{i:063}")).unwrap();
         let body = |i: usize| Body::ListAsk { seq: None, after: Some(name(i)) };
         let frame = frame((0..40_000).map(body).collect());
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_cut_short_is_no_message() {
+    async fn truncated_message_is_rejected() {
         let message = &packets(Boot(1), frame(vec![Body::Heartbeat { seq: 1 }]))[0];
         assert_eq!(read_all(message).await.unwrap().len(), 1);
         for length in 1..message.len() {
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lies_and_garbage_are_told_apart() {
+    async fn wrong_lengths_and_garbage_are_distinguished() {
         let huge = u32::MAX.to_be_bytes();
         assert!(matches!(read_all(&huge).await, Err(WireError::TooLong { .. })));
         let garbage = with_length(&[0xff; 64]);

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_what_is_read() {
+    fn attributes_round_trip() {
         let strange = attributes_of([("a", "a \"b\" <c> & 'd' &amp;"), ("b", "\u{1}\u{ffff}"), ("c", " ")]);
         let written = merged(&strange, &attributes_of([])).unwrap();
         assert_eq!(
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_any_more_is_left_empty() {
+    fn deleted_attribute_is_left_empty() {
         let there = attributes_of([("lag", "3"), ("replica", "ok")]);
         assert_eq!(
             merged(&attributes_of([("lag", "4")]), &there),
@@ -160,13 +160,13 @@ mod tests {
     }
 
     #[test]
-    fn what_pacemaker_would_evaluate_is_not_written() {
+    fn value_that_pacemaker_would_evaluate_is_not_written() {
         let wanted = attributes_of([("build", "build++"), ("lag", "lag+=5"), ("xmlns", "urn:x")]);
         assert_eq!(merged(&wanted, &attributes_of([("lag", "3")])), Some(attributes_of([("lag", "")])));
     }
 
     #[test]
-    fn no_name_grants_anything() {
+    fn no_attribute_name_can_grant_the_ticket() {
         let bad = attributes_of([("granted", "true"), ("x granted", "true"), ("x=\"\" granted", "true")]);
         assert_eq!(merged(&bad, &attributes_of([])), None);
         assert_eq!(

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_name_of_the_formation() {
+    fn cfg_name_is_the_formations_name() {
         let directory = tempfile::tempdir().unwrap();
         let fenced = directory.path().join("fenced.toml");
         assert_eq!(cfg_name(&fenced), "sitegate");

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_touches_a_later_tenure_and_no_grant_follows_its_revoke() {
+    fn changes_spare_later_tokens_and_no_grant_follows_its_revoke() {
         let state = |token, revoked| TicketState { granted: true, token, revoked, ..TicketState::default() };
         for (what, mine, state, overtaken) in [
             (What::Revoke, 7, state(Some(7), None), false),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_forgotten_is_granted_again() {
+    fn only_a_ticket_that_the_cib_has_lost_is_granted_again() {
         let What::Grant { owner, node, expires, gates, .. } = grant() else { unreachable!() };
         let again = change("a", 7, What::Grant { owner, node, expires, gates, again: true });
         let blank = TicketState { armed: [("paris2".to_owned(), 7)].into(), ..TicketState::default() };

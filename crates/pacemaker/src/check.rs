@@ -229,7 +229,7 @@ mod tests {
     use crate::fixture::CIB;
 
     #[test]
-    fn says_what_keeps_a_ticket_from_gating() {
+    fn ineffective_constraints_are_reported() {
         let (cib, stops) = Cib::parse_with(CIB, Stops::new).unwrap();
         let found = |ticket: &str| of_ticket(&cib, &Name::new(ticket).unwrap());
         let slow = |level| too_slow(&cib, &stops, &Name::new("U").unwrap(), Duration::from_secs(level));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn warns_of_what_would_fail_a_fence() {
+    fn settings_that_would_fail_a_fence_are_reported() {
         for (from, to, warning) in [
             ("rsc=\"mytag\"", "rsc=\"gone\"", "cannot tell what constraint s3 gates"),
             ("rsc=\"mytag\"", "rsc=\"mytag\" rsc-role=\"Promoted\"", "not promotable"),

@@ -305,7 +305,7 @@ mod tests {
     use crate::fixture::CIB;
 
     #[test]
-    fn reads_what_pacemaker_2_1_5_writes() {
+    fn cib_of_pacemaker_2_1_5_is_parsed() {
         let cib = Cib::parse(CIB).unwrap();
         assert!(cib.has_quorum && cib.fencing_disabled_by.is_some());
         assert_eq!(cib.dc.as_deref(), Some("paris1"));

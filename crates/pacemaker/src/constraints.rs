@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use roxmltree::Node;
 
-use crate::gates::{Gate, Gates};
+use crate::gates::{GatedState, Gates};
 use crate::index::{Index, children};
 
 /// A constraint that names a ticket.
@@ -60,7 +60,8 @@ fn constraint(index: &Index<'_, '_>, element: Node<'_, '_>, gates: &mut Gates) -
     if named.is_empty() {
         found.unresolved.get_or_insert_with(|| "it names no resource".to_owned());
     }
-    let promoted_only = !named.is_empty() && named.iter().all(|(_, role)| gate(*role) == Gate::Promoted);
+    let promoted_only =
+        !named.is_empty() && named.iter().all(|(_, role)| gate(*role) == GatedState::Promoted);
     let policy = element.attribute("loss-policy").unwrap_or(if promoted_only { "demote" } else { "stop" });
     found.loss_policy = policy.to_ascii_lowercase();
     for (id, role) in named {
@@ -145,13 +146,13 @@ fn ineffective(index: &Index<'_, '_>, id: &str, role: Option<&str>, policy: &str
 ///
 /// # Errors
 /// `id`, or a member of the tag `id`, stands for no resource. The other members are added nevertheless.
-fn expand(index: &Index<'_, '_>, id: &str, gate: Gate, into: &mut Gates) -> Result<(), String> {
+fn expand(index: &Index<'_, '_>, id: &str, gate: GatedState, into: &mut Gates) -> Result<(), String> {
     let mut expanded = Ok(());
     for id in index.untagged(id) {
         let primitives = index.primitives(id);
         primitives.iter().filter_map(|node| node.attribute("id")).for_each(|id| into.gate(id, gate));
         // A bundle's containers may keep running if only the promoted role needs the ticket.
-        if gate == Gate::Running && index.get("bundle", id).is_some() {
+        if gate == GatedState::Running && index.get("bundle", id).is_some() {
             into.bundles.insert(id.to_owned());
         } else if primitives.is_empty() {
             expanded = Err(format!("{id} matches no resource"));
@@ -178,17 +179,17 @@ pub(crate) fn waiting(index: &Index<'_, '_>) -> Gates {
         for id in location.attribute("rsc").into_iter().chain(in_sets.filter_map(|node| node.attribute("id")))
         {
             // A resource that cannot be resolved does not count as waiting, which is the safe side.
-            let _ = expand(index, id, Gate::Running, &mut waiting);
+            let _ = expand(index, id, GatedState::Running, &mut waiting);
         }
     }
     waiting
 }
 
 /// The gate for a constraint's role. With any role but the promoted one, the resource must not run at all.
-fn gate(role: Option<&str>) -> Gate {
+fn gate(role: Option<&str>) -> GatedState {
     match role {
-        Some("Promoted" | "Master") => Gate::Promoted,
-        _ => Gate::Running,
+        Some("Promoted" | "Master") => GatedState::Promoted,
+        _ => GatedState::Running,
     }
 }
 
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_a_node_that_keeps_deadlines_is_known_by_its_rule() {
+    fn readiness_constraint_is_recognised_by_its_rule() {
         let location = |rsc: &str, score: &str| {
             format!(
                 "<rsc_location id='l-{rsc}' rsc='{rsc}'><rule id='r-{rsc}' score='{score}'>\
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_pacemaker_would_leave_running_is_noticed() {
+    fn unenforced_constraint_is_detected() {
         for (attributes, content, why) in [
             ("", "<resource_set id-ref='first'/>", "skips"),
             ("", "<resource_set id-ref='tagged'/>", "included with id-ref"),

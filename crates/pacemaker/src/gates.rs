@@ -5,7 +5,7 @@ use std::fmt;
 
 /// The state of a resource that needs the ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Gate {
+pub(crate) enum GatedState {
     /// Without the ticket, the resource may run, but must not be promoted.
     Promoted,
     /// Without the ticket, the resource must not run at all.
@@ -15,7 +15,7 @@ pub(crate) enum Gate {
 /// The resources that a ticket gates: primitives, and bundles, whose containers are named after them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Gates {
-    pub(crate) primitives: BTreeMap<String, Gate>,
+    pub(crate) primitives: BTreeMap<String, GatedState>,
     pub(crate) bundles: BTreeSet<String>,
 }
 
@@ -27,10 +27,10 @@ const PROMOTED: &str = ":promoted";
 impl Gates {
     /// Whether a resource is gated, by its id in the history or in status: those of clones may have `:N` at
     /// their end.
-    pub(crate) fn of(&self, id: &str) -> Option<Gate> {
+    pub(crate) fn of(&self, id: &str) -> Option<GatedState> {
         let id = primitive_of(id);
         let contains = |bundle: &String| id.strip_prefix(bundle.as_str()).is_some_and(is_of_bundle);
-        let in_bundle = self.bundles.iter().any(contains).then_some(Gate::Running);
+        let in_bundle = self.bundles.iter().any(contains).then_some(GatedState::Running);
         in_bundle.or_else(|| self.primitives.get(id).copied())
     }
 
@@ -46,7 +46,7 @@ impl Gates {
         self.bundles.extend(other.bundles.iter().cloned());
     }
 
-    pub(crate) fn gate(&mut self, id: &str, gate: Gate) {
+    pub(crate) fn gate(&mut self, id: &str, gate: GatedState) {
         let known = self.primitives.entry(id.to_owned()).or_insert(gate);
         *known = gate.max(*known);
     }
@@ -58,9 +58,9 @@ impl Gates {
             if let Some(bundle) = word.strip_prefix(BUNDLE) {
                 gates.bundles.insert(bundle.to_owned());
             } else if let Some(id) = word.strip_suffix(PROMOTED) {
-                gates.gate(id, Gate::Promoted);
+                gates.gate(id, GatedState::Promoted);
             } else {
-                gates.gate(word, Gate::Running);
+                gates.gate(word, GatedState::Running);
             }
         }
         gates
@@ -85,8 +85,8 @@ impl fmt::Display for Gates {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bundles = self.bundles.iter().map(|id| format!("{BUNDLE}{id}"));
         let primitives = self.primitives.iter().map(|(id, gate)| match gate {
-            Gate::Running => id.clone(),
-            Gate::Promoted => format!("{id}{PROMOTED}"),
+            GatedState::Running => id.clone(),
+            GatedState::Promoted => format!("{id}{PROMOTED}"),
         });
         f.write_str(&bundles.chain(primitives).collect::<Vec<_>>().join(" "))
     }
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn the_stricter_gate_counts() {
         let mut gates = Gates::parse("db:promoted web");
-        assert_eq!(gates.of("db"), Some(Gate::Promoted));
+        assert_eq!(gates.of("db"), Some(GatedState::Promoted));
         gates.join(&Gates::parse("db cache:promoted"));
         assert_eq!(gates, Gates::parse("cache:promoted db web"));
     }

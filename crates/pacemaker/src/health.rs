@@ -63,7 +63,7 @@ mod tests {
     use crate::fixture::stopped;
 
     #[test]
-    fn only_what_pacemaker_does_not_recover_is_down() {
+    fn resource_is_down_only_if_pacemaker_does_not_recover_it() {
         let (mut view, _) = stopped();
         let of = |view: &View| health(view, &Name::new("T").unwrap(), Token(7));
         view.cib

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::agents::Agent;
 use crate::error::ProbeError;
-use crate::gates::{Gate, Gates, primitive_of};
+use crate::gates::{GatedState, Gates, primitive_of};
 use crate::tools::Tools;
 use crate::view::{Resource, View};
 
@@ -32,7 +32,7 @@ pub(crate) async fn probe_all(tools: &Tools, view: &View, gates: &Gates) -> Resu
             Some(agent @ (Agent::Script | Agent::Service(_))) => {
                 match (tools.run("crm_resource", &["--force-check", "-r", id], "").await?.code, agent) {
                     (Some(UNSUPPORTED), Agent::Service(unit)) => probe_unit(tools, id, unit).await?,
-                    (Some(0), _) if gate == Gate::Promoted => {}
+                    (Some(0), _) if gate == GatedState::Promoted => {}
                     (code, _) => is_down(id, code)?,
                 }
             }

@@ -8,7 +8,7 @@ use sitegate_mutant::planted;
 
 use crate::cib::NodeState;
 use crate::error::Unproven;
-use crate::gates::{Gate, Gates, primitive_of};
+use crate::gates::{GatedState, Gates, primitive_of};
 use crate::view::{Resource, View};
 
 /// The nodes on which nothing may run.
@@ -149,7 +149,7 @@ fn is_stopped(
     let elsewhere = !resource.on.is_empty() && !resource.on.iter().any(in_scope);
     let stopped = !resource.active && resource.on.is_empty() && resource.role == "Stopped";
     // After a failed demotion, the resource is shown as unpromoted too.
-    let demoted = gate == Gate::Promoted
+    let demoted = gate == GatedState::Promoted
         && matches!(resource.role.as_str(), "Unpromoted" | "Slave")
         && !resource.failed
         && !resource.blocked;
@@ -167,9 +167,9 @@ pub(crate) fn is_unwatched(view: &View, gates: &Gates) -> bool {
 /// Whether a resource is in a state that needs its ticket.
 pub(crate) fn runs(resource: &Resource, gates: &Gates) -> bool {
     gates.of(&resource.id).is_some_and(|gate| match gate {
-        Gate::Running => resource.active,
+        GatedState::Running => resource.active,
         // An unknown role may be a promoted one.
-        Gate::Promoted => {
+        GatedState::Promoted => {
             resource.active
                 && !matches!(
                     resource.role.as_str(),
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_as_unpromoted_after_a_failure_may_still_be_promoted() {
+    fn failed_resource_shown_as_unpromoted_is_no_proof() {
         let (mut view, _) = stopped();
         let gates = Gates::parse("db:promoted");
         let db = &mut view.resources[0];
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_status_omits_or_names_strangely_is_not_stopped() {
+    fn omitted_or_unknown_state_is_no_proof() {
         assert!(cluster(|view| view.resources[0].role = "Unknown".to_owned()).contains("db is Unknown"));
         assert_eq!(cluster(|view| view.resources.clear()), "");
         let running = cluster(|view| {

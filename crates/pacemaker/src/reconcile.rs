@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_granted_and_not_open_here_is_taken_back() {
+    fn grant_without_a_lease_is_revoked() {
         let state = |token, revoked| TicketState { granted: true, token, revoked, ..TicketState::default() };
         let states = Tickets::from([
             ("held".to_owned(), state(Some(7), Some(5))),
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(taken(&known, &Tickets::from([("T".to_owned(), older)])), []);
     }
     #[test]
-    fn what_the_cib_has_forgotten_is_known_here() {
+    fn grant_lost_by_the_cib_is_detected() {
         let known = Known {
             tickets: ["gone", "blank", "held", "by-hand"].map(|ticket| (name(ticket), name(ticket))).into(),
             open: ["gone", "blank", "held", "by-hand"].map(|resource| (name(resource), Token(7))).into(),

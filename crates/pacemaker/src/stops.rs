@@ -8,7 +8,7 @@ use jiff::{Span, SpanRelativeTo};
 use roxmltree::Node;
 
 use crate::constraints::Gated;
-use crate::gates::Gate;
+use crate::gates::GatedState;
 use crate::index::{Index, children, is_true};
 
 /// The timeout of an operation that has none, or an invalid one.
@@ -46,9 +46,9 @@ impl Stops {
     /// The resource that takes longest when the ticket is lost.
     pub(crate) fn slowest<'g>(&self, Gated { gates, constraints }: &'g Gated) -> Option<(Duration, &'g str)> {
         let demotes = constraints.iter().all(|constraint| constraint.loss_policy == "demote");
-        let bundles = gates.bundles.iter().map(|id| (id, &Gate::Running));
+        let bundles = gates.bundles.iter().map(|id| (id, &GatedState::Running));
         let times = gates.primitives.iter().chain(bundles).filter_map(|(id, gate)| {
-            let times = if demotes && *gate == Gate::Promoted { &self.demote } else { &self.stop };
+            let times = if demotes && *gate == GatedState::Promoted { &self.demote } else { &self.stop };
             Some((*times.get(id)?, id.as_str()))
         });
         times.max()
@@ -222,7 +222,7 @@ mod tests {
         "<operations id='ops'><op name='stop' timeout='90'/><op name='demote' timeout='7'/></operations>";
 
     #[test]
-    fn a_timeout_is_found_wherever_it_is_written() {
+    fn stop_timeout_is_found_in_every_location() {
         let defaults = |rule| {
             format!(
                 "<op_defaults><meta_attributes>{rule}<nvpair id='n' name='timeout' value='600'/></meta_attributes></op_defaults>"
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stops_in_turn_adds_up() {
+    fn sequential_stop_timeouts_add_up() {
         let slow = format!("<primitive id='a'>{OPS}</primitive>");
         assert_eq!(seconds(&format!("<group id='x'>{slow}<primitive id='b'/></group>"), "", ""), 110);
         assert_eq!(

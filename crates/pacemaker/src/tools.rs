@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tool_that_fails_says_why() {
+    async fn failing_tool_reports_its_cause() {
         assert_eq!(tickets("exit 105").await.unwrap(), Tickets::new());
         assert!(tickets("echo '<tickets>'").await.is_err());
         let refused =

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_hangs_holds_up_nobody_unless_there_are_too_many() {
+    async fn hung_calls_block_others_only_beyond_the_limit() {
         let turns = Turns::new(2);
         let (done, mut told) = unbounded_channel();
         turns.take(pending()).await;

@@ -207,7 +207,7 @@ mod tests {
     use crate::fixture::STATUS;
 
     #[test]
-    fn reads_what_crm_mon_2_1_5_writes() {
+    fn output_of_crm_mon_2_1_5_is_parsed() {
         let (members, resources) = parse(STATUS).unwrap();
         assert!(members.iter().all(|member| member.online && !member.unclean && !member.pending));
         let promoted: Vec<&Resource> =

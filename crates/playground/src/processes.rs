@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn sees_what_bears_the_mark_and_kills_it() {
+    fn marked_processes_are_found_and_killed() {
         let root = tempfile::tempdir().unwrap();
         let mut child = std::process::Command::new("sleep")
             .arg("60")

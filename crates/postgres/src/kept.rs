@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_so_many_directories_are_kept() {
+    fn kept_directories_are_limited() {
         let parent = tempfile::tempdir().unwrap();
         let main = parent.path().join("main");
         for name in ["main", "main.stale", "main2.diverged-1", "main.diverged-2", "main.diverged-1"] {

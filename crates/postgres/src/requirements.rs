@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn manual_sets_what_the_defaults_lack() {
+    async fn manual_sets_every_required_setting() {
         let default = async |name: &str| {
             Ok(match name {
                 "max_wal_senders" | "max_replication_slots" => "10",

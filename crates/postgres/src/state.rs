@@ -25,7 +25,7 @@ pub(crate) const RECOVERY_SIGNAL: &str = "recovery.signal";
 
 /// Permits the server to be primary. It exists from before the promotion until no process is left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Gate {
+pub(crate) struct PrimaryPermit {
     pub(crate) token: u64,
     /// The data directory's id, so that the fence need not touch the data's disk, which may hang.
     pub(crate) directory: DirectoryId,
@@ -99,14 +99,14 @@ impl State {
         Ok(files::set_flag(&self.durable_file(name), false)?)
     }
 
-    pub(crate) fn gate(&self) -> Result<Option<Gate>> {
+    pub(crate) fn gate(&self) -> Result<Option<PrimaryPermit>> {
         self.read(GATE)
     }
 
     pub(crate) fn open_gate(&self, token: u64) -> Result<()> {
         self.write(
             GATE,
-            &Gate { token, directory: DirectoryId::of(&self.data_dir)?.ok_or(Error::NotRunning)? },
+            &PrimaryPermit { token, directory: DirectoryId::of(&self.data_dir)?.ok_or(Error::NotRunning)? },
         )
     }
 

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_differs_from_everything_and_is_no_number() {
+    fn unset_attribute_is_unequal_and_not_numeric() {
         let met = |comparison| needs(comparison, "5", None).is_met(None, None);
         assert!(met(Comparison::NotEqual));
         assert!(![Comparison::Equal, Comparison::Less, Comparison::Greater].into_iter().any(met));
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_for_so_many() {
+    fn attributes_are_limited_in_size() {
         let mut all = Attributes::default();
         let change = |name: usize, value: Option<&str>| Change {
             name: name.to_string(),

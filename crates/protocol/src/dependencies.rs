@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cycle_is_named_without_what_only_depends_on_it() {
+    fn cycle_is_named_without_its_dependents() {
         let tickets = [needs("a", None, &["b"]), needs("b", Some("c"), &["ok"]), needs("c", None, &["b"])];
         assert_eq!(Dependencies::new(tickets), Err(Cycle([name("b"), name("c")].into())));
         assert_eq!(Dependencies::new([needs("a", Some("a"), &[])]), Err(Cycle([name("a")].into())));

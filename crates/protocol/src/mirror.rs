@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_renews_what_its_digest_covers_and_nothing_that_came_later() {
+    fn ack_renews_only_leases_in_its_digest() {
         let mut mirror = Mirror::new(NONCE);
         mirror.change([(name("a"), Some(b(1)))], false);
         mirror.change([(name("b"), Some(b(1)))], false);
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acked_stays_so_however_much_changes_before_the_next_ack() {
+    fn acked_leases_survive_changes_before_the_next_ack() {
         let mut mirror = Mirror::new(NONCE);
         mirror.change([(name("a"), Some(b(1)))], false);
         assert!(mirror.ack(digest(&[("a", 1)]), at(10)));
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_renews_what_it_shows_even_if_the_listing_is_torn() {
+    fn page_renews_its_leases_even_in_a_torn_listing() {
         let mut mirror = Mirror::new(NONCE);
         mirror.begin_listing();
         assert_eq!(mirror.page(page(&[("a", 1)], digest(&[("b", 1)])), Some(at(10))), Listed::Torn);

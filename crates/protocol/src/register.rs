@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_learnt_below_a_promise_is_no_vote() {
+    fn value_learnt_below_a_promise_is_no_vote() {
         let mut register = Register::default();
         register.promise(B2).unwrap();
         assert!(register.learn(B1, &value()));

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_takes_as_long_as_the_recent_speed_says() {
+    fn backlog_time_follows_the_recent_speed() {
         assert_eq!(estimates([(0, 600), (10, 590), (20, 580), (600, 0)]), [0, 59, 58, 0]);
         assert_eq!(estimates([(0, 2), (100, 2), (200, 3)]), [0, 0, 0], "a busy standby that keeps up");
         assert_eq!(estimates([(7, 50); 4]), [0, 1, 2, 3], "a standby that stands still");

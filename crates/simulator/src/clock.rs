@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_reads_what_was_waited_for_and_not_earlier() {
+    fn clock_reaches_the_awaited_time_and_not_earlier() {
         for ppm in [-100_000, -3, 0, 7, 100_000] {
             let mut clock = Clock::new(17, ppm);
             for later in [0, 1, 2] {

@@ -1,5 +1,5 @@
 //! Counts the protocol's costs: one-way trips and commits in sequence, frames, and the effect of 10 000
-//! tickets (docs/performance.md, "Counted"). Two runs that differ in only one delay show how often it counts.
+//! tickets (docs/dev/benchmarks.md, "Counted"). Two runs that differ in only one delay show how often it counts.
 
 use sitegate_protocol::{Command, Note, TicketName};
 

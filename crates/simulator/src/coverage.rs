@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_met_too_seldom_is_named() {
+    fn rare_situations_are_named() {
         let mut coverage = Coverage::default();
         (0..3).for_each(|_| coverage.met("disk", &"Wiped"));
         coverage.met("disk", &Some(1));

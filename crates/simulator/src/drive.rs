@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_happened_comes_right_in_the_calm() {
+    fn formation_recovers_once_faults_stop() {
         for kind in [0, WITHOUT_ARBITRATOR, WITH_LOST_DISKS] {
             let mut head = PLAIN;
             head[0] = kind | WITH_CALM;

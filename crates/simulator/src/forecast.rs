@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_cost_what_they_must() {
+    fn failures_have_the_expected_outcomes() {
         let setup = setup(3);
         let of = |failure| outage(&setup, failure).0.into_values().next().unwrap();
         let paris = member(1);

@@ -226,6 +226,7 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         Kind::Unproven => {
             (ProblemId::FenceUnproven, format!("{name} could run at {site} without its ticket: {why}"))
         }
+        Kind::Fragile => (ProblemId::CrashMayReset, format!("a crash of {name} could reset {site}: {why}")),
         Kind::WatchdogFails => (
             ProblemId::WatchdogFails,
             format!("{site} cannot use its watchdog, and so cannot acquire tickets: {why}"),

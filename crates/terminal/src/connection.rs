@@ -6,8 +6,9 @@ use std::io;
 
 use hyper::StatusCode;
 use sitegate_api::Error;
+use sitegate_api::tls_errors::{explain, is_tls};
 use sitegate_host::causes::with_causes;
-use sitegate_member::tls::{explain, is_tls};
+use sitegate_host::message::is_printed;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -60,7 +61,7 @@ fn refused(status: StatusCode, error: String, hint: Option<String>) -> Failure {
         StatusCode::UNPROCESSABLE_ENTITY => Exit::Configuration,
         _ => Exit::Refused,
     };
-    if error.starts_with("error: ") {
+    if is_printed(&error) {
         let hint = hint.map(|hint| format!("\n\nhint: {hint}")).unwrap_or_default();
         return Failure::rendered(exit, format!("{}{hint}", error.trim_end()));
     }

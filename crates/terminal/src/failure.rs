@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use sitegate_api::RefusalCode;
 use sitegate_host::diagnostic::{ConfigError, Rejected};
+use sitegate_host::message::{printed, unprefixed};
 
 use crate::exit::Exit;
 use crate::manual::located;
@@ -16,8 +17,6 @@ pub struct Failure {
     pub exit: Exit,
     text: String,
     hint: Option<String>,
-    /// Whether `text` is a whole message, `error:` and `hint:` included.
-    rendered: bool,
     /// The API's code, if a member refused a command.
     pub code: Option<RefusalCode>,
     /// Whether a member answered with status 404.
@@ -27,7 +26,7 @@ pub struct Failure {
 impl Failure {
     /// A failure with the message `text`: one sentence without a full stop.
     pub fn new(exit: Exit, text: impl Into<String>) -> Self {
-        Self { exit, text: text.into(), hint: None, rendered: false, code: None, is_not_found: false }
+        Self { exit, text: text.into(), hint: None, code: None, is_not_found: false }
     }
 
     /// Adds a hint on what to do next.
@@ -46,7 +45,7 @@ impl Failure {
 
     /// A complete message from a member or library, with its own `error:` and `hint:`.
     pub fn rendered(exit: Exit, text: impl Into<String>) -> Self {
-        Self { exit, text: text.into(), hint: None, rendered: true, code: None, is_not_found: false }
+        Self::new(exit, unprefixed(text.into().trim_end()))
     }
 
     /// Records the code with which a member refused a command.
@@ -59,6 +58,11 @@ impl Failure {
     /// The message, without the hint.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// The message and the hint, for standard error.
+    pub fn printed(&self) -> String {
+        printed(self)
     }
 
     /// A timeout `after` this long, with the `state` at that moment.
@@ -74,10 +78,7 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.rendered {
-            return f.write_str(self.text.trim_end());
-        }
-        write!(f, "error: {}", self.text)?;
+        f.write_str(&self.text)?;
         match &self.hint {
             Some(hint) => write!(f, "\nhint: {}", located(hint)),
             None => Ok(()),

@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_clusters_use_themselves_is_theirs() {
+    fn names_that_clusters_use_are_reserved() {
         for (name, foreign) in [
             ("replica", false),
             ("_x", false),

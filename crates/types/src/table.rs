@@ -1,7 +1,7 @@
 //! A map for per-ticket state, with lookups in constant time.
 //!
 //! With a `BTreeMap` in its place, a restart with 10 000 tickets misses the benchmark's floor
-//! (docs/performance.md).
+//! (docs/dev/benchmarks.md).
 
 use alloc::vec::{IntoIter, Vec};
 use core::fmt;
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_burst_has_needed_is_given_back() {
+    fn memory_is_released_after_a_burst() {
         let mut table: Table<u32> = (0..10_000).map(|key| (key, ())).collect();
         for key in 0..10_000 {
             assert_eq!(table.remove(&key), Some(()));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn it_agrees_with_a_tree() {
+    fn table_agrees_with_a_btree_map() {
         let mut table = Table::new();
         let mut tree = alloc::collections::BTreeMap::new();
         for step in 0..40_000_u32 {

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_messages_the_worst_that_were_enough_count() {
+    fn bound_uses_the_worst_message_of_a_sufficient_set() {
         let mut order = Chronology::new(0);
         let from = order.moment(at(0, 0));
         let known: Vec<Node> = [10, 20, 30].iter().map(|&ms| order.moment(at(0, ms))).collect();

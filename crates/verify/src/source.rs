@@ -309,14 +309,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whose_a_journal_is_stands_in_its_path_if_nowhere_else() {
+    fn member_name_falls_back_to_the_path() {
         assert_eq!(name_of(Path::new("/srv/paris/journal/000000000001.jsonl")), "paris");
         assert_eq!(name_of(Path::new("lyon.jsonl")), "lyon");
         assert_eq!(name_of(Path::new("000000000001.jsonl")), "000000000001");
     }
 
     #[test]
-    fn what_is_no_journal_is_said_with_its_line() {
+    fn invalid_journal_is_reported_with_its_line() {
         let parse = |bytes: &[u8]| parse(Path::new("j"), bytes);
         assert!(matches!(parse(b""), Err(SourceError::NotALine(_, 1))));
         assert!(matches!(parse(b"{\"sitegate-journal\":1}\nnonsense\n"), Err(SourceError::NotALine(_, 2))));

@@ -285,7 +285,7 @@ fn nothing_is_proven_without_who_knew() {
 }
 
 #[test]
-fn a_failover_is_proven_by_those_who_let_the_guard_end() {
+fn failover_is_proven_by_the_voters_expired_guards() {
     let lease = EXPIRE_MS + ACQUIRE_AFTER_MS;
     let found = failed_over(1000 + lease + 100).verify(&ALL, 0);
     assert_eq!(
@@ -320,7 +320,7 @@ fn a_loss_that_was_noticed_ends_after_acquire_after() {
 }
 
 #[test]
-fn a_reboot_ends_what_ran() {
+fn reboot_ends_the_tenure() {
     let mut d = Deployment::new();
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
     d.start(PARIS, 2000, "second");
@@ -388,7 +388,7 @@ fn wrong_times_of_day_prove_nothing_and_hide_nothing() {
 }
 
 #[test]
-fn a_receipt_after_the_next_tenure_is_told_of() {
+fn receipt_after_the_next_tenure_is_reported() {
     let mut d = failed_over(6100);
     d.about(PARIS, 4100, "lost", FIRST);
     d.promise(PARIS, 6200, "3.2", None);
@@ -452,7 +452,7 @@ fn a_grant_counts_for_a_tenure_of_the_same_commit_only() {
 }
 
 #[test]
-fn what_came_to_nothing_is_no_tenure() {
+fn failed_acquisition_is_no_tenure() {
     let mut d = moved();
     d.promise(PARIS, 2000, "9.1", None);
     d.accept(PARIS, 2001, "9.1", &held(PARIS, 2305));
@@ -461,7 +461,7 @@ fn what_came_to_nothing_is_no_tenure() {
 }
 
 #[test]
-fn what_cannot_be_read_proves_nothing() {
+fn unreadable_entry_proves_nothing() {
     let unknown = ("vote-of-tomorrow", json!({}));
     let misshapen = ("vote", json!({ "register": "ownership/db", "promised": 7 }));
     for (kind, detail) in [unknown, misshapen] {

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_commit_changes_a_witness_even_if_the_branch_was_packed() {
+    fn new_commit_changes_a_watched_file_even_with_a_packed_branch() {
         let root = repository();
         let root = root.path();
         commit_in(root);

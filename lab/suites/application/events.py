@@ -7,12 +7,15 @@ import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from lab import ROOT
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import Network, address
+from lab.rig.page import Page
 from lab.suites.application.judge import Figures
 from lab.suites.application.wiki import PAGED_AFTER_S, UPLOADS, Wiki
 
+ROUTINE = Page(ROOT / "docs/routine.md")
 # What `create` promises for a lost site, and its `failover-after` for a unit.
 FAILOVER_S = 30
 # For the services to start and the load balancer to notice.
@@ -59,7 +62,7 @@ def reboot(wiki: Wiki, host: Host) -> None:
 def reboot_both(wiki: Wiki, holder: Host, standby: Host) -> None:
     """As a script for updates does, which relies on `health` between the hosts."""
     reboot(wiki, holder)
-    until("`health` is OK", lambda: wiki.lab.tiebreak.run("sitegate", "health", check=False).returncode == 0, wiki.patience_s)
+    wiki.lab.follow(ROUTINE, "until sitegate health")
     reboot(wiki, standby)
 
 
@@ -110,18 +113,18 @@ def update_database(wiki: Wiki, holder: Host, standby: Host) -> None:
         wiki.shell(host, f'program=$(echo {wiki.database.program}); cp -p "$program" "$program.new"; mv "$program.new" "$program"')
     until("a restart is due", lambda: "only after a restart" in wiki.lab.tiebreak.out("sitegate", "status", check=False), PATIENCE_S)
     if wiki.database.driver == "postgres":
-        wiki.lab.do("$", "sitegate postgres restart db")
+        wiki.lab.follow(ROUTINE, "postgres restart")
         return
     standby.run("systemctl", "restart", "mariadb")
     dry_run = ("sitegate", "move", "db", "--to", standby.name, "--dry-run")
     until("the move is possible", lambda: not holder.run(*dry_run, check=False).returncode, PATIENCE_S)
-    move(wiki, holder, standby)
+    wiki.lab.do("$", "sitegate move db --to other")
     holder.run("systemctl", "restart", "mariadb")
 
 
 def reload_database(wiki: Wiki, holder: Host, standby: Host) -> None:
     """MariaDB has no reload."""
-    ways = [(f"root@{holder.name}#", "systemctl reload postgresql", [holder]), ("$", "sitegate postgres reload db", [holder, standby])]
+    ways = [(f"root@{holder.name}#", "systemctl reload postgresql", [holder]), (*ROUTINE.commands("postgres reload")[0], [holder, standby])]
     for megabytes, (prompt, command, reloaded) in enumerate(ways if wiki.database.driver == "postgres" else [], 7):
         for host in (holder, standby):
             host.run("pg_conftool", "set", "work_mem", f"{megabytes}MB")
@@ -133,13 +136,43 @@ def reload_database(wiki: Wiki, holder: Host, standby: Host) -> None:
 
 def change_failover_time(wiki: Wiki, *_: Host) -> None:
     for seconds in (20, FAILOVER_S):
-        wiki.lab.do("$", f"sitegate ticket set db --failover-within {seconds}s --ssh", says="db and its followers fail over within")
+        said = wiki.lab.follow(ROUTINE, "--failover-within", {"20s": f"{seconds}s"})
+        expect("db and its followers fail over within" in said, f"the command names the new time: {said}")
 
         def is_forecast(seconds: int = seconds) -> bool:
             within_ms = (wiki.lab.tiebreak.ticket("db").get("forecast") or {}).get("within_ms") or 0
             return seconds - 3 < within_ms / 1000 <= seconds
 
         until(f"the forecast is {seconds} s", is_forecast, PATIENCE_S)
+
+
+def runs(host: Host, unit: str) -> bool:
+    return not host.run("systemctl", "is-active", unit, check=False).returncode
+
+
+def deploy(wiki: Wiki, _: Host, standby: Host) -> None:
+    wiki.lab.follow(ROUTINE, "reload-or-restart")
+    expect(not runs(standby, "apache2"), "the deploy starts nothing at the standby")
+
+
+def schedule_job(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """The timer follows the database."""
+    lab = wiki.lab
+    for host in (holder, standby):
+        lab.write(host.name, "/etc/systemd/system/nightly.service", "[Service]\nType=oneshot\nExecStart=/bin/touch /run/nightly\n")
+        lab.write(host.name, "/etc/systemd/system/nightly.timer", ROUTINE.block("ini", "[Timer]") + "OnActiveSec=1\nAccuracySec=1\n")
+        host.run("systemctl", "daemon-reload")
+    lab.follow(ROUTINE, "ticket add nightly", {"paris": holder.name})
+
+    def has_run(host: Host) -> bool:
+        return not host.run("test", "-e", "/run/nightly", check=False).returncode
+
+    until("the job has run at the holder", lambda: has_run(holder), PATIENCE_S)
+    expect(not has_run(standby), "the job has not run at the standby")
+    move(wiki, holder, standby)
+    until("the job has run at the new holder", lambda: has_run(standby), PATIENCE_S)
+    expect(not runs(holder, "nightly.timer"), "the timer has left the former holder")
+    lab.do("$", "sitegate revoke nightly; sitegate ticket remove nightly --ssh")
 
 
 def replace_standby(wiki: Wiki, _: Host, standby: Host) -> None:
@@ -153,7 +186,7 @@ def replace_standby(wiki: Wiki, _: Host, standby: Host) -> None:
         old, new = new, old
     replace = f"sitegate member replace {standby.name} --ssh --prepare --address"
     expect(" will " not in wiki.lab.do("$", f"{replace} {old}", 1, "already has this address"), "a refused change prepares nothing")
-    wiki.lab.do("$", f"{replace} {new}")
+    wiki.lab.follow(ROUTINE, "member replace", {"lyon": standby.name, "new.example.net": new})
 
 
 def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:
@@ -163,7 +196,7 @@ def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:
     for host in (lab.tiebreak, standby, holder):
         old, package = host.status()["version"], "sitegate-arbitrator" if host is lab.tiebreak else "sitegate"
         said = lab.do(f"root@{host.name}#", f"dpkg --install /srv/lab/new/{package}_*.deb")
-        expect("warning" not in said and host.status().get("version", old) != old, f"{host.name} runs the new version: {said}")
+        expect("hint: " not in said and host.status().get("version", old) != old, f"{host.name} runs the new version: {said}")
         until("no other problem is left", lambda at=host: all(it["id"] == "version-differs" for it in at.status()["problems"]), PATIENCE_S)
         wiki.restore_service()
 
@@ -183,6 +216,8 @@ EVENTS = {
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED),
     "both-web-servers-broken": Event(break_both_web_servers, UNPLANNED._replace(longest_wait_s=math.inf)),
+    "deploy": Event(deploy, PLANNED),
+    "scheduled-job": Event(schedule_job, PLANNED),
     "database-update": Event(update_database, PLANNED),
     "database-reload": Event(reload_database, PLANNED),
     "failover-time": Event(change_failover_time, PLANNED),

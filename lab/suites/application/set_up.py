@@ -10,6 +10,7 @@ from lab.rig.machine import until
 from lab.rig.page import Page
 from lab.rig.text import replaced
 from lab.suites.application.databases import DATABASES
+from lab.suites.application.events import ROUTINE
 from lab.suites.application.known import MAX_LAG_AT_REAL_SIZE
 from lab.suites.application.wiki import PAGE, UPLOADS, Wiki
 from lab.suites.workloads import files
@@ -64,6 +65,7 @@ def prepare_by_hand(wiki: Wiki) -> None:
 
 def protect(wiki: Wiki) -> None:
     lab, paris = wiki.lab, wiki.lab.sites[0]
+    expect(MANUAL.commands("sitegate create") == Page(ROOT / "README.md").commands("sitegate create"), "the README shows the same commands")
     create, grant = (command for _, command in MANUAL.commands("sitegate create"))
     create = lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option))
     if "upgrade" in lab.options.events:
@@ -103,7 +105,7 @@ def protect(wiki: Wiki) -> None:
 def leave(wiki: Wiki) -> None:
     """The wiki is handed back, and outlives sitegate and a reboot."""
     lab, (holder, other) = wiki.lab, wiki.holder_and_standby()
-    lab.follow(MANUAL, "--hand-back")
+    lab.follow(ROUTINE, "--hand-back")
     for host in (holder, other):
         said = host.out("dpkg", "--purge", "sitegate")
         expect("is left" not in said, f"nothing is left to do: {said}")

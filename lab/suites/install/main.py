@@ -43,9 +43,6 @@ def prepare(lab: InstallLab, changes: dict[str, str] | None) -> str:
 
 
 def two_commands(lab: InstallLab, changes: dict[str, str] | None) -> None:
-    commands = [command for has in (CREATE, GRANT) for command in INSTALL.commands(has)]
-    if len(commands) != 2 or commands != Page(ROOT / "README.md").commands(CREATE):
-        raise RuntimeError("README.md and docs/install.md do not show the same two commands")
     lab.follow(INSTALL, "dpkg --install")
     created = lab.follow(INSTALL, CREATE, changes)
     lab.follow(INSTALL, GRANT)
@@ -100,8 +97,11 @@ def obstacles(lab: InstallLab) -> None:
     lab.do(PARIS, f"mkdir -p {unit}.d && {stop} >{unit}.d/stop.conf && systemctl daemon-reload && {join}", says="`kill-is-enough`")
     private = f"echo PrivateTmp=yes >>{unit}.d/stop.conf && systemctl daemon-reload"
     lab.do(PARIS, f"{private} && {join}", says="cannot reproduce PrivateTmp=")
+    lab.do(PARIS, "/usr/lib/sitegate/services restart", says="cannot reproduce PrivateTmp=")
+    until("`health` warns of the reset", lambda: "could reset paris" in lyon.out("sitegate", "status", check=False), PATIENCE_S)
     if "resets this host" in lab.do(PARIS, f"{join} --kill-is-enough mydb", says="reloaded"):
         raise RuntimeError("join warns of a reset although the choice was made")
+    until("the warning has ended", lambda: "could reset" not in lyon.out("sitegate", "status", check=False), PATIENCE_S)
     lab.follow(INSTALL, GRANT)
     lab.expect_at("paris")
 

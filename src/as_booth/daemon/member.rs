@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 use sitegate_config::{Configuration, Role};
+use sitegate_host::message::headline;
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
@@ -98,7 +99,7 @@ fn program(name: &str) -> PathBuf {
 }
 
 fn not_set_up(own: &Own, directory: &Path, why: &str) -> String {
-    let why = why.lines().next().unwrap_or(why).trim_start_matches("error: ");
+    let why = headline(why);
     format!(
         "sitegate is not set up, so this host cannot vote or hold tickets: {why}. Run `sitegate import booth {} --out \
          DIR` to generate every member's files for {}; see docs/from-booth.md",

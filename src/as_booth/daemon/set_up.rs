@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_that_somebody_wrote_are_left_as_they_are() {
+    fn existing_files_are_kept() {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
         fs::create_dir(path("pki")).unwrap();

@@ -143,7 +143,7 @@ async fn waits_until_it_holds() {
 }
 
 #[tokio::test]
-async fn no_wait_returns_once_it_is_recorded() {
+async fn no_wait_returns_once_the_request_is_recorded() {
     let member = FakeMember::answering(vec![canned(OK, &[RECORDED]).then_silent()]);
     member.give(true, "5s").await.unwrap();
 }
@@ -155,11 +155,11 @@ async fn a_refusal_has_its_hint() {
     let member = FakeMember::answering(vec![canned(OK, &[refused])]);
     let failure = member.give(false, "5s").await.unwrap_err();
     assert_eq!(failure.exit, Exit::Refused);
-    assert_eq!(failure.to_string(), "error: lyon holds db\nhint: use `sitegate move`");
+    assert_eq!(failure.printed(), "error: lyon holds db\nhint: use `sitegate move`");
 }
 
 #[tokio::test]
-async fn a_timeout_says_that_it_may_still_come_true() {
+async fn timeout_warns_that_the_request_may_take_effect() {
     let timed_out = r#"{"event":"timeout","text":"no majority answers"}"#;
     let member = FakeMember::answering(vec![canned(OK, &[RECORDED, timed_out])]);
     let failure = member.give(false, "0ms").await.unwrap_err();
@@ -179,7 +179,7 @@ async fn a_member_that_goes_away_is_asked_again_for_the_same_command() {
 }
 
 #[tokio::test]
-async fn a_member_that_says_nothing_is_not_waited_for_for_ever() {
+async fn silent_member_times_out() {
     let member = FakeMember::answering(vec![canned(OK, &[]).then_silent()]);
     let failure = member.give(false, "100ms").await.unwrap_err();
     assert_eq!(failure.exit, Exit::Unfinished);
@@ -199,7 +199,7 @@ async fn an_older_member_refuses_a_dry_run() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_said_at_once() {
+async fn missing_daemon_is_reported_at_once() {
     let directory = tempfile::tempdir().unwrap();
     let args = WaitArgs {
         is_quiet: false,

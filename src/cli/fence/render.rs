@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_says_what_is_armed_until_when() {
+    fn table_shows_armed_tickets_and_deadlines() {
         assert_eq!(
             status_text(&read(&status()).unwrap()),
             [
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_says_which_levels_would_fail() {
+    fn test_output_names_the_failing_levels() {
         let level = |driver: &str, found| TestedLevel {
             driver: driver.to_owned(),
             within_ms: 8000,

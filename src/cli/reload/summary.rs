@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 use sitegate_api::Reloaded;
+use sitegate_host::message::{is_printed, printed, unprefixed};
 use sitegate_host::reload::{Accepted, Change, Outcome};
 
 use sitegate_terminal::exit::Exit;
@@ -114,7 +115,7 @@ impl Summary {
             Err(failure) => {
                 let is_refusal = matches!(failure.exit, Exit::Configuration | Exit::Forbidden);
                 let result = if is_refusal { "refused" } else { "unknown" };
-                Daemon::new(name, result, Some(failure.to_string()), Some(failure.exit))
+                Daemon::new(name, result, Some(failure.printed()), Some(failure.exit))
             }
         };
         self.add(daemon);
@@ -130,8 +131,8 @@ impl Summary {
         let mut messages: Vec<String> = Vec::new();
         for Daemon { daemon, reason, result, waits_for_leases, .. } in failed {
             let message = match reason {
-                Some(reason) if reason.starts_with("error: ") => reason.trim_end().to_owned(),
-                Some(reason) => format!("error: {daemon}: {reason}"),
+                Some(reason) if is_printed(reason) => unprefixed(reason).trim_end().to_owned(),
+                Some(reason) => format!("{daemon}: {reason}"),
                 None if *result == "pending" => {
                     let hint = if *waits_for_leases {
                         "for a longer fence plan, raise acquire-after for the whole formation with `sitegate config apply`, then run \
@@ -139,10 +140,11 @@ impl Summary {
                     } else {
                         "each pending change says what it waits for"
                     };
-                    format!("error: some changes of {daemon} are not in force yet\nhint: {hint}")
+                    format!("some changes of {daemon} are not in force yet\nhint: {hint}")
                 }
-                None => format!("error: {daemon} is not running"),
+                None => format!("{daemon} is not running"),
             };
+            let message = printed(message);
             // Daemons that read the same files find the same mistakes.
             if !messages.iter().any(|earlier| earlier.starts_with(&message)) {
                 messages.push(message);

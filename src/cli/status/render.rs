@@ -495,7 +495,7 @@ web/front  -       -      never granted  stopped; PAUSED; paris cannot take it: 
     }
 
     #[test]
-    fn a_dead_service_leads_with_what_runs_and_what_comes_next() {
+    fn status_of_a_dead_service_leads_with_the_count_and_the_next_step() {
         let dead = shown(|answer| {
             let started: Timestamp = answer["problems"][0]["started_at"].as_str().unwrap().parse().unwrap();
             answer["summary"]["running"] = json!(0);

@@ -33,7 +33,7 @@ fn client(formation: &Formation, directory: &str, name: &str) -> Client {
 }
 
 #[tokio::test]
-async fn a_viewer_watches_over_tls_what_an_operator_does_on_the_socket() {
+async fn viewer_over_tls_sees_changes_made_on_the_socket() {
     let formation = Formation::start();
     let viewer = viewer(&formation);
     let operator = Client::unix(formation.socket("paris"));
@@ -58,7 +58,7 @@ async fn a_viewer_watches_over_tls_what_an_operator_does_on_the_socket() {
 }
 
 #[tokio::test]
-async fn a_site_answers_every_route_that_reads_and_an_arbitrator_lacks_those_of_a_site() {
+async fn site_serves_all_reads_and_arbitrator_lacks_the_site_routes() {
     let formation = Formation::start();
     let [site, arbitrator] = ["paris", "tiebreak"].map(|host| Client::unix(formation.socket(host)));
     site.health().await.unwrap();

@@ -83,7 +83,7 @@ async fn stale_tokens_and_versions_are_refused_across_a_move_and_a_restart() {
 }
 
 #[tokio::test]
-async fn an_attribute_writer_reaches_only_its_ticket_and_only_while_it_is_listed() {
+async fn attribute_writer_is_limited_to_its_ticket_while_listed() {
     let tickets = format!("{TICKETS}[ticket.web]\n[ticket.\"app/main\"]\n");
     let mut setup = Setup { tickets, ..Setup::default() };
     setup.resources.push_str("[resource.\"app/main\"]\nfence = []\nunfenced = true\n");

@@ -66,7 +66,7 @@ fn a_text_is_checked_everywhere_committed_and_rolled_back() {
 }
 
 #[test]
-fn of_two_applies_to_one_version_only_one_is_committed() {
+fn only_one_of_two_applies_to_a_version_is_committed() {
     let formation = Formation::start();
     let first = formation.ok("paris", "config show");
     let apply = |host: &'static str| {
@@ -172,7 +172,7 @@ fn forgetting_a_ticket_frees_its_registers_and_its_tokens_go_on() {
 
 /// Each command races with the previous one's commit, so the test repeats them several times.
 #[test]
-fn a_script_can_rely_on_what_apply_and_forget_report() {
+fn apply_and_forget_report_accurate_results() {
     let formation = Formation::start();
     let first = formation.ok("paris", "config show");
     for host in ["paris", "lyon", "tiebreak"].into_iter().cycle().take(12) {
@@ -189,7 +189,7 @@ fn a_script_can_rely_on_what_apply_and_forget_report() {
 }
 
 #[test]
-fn a_text_that_leaves_a_held_ticket_no_site_is_refused_and_one_that_moves_it_says_so() {
+fn apply_refuses_to_strand_a_held_ticket_and_announces_a_move() {
     let formation = Formation::start();
     let first = formation.ok("paris", "config show");
     let held = formation.db("paris");

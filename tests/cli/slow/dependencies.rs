@@ -56,7 +56,7 @@ fn expect_hooks(formation: &Formation, expected: &[&str]) {
 }
 
 #[test]
-fn tickets_start_and_stop_in_order_and_say_what_they_wait_for() {
+fn tickets_start_and_stop_in_order_and_name_their_dependencies() {
     let formation = formation();
     expect_hooks(&formation, &["start db paris"]);
     for line in ["grant app --site lyon", "grant app --site lyon --dry-run"] {

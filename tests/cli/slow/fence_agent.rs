@@ -57,7 +57,7 @@ fn ticket(formation: &Formation, node: &str) -> serde_json::Value {
 }
 
 #[test]
-fn it_follows_the_fence_agent_api() {
+fn agent_follows_the_fence_agent_api() {
     let formation = formation("8s");
     expect(&formation, "action=metadata", 0, r#"<parameter name="plug""#);
     expect(&formation, "action=list", 0, "paris,\nlyon,\n");
@@ -101,7 +101,7 @@ fn no_reboot_undoes_the_revoke_of_an_operator() {
 }
 
 #[test]
-fn of_two_nodes_that_fence_each_other_one_survives() {
+fn one_of_two_nodes_that_fence_each_other_survives() {
     let formation = formation("8s");
     let rounds = std::env::var("DUELS").map_or(5, |rounds| rounds.parse().unwrap());
     for _ in 0..rounds {

@@ -91,7 +91,7 @@ fn mistakes_are_refused_with_advice() {
 }
 
 #[test]
-fn what_a_formation_survives_counts_the_voters_that_are_down() {
+fn fault_tolerance_counts_voters_that_are_down() {
     let mut formation = Formation::start();
     formation.kill("tiebreak");
     formation.wait_until_lost("paris", "tiebreak");

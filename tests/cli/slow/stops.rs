@@ -10,7 +10,7 @@ fn with_tickets(more: &str) -> Formation {
 }
 
 #[test]
-fn a_move_that_would_strand_a_follower_needs_force_and_a_standby_says_so() {
+fn stranding_a_follower_needs_force_and_standby_warns() {
     let formation = with_tickets("[ticket.web]\nwith = \"db\"\nnever = \"lyon\"\n");
     formation.ok("paris", "grant web --site paris");
     for line in ["move db --to lyon", "move db --to lyon --dry-run"] {

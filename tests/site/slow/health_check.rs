@@ -30,7 +30,7 @@ fn prepend(fixture: &Fixture, site: &str, line: &str) {
 }
 
 #[test]
-fn it_passes_from_the_end_of_the_start_to_the_beginning_of_the_stop() {
+fn check_passes_from_the_end_of_the_start_until_the_stop() {
     let fixture = Fixture::new();
     let port = free_port();
     let tickets = ["db", "a/hand"];
@@ -94,7 +94,7 @@ fn it_passes_from_the_end_of_the_start_to_the_beginning_of_the_stop() {
 }
 
 #[test]
-fn it_passes_across_a_restart_and_fails_before_a_delayed_stop() {
+fn check_passes_across_a_restart_and_fails_before_a_delayed_stop() {
     let fixture = Fixture::new();
     let port = free_port();
     fixture.write_tickets("[ticket.db]\nexpire = \"10m\"\nacquire-after = \"5s\"\n");

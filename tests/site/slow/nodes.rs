@@ -97,7 +97,7 @@ fn a_service_that_dies_on_a_node_is_a_problem_of_the_site() {
 }
 
 #[test]
-fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
+fn site_receipt_needs_the_receipts_of_all_nodes() {
     let (fixture, _daemons, [_first, [_fenced, second_deputy]]) = running();
     let runs = |node| runs(&fixture, node);
     let certificate = format!("--member {} --cert pki/deputy-paris/paris.pem", seat_address(&fixture));
@@ -169,7 +169,7 @@ fn a_shorter_plan_of_the_seat_waits_for_the_fence() {
 }
 
 #[test]
-fn a_node_that_runs_nothing_leaves_although_it_cannot_tell_the_seat() {
+fn idle_node_leaves_without_reaching_the_seat() {
     let fixture = Fixture::new();
     assert_eq!(run(&fixture, "pki issue --deputy paris").0, Some(0));
     drop(start_node(&fixture, "one"));

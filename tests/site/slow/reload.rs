@@ -62,7 +62,7 @@ fn a_reload_does_not_wait_for_leases_when_only_a_fence_can_help() {
 }
 
 #[test]
-fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
+fn reload_refuses_errors_of_check_and_quotes_no_command() {
     let (fixture, _fence_daemons, _sites) = started(&["paris"]);
     let refused = |cause: &str| {
         let (code, printed) = fixture.reload_host("paris");
@@ -82,7 +82,7 @@ fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
 }
 
 #[test]
-fn a_start_reports_what_a_reload_would_refuse() {
+fn start_reports_errors_that_a_reload_would_refuse() {
     let (fixture, _fence_daemons, mut sites) = started(&["paris"]);
     let problems = || fixture.get("paris", "/v1/status").json()["problems"].to_string();
     sites.remove(0).kill();

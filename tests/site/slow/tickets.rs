@@ -25,7 +25,7 @@ fn assert_not_acquired(fixture: &Fixture, site: &str) {
 }
 
 #[test]
-fn a_site_without_its_fence_daemon_takes_nothing_and_keeps_what_is_armed() {
+fn site_without_fence_daemon_acquires_nothing_and_keeps_armed_tickets() {
     let (fixture, _, mut sites) = started(&[]);
     let refused = fixture
         .give("paris", &json!({ "command": "grant", "ticket": "db", "site": "paris", "timeout_ms": 1500 }));
@@ -90,7 +90,7 @@ fn a_ticket_that_the_fence_daemon_does_not_know_is_never_acquired() {
 }
 
 #[test]
-fn before_acquire_decides_and_bad_hooks_are_told() {
+fn before_acquire_decides_and_bad_hooks_are_reported() {
     let (fixture, _fence_daemons, _sites) = started(&["paris"]);
     let not_executable = fixture.of("paris", "not-executable");
     fs::write(&not_executable, "#!/bin/sh\n").unwrap();
@@ -279,7 +279,7 @@ fn a_manual_ticket_is_where_people_want_it() {
 
 /// Simulates a stopped journald: the daemons must never block on their log.
 #[test]
-fn a_log_that_nobody_reads_costs_no_ticket() {
+fn blocked_log_costs_no_ticket() {
     let fixture = Fixture::new();
     let (_reader, writer) = full_pipe();
     let [_fenced, paris] = fixture.start_unread("paris", &writer);
@@ -311,7 +311,7 @@ fn a_site_that_cannot_arm_leaves_the_ticket_to_another() {
 }
 
 #[test]
-fn the_start_hook_learns_who_held_the_ticket_and_with_what_proof() {
+fn start_hook_gets_the_previous_holder_and_the_proof() {
     let (fixture, _, mut sites) = started(&[]);
     let seen = fixture.of("paris", "seen");
     let _fence_daemons = ["paris", "lyon"].map(|site| {

@@ -23,7 +23,7 @@ pub const FENCED: Table<Config> = Table {
         key!(
             "socket",
             "`fenced.sock` in `runtime-dir`",
-            "The [fence socket](api.md#the-fence-socket).",
+            "The [fence socket](dev/fence-socket.md).",
             [Restart],
             it => it.socket
         ),

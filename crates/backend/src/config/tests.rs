@@ -46,7 +46,7 @@ fence = [
 "#;
 
 #[test]
-fn a_dead_service_keeps_its_ticket_unless_the_file_says_otherwise() {
+fn dead_service_keeps_its_ticket_by_default() {
     let config = load(EXAMPLE).unwrap();
     assert_eq!((config.monitor_every.as_secs(), config.resources[&db()].failover_after), (3, None));
     let opted_in = format!("{EXAMPLE}failover-after = '30s'\n");
@@ -74,7 +74,7 @@ fn reads_the_example_of_the_design() {
 }
 
 #[test]
-fn says_how_long_fencing_takes() {
+fn worst_case_fencing_time_is_computed() {
     let mut config = load(EXAMPLE).unwrap();
     // A kill, then 8 s and 5 s, each with a kill after it.
     assert_eq!(config.fenced_within(&db()), Some(Duration::from_millis(500 + 8500 + 5500)));
@@ -287,7 +287,7 @@ fn reads_a_level_with_an_agent() {
 }
 
 #[test]
-fn says_what_is_wrong_with_a_level_with_an_agent() {
+fn invalid_agent_level_is_rejected() {
     let wrong = |keys: &str| {
         let text = format!(
             "[resource.db]\nlast-level-may-fail = true\nfence = [\n{{ driver = \"agent\", within = \"20s\", {keys} }},\n]\n"

@@ -185,7 +185,7 @@ never = ["lyon"]
     }
 
     #[test]
-    fn a_text_with_the_right_members_stays_as_it_is() {
+    fn text_with_current_members_is_unchanged() {
         assert_eq!(with_members(TEXT, &membership_of(TEXT)), TEXT);
         assert_eq!(with_members("not = toml = at all", &membership_of(TEXT)), "not = toml = at all");
     }

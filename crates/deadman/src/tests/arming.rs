@@ -1,4 +1,4 @@
-//! Arm and extend, and when they are refused (docs/api.md, "The fence socket").
+//! Arm and extend, and when they are refused (docs/dev/fence-socket.md).
 
 use super::*;
 
@@ -39,7 +39,7 @@ fn a_failed_disk_arms_nothing() {
 }
 
 #[test]
-fn what_rests_on_unpublished_leases_is_not_told() {
+fn arming_is_not_reported_before_its_lease_is_published() {
     let mut shell = Shell::new();
     shell.arm(Token(10), 60).unwrap();
     shell.notices();
@@ -54,7 +54,7 @@ fn what_rests_on_unpublished_leases_is_not_told() {
 }
 
 #[test]
-fn refuses_what_it_does_not_know() {
+fn unknown_resource_is_refused() {
     let mut shell = Shell::new();
     let other = named("other");
     let deadline = shell.deadline(60);

@@ -30,7 +30,7 @@ fn a_plan_does_not_change_in_the_middle_of_a_round() {
 }
 
 #[test]
-fn a_tenure_ends_under_the_plan_it_began_with_unless_it_may_change() {
+fn lease_is_fenced_with_its_original_plan_unless_it_may_change() {
     let mut shell = Shell::new();
     shell.arm(Token(10), 60).unwrap();
     assert_eq!(shell.deadman.reschedule(&db(), &schedule(3), false), Err(InUse));
@@ -46,7 +46,7 @@ fn a_tenure_ends_under_the_plan_it_began_with_unless_it_may_change() {
 }
 
 #[test]
-fn what_is_armed_or_fenced_does_not_go() {
+fn resource_is_not_removed_while_armed_or_fencing() {
     let mut shell = Shell::new();
     shell.disk_works = false;
     shell.arm(Token(10), 60).unwrap();

@@ -61,7 +61,7 @@ fn one_deadline_is_that_of_all() {
 }
 
 #[test]
-fn whoever_leaves_goes_by_a_deadline_of_its_own() {
+fn resource_that_leaves_a_cohort_gets_its_own_deadline() {
     for leave in [
         |shell: &mut Shell| {
             let deadline = shell.deadline(30);
@@ -113,7 +113,7 @@ fn another_client_and_a_past_deadline_set_nothing() {
 }
 
 #[test]
-fn no_number_is_given_twice() {
+fn cohort_numbers_are_not_reused() {
     let (mut shell, set) = Shell::arm_all(&["a", "b"]);
     let (first, _) = shell.together(&set, 60);
     let (second, _) = shell.together(&set, 60);

@@ -176,7 +176,7 @@ fn a_kill_that_hangs_does_not_hold_up_the_plan() {
 }
 
 #[test]
-fn only_so_many_plans_run_at_once_first_come_first_served() {
+fn concurrent_plans_are_limited_and_run_in_order() {
     let mut shell = Shell::with(&["a", "b", "c"], 1, 1);
     for name in ["b", "a", "c"] {
         shell.deadman.fence(shell.now, &named(name), Token(5), revoked()).unwrap();
@@ -205,7 +205,7 @@ fn only_so_many_plans_run_at_once_first_come_first_served() {
 }
 
 #[test]
-fn without_a_disk_it_still_fences_but_gives_no_receipt() {
+fn failed_disk_allows_fencing_but_no_receipt() {
     let mut shell = Shell::new();
     shell.arm(Token(10), 60).unwrap();
     shell.disk_works = false;
@@ -232,7 +232,7 @@ fn times_out_on_both_clocks_at_the_earliest() {
 }
 
 #[test]
-fn a_success_is_verified_in_what_the_level_leaves_of_its_time() {
+fn success_is_verified_within_the_levels_remaining_time() {
     for (heard_after, left) in [(KILL, LEVEL), (LEVEL + KILL / 4, KILL - KILL / 4)] {
         let mut shell = Shell::new();
         shell.arm(Token(10), 60).unwrap();
@@ -248,7 +248,7 @@ fn a_success_is_verified_in_what_the_level_leaves_of_its_time() {
 }
 
 #[test]
-fn what_runs_without_being_armed_is_fenced_under_the_last_token() {
+fn stray_is_fenced_under_the_last_token() {
     let mut shell = Shell::new();
     shell.arm(Token(10), 60).unwrap();
     assert!(!shell.deadman.stray(shell.now, &db()), "it runs as it should");
@@ -273,7 +273,7 @@ fn what_runs_without_being_armed_is_fenced_under_the_last_token() {
 }
 
 #[test]
-fn what_runs_and_never_was_armed_is_fenced_too() {
+fn stray_that_was_never_armed_is_fenced() {
     let mut shell = Shell::new();
     assert!(shell.deadman.stray(shell.now, &db()));
     shell.turn();

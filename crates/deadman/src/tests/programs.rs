@@ -88,7 +88,7 @@ fn a_stop_gives_up_a_start_that_runs() {
 }
 
 #[test]
-fn a_fence_answers_whoever_waits_for_a_program() {
+fn fence_answers_pending_hook_requests() {
     for stopping in [false, true] {
         let mut shell = armed();
         if stopping { shell.stop(Token(10)) } else { shell.start(Token(10)) }.unwrap();

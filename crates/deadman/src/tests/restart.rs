@@ -27,7 +27,7 @@ fn carries_on_on_the_same_boot() {
 }
 
 #[test]
-fn what_ran_when_it_went_down_is_unknown() {
+fn hook_interrupted_by_a_restart_has_unknown_result() {
     for stopping in [false, true] {
         let mut shell = Shell::new();
         shell.arm(Token(10), 60).unwrap();
@@ -62,7 +62,7 @@ fn fences_after_a_reboot() {
 }
 
 #[test]
-fn fences_what_was_being_fenced() {
+fn interrupted_fence_resumes_after_a_restart() {
     let mut shell = Shell::new();
     shell.arm(Token(10), 60).unwrap();
     shell.fence(Token(10)).unwrap();
@@ -93,7 +93,7 @@ fn remembers_receipts() {
 }
 
 #[test]
-fn a_lease_of_another_tenure_is_none() {
+fn lease_with_another_token_is_ignored() {
     let mut shell = Shell::new();
     shell.arm(Token(10), 60).unwrap();
     let stale = shell.leases.clone();
@@ -121,7 +121,7 @@ fn a_receipt_on_its_way_to_the_disk_is_not_given() {
 
 #[test]
 #[should_panic(expected = "without a schedule")]
-fn a_record_nobody_would_fence_is_a_bug() {
+fn record_that_would_never_be_fenced_panics() {
     let records = BTreeMap::from([(named("gone"), Record { open: Some(Token(1)), receipt: None })]);
     let now = Now { boot: Boot(1), raw: Raw(1) };
     let _ = Deadman::recover(now, 1, schedules(&["db"], 1), records, &Leases::new());

@@ -7,7 +7,7 @@ fn db() -> Name {
 }
 
 #[test]
-fn requests_are_what_the_manual_shows() {
+fn requests_match_the_manual() {
     let deadline = Deadline { boot: Boot(5), raw: Raw(6) };
     let arm = Request::Arm { resource: db(), token: Token(259), deadline, incarnation: Incarnation(4) };
     let line = r#"{"op":"arm","resource":"db","token":259,"deadline":{"boot_ns":5,"raw_ns":6},"incarnation":4,"id":7}"#;
@@ -27,7 +27,7 @@ fn requests_are_what_the_manual_shows() {
 }
 
 #[test]
-fn garbage_is_told_apart() {
+fn malformed_lines_are_distinguished() {
     for (line, id, why) in [
         ("", None, "EOF"),
         ("[1]", None, "invalid type"),
@@ -86,7 +86,7 @@ fn replies_and_events_come_back() {
 }
 
 #[test]
-fn what_is_watched_and_joined_comes_back() {
+fn watch_and_join_messages_round_trip() {
     let deadline = Deadline { boot: Boot(5), raw: Raw(6) };
     let plan = PlanStatus {
         levels: vec!["reboot".to_owned()],

@@ -39,8 +39,8 @@ pub(super) use check::{members as members_of, risks};
 use sitegate_backend::drivers::systemd::Systemd;
 use sitegate_backend::program::Exited;
 use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, CHANGING, CheckContext, ENDED, Health, Machine, NOT_RUNNING,
-    Outcome, Presence, UNPROVEN, Usage, Verb, report_by, tested,
+    Attempt, Backend, BackendError, BoxFuture, CHANGING, CheckContext, ENDED, FRAGILE, Health, Machine,
+    NOT_RUNNING, Outcome, Presence, Review, UNPROVEN, Usage, Verb, report_by, tested,
 };
 use sitegate_fence_client::status::Found;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, correct_directory};
@@ -80,6 +80,20 @@ impl Backend for SystemdBackend {
     fn test(&self, level: &Systemd, attempt: Attempt) -> BoxFuture<Found> {
         let done = succeed(Verb::Test, level, attempt);
         Box::pin(async { tested(done.await) })
+    }
+
+    fn review(&self, level: &Systemd, attempt: Attempt) -> BoxFuture<Review> {
+        let call =
+            Call { is_regular: true, ..Call::new(Verb::Test, &attempt.resource, level, attempt.within) };
+        let done = attempt.succeed(call.command(), call.shown());
+        Box::pin(async {
+            match done.await {
+                Err(BackendError::Exited(exited)) if exited.code == i32::from(FRAGILE) => {
+                    Review { found: Found::Ready { what: String::new() }, fragile: Some(exited.tail) }
+                }
+                done => Review { found: tested(done), fragile: None },
+            }
+        })
     }
 
     fn warnings(&self, usages: &[Usage<'_, Systemd>], _context: CheckContext<'_>) -> Vec<String> {
@@ -128,9 +142,14 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             Verb::Stop => stop::stop(&call, tickets, until).await,
             Verb::Fence => stop::fence(&call, tickets, until).await,
             Verb::Test => match inspect::test(&call, tickets, until).await {
-                Ok(Found::Untested { what }) => return Err(exit_with(&what, UNPROVEN)),
-                Ok(Found::Ready { what }) => Ok(what),
-                Ok(Found::Failed { why }) => return Err(exit_with(&why, 1)),
+                Ok(Review { fragile: Some(why), .. }) if call.is_regular => {
+                    return Err(exit_with(&why, FRAGILE));
+                }
+                Ok(Review { found, .. }) => match found {
+                    Found::Ready { what } => Ok(what),
+                    Found::Untested { what } => return Err(exit_with(&what, UNPROVEN)),
+                    Found::Failed { why } => return Err(exit_with(&why, 1)),
+                },
                 Err(why) => Err(why),
             },
             Verb::Monitor => match health::health(&call, until).await {

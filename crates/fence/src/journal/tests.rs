@@ -51,7 +51,7 @@ fn remembers() {
 }
 
 #[test]
-fn cuts_off_a_torn_end_wherever_it_is_torn() {
+fn torn_end_is_cut_off_at_any_offset() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(FILE_NAME);
     let (mut journal, _) = open(dir.path()).unwrap();
@@ -93,7 +93,7 @@ fn notices_damage_and_keeps_the_file() {
 }
 
 #[test]
-fn is_rewritten_when_it_has_grown() {
+fn journal_is_compacted_when_it_has_grown() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(FILE_NAME);
     let (mut journal, _) = open(dir.path()).unwrap();
@@ -114,7 +114,7 @@ fn is_rewritten_when_it_has_grown() {
 }
 
 #[test]
-fn says_what_is_wrong_with_the_directory() {
+fn unusable_directory_is_reported() {
     let error = open(Path::new("/nonexistent")).unwrap_err();
     assert_eq!(error.to_string(), "cannot create /nonexistent/journal.new");
 }
@@ -138,6 +138,6 @@ fn keeps_the_boot_in_which_a_token_was_first_open() {
 
 /// The checksum must stay the CRC-32 of IEEE 802.3, which the journals of earlier versions use.
 #[test]
-fn the_sum_of_a_line_is_what_it_always_was() {
+fn line_checksum_is_stable() {
     assert_eq!(crc32fast::hash(b"123456789"), 0xcbf4_3926);
 }

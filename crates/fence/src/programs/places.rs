@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_at_a_time_and_no_place_is_kept_for_nobody() {
+    async fn slots_are_exclusive_and_abandoned_ones_are_freed() {
         let places = Places::default();
         let [a, b] = ["a", "b"].map(|name| Name::new(name).unwrap());
         let place = places.take(&a, "start").await;

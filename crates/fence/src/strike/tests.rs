@@ -49,7 +49,7 @@ fn from_a_deadline_to_the_strike_nothing_is_allocated() {
 }
 
 #[test]
-fn what_is_extended_in_time_is_not_struck() {
+fn lease_extended_in_time_is_not_struck() {
     let dir = tempfile::tempdir().unwrap();
     let shared = Shared::new().unwrap();
     let struck = || {
@@ -129,7 +129,7 @@ fn a_strike_is_called_off_or_waited_for() {
 
 /// Fences come in any order, also while the thread is striking a later slot.
 #[test]
-fn what_becomes_due_during_a_strike_is_not_forgotten() {
+fn deadline_that_passes_during_a_strike_is_struck_next() {
     let dir = tempfile::tempdir().unwrap();
     let shared = Shared::new().unwrap();
     let far = leases::now().after(Span::from_nanos(FAR_NS));
@@ -148,7 +148,7 @@ fn what_becomes_due_during_a_strike_is_not_forgotten() {
 }
 
 #[test]
-fn slots_are_used_again_and_grow_with_what_is_armed() {
+fn slots_are_reused_and_grow_with_the_armed_resources() {
     let dir = tempfile::tempdir().unwrap();
     let shared = Shared::new().unwrap();
     let far = leases::now().after(Span::from_nanos(FAR_NS));
@@ -165,7 +165,7 @@ fn slots_are_used_again_and_grow_with_what_is_armed() {
 }
 
 #[test]
-fn a_cohort_is_struck_at_its_deadline_but_for_those_that_have_left() {
+fn cohort_is_struck_at_its_deadline_without_former_members() {
     let dir = tempfile::tempdir().unwrap();
     let shared = Shared::new().unwrap();
     let cohort = CohortId(1);

@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_watchdog_is_refused_with_what_to_do() {
+    fn file_that_is_no_watchdog_is_refused_with_a_hint() {
         let dir = tempfile::tempdir().unwrap();
         let missing = Watchdog::open(&dir.path().join("none")).unwrap_err().to_string();
         assert!(missing.contains("load the driver"), "{missing}");
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_petted_and_stopped_by_what_is_written() {
+    fn writes_pet_and_stop_the_device() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fifo");
         mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).unwrap();

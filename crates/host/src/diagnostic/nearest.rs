@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn suggests_only_what_is_near() {
+    fn only_similar_words_are_suggested() {
         let known = ["expire", "acquire-after", "takeover", "takeover-limit"];
         assert_eq!(nearest("expires", known), Some("expire"));
         assert_eq!(nearest("acquireafter", known), Some("acquire-after"));

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_what_is_unambiguous() {
+    fn unambiguous_periods_are_accepted() {
         for (text, millis) in [
             ("1m30s", 90_000),
             ("1 minute, 30 seconds", 90_000),

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn names_what_cannot_be_read() {
+    fn unreadable_file_is_named() {
         let missing = Source::read(Path::new("/nonexistent/shop.toml")).unwrap_err().to_string();
         assert_eq!(
             missing,

@@ -23,7 +23,7 @@ fn runner(name: &str) -> Runner {
 const LONG_MS: u64 = 60_000;
 
 #[tokio::test]
-async fn tells_success_from_failure() {
+async fn exit_status_distinguishes_success_from_failure() {
     let runner = runner("exit");
     let ok = runner.run(&shell("echo hello; echo there >&2", LONG_MS)).await;
     assert!(ok.succeeded(), "{ok:?}");
@@ -48,7 +48,7 @@ async fn gives_exactly_the_environment() {
 }
 
 #[tokio::test]
-async fn what_holds_the_output_is_not_left_behind() {
+async fn process_that_holds_the_output_open_is_killed() {
     let dir = tempfile::tempdir().unwrap();
     let pids = dir.path().join("pids");
     let outcome = runner("left")
@@ -66,7 +66,7 @@ async fn a_flood_neither_blocks_nor_is_kept() {
 }
 
 #[tokio::test]
-async fn says_why_a_program_cannot_run() {
+async fn spawn_failure_names_its_cause() {
     let dir = tempfile::tempdir().unwrap();
     let runner = runner("cannot");
     let mut cases = vec![(PathBuf::from("/nonexistent/hook"), "does not exist")];
@@ -93,7 +93,7 @@ async fn says_why_a_program_cannot_run() {
 }
 
 #[tokio::test]
-async fn finds_what_an_earlier_runner_left() {
+async fn processes_of_an_earlier_runner_are_found() {
     let first = runner("earlier");
     let dir = tempfile::tempdir().unwrap();
     let pids = dir.path().join("pids");

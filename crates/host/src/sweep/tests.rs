@@ -51,7 +51,7 @@ fn a_mark_of_our_own_is_not_remembered_of_a_child() {
 }
 
 #[test]
-fn what_is_in_the_middle_of_an_exec_is_waited_for() {
+fn process_in_the_middle_of_an_exec_is_awaited() {
     let (done, _answer) = oneshot::channel();
     let mut job = Job::new(target("nobody"), Instant::now(), done);
     let mut marks = Marks::default();
@@ -90,7 +90,7 @@ async fn kills_a_tree_that_ignores_signals() {
 }
 
 #[tokio::test]
-async fn kills_what_forks_all_the_time() {
+async fn continuously_forking_process_is_killed() {
     let mark = mark("forks");
     let script = "f() { while :; do sleep 0.001 & done; }; f & f & echo ready; wait";
     let mut child = marked(&mark, script);

@@ -150,6 +150,14 @@ pub struct Fence {
     pub stray: bool,
 }
 
+/// The end of a process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stop {
+    /// Whether the process exits without having been asked to; none in journals of old versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed: Option<bool>,
+}
+
 /// A check that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failed {

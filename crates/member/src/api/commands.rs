@@ -236,7 +236,7 @@ pub(super) fn deadline(timeout_ms: Option<u64>) -> Instant {
     Instant::now() + timeout_ms.map_or(FOR_EVER, Duration::from_millis).min(FOR_EVER)
 }
 
-const SEE_MANUAL: &str = "docs/api.md describes the request";
+const SEE_MANUAL: &str = "docs/openapi.json describes the request";
 
 /// Turns a request into a command of the protocol. `at` is the date for a change of attributes.
 fn parse(asked: &CommandRequest, names: &Names, at: Date) -> Result<Command, ApiError> {

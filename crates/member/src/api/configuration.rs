@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use sitegate_api::{CheckRequest, ConfigHistory, ConfigQuery, ConfigText, ConfigVersion, Verdict};
 use sitegate_config::with_members;
+use sitegate_host::message::printed;
 use sitegate_protocol::Revision;
 
 use super::conditions::moment;
@@ -68,6 +69,6 @@ pub(super) async fn check(
 pub(super) async fn verdict(api: &Api, text: String) -> Verdict {
     match candidate::check(&api.shared, text).await {
         Ok(warnings) => Verdict { problem: None, warnings },
-        Err(problem) => Verdict { problem: Some(problem.to_string()), warnings: Vec::new() },
+        Err(problem) => Verdict { problem: Some(printed(problem)), warnings: Vec::new() },
     }
 }

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_too_often_keeps_nobody_else_from_asking() {
+    fn rate_limit_of_one_caller_spares_the_others() {
         let limits = Limits::default();
         let dashboard = Who::Local { uid: 1000 };
         let operator = Who::Local { uid: 0 };

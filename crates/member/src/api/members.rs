@@ -27,7 +27,7 @@ pub(super) mod steps;
 
 use steps::{Step, voters};
 
-const SEE_MANUAL: &str = "docs/api.md describes the request";
+const SEE_MANUAL: &str = "docs/openapi.json describes the request";
 /// Every member stores the addresses of all others, and tries each of them.
 const ADDRESSES_MAX: usize = 32;
 

@@ -218,6 +218,7 @@ impl Api {
                 .map(|validity| validity.days_left(SystemTime::now())),
             standby: observed.snapshot.view.standby.get(&id).map(|mode| standby(*mode)),
             problem: link.and_then(|link| link.refused.clone().or_else(|| link.failure().map(str::to_owned))),
+            problem_kind: link.filter(|link| link.failure().is_some()).and_then(|link| link.fault.clone()),
             protocol_version: version.as_ref().map(|version| version.wire),
             version: version.and_then(|version| version.release),
             addresses: listed.iter().flat_map(|member| &member.addresses).map(ToString::to_string).collect(),

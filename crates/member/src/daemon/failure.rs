@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::ConfigError;
 
 use super::exit::Exit;
@@ -16,12 +17,7 @@ pub(super) struct Failure {
 impl Failure {
     /// A failure from an error with its causes, and a hint.
     pub(super) fn new(exit: Exit, error: &dyn Error, hint: &str) -> Self {
-        let mut text = format!("error: {error}");
-        let mut cause = error.source();
-        while let Some(error) = cause {
-            text.push_str(&format!(": {error}"));
-            cause = error.source();
-        }
+        let mut text = with_causes(error);
         if !hint.is_empty() {
             text.push_str(&format!("\nhint: {hint}"));
         }

@@ -41,7 +41,7 @@ pub(super) fn load(
     let me = configuration.me();
     if me.role != program.role {
         let text = format!(
-            "error: {} is {} {} in formation.toml, but {} is for {}s\nhint: {}",
+            "{} is {} {} in formation.toml, but {} is for {}s\nhint: {}",
             me.name,
             article(me.role),
             me.role,

@@ -88,7 +88,7 @@ impl Reloader {
         let (new, tls, warnings) = read.await.map_err(|error| error.to_string())??;
         if new.is_edited_in_vain(old) {
             return Err(format!(
-                "error: formation.toml has been edited, but the quorum has committed the configuration (version {})\n\
+                "formation.toml has been edited, but the quorum has committed the configuration (version {})\n\
                  hint: commit the file with `sitegate config apply`, or replace it with the output of `sitegate config show`",
                 old.version()
             ));
@@ -97,7 +97,7 @@ impl Reloader {
         let dependencies = &new.formation.dependencies;
         if !dependencies.is_empty() && *dependencies != old.formation.dependencies {
             outdated::check(&self.peers, &self.shared.names)
-                .map_err(|error| format!("error: {error}\nhint: {}", outdated::ADVICE))?;
+                .map_err(|error| format!("{error}\nhint: {}", outdated::ADVICE))?;
         }
         Ok((new, tls, warnings))
     }
@@ -234,14 +234,14 @@ fn formation_changes(old: &Formation, new: &Formation) -> Vec<String> {
 /// Refuses what a running daemon cannot change.
 fn needs_restart(old: &Configuration, new: &Configuration) -> Result<(), String> {
     OtherMembers::between(&old.formation, &new.formation)
-        .map_err(|error| format!("error: {error}\nhint: {ADVICE}"))?;
+        .map_err(|error| format!("{error}\nhint: {ADVICE}"))?;
     let mut what = sitegate_config::needing_restart(&old.local, &new.local);
     what.extend(FORMATION.needing_restart(&old.formation, &new.formation));
     if what.is_empty() {
         return Ok(());
     }
     Err(format!(
-        "error: a reload cannot change: {}\nhint: restart the daemon; the site keeps its tickets during a restart",
+        "a reload cannot change: {}\nhint: restart the daemon; the site keeps its tickets during a restart",
         what.join(", ")
     ))
 }

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use axum::Router;
 use sitegate_config::Configuration;
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::{boot_id, clock_id};
 use sitegate_host::durable::DurableError;
 use sitegate_host::log::{self, LogFilter};
+use sitegate_host::message::printed;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Nonce, Start};
 use tokio::net::TcpListener;
@@ -28,7 +30,7 @@ use crate::api::{Api, ApiThread, AttributeSocket, Limits, Server, serve_socket};
 use crate::daemon::arguments::Arguments;
 use crate::daemon::service::Service;
 use crate::event_loop::{self, Ended, EventLoop, Handle, Parts, Request};
-use crate::journal::content::{Nothing, Process};
+use crate::journal::content::{Process, Stop};
 use crate::journal::formation::{RETIRED, describe_membership};
 use crate::journal::{Content, Draft, Journal, Moment};
 use crate::peers::port::{Port, listen};
@@ -67,7 +69,7 @@ pub(super) fn run(
         log::start(&configuration.local.log).map_err(|e| failed(&e, "choose another [log] format"))?;
     let exit = begin(program, arguments, configuration, logging.filter()).unwrap_or_else(|failure| {
         // Through the log's thread, so that the process ends even if standard error blocks.
-        logging.say(&failure.text);
+        logging.say(&printed(&failure.text));
         failure.exit
     });
     logging.flush();
@@ -369,12 +371,7 @@ impl Alive {
     }
 
     fn end(&self, ended: &Ended) -> Exit {
-        let mut text = ended.to_string();
-        let mut cause = std::error::Error::source(ended);
-        while let Some(error) = cause {
-            text.push_str(&format!(": {error}"));
-            cause = error.source();
-        }
+        let text = with_causes(ended);
         let exit = match ended {
             Ended::Stopped => Exit::Success,
             Ended::Commit(_) | Ended::StoodDown => Exit::Disk,
@@ -384,7 +381,7 @@ impl Alive {
         if exit != Exit::Success {
             error!("{text}");
         }
-        self.note(text, Content::Stopped(Nothing {}));
+        self.note(text, Content::Stopped(Stop { failed: Some(exit != Exit::Success) }));
         self.journal.sync(SYNC_WITHIN);
         exit
     }

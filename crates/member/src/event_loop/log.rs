@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_one_line_if_somebody_wants_the_same() {
+    fn identical_commands_share_one_log_line() {
         let command = |name: &str, by: &str, ticket: &str| {
             let by = by.to_owned();
             let command = name.to_owned();

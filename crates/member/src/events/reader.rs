@@ -128,7 +128,7 @@ impl Reader {
         let shared = |id, kind, text| Event::new(id, entry.at.clone(), kind, text);
         match content {
             Content::Started(process) => self.started(entry, &process),
-            Content::Stopped(_) => self.stopped(entry),
+            Content::Stopped(stop) => self.stopped(entry, stop.failed),
             Content::RenewalsSuspended(silence) => {
                 self.context.suspension = Some((cause_of(silence.bar), entry.boot_ns));
             }
@@ -191,11 +191,12 @@ impl Reader {
         self.tickets.values_mut().for_each(|ticket| ticket.restarted(is_reboot));
     }
 
-    fn stopped(&mut self, entry: &Entry) {
+    fn stopped(&mut self, entry: &Entry, has_failed: Option<bool>) {
         self.process.get_or_insert_default().1 = true;
-        // Only the text distinguishes a failure from a request to stop.
-        let is_failure =
-            ["fail", "again", "restart", "has ended"].iter().any(|word| entry.text.contains(word));
+        // Releases up to 0.3.0 distinguish a failure from a request to stop only by these words.
+        let is_old_failure =
+            || ["fail", "again", "restart", "has ended"].iter().any(|word| entry.text.contains(word));
+        let is_failure = has_failed.unwrap_or_else(is_old_failure);
         let what = if is_failure { format!("stopped: {}", entry.text) } else { "stopped".to_owned() };
         self.note_own(entry, EventKind::Stopped, &what);
         self.tickets.values_mut().for_each(Ticket::daemon_stopped);

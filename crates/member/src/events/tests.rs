@@ -111,7 +111,7 @@ fn name(id: u8) -> String {
 }
 
 #[test]
-fn a_failover_is_the_same_line_whichever_survivors_tell_it() {
+fn failover_is_the_same_event_for_any_survivors() {
     let mut world = World::with(&["db"]);
     world.take_over("db");
     for members in [&[TIEBREAK][..], &[LYON], &[TIEBREAK, LYON], &[PARIS, LYON, TIEBREAK]] {
@@ -245,7 +245,7 @@ fn a_failover_of_many_tickets_is_one_line_and_each_ticket_has_its_own() {
 }
 
 #[test]
-fn the_journals_of_the_last_release_tell_their_story() {
+fn journals_of_the_last_release_yield_their_history() {
     let selection = Selection::of(&StoryQuery::default()).unwrap();
     let mut merger = Merger::default();
     for (id, name) in (1..).zip(MEMBERS) {

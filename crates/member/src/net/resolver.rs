@@ -230,6 +230,11 @@ impl fmt::Debug for Resolver {
 }
 
 impl<E> Unreached<E> {
+    /// Whether the lookup of the name fails or is slow.
+    pub const fn is_unresolved(&self) -> bool {
+        self.dns.is_some()
+    }
+
     /// All causes in one line, with `explain` for those of the attempts.
     pub fn describe(&self, explain: impl Fn(&E) -> String) -> String {
         let one = |(socket, error): &(SocketAddr, E)| {

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_mentions_nobody() {
+    fn reason_triggers_no_mention() {
         let of = |format| message(format, "a & <!channel> <users/all>").unwrap();
         assert_eq!(of(BodyFormat::Slack)["text"], "a &amp; &lt;!channel&gt; &lt;users/all&gt;");
         assert_eq!(of(BodyFormat::GoogleChat), json!({ "text": "a & ‹!channel› ‹users/all›" }));

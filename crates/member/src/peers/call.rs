@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use sitegate_api::LinkFault;
 use sitegate_config::{Address, FormationDigest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -28,7 +29,7 @@ use crate::wire::{
 pub(super) enum CallError {
     /// The network has failed, or the member is down.
     #[error("{0}")]
-    Unreachable(String),
+    Unreachable(String, Option<LinkFault>),
     /// The member accepts connections, but is too slow for a handshake.
     #[error("{0}")]
     Unanswered(String),
@@ -41,7 +42,16 @@ pub(super) enum CallError {
 
 impl From<io::Error> for CallError {
     fn from(error: io::Error) -> Self {
-        if is_tls(&error) { Self::Mismatch(explain(&error)) } else { Self::Unreachable(explain(&error)) }
+        use io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable, TimedOut};
+        let text = explain(&error);
+        match error.kind() {
+            _ if is_tls(&error) => Self::Mismatch(text),
+            ConnectionRefused => Self::Unreachable(text, Some(LinkFault::Rejected)),
+            TimedOut | HostUnreachable | NetworkUnreachable => {
+                Self::Unreachable(text, Some(LinkFault::Silent))
+            }
+            _ => Self::Unreachable(text, None),
+        }
     }
 }
 
@@ -56,19 +66,34 @@ impl From<WireError> for CallError {
 }
 
 impl CallError {
-    /// One error for several: a refusal if there is one, and else `text`.
-    fn of_all<'e>(errors: impl Iterator<Item = &'e Self>, text: String) -> Self {
-        let mut is_mismatch = false;
-        let mut otherwise: fn(String) -> Self = Self::Unreachable;
+    pub(super) fn fault(&self) -> Option<LinkFault> {
+        match self {
+            Self::Unreachable(_, fault) => fault.clone(),
+            Self::Mismatch(_) => Some(LinkFault::Mismatch),
+            Self::Unanswered(_) | Self::Refused(_) => None,
+        }
+    }
+
+    /// One error for several: a refusal if there is one, and else `text`. A known `fault` outranks theirs.
+    fn of_all<'e>(
+        errors: impl Iterator<Item = &'e Self>,
+        text: String,
+        mut fault: Option<LinkFault>,
+    ) -> Self {
+        let (mut is_mismatch, mut is_unanswered) = (false, false);
         for error in errors {
             match error {
                 Self::Refused(_) => return error.clone(),
                 Self::Mismatch(_) => is_mismatch = true,
-                Self::Unanswered(_) => otherwise = Self::Unanswered,
-                Self::Unreachable(_) => {}
+                Self::Unanswered(_) => is_unanswered = true,
+                Self::Unreachable(..) => fault = fault.or_else(|| error.fault()),
             }
         }
-        if is_mismatch { Self::Mismatch(text) } else { otherwise(text) }
+        match (is_mismatch, is_unanswered) {
+            (true, _) => Self::Mismatch(text),
+            (false, true) => Self::Unanswered(text),
+            (false, false) => Self::Unreachable(text, fault),
+        }
     }
 }
 
@@ -123,7 +148,7 @@ impl Call {
             .collect();
         first_success(self.pace.call_again_after, attempts).await.map_err(|errors| {
             let text = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-            CallError::of_all(errors.iter(), text)
+            CallError::of_all(errors.iter(), text, None)
         })
     }
 
@@ -132,7 +157,8 @@ impl Call {
         let called = resolver.reach(&address, self.pace.again_after, |socket| self.clone().at_socket(socket));
         called.await.map_err(|unreached| {
             let text = format!("{address}: {}", unreached.describe(ToString::to_string));
-            CallError::of_all(unreached.attempts.iter().map(|(_, error)| error), text)
+            let fault = unreached.is_unresolved().then_some(LinkFault::Unresolved);
+            CallError::of_all(unreached.attempts.iter().map(|(_, error)| error), text, fault)
         })
     }
 
@@ -154,7 +180,7 @@ impl Call {
                     "the peer accepts the connection, but does not answer within {within:?}"
                 ))
             } else {
-                CallError::Unreachable(format!("no answer within {within:?}"))
+                CallError::Unreachable(format!("no answer within {within:?}"), Some(LinkFault::Silent))
             })
         })
     }

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn says_it_once_a_minute() {
+    fn repeated_complaint_is_logged_once_a_minute() {
         let complaints = Complaints::default();
         let about = |last: u8| About::Address(IpAddr::from([192, 0, 2, last]));
         let began = Instant::now();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn remembers_only_so_many() {
+    fn remembered_complaints_are_bounded() {
         let complaints = Complaints::default();
         let began = Instant::now();
         for i in 0..1000_u32 {

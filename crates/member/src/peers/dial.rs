@@ -164,7 +164,7 @@ impl<'a> Dialer<'a> {
             self.failed(&error, health);
             // The time that an unanswered call took counts towards the pause.
             self.rest(backoff.saturating_sub(began.elapsed()).max(BACKOFF_MIN)).await;
-            let is_urgent = matches!(error, CallError::Unreachable(_) | CallError::Unanswered(_))
+            let is_urgent = matches!(error, CallError::Unreachable(..) | CallError::Unanswered(_))
                 && health != Health::Outdated;
             backoff = (backoff * 2).min(if is_urgent { backoff_max } else { BACKOFF_MISMATCH_MAX });
         }
@@ -192,6 +192,7 @@ impl<'a> Dialer<'a> {
             }
             None => debug!(member = %link.name, lane = lane.name(), why, "cannot connect"),
         }
+        link.with_state(|state| state.fault = error.fault());
         if matches!(error, CallError::Refused(_)) {
             link.with_state(|state| state.refused = Some(why.clone()));
         }

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heartbeats_without_answers_take_both_lanes_and_so_do_the_answers() {
+    fn unanswered_heartbeats_and_their_acks_take_both_lanes() {
         let mut paris = Heartbeats::default();
         let mut lyon = Heartbeats::default();
         let heartbeat = |seq| [Body::Heartbeat { seq }];

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use sitegate_api::LinkFault;
 use sitegate_assess::PeerReport;
 use sitegate_config::MemberName;
 use sitegate_protocol::{Body, MemberId};
@@ -64,6 +65,8 @@ pub struct LinkState {
     pub certificate: Option<crate::tls::Validity>,
     /// Why the two members refuse each other, if they do.
     pub refused: Option<String>,
+    /// The kind of the last failure to connect, until a handshake succeeds.
+    pub fault: Option<LinkFault>,
     /// The member's versions, as of its last hello or answer.
     pub version: Option<Version>,
     /// Set if the path to the peer drops large packets.
@@ -230,6 +233,7 @@ impl Link {
             state.configuration = Some(configuration);
             state.version = Some(version);
             state.refused = None;
+            state.fault = None;
         });
     }
 

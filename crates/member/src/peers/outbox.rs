@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn is_bounded_in_bytes_and_hands_out_batches() {
+    async fn queue_is_bounded_in_bytes_and_yields_batches() {
         let outbox = Outbox::new(Lane::Bulk);
         let dropped = outbox.put(vec![vec![0; PACKET_BYTES_MAX]; 10]);
         assert_eq!(dropped, 2);

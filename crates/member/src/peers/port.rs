@@ -30,9 +30,9 @@ use crate::tls::{
     CertificateRefusal, Peer, Principal, Role, Service, Standing, explain, principal_of, with_refusal,
 };
 
-mod gate;
+mod handshakes;
 
-use gate::{Gate, Pass};
+use handshakes::{Handshakes, Pass};
 
 /// How long each half of a handshake may take, unless `rtt-max` asks for more.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ pub struct Port {
     peers: Arc<Peers>,
     router: Router,
     thread: ApiThread,
-    gate: Gate,
+    handshakes: Handshakes,
     api: Connections,
 }
 
@@ -117,7 +117,7 @@ impl Port {
     /// A server that passes members to `peers`, and API clients to `router` on `thread`.
     #[must_use]
     pub fn new(shared: Arc<Shared>, peers: Arc<Peers>, router: Router, thread: ApiThread) -> Self {
-        Self { shared, peers, router, thread, gate: Gate::default(), api: Connections::remote() }
+        Self { shared, peers, router, thread, handshakes: Handshakes::default(), api: Connections::remote() }
     }
 
     /// Serves `listener` for ever.
@@ -141,7 +141,7 @@ impl Port {
     }
 
     fn admit(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) {
-        let Some(pass) = self.gate.admit(address.ip()) else {
+        let Some(pass) = self.handshakes.admit(address.ip()) else {
             self.shared.metrics.turned_away.add(1);
             self.shared
                 .complaints

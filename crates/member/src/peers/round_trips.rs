@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn delay_and_loss_are_told_from_a_late_heartbeat() {
+    fn delay_and_loss_are_distinguished_from_a_late_heartbeat() {
         assert_eq!(judged(&[]), None);
         assert_eq!(judged(&[900]), None);
         assert_eq!(judged(&[20, 20, 2000, 20, 20, 400, 20]), None);

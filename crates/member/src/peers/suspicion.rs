@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_the_clock_harms_nobody() {
+    fn step_of_the_wall_clock_is_no_leap() {
         let mut world = World::new();
         assert_eq!(world.live(100, 200), None);
         world.wall_ahead += 3600; // by an administrator, or NTP's first step
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_does_a_slow_network_nor_another_boot() {
+    fn slow_network_and_rebooted_peer_are_no_leap() {
         let mut world = World::new();
         assert_eq!(world.live(50, 10_000), None, "late messages");
         assert_eq!(world.live(50, 0), None, "and quick ones again");

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use sitegate_api::{ProblemId, Role};
 use sitegate_assess::{Folded, OwnProblem, Seen, Symptom, TicketSample, expiry, unix_seconds};
+use sitegate_host::message::headline;
 use sitegate_protocol::{ATTRIBUTE_REGISTERS_MAX, MemberId, REGISTERS_MAX, StandingView, Suspension, View};
 
 use super::members::Sighting;
@@ -203,7 +204,7 @@ impl Own<'_> {
         }));
         symptoms.extend(host.reload_refusals.iter().map(|(daemon, error)| {
             // Further lines may quote the file.
-            let cause = error.lines().next().unwrap_or_default().trim_start_matches("error: ");
+            let cause = headline(error);
             let text = format!(
                 "{daemon} at {me} has refused a reload, so no change of its files takes effect: {cause}; `sitegate reload` there shows \
                  whether it needs a restart or a correction"

@@ -398,7 +398,7 @@ fn a_confirmed_takeover_waits_once_the_lease_has_expired() {
 
 /// The formation's configuration has `timed` and `without-quorum = "stop"` throughout.
 #[test]
-fn the_tenancy_alone_says_whether_a_holder_runs_without_a_deadline() {
+fn lease_alone_decides_whether_a_holder_has_a_deadline() {
     for has_deadline in [true, false] {
         let mut world = World::new();
         world.put(&held(Tenancy { takeover: Takeover::Confirmed, has_deadline, ..example::tenancy() }));
@@ -409,7 +409,7 @@ fn the_tenancy_alone_says_whether_a_holder_runs_without_a_deadline() {
 }
 
 #[test]
-fn an_isolated_member_has_lost_quorum_and_its_return_alarms_nobody() {
+fn isolated_member_loses_quorum_and_returns_without_an_alarm() {
     let mut world = World::new();
     world.cuts = [PARIS, LYON].into_iter().flat_map(|site| [(site, TIEBREAK), (TIEBREAK, site)]).collect();
     let [paris, _, tiebreak] = world.after(10);

@@ -7,14 +7,14 @@ use tokio::task::{JoinError, spawn_blocking};
 use crate::state::settings::late_plans;
 use crate::state::shared::{HostFiles, Shared};
 
-/// Why this host cannot run with a text. Every message begins with `error: `, like a diagnostic.
+/// Why this host cannot run with a text.
 #[derive(Debug, thiserror::Error)]
 pub enum CandidateError {
     /// The text is invalid, or does not fit this host's files.
     #[error(transparent)]
     Invalid(#[from] ConfigError),
     /// The text names another formation.
-    #[error("error: the configuration is for formation `{found}`, not `{expected}`")]
+    #[error("the configuration is for formation `{found}`, not `{expected}`")]
     OtherFormation {
         /// The name in the text.
         found: String,
@@ -23,10 +23,10 @@ pub enum CandidateError {
     },
     /// A fence plan in force takes longer than the text's `acquire-after` allows; with the warning that the
     /// status would show.
-    #[error("error: {0}")]
+    #[error("{0}")]
     PlanTooLong(String),
     /// The check has panicked, or the daemon is stopping.
-    #[error("error: the check did not finish: {0}")]
+    #[error("the check did not finish: {0}")]
     Aborted(#[from] JoinError),
 }
 

@@ -301,7 +301,7 @@ mod tests {
     use crate::example::configuration;
 
     #[test]
-    fn a_site_runs_what_its_fence_daemon_knows() {
+    fn site_takes_only_tickets_that_its_fence_daemon_knows() {
         let hooks = "[ticket.db]\nbefore-acquire = { command = [\"/ready\"], within = \"5s\" }\n";
         let configuration = configuration("paris", hooks);
         let db = TicketName::new("db").unwrap();
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_fenced_in_time_has_a_check_that_fails() {
+    fn ticket_with_too_slow_a_plan_fails_its_check() {
         let db = TicketName::new("db").unwrap();
         let late = BTreeMap::from([(
             db.clone(),

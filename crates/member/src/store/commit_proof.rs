@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn proves_what_this_boot_and_identity_committed() {
+    fn proof_covers_only_this_boot_and_identity() {
         let directory = tempfile::tempdir().unwrap();
         let open =
             |boot: &str, identity| CommitProof::open(directory.path(), boot, Identity(identity)).unwrap();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_short_proves_nothing() {
+    fn truncated_proof_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let proof = CommitProof::open(directory.path(), "boot", Identity(1)).unwrap();
         proof.write(Lsn(120)).unwrap();

@@ -126,7 +126,7 @@ mod tests {
     use crate::example;
 
     #[test]
-    fn a_disk_that_another_node_has_outlived_counts_again_when_somebody_vouches() {
+    fn vouching_makes_a_stale_store_trusted() {
         let dir = tempfile::tempdir().unwrap();
         let mut paris = example::configuration("paris", "");
         paris.local.state_dir = dir.path().to_path_buf();

@@ -63,7 +63,7 @@ fn fill(store: &mut Store, count: u64) {
 }
 
 #[test]
-fn what_was_committed_is_there() {
+fn committed_records_survive_reopening() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());
     let Loaded { mut store, durable, lsn } = open(directory.path(), &paris()).unwrap();
@@ -117,7 +117,7 @@ fn missing_is_not_corrupt() {
 }
 
 #[test]
-fn a_store_of_somebody_else_is_refused() {
+fn store_of_another_member_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());
     for other in [Owner::new("acme", "lyon"), Owner::new("other", "paris")] {
@@ -144,7 +144,7 @@ fn only_one_process_works_with_it() {
 }
 
 #[test]
-fn another_format_is_told() {
+fn unknown_format_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());
     let database = database(directory.path());
@@ -203,7 +203,7 @@ fn the_format_changes_in_the_commit_that_earlier_releases_cannot_read() {
 }
 
 #[test]
-fn what_is_no_store_is_corrupt() {
+fn foreign_file_is_reported_as_corrupt() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());
     fill(&mut open(directory.path(), &paris()).unwrap().store, 5);
@@ -341,7 +341,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn flipped_bits_are_noticed_or_matter_to_nobody() {
+    fn flipped_bits_are_detected_or_harmless() {
         let directory = tempfile::tempdir().unwrap();
         made(directory.path());
         let mut store = open(directory.path(), &paris()).unwrap().store;

@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::explain::{explain, is_tls};
 use crate::net::{Packets, Resolver, connect, hedged};
+use sitegate_api::tls_errors::{explain, is_tls};
 
 /// How long an attempt runs alone before the next one starts beside it.
 const STAGGER: Duration = Duration::from_millis(300);

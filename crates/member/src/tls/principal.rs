@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_it_writes() {
+    fn principal_round_trips() {
         for uri in [
             "sitegate://acme/member/paris",
             "sitegate://a.c-m_e/operator/alice",

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_report_fits_and_what_does_not_fit_has_no_value() {
+    fn largest_report_fits_and_omits_the_remaining_tickets() {
         let mut report = example::report();
         for number in 0..10_000 {
             let state = if number % 2 == 0 { ServiceState::Starting } else { ServiceState::Running };

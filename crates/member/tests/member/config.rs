@@ -54,7 +54,7 @@ fn replaced(text: &str, from: &str, to: &str) -> String {
 }
 
 #[test]
-fn defaults_are_those_of_the_manual() {
+fn defaults_match_the_manual() {
     let formation = formation(FORMATION).unwrap();
     assert_eq!(formation.heartbeat, Duration::from_secs(1));
     assert_eq!(formation.rtt_max, Duration::from_millis(250));
@@ -81,7 +81,7 @@ fn defaults_are_those_of_the_manual() {
 }
 
 #[test]
-fn what_decides_before_acquiring_may_go_on_deciding() {
+fn before_acquire_can_repeat_while_the_ticket_is_held() {
     let again = replaced(MEMBER, "within = \"5s\"", "within = \"50s\", every = \"2m\"");
     let (_, db) = member(&again).unwrap().tickets.pop_first().unwrap();
     let [again, check] = &db.checks[..] else { panic!("{:?}", db.checks) };

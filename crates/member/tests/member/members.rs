@@ -71,7 +71,7 @@ fn a_grant_through_any_member_reaches_the_site_and_outlives_everything() {
 }
 
 #[test]
-fn a_site_gets_a_ticket_only_as_its_prerequisites_say_and_keeps_it_as_long() {
+fn prerequisites_decide_who_gets_and_keeps_a_ticket() {
     let terms = "prerequisites = [\"manual checked eq yes\", \"always state ne off\"]";
     let (_formation, daemons) = Formation::new().with_terms(terms).launch();
     let last = |via: &Daemon, command: serde_json::Value| via.give(&command).pop().unwrap();
@@ -121,7 +121,7 @@ fn a_site_that_is_excluded_never_gets_it() {
 }
 
 #[test]
-fn history_metrics_and_health_tell_what_happened() {
+fn history_metrics_and_health_reflect_events() {
     let (_formation, daemons) = Formation::started();
     let token = grant(&daemons[1], "paris");
     wait_for("paris to write it down", || {
@@ -325,7 +325,7 @@ fn a_disk_that_was_put_back_is_noticed_by_its_proof() {
 }
 
 #[test]
-fn a_copy_of_a_store_knows_that_it_is_one_with_nobody_to_tell_it() {
+fn copied_store_is_detected_without_peers() {
     let (formation, mut daemons) = Formation::started();
     let lyon = put_back(&formation, &mut daemons, false);
     lyon.state_dir().metadata().unwrap().created().expect("the file system of TMPDIR reports creation times");
@@ -344,7 +344,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn what_is_done_is_said_by_name() {
+    fn results_name_members_and_tickets() {
         let (_formation, mut daemons) = Formation::started();
         let token = grant(&daemons[1], "paris");
         let text = |daemon: &Daemon, command| {
@@ -445,7 +445,7 @@ mod slow {
     }
 
     #[test]
-    fn a_command_without_a_majority_times_out_and_says_so() {
+    fn command_without_quorum_times_out_with_the_cause() {
         let (_formation, mut daemons) = Formation::started();
         daemons.truncate(1);
         let lines = daemons[0]
@@ -464,7 +464,7 @@ mod slow {
     }
 
     #[test]
-    fn readers_are_told_what_changes_and_wait_if_they_ask_too_often() {
+    fn watchers_get_changes_and_frequent_readers_are_throttled() {
         let (_formation, daemons) = Formation::started();
         let paris = &daemons[0];
         let mut watch = paris.files.api().connect().unwrap();

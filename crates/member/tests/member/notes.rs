@@ -171,7 +171,7 @@ fn line(draft: &Draft) -> String {
 }
 
 #[test]
-fn what_is_written_down_stays_what_it_is() {
+fn journal_entries_match_the_golden_file() {
     let names = names();
     let now = at(2_000_000_000);
     let guarded = |_: &TicketName| Some((Token(1), at(1_000_000_000)));

@@ -264,7 +264,7 @@ mod slow {
     }
 
     #[test]
-    fn certificates_decide_who_may_what() {
+    fn certificates_decide_permissions() {
         let mut held = Held::new();
         let port = held.port();
         let mut other_ca = Authority::new(&held.formation.directory.path().join("other-pki"));
@@ -318,7 +318,7 @@ mod slow {
     }
 
     #[test]
-    fn two_hosts_with_one_name_are_told_apart() {
+    fn two_hosts_with_one_name_are_distinguished() {
         let mut held = Held::new();
         // Another host with the name and a certificate of paris, and a store of its own.
         let tls = held.formation.authority.issue("sitegate://acme/member/paris", -1..9);

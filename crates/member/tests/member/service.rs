@@ -25,7 +25,7 @@ impl Manager {
 }
 
 #[test]
-fn the_service_manager_is_told_how_it_goes() {
+fn service_manager_is_notified_of_each_state() {
     let formation = Formation::new();
     let paris = &formation.members[0];
     assert!(paris.run(&["init"]).0.success());

@@ -24,7 +24,7 @@ fn printed((status, printed): (ExitStatus, String), code: i32, parts: &[&str]) {
 }
 
 #[test]
-fn without_a_store_nothing_begins() {
+fn daemon_does_not_start_without_a_store() {
     let (_formation, paris) = paris();
     printed(
         paris.run(&[]),
@@ -67,7 +67,7 @@ fn a_corrupt_store_is_never_a_first_boot() {
 }
 
 #[test]
-fn a_state_directory_that_cannot_be_used_is_told() {
+fn unusable_state_directory_is_reported() {
     let (_formation, paris) = paris();
     // Put a file in the place of the state directory.
     std::fs::write(paris.state_dir(), "").unwrap();
@@ -80,7 +80,7 @@ fn a_state_directory_that_cannot_be_used_is_told() {
 }
 
 #[test]
-fn a_state_directory_that_may_not_be_written_is_told() {
+fn read_only_state_directory_is_reported() {
     use std::os::unix::fs::PermissionsExt;
     let (_formation, paris) = paris();
     assert!(paris.run(&["init"]).0.success());
@@ -93,7 +93,7 @@ fn a_state_directory_that_may_not_be_written_is_told() {
 }
 
 #[test]
-fn a_second_daemon_is_told_who_the_first_is() {
+fn second_daemon_names_the_first() {
     let (_formation, paris) = paris();
     assert!(paris.run(&["init"]).0.success());
     let first = paris.start();
@@ -106,7 +106,7 @@ fn a_second_daemon_is_told_who_the_first_is() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_told() {
+fn occupied_port_is_reported() {
     let (_formation, paris) = paris();
     assert!(paris.run(&["init"]).0.success());
     let _taken = std::net::TcpListener::bind(("127.0.0.1", paris.port)).unwrap();
@@ -114,7 +114,7 @@ fn a_port_that_is_taken_is_told() {
 }
 
 #[test]
-fn the_wrong_program_for_a_role_says_which_is_right() {
+fn wrong_program_for_a_role_names_the_right_one() {
     let (formation, paris) = paris();
     let arbitrator = MemberFiles { role: "arbitrator", ..paris };
     let parts = [
@@ -126,7 +126,7 @@ fn the_wrong_program_for_a_role_says_which_is_right() {
 }
 
 #[test]
-fn wrong_words_and_files_are_told_with_the_way_out() {
+fn invalid_arguments_and_files_are_reported_with_a_hint() {
     let (formation, paris) = paris();
     printed(paris.run(&["start"]), WRONG_CONFIGURATION, &["error: invalid value 'start'", "try '--help'"]);
     let formation_file = paris.directory.join("formation.toml");

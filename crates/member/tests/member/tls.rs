@@ -125,7 +125,7 @@ fn another_ca_is_refused_by_both_sides() {
 }
 
 #[test]
-fn strangers_are_refused_and_told_why() {
+fn unknown_certificates_are_refused_with_a_reason() {
     let mut ca = Authority::alone();
     let lyon = load(&ca.member("lyon"), "lyon");
     let not_ours = CertificateError::ApplicationVerificationFailure;
@@ -147,7 +147,7 @@ fn strangers_are_refused_and_told_why() {
 }
 
 #[test]
-fn expired_operators_are_refused_and_told_why() {
+fn expired_operators_are_refused_with_a_reason() {
     let mut ca = Authority::alone();
     let lyon = load(&ca.member("lyon"), "lyon");
     for kind in ["operator", "viewer"] {
@@ -286,7 +286,7 @@ fn faults_of_another_ca_are_named_in_words() {
 }
 
 #[test]
-fn somebody_else_at_the_address_is_not_spoken_to() {
+fn wrong_member_at_the_address_gets_no_messages() {
     let mut ca = Authority::alone();
     let paris = load(&ca.member("paris"), "paris");
     let met = handshake(paris.client(&name("lyon")), &paris);

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::cluster::{PacemakerCluster, ProofRules, Tenure};
 use crate::error::PacemakerError;
-use crate::gates::Gate;
+use crate::gates::GatedState;
 use crate::proof::{Proven, Scope};
 
 /// Revoke a ticket in Pacemaker's CIB, and prove that its resources have stopped
@@ -76,10 +76,10 @@ pub fn run(arguments: &Arguments) -> ExitCode {
     code
 }
 
-fn shown(gate: Gate) -> &'static str {
+fn shown(gate: GatedState) -> &'static str {
     match gate {
-        Gate::Promoted => "Promoted",
-        Gate::Running => "any",
+        GatedState::Promoted => "Promoted",
+        GatedState::Running => "any",
     }
 }
 

@@ -10,7 +10,7 @@ use roxmltree::Node;
 use sitegate_backend::program::OWN_PROGRAM;
 
 use crate::cib::Cib;
-use crate::gates::Gate;
+use crate::gates::GatedState;
 use crate::tools::Tools;
 use crate::xml;
 
@@ -144,7 +144,7 @@ fn name(node: Node<'_, '_>) -> String {
 fn could_run(wanted: &str, found: &Roles, cib: &Cib) -> Result<(), String> {
     let primitives = found.get(wanted).ok_or_else(|| format!("the cluster has no resource {wanted}"))?;
     for (id, roles) in primitives {
-        let promoted = cib.gated.values().any(|gated| gated.gates.of(id) == Some(Gate::Promoted));
+        let promoted = cib.gated.values().any(|gated| gated.gates.of(id) == Some(GatedState::Promoted));
         if roles.is_empty() {
             return Err(format!(
                 "{id} could not run on any node if its ticket were granted; `crm_mon -1rf` shows what has failed, and \

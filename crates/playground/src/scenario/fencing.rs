@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_hooks_write_down() {
+    fn hook_records_are_parsed() {
         let root = tempfile::tempdir().unwrap();
         assert!(hook_lines(root.path()).is_empty());
         fs::write(root.path().join(HOOKS_FILE), "12 paris start 257 begin\n15 paris start 257 ok\n17 par")

@@ -26,7 +26,7 @@ use crate::replication::Sending;
 use crate::server::{POLL_EVERY, Server};
 use crate::settings::Settings;
 use crate::sql::{NAME, Session};
-use crate::state::{Gate, RECOVERY_SIGNAL};
+use crate::state::{PrimaryPermit, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
 use crate::{bypass, cluster};
 
@@ -39,7 +39,7 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
 pub(super) struct Primary<'a> {
     server: &'a Server,
     marks: &'a Marks,
-    pub(super) gate: Gate,
+    pub(super) gate: PrimaryPermit,
     /// The password to set for the replication role; `None` once it is set.
     password: Option<&'a str>,
     session: Option<Session>,
@@ -59,7 +59,7 @@ pub(super) struct Primary<'a> {
 }
 
 impl<'a> Primary<'a> {
-    pub(super) fn new(server: &'a Server, marks: &'a Marks, gate: Gate, password: &'a str) -> Self {
+    pub(super) fn new(server: &'a Server, marks: &'a Marks, gate: PrimaryPermit, password: &'a str) -> Self {
         Self {
             server,
             marks,

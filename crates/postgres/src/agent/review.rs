@@ -12,7 +12,7 @@ use tracing::debug;
 use crate::error::{Error, Result};
 use crate::server::Server;
 use crate::sql::Session;
-use crate::state::{Flag, Gate};
+use crate::state::{Flag, PrimaryPermit};
 use crate::{archive, slots, startup};
 
 const EVERY: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ struct Reviewer {
     /// When the last test of a start has passed.
     would_start_at: Option<Instant>,
     /// The gate under which the archive's task was spawned. That task is aborted when it is dropped.
-    gate: Option<Gate>,
+    gate: Option<PrimaryPermit>,
     archiving: JoinSet<Result<()>>,
     /// Whether a round has succeeded under that gate.
     has_archived: bool,

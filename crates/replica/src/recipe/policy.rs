@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_copy_backs_off_by_what_it_has_cost() {
+    fn failed_copy_backs_off_by_its_duration() {
         let pause = |(step, last, took)| {
             pause_after(step, Duration::from_secs(last), Duration::from_secs(took)).as_secs()
         };

@@ -96,7 +96,7 @@ fn a_kill_that_waited_for_the_leases_has_to_end_when_any_other_would() {
 }
 
 #[test]
-fn a_runtime_directory_that_hangs_keeps_nobody_from_being_killed_and_fills_no_memory() {
+fn hung_runtime_directory_delays_no_kill_and_uses_bounded_memory() {
     let mut pump = pump();
     armed(&mut pump);
     let mut now = at(100);
@@ -118,7 +118,7 @@ fn a_runtime_directory_that_hangs_keeps_nobody_from_being_killed_and_fills_no_me
 }
 
 #[test]
-fn whoever_arms_again_is_told_the_deadline_in_force() {
+fn repeated_arming_returns_the_deadline_in_force() {
     let mut pump = pump();
     armed(&mut pump);
     let [longer, shorter] = [9000, 2000].map(|ms| at(0).after(Span::from_millis(ms)));
@@ -143,7 +143,7 @@ fn an_order_to_fence_again_is_answered_although_nothing_can_be_written() {
 }
 
 #[test]
-fn a_daemon_starts_anew_only_when_that_fences_nothing_and_begins_no_plan_again() {
+fn daemon_restarts_only_if_that_fences_nothing_and_repeats_no_plan() {
     let mut pump = pump();
     assert!(pump.is_settled());
     pump.arm(at(0), Somebody(0), arming(at(10_000).after(Span::from_millis(0))), Incarnation(1));

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_has_ended_only_if_two_checks_in_a_row_say_so() {
+    fn service_has_ended_only_after_two_checks() {
         assert_eq!(verdicts("xuxxudxdxx"), "-u-xu-dFFx");
         assert_eq!(verdicts("rurr"), "-u-r");
     }

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_stands_for_the_tickets_that_were_not_refused() {
+    fn cohort_has_only_the_tickets_that_were_not_refused() {
         let mut deadlines = Deadlines::default();
         deadlines.order(vec![cohort(&["a", "b", "c"], 1)]);
         let renewals = deadlines.next().unwrap();

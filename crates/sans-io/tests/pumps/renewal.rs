@@ -19,7 +19,7 @@ const PERIODS: u64 = 10;
 const COHORT: u64 = 256;
 
 #[test]
-fn a_candidate_does_not_look_at_what_is_renewed() {
+fn candidate_skips_renewed_tickets() {
     let mut formation = Formation::new(100);
     formation.run(HEARTBEAT.times(5));
     for ticket in names(100) {
@@ -63,7 +63,7 @@ mod slow {
     }
 
     #[test]
-    fn so_does_a_restart_of_their_holder() {
+    fn restart_of_a_holder_of_thousands_goes_in_slices() {
         let mut formation = granted(4000);
         let held = |paris: &Node| {
             names(4000).iter().map(|t| paris.pump.member().holds(t)).collect::<Option<Vec<_>>>().unwrap()

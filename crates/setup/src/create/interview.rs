@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_missing_is_asked_for() {
+    fn only_missing_arguments_are_asked_for() {
         let line = "create acme --site a=a.test --site b=b.test --arbitrator c=c.test --unit mydb";
         assert_eq!(interview(line, "db\n").unwrap().1, "Name of the ticket, such as db: ");
         assert_eq!(interview(&format!("{line} --ticket db"), "").unwrap().1, "");

@@ -59,9 +59,9 @@ pub(super) fn reload(directory: &Path, needs_plans: bool) -> Result<bool, Failur
         );
         return Ok(is_changed);
     }
-    Err(Failure::rendered(
+    Err(Failure::new(
         Exit::Failed,
-        format!("error: the files are installed, but not in force:\n{messages}"),
+        format!("the files are installed, but not in force:\n{}", messages.trim_end()),
     ))
 }
 

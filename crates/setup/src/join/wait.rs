@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use sitegate_api::{Client, FenceDaemon, MemberStatus, Standing, Status, StatusQuery, Vote};
+use sitegate_api::{Client, FenceDaemon, LinkFault, MemberStatus, Standing, Status, StatusQuery, Vote};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 use tokio::time::{Instant, sleep};
@@ -79,7 +79,7 @@ fn obstacles(status: &Status) -> Vec<String> {
 fn obstacle(other: &MemberStatus, own_address: &str) -> Option<String> {
     let name = &other.name;
     match &other.problem {
-        Some(problem) => Some(format!("{name}: {problem}{}", advice(problem, other))),
+        Some(problem) => Some(format!("{name}: {problem}{}", advice(other))),
         None if other.reachable => None,
         None => Some(format!(
             "{name} has not connected to this host; check that it can resolve {own_address}, and that the firewall here admits that TCP port"
@@ -87,23 +87,21 @@ fn obstacle(other: &MemberStatus, own_address: &str) -> Option<String> {
     }
 }
 
-/// Advice for a failed connection. The API reports it as text, which ends with the resolver's or the kernel's
-/// message.
-fn advice(problem: &str, other: &MemberStatus) -> String {
+/// Advice for a failed connection.
+fn advice(other: &MemberStatus) -> String {
     let name = &other.name;
     let port = other.addresses.first().and_then(|address| address.rsplit(':').next()).unwrap_or_default();
-    let has = |phrases: &[&str]| phrases.iter().any(|phrase| problem.contains(phrase));
-    if has(&["DNS lookup"]) {
-        "; add the name to DNS or /etc/hosts".to_owned()
-    } else if has(&["Connection refused"]) {
-        format!(
+    match other.problem_kind {
+        Some(LinkFault::Unresolved) => "; add the name to DNS or /etc/hosts".to_owned(),
+        Some(LinkFault::Rejected) => format!(
             "; run `sitegate join {name}.bundle` there, and check that no firewall rejects TCP port {port}"
-        )
-    } else if has(&["timed out", "no answer", "No route", "unreachable"]) {
-        format!("; check that the host is up, and that the firewalls admit TCP port {port}")
-    } else if has(&["certificate"]) {
-        format!("; check that the host at this address has joined with this formation's {name}.bundle")
-    } else {
-        String::new()
+        ),
+        Some(LinkFault::Silent) => {
+            format!("; check that the host is up, and that the firewalls admit TCP port {port}")
+        }
+        Some(LinkFault::Mismatch) => {
+            format!("; check that the host at this address has joined with this formation's {name}.bundle")
+        }
+        Some(LinkFault::Other(_)) | None => String::new(),
     }
 }

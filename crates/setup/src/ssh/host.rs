@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use serde::de::DeserializeOwned;
 use sitegate_config::MemberName;
 use sitegate_host::errln;
+use sitegate_host::message::{has_hint, unprefixed};
 use sitegate_host::text::printable;
 
 use super::login::{Login, MARK, Messages, PROGRAM, after_mark, quoted_refusal};
@@ -117,8 +118,9 @@ impl Host {
     }
 
     pub(crate) fn failure(&self, exit: Exit, cause: &str) -> Failure {
-        let cause = cause.trim_end_matches("\nhint: correct this, and repeat the command");
-        Failure::new(exit, format!("{}: {cause}", self.member)).hint("repeat the command to continue")
+        let failure = Failure::new(exit, format!("{}: {cause}", self.member));
+        // A hint in `cause` is the host's own, and more specific.
+        if has_hint(cause) { failure } else { failure.hint("repeat the command to continue") }
     }
 
     fn find_sudo(&mut self) -> Result<(), Failure> {
@@ -189,7 +191,7 @@ impl Host {
             Some(_) => {
                 let exit =
                     Exit::ALL.into_iter().find(|exit| i32::from(exit.code()) == code).unwrap_or(Exit::Failed);
-                let cause = messages.trim_start_matches("error: ");
+                let cause = unprefixed(&messages);
                 if exit != Exit::Usage {
                     return Err(self.failure(exit, cause));
                 }

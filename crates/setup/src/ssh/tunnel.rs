@@ -4,6 +4,7 @@
 use std::io;
 
 use sitegate_config::Address;
+use sitegate_host::message::headline;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
@@ -36,9 +37,7 @@ pub async fn connect(
             let prelude = String::from_utf8_lossy(&prelude);
             let messages = messages.read();
             return Err(io::Error::other(match after_mark(&prelude) {
-                Some(_) => {
-                    messages.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
-                }
+                Some(_) => headline(&messages).to_owned(),
                 None => quoted_refusal(&messages, &prelude).replace('\n', " "),
             }));
         }

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_free_stays_as_it_was_freed_until_a_larger_token() {
+    fn free_value_is_unchanged_until_a_larger_token() {
         let ballot = Ballot::new(9, 1);
         assert!(follows(&free(257, FreeReason::Receipt), &free(257, FreeReason::Receipt), ballot));
         assert!(!follows(&free(257, FreeReason::Receipt), &free(257, FreeReason::Waited), ballot));

@@ -49,7 +49,7 @@ mod slow {
     }
 
     #[test]
-    fn another_checker_finds_what_is_planted() {
+    fn second_checker_finds_a_planted_bug() {
         let (world, _) = planted().swap_remove(0);
         let checker = Checked(world).checker().spawn_bfs().join();
         assert!(checker.discovery("no invariant is broken").is_some());

@@ -83,7 +83,7 @@ fn a_holder_is_alone_while_the_ticket_is_paused_or_the_other_site_is_on_standby(
 }
 
 #[test]
-fn a_site_that_only_the_arbitrator_hears_still_takes_over() {
+fn site_reachable_only_from_the_arbitrator_takes_over() {
     let mut s = Stage::running_at(PARIS, run_if_alone());
     s.isolate_from(PARIS, LYON, 100 * SECOND);
     s.run(40 * SECOND);
@@ -165,7 +165,7 @@ fn by_hand(without_quorum: WithoutQuorum) -> Plan {
 
 /// The holder never sees the other members' new files.
 #[test]
-fn the_tenancy_decides_on_a_readmission_whatever_the_configuration_says() {
+fn lease_decides_a_readmission_regardless_of_the_configuration() {
     for (held_by, configured) in
         [(WithoutQuorum::Run, WithoutQuorum::Stop), (WithoutQuorum::Stop, WithoutQuorum::Run)]
     {
@@ -201,7 +201,7 @@ fn a_confirmed_holder_needs_its_quorum_until_the_others_know_that_it_has_no_dead
 
 /// The member that receives the command does not know that paris runs alone.
 #[test]
-fn a_reinstalled_site_does_not_release_what_its_old_host_may_run_alone() {
+fn reinstalled_site_keeps_the_lease_that_its_old_host_may_run_alone() {
     let mut s = Stage::running_at(PARIS, run_if_alone());
     s.lose(|_, to, body| {
         to == LYON

@@ -178,7 +178,7 @@ fn tokens_of_a_manual_ticket_are_ordered_by_the_register() {
 }
 
 #[test]
-fn deleting_what_is_not_set_refuses_a_late_write() {
+fn deleting_an_unset_attribute_refuses_a_late_write() {
     let mut s = Stage::held();
     assert_eq!(s.finish(PARIS, write("in-sync", None, OnlyIf { token: None, version: Some(0) })), written(1));
     assert_eq!(
@@ -243,7 +243,7 @@ fn a_read_shows_a_write_that_its_member_has_missed() {
 }
 
 #[test]
-fn what_one_read_has_shown_every_later_read_shows() {
+fn quorum_reads_are_monotonic() {
     let mut s = Stage::held();
     s.strand(TIEBREAK, mark("yes", None, Some(0)));
     s.restart_member(TIEBREAK);

@@ -25,7 +25,7 @@ fn grant_web(s: &mut Stage) {
 
 /// By then the fence daemon has both leases in one cohort, whose renewal would also extend db.
 #[test]
-fn what_is_being_fenced_is_renewed_no_more_and_what_shared_its_deadline_is() {
+fn fencing_ticket_is_not_renewed_but_its_cohort_is() {
     let mut plan = plan(vec![db(), web()], 5 * MS, MS);
     plan.fence.levels = vec![60 * SECOND];
     plan.fence.worst_percent = 100;

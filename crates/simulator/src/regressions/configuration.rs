@@ -14,7 +14,7 @@ fn apply(s: &mut Stage, via: usize) -> Reply {
 }
 
 #[test]
-fn of_two_texts_that_are_applied_at_once_one_is_overruled() {
+fn one_of_two_concurrent_applies_is_overruled() {
     let mut s = Stage::held();
     let commands = [PARIS, LYON].map(|via| (via, s.world.configure(via)));
     let ids = commands.map(|(via, command)| s.ask(via, command));

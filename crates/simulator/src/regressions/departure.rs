@@ -40,7 +40,7 @@ fn a_departing_site_without_quorum_stops_before_its_deadline() {
 }
 
 #[test]
-fn nobody_waits_for_the_check_of_a_site_that_has_given_up() {
+fn check_of_a_departed_site_is_not_awaited() {
     for departs in [false, true] {
         let mut plan = plan(vec![db()], 5 * MS, MS);
         plan.settings.local.values_mut().for_each(|local| local.check = Some(Span::from_secs(60)));

@@ -173,7 +173,7 @@ fn a_ticket_waits_for_the_start_at_another_site_and_then_goes_to_its_preferred_s
 }
 
 #[test]
-fn a_ticket_outlives_what_it_comes_after_but_neither_moves_nor_restarts_without_it() {
+fn after_ticket_outlives_its_dependency_but_needs_it_to_start() {
     let mut s = running(after_db(), LYON);
     s.finish(TIEBREAK, Command::Revoke(db()));
     s.run(10 * SECOND);

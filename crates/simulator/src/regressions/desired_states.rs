@@ -38,7 +38,7 @@ fn a_move_to_the_holder_succeeds_and_keeps_the_token() {
 }
 
 #[test]
-fn what_is_granted_to_a_slow_site_is_not_taken_by_another() {
+fn ticket_granted_to_a_slow_site_is_not_taken_by_another() {
     let mut s = Stage::held();
     let revoke = s.ask(LYON, Command::Revoke(db()));
     s.wait_for(5 * SECOND, "nothing runs", |s| s.answer(revoke).is_some());
@@ -71,7 +71,7 @@ fn an_attestation_covers_no_tenure_that_began_after_the_operator_had_looked() {
 }
 
 #[test]
-fn a_site_that_is_heard_is_not_attested_dead() {
+fn reachable_site_is_not_attested_dead() {
     let mut s = Stage::held();
     let asked = s.ask_unseen(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db()), None));
     s.run(2 * SECOND);
@@ -79,7 +79,7 @@ fn a_site_that_is_heard_is_not_attested_dead() {
 }
 
 #[test]
-fn whoever_else_hears_a_site_objects_to_its_attestation() {
+fn any_member_that_reaches_a_site_vetoes_its_attestation() {
     let mut s = Stage::held();
     s.cut(PARIS, TIEBREAK, 10 * SECOND);
     s.run(SECOND);
@@ -274,7 +274,7 @@ fn a_round_that_began_before_the_request_does_not_confirm_it() {
 /// The command ended before lyon could run the round for it. Running that round when the lease expires would
 /// obstruct the successor.
 #[test]
-fn a_question_that_nobody_asks_any_more_confirms_no_lost_holder() {
+fn abandoned_query_confirms_no_lost_holder() {
     let mut s = Stage::held();
     let ask = Body::Settle { ticket: db(), id: RequestId(1) };
     s.world.arrive(LYON, TIEBREAK, s.frame_of(TIEBREAK, LYON, ask));
@@ -306,7 +306,7 @@ fn revoke_forgotten_by(members: &[usize]) -> Stage {
 }
 
 #[test]
-fn a_holder_learns_of_a_revoke_that_nobody_remembers_to_be_chosen() {
+fn holder_learns_of_a_revoke_not_known_to_be_chosen() {
     let mut s = revoke_forgotten_by(&[LYON, TIEBREAK]);
     s.wait_for(5 * SECOND, "paris has given db up", |s| s.holder().is_none());
     assert_eq!(s.intent(PARIS).wanted, Wanted::Revoked);
@@ -322,7 +322,7 @@ fn a_holder_that_resumes_completes_a_revoke_that_it_reads_of() {
 
 /// Only tiebreak has voted for a lease of paris. The proposer died, and the grant was never chosen.
 #[test]
-fn a_tenure_that_was_never_chosen_keeps_nobody_from_a_grant() {
+fn unchosen_lease_blocks_no_grant() {
     let mut s = Stage::bootstrapped_with(without_check(plan(vec![db()], 5 * MS, MS)));
     s.isolate_from(PARIS, LYON, SECOND);
     s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));

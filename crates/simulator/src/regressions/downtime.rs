@@ -118,7 +118,7 @@ fn a_member_that_trusts_its_disk_does_not_wait_for_the_lease_again() {
 }
 
 #[test]
-fn it_guards_a_lease_that_its_disk_lacks_in_full() {
+fn lease_missing_from_the_disk_is_guarded_in_full() {
     let mut s = Stage::running_at(LYON, with_ticket(|_| ()));
     s.world.power_off(LYON);
     s.wait_for(9 * SECOND, "paris takes over", |s| s.runs_at(PARIS));

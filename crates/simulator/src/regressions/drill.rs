@@ -45,7 +45,7 @@ fn a_cancelled_drill_or_a_lost_member_stops_nothing() {
 
 /// Checks L8.
 #[test]
-fn the_holder_takes_back_what_no_successor_acquires() {
+fn holder_takes_the_ticket_back_without_a_successor() {
     for dies in [true, false] {
         let mut s = Stage::in_drill();
         s.lose(|from, _, body| from == LYON && matches!(body, Body::Prepare { .. } | Body::Accept { .. }));

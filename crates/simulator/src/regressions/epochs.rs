@@ -71,7 +71,7 @@ fn a_proposal_of_the_same_turn_does_not_outlive_the_epoch_of_its_promises() {
 /// Lyon would only confirm the value that is already chosen, and its own ballot gets no other vote. The
 /// observer checks every `Epoch` message.
 #[test]
-fn an_epoch_is_told_with_the_ballot_at_which_it_was_chosen() {
+fn epoch_is_sent_with_the_ballot_that_chose_it() {
     let mut s = tiebreak_knocks();
     let chosen = Rc::new(Cell::new(false));
     let heard = Rc::clone(&chosen);

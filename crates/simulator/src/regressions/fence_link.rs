@@ -59,7 +59,7 @@ fn a_fence_daemon_that_stood_still_for_long_costs_no_ticket() {
 /// An arming during a publication waits for two publications, longer than E/4. But the fence daemon replies
 /// after each.
 #[test]
-fn a_fence_daemon_that_has_much_to_do_is_not_taken_for_one_that_does_not_answer() {
+fn busy_fence_daemon_does_not_count_as_silent() {
     let names: Vec<_> = (0..20).map(|i| TicketName::new(&format!("t{i}")).expect("a name")).collect();
     let mut s = Stage::bootstrapped_with(frequent(names.clone()));
     s.world.nodes[PARIS].fence.slow_runtime = Slow { until: s.world.time + 20 * SECOND, takes: 750 * MS };

@@ -72,7 +72,7 @@ fn a_site_that_was_stopped_pings_until_a_commit_has_ended() {
 /// The ticket loop is stuck in a commit that never ends. Neither the simulator nor the daemon gives a member
 /// the time during a commit, so no run reaches this case. The test covers the member's own rule.
 #[test]
-fn a_member_that_is_told_the_time_while_its_commit_does_not_end_pings() {
+fn member_pings_while_its_commit_hangs() {
     let mut s = Stage::held_with(quick());
     s.slow_disk(PARIS, 60 * SECOND);
     s.wait_for(SECOND, "a commit has begun", |s| s.process(PARIS).committing.is_some());
@@ -124,7 +124,7 @@ fn nothing_is_armed_by_a_commit_that_took_longer_than_the_lease() {
 
 /// The standby that forbids a lease may arrive in the same frame as the last promise for it.
 #[test]
-fn a_site_that_hears_of_its_standby_with_its_promises_proposes_nothing() {
+fn site_that_learns_its_standby_from_promises_proposes_nothing() {
     let mut s = Stage::bootstrapped();
     s.ask(LYON, Command::Standby(id_of(LYON), StandbyMode::Keep));
     s.run(SECOND);
@@ -199,7 +199,7 @@ fn a_promise_that_is_known_from_recovery_peers_only_is_not_given_again() {
 
 /// Each would confirm state that all of them have lost.
 #[test]
-fn those_that_may_all_have_forgotten_do_not_vouch_for_each_other() {
+fn recovering_members_are_no_recovery_peers_for_each_other() {
     let mut s = Stage::held_with(wary(five()));
     for node in 0..5 {
         s.world.power_off(node);
@@ -232,7 +232,7 @@ fn a_vote_from_before_a_recovery_counts_no_more() {
 
 /// A member that has not confirmed the member list may still bootstrap with other members.
 #[test]
-fn nobody_votes_before_all_others_have_met_everybody() {
+fn no_member_votes_before_all_have_connected() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
     s.world.noted = Some(Vec::new());
     s.world.lost = Some(Box::new(|from, to, frame| {
@@ -248,7 +248,7 @@ fn nobody_votes_before_all_others_have_met_everybody() {
 
 /// A site that restarts without its lease must not block a takeover just by being up.
 #[test]
-fn heartbeats_of_a_new_life_do_not_renew_what_the_old_one_held() {
+fn heartbeats_after_a_restart_do_not_renew_the_old_leases() {
     let mut s = Stage::held();
     s.world.kill_member(PARIS);
     s.run(5500 * MS); // fenced at its deadline; E + A are not over

@@ -165,7 +165,7 @@ fn a_rest_that_is_over_on_one_clock_only_is_waited_for() {
 
 /// Only the holder and the arbitrator have accepted the release, and neither knows that it was chosen.
 #[test]
-fn a_confirmed_tenure_whose_release_few_have_heard_of_is_found_to_be_over() {
+fn confirmed_lease_released_at_a_minority_is_found_to_be_over() {
     let plan = with_ticket(|ticket| ticket.takeover = Takeover::Confirmed);
     let mut s = Stage::held_with(plan);
     s.world.lost = Some(Box::new(|from, to, frame| {
@@ -187,7 +187,7 @@ fn a_confirmed_tenure_whose_release_few_have_heard_of_is_found_to_be_over() {
 /// Lyon receives nothing from paris, and has promised itself a ballot that the others have not. It stops
 /// supporting paris, and keeps trying.
 #[test]
-fn a_candidate_that_nobody_answers_is_won_over() {
+fn unanswered_candidate_is_won_over() {
     let mut s = Stage::held_with(with_arbitrators(1));
     let token = s.token(PARIS);
     s.cut(PARIS, LYON, 60 * SECOND);
@@ -199,7 +199,7 @@ fn a_candidate_that_nobody_answers_is_won_over() {
 }
 
 #[test]
-fn a_confirmed_ticket_is_not_taken_over_before_somebody_vouches() {
+fn confirmed_ticket_is_not_taken_over_without_an_attestation() {
     let plan = with_ticket(|ticket| ticket.takeover = Takeover::Confirmed);
     let mut s = Stage::held_with(plan);
     s.world.power_off(PARIS);

@@ -9,7 +9,7 @@ fn ask(seq: Option<u64>) -> Body {
 }
 
 #[test]
-fn a_question_for_a_listing_renews_the_guards_of_what_is_listed() {
+fn listing_request_renews_the_listed_guards() {
     let mut s = Stage::held();
     let beats = |body: &Body| matches!(body, Body::Heartbeat { .. });
     overhear(&mut s, PARIS, |_| false, beats);

@@ -72,7 +72,7 @@ fn a_late_word_of_an_earlier_life_does_not_make_a_member_recover_again() {
 /// lyon trusted that incarnation, it would later reject the next one, when another disk is lost and no peer
 /// is left to recover from.
 #[test]
-fn who_hears_of_a_life_from_others_still_compares_what_it_tells() {
+fn life_reported_by_others_is_still_checked_for_rollback() {
     let mut s = Stage::bootstrapped();
     let image = s.world.nodes[TIEBREAK].disk.clone();
     s.grant();
@@ -100,7 +100,7 @@ fn who_hears_of_a_life_from_others_still_compares_what_it_tells() {
 /// recovering member already knows that. If it restarted its recovery and a peer died meanwhile, too few
 /// peers would be left.
 #[test]
-fn a_member_that_recovers_is_not_told_to_start_again() {
+fn recovering_member_is_not_restarted() {
     let mut s = Stage::held();
     s.world.power_off(TIEBREAK);
     s.world.nodes[TIEBREAK].disk.durable.own.duty = Duty::Recover;
@@ -117,7 +117,7 @@ fn a_member_that_recovers_is_not_told_to_start_again() {
 /// Without this rule, a healthy member would restart its recovery, and never finish if two others were gone
 /// by then.
 #[test]
-fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
+fn readmitted_member_is_not_compared_with_its_old_identity() {
     let fourth = 3;
     let fifth = 4;
     let mut s = Stage::bootstrapped_with(five());
@@ -152,7 +152,7 @@ fn a_readmitted_member_is_not_held_to_what_its_earlier_identity_has_told() {
 
 /// The commits of an earlier member with the same name do not count against the new one.
 #[test]
-fn whoever_is_made_again_before_bootstrap_has_forgotten_nothing() {
+fn member_recreated_before_bootstrap_is_not_stale() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
     s.world.noted = Some(Vec::new());
     s.world.lost = Some(Box::new(|from, to, _| (from, to) == (LYON, TIEBREAK)));

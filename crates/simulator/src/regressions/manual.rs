@@ -29,7 +29,7 @@ fn is_done(s: &Stage, id: CommandId) -> bool {
 }
 
 #[test]
-fn a_site_does_not_take_what_another_holds() {
+fn site_does_not_take_a_ticket_that_another_holds() {
     let mut s = Stage::bootstrapped_with(manual());
     let granted = s.ask(TIEBREAK, takes(PARIS));
     s.run(SECOND);
@@ -47,7 +47,7 @@ fn a_site_does_not_take_what_another_holds() {
 
 /// Lyon's reply to an earlier request was true when it was sent.
 #[test]
-fn a_late_answer_lets_nobody_take_a_manual_ticket() {
+fn late_answer_grants_no_manual_ticket() {
     let mut s = Stage::bootstrapped_with(manual());
     let answers = |body: &Body| matches!(body, Body::Settled { .. });
     let sent = overhear(&mut s, LYON, answers, answers);
@@ -99,7 +99,7 @@ fn a_late_grant_does_not_undo_a_revoke() {
 }
 
 #[test]
-fn a_manual_ticket_is_moved_by_whoever_is_asked() {
+fn any_member_can_move_a_manual_ticket() {
     let mut s = Stage::bootstrapped_with(manual());
     s.ask(PARIS, takes(PARIS));
     s.run(SECOND);
@@ -110,7 +110,7 @@ fn a_manual_ticket_is_moved_by_whoever_is_asked() {
 
 /// A rebooted site asks the others first, since the ticket may have been granted elsewhere meanwhile.
 #[test]
-fn a_machine_that_restarts_takes_a_manual_ticket_again_if_nobody_else_has_it() {
+fn rebooted_site_resumes_a_manual_ticket_that_is_free() {
     for moved in [false, true] {
         let mut s = Stage::bootstrapped_with(manual());
         s.ask(PARIS, takes(PARIS));
@@ -235,7 +235,7 @@ fn a_manual_holder_that_returns_keeps_running_and_needs_a_new_attestation() {
 
 /// `manual` was removed from lyon's file, but not yet from that of paris.
 #[test]
-fn a_revoke_by_majority_does_not_call_free_what_a_site_claims() {
+fn majority_revoke_does_not_report_a_claimed_ticket_as_free() {
     let mut s = Stage::bootstrapped_with(manual());
     s.ask(PARIS, takes(PARIS));
     s.run(SECOND);

@@ -12,7 +12,7 @@ use super::*;
 use crate::node::Disk;
 
 #[test]
-fn a_process_that_died_while_it_recovered_is_followed_by_one_that_recovers() {
+fn recovery_continues_after_a_crash() {
     let mut s = Stage::held();
     s.world.power_off(TIEBREAK);
     s.isolate(TIEBREAK, 4 * SECOND);
@@ -43,7 +43,7 @@ fn a_recovery_peer_that_has_restarted_is_asked_again() {
 
 /// The promises that it made before noticing may contradict those that it has lost.
 #[test]
-fn a_process_that_finds_out_that_it_has_forgotten_says_nothing_more() {
+fn member_goes_silent_when_it_detects_its_rollback() {
     let mut s = Stage::held();
     let promised = Rc::new(Cell::new(false));
     let seen = Rc::clone(&promised);
@@ -91,7 +91,7 @@ fn a_disk_that_is_lost_while_its_member_waits_for_leases_is_no_early_vote() {
 /// Paris confirmed the member list before tiebreak had bootstrapped, and lyon, which tiebreak waits for, is
 /// gone.
 #[test]
-fn a_bootstrapping_member_hears_of_the_bootstrap_of_those_who_have_confirmed_its_list() {
+fn bootstrapping_member_learns_the_bootstrap_from_confirming_peers() {
     let mut s = Stage::of(plan(vec![db()], 5 * MS, MS));
     s.world.noted = Some(Vec::new());
     s.world.lost = Some(Box::new(|from, to, frame| {
@@ -142,7 +142,7 @@ fn a_disk_from_before_bootstrap_does_not_vote() {
 }
 
 #[test]
-fn recovery_peers_that_tell_in_many_pages_are_heard_to_the_end() {
+fn recovery_reads_all_pages_of_a_peer() {
     let mut plan = plan(vec![db()], 100 * MS, MS);
     plan.settings.timing.rtt_max = Span::from_millis(200);
     let mut s = Stage::bootstrapped_with(plan);
@@ -166,7 +166,7 @@ fn recovery_peers_that_tell_in_many_pages_are_heard_to_the_end() {
 }
 
 #[test]
-fn somebody_who_once_spoke_in_the_name_of_a_member_does_not_replace_it() {
+fn stray_frame_of_another_identity_does_not_replace_a_member() {
     let mut s = Stage::held();
     let mut frame = s.frame_of(TIEBREAK, PARIS, Body::Ping { seq: 1 });
     frame.header.identity = Identity(99);

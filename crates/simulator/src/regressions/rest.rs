@@ -39,7 +39,7 @@ fn a_rest_survives_a_restart_but_not_a_move() {
 }
 
 #[test]
-fn a_site_that_cannot_start_yields_to_one_that_rests() {
+fn site_that_cannot_start_yields_to_a_resting_one() {
     let mut s = handed_over(without_check(usual()));
     s.world.nodes[LYON].fails_starts = true;
     fall_ill(&mut s, LYON);
@@ -112,7 +112,7 @@ fn a_resting_site_leaves_its_successor_time() {
 }
 
 #[test]
-fn a_resting_site_takes_back_what_nobody_else_takes() {
+fn resting_site_takes_back_a_ticket_that_no_other_takes() {
     let mut plan = usual();
     plan.settings.local.values_mut().for_each(|local| local.check_hold = Span::from_secs(600));
     let mut s = Stage::held_with(plan);
@@ -141,7 +141,7 @@ fn a_check_that_always_passes_neither_fails_back_nor_pauses_the_ticket() {
 }
 
 #[test]
-fn a_paused_ticket_restarts_where_it_is() {
+fn paused_ticket_restarts_in_place() {
     let mut s = Stage::starting_promptly(usual());
     s.grant();
     let token = s.token(PARIS);

@@ -69,7 +69,7 @@ fn a_proposal_does_not_leave_before_the_own_promise_is_durable() {
 }
 
 #[test]
-fn a_tenure_that_nobody_else_heard_of_is_released() {
+fn lease_unknown_to_other_members_is_released() {
     let mut s = Stage::bootstrapped();
     let proposal = |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), .. });
     s.world.lost = Some(Box::new(move |from, _, frame| from == PARIS && frame.bodies.iter().any(proposal)));
@@ -87,7 +87,7 @@ fn a_tenure_that_nobody_else_heard_of_is_released() {
 }
 
 #[test]
-fn nobody_waits_for_a_command_and_it_comes_true() {
+fn abandoned_command_takes_effect() {
     let mut s = Stage::bootstrapped();
     let grant = s.ask(TIEBREAK, Command::Grant(db(), id_of(LYON)));
     s.wait_for(SECOND, "the wish is chosen", |s| {

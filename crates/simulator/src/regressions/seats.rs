@@ -79,7 +79,7 @@ fn a_seat_that_takes_its_store_along_needs_no_recovery_peers() {
 /// The third member has recovered, and lyon holds the ticket with its vote. Then its old disk starts
 /// elsewhere with a valid proof, and reaches paris first.
 #[test]
-fn a_disk_left_behind_does_not_vote_beside_the_one_that_has_recovered() {
+fn abandoned_disk_does_not_vote_beside_the_recovered_one() {
     let third = TIEBREAK;
     let fourth = 3;
     let fifth = 4;

@@ -15,7 +15,7 @@ fn call(program: &str, words: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn exit_codes_tell_success_from_failure_and_bad_usage() {
+fn exit_codes_distinguish_success_failure_and_bad_usage() {
     let cases = [
         (SIMULATOR, "--help", 0),
         (SIMULATOR, "-h", 0),
@@ -39,7 +39,7 @@ fn exit_codes_tell_success_from_failure_and_bad_usage() {
 }
 
 #[test]
-fn the_simulator_runs_what_its_options_say_and_the_last_of_two_counts() {
+fn simulator_follows_its_options_and_the_last_one_wins() {
     let words =
         "--seed 1 --seed 7 --runs 2 --seconds 1 --members 3 --tickets 1 --no-faults --threads 2 --json";
     let (code, text) = call(SIMULATOR, words);

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn does_as_the_seat_does() {
+    fn deputy_copies_the_seats_state() {
         let deadline = Deadline::after(at(50), Span::from_nanos(2002));
         let mine = Deadline::after(at(1000), Span::from_nanos(1997));
         let db = Name::new("db").unwrap();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_share_a_deadline_there_are_set_by_one_number_here() {
+    fn seats_cohort_becomes_one_local_cohort() {
         let deadline = Deadline::after(at(50), Span::from_nanos(2002));
         let of = |cohorts: [Option<u64>; 3]| {
             let mut status = status(at(50), armed(7, deadline), CLUSTER_LEVEL);

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_vouches_only_for_what_it_keeps_itself() {
+    fn node_vouches_only_for_deadlines_that_it_tracks() {
         let [extension] = &extended(&node(900, 7, 905))[..] else { panic!("one tenure") };
         assert_eq!(extension.whose, Whose::Together(vec![(Name::new("db").unwrap(), Token(7))]));
         // The time counts from the question, less the allowance for clock drift.

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_nobody_has_fill_no_memory() {
+    fn unknown_node_names_use_bounded_memory() {
         let deputies = Deputies::default();
         (0..1000).for_each(|n| deputies.ask(&n.to_string(), true, None));
         assert_eq!(deputies.asked.lock().unwrap().len(), NODES_MAX);

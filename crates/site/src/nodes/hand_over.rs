@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_on_is_said_once() {
+    fn successor_is_read_once() {
         let (_dir, one, _) = nodes();
         fs::write(one.local.runtime_dir.join(FILE), "paris2\n").unwrap();
         assert_eq!(successor(&one.local).as_deref(), Some("paris2"));

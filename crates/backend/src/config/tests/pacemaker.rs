@@ -20,7 +20,7 @@ fn reads_tickets_of_pacemaker() {
 }
 
 #[test]
-fn says_what_is_wrong_with_tickets_of_pacemaker() {
+fn invalid_pacemaker_ticket_is_rejected() {
     let other = LEVEL.replace("ticket-A", "ticket-B");
     for (resources, cause) in [
         (format!("{START}\nfence = [{other}]"), "the first level of `fence` does not stop it"),

@@ -41,7 +41,7 @@ fn reads_the_units_for_which_a_kill_is_enough() {
 
 /// Without this rule, a receipt would claim that nothing runs while systemd runs the unit.
 #[test]
-fn what_systemd_starts_has_to_be_stopped_there() {
+fn started_unit_needs_a_systemd_level() {
     let start = "start = { unit = \"db.target\", within = \"60s\" }";
     let command = "{ driver = \"command\", command = [\"/bin/true\"], within = \"1s\" }";
     for good in [LEVEL, "{ driver = \"reboot\" }", &format!("{LEVEL}, {command}")] {
@@ -61,7 +61,7 @@ fn what_systemd_starts_has_to_be_stopped_there() {
 }
 
 #[test]
-fn says_what_is_wrong_with_units() {
+fn invalid_unit_is_rejected() {
     for (resource, cause, hint) in [
         (
             "fence = [{ driver = \"systemd\", within = \"8s\" }]",

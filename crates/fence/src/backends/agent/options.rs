@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_such_file_is_refused_without_hanging() {
+    fn special_file_is_refused_without_hanging() {
         let dir = tempfile::tempdir().unwrap();
         assert!(matches!(
             Options::read(&dir.path().join("absent")),

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_however_it_is_laid_out() {
+    fn key_is_parsed_in_any_layout() {
         for text in [
             "key \"db\" {\n\talgorithm hmac-sha256;\n\tsecret \"//8=\";\n};\n",
             "\u{feff}# for db\r\nkey db. { // first\r\n secret \"// 8=\"; /* then */ algorithm \"HMAC-SHA256\"; };",

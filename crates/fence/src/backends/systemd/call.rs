@@ -12,6 +12,8 @@ use sitegate_fence_client::wire::Name;
 pub const SUBCOMMAND: &str = "systemd";
 /// The flag for a partial stop. No unit can have this name.
 const PARTIAL: &str = "--partial";
+/// The flag for a regular test.
+const REGULAR: &str = "--regular";
 /// The polling interval while a unit is starting or stopping.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
@@ -31,12 +33,22 @@ pub(super) struct Call {
     /// Whether another unit of the ticket is stopped after this one. The last call removes the ticket's file
     /// and stops everything else that the ticket has started.
     pub(super) is_partial: bool,
+    /// Whether a test is the regular one, which also reports the units whose crash may make the level fail.
+    pub(super) is_regular: bool,
 }
 
 impl Call {
     pub(super) fn new(verb: Verb, resource: &Name, settings: &Systemd, within: Duration) -> Self {
         let Systemd { unit, kill_is_enough } = settings.clone();
-        Self { verb, resource: resource.clone(), unit, within, kill_is_enough, is_partial: false }
+        Self {
+            verb,
+            resource: resource.clone(),
+            unit,
+            within,
+            kill_is_enough,
+            is_partial: false,
+            is_regular: false,
+        }
     }
 
     /// Program and arguments.
@@ -50,6 +62,7 @@ impl Call {
             .into_iter()
             .chain([within_ms.as_str()])
             .chain(partial)
+            .chain(self.is_regular.then_some(REGULAR))
             .chain(listed)
             .map(str::to_owned)
             .collect()
@@ -71,6 +84,7 @@ impl Call {
         let within = Duration::from_millis(next()?.parse().ok()?);
         let mut arguments = arguments.peekable();
         let is_partial = arguments.next_if(|word| word == PARTIAL).is_some();
+        let is_regular = arguments.next_if(|word| word == REGULAR).is_some();
         let listed = arguments.map(|name| UnitName::of_member(name.to_str()?).ok());
         Some(Self {
             verb,
@@ -79,6 +93,7 @@ impl Call {
             within,
             kill_is_enough: listed.collect::<Option<_>>()?,
             is_partial,
+            is_regular,
         })
     }
 }
@@ -101,6 +116,7 @@ mod tests {
                 within: Duration::from_millis(1500),
                 kill_is_enough: vec![UnitName::new("a.service").unwrap()],
                 is_partial: verb == Verb::Stop,
+                is_regular: verb == Verb::Test,
             };
             let command = call.command();
             assert_eq!(command[..2], [OWN_PROGRAM, SUBCOMMAND]);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use sitegate_backend::Review;
 use sitegate_backend::drivers::systemd::kind;
 use sitegate_fence_client::status::Found;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -163,15 +164,15 @@ async fn irreproducible<'a>(
 ///
 /// # Errors
 /// If systemd or the ledger cannot be read.
-pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<Found, SystemdError> {
+pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<Review, SystemdError> {
     let forecast = forecast(call, tickets, until).await?;
     let unproven = forecast.unproven().next().map(|(_, warning)| warning);
-    let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings, .. } = forecast;
+    let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings, fragile } = forecast;
     if !errors.is_empty() {
-        return Ok(Found::Failed { why: errors.join("; ") });
+        return Ok(Review { found: Found::Failed { why: errors.join("; ") }, fragile: None });
     }
     if let Some(what) = unproven {
-        return Ok(Found::Untested { what });
+        return Ok(Review { found: Found::Untested { what }, fragile: None });
     }
     let mut phrases = vec![format!("would stop and kill {}", found.all.join(", "))];
     let awaited: Vec<&str> =
@@ -180,7 +181,7 @@ pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<
         phrases.push(format!("the stop commands of {} must succeed within the limit", awaited.join(", ")));
     }
     phrases.extend(warnings.iter().map(|warning| format!("WARNING: {warning}")));
-    Ok(Found::Ready { what: phrases.join("; ") })
+    Ok(Review { found: Found::Ready { what: phrases.join("; ") }, fragile: fragile.into_values().next() })
 }
 
 async fn snapshot(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, SystemdError> {

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_whose_file_vanished_is_proven_only_if_it_is_known_to_have_had_no_stop_commands() {
+    fn vanished_unit_is_proven_only_without_known_stop_commands() {
         let gone = |active| vip("not-found", active, Teardown::default());
         let plain = vip("loaded", "inactive", Teardown::default());
         for (at_start, proven) in [(Some(plain), true), (Some(fresh("inactive")), false), (None, false)] {
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_drops_what_was_proven_stopped() {
+    fn start_clears_proven_stops() {
         let dir = tempfile::tempdir().unwrap();
         let load = || Ledger::load(dir.path(), &Name::new("db").unwrap()).unwrap();
         let mut ledger = load();

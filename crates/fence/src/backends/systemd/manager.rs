@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_socket_that_nobody_serves_is_an_error_and_a_silent_one_is_not_waited_for_for_ever() {
+    async fn dead_bus_is_an_error_and_silent_bus_times_out() {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("bus");
         let address = format!("unix:path={}", socket.display());

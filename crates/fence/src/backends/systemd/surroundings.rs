@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_with_the_run_is_an_obstacle_whatever_the_files_say() {
+    fn state_that_ends_with_the_run_is_always_an_obstacle() {
         let directory = || ("RuntimeDirectory", vec!["db"].into());
         assert_eq!(
             found(&unit([("PrivateTmp", true.into()), directory()]), ""),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_is_copied_and_defaults_are_left_alone() {
+    fn explicit_settings_are_copied_and_defaults_omitted() {
         let original = unit([
             ("CacheDirectory", vec!["db"].into()),
             ("UMask", 7_u32.into()),

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_there_while_the_ticket_is_held() {
+    fn ticket_file_exists_only_while_the_ticket_is_held() {
         let dir = tempfile::tempdir().unwrap();
         let tickets = dir.path().join("tickets");
         let ticket = Name::new("a/my-db").unwrap();

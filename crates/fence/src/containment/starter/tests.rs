@@ -28,7 +28,7 @@ async fn starts_one_after_the_other() {
 
 /// A thread that was never started stands in for one that hangs.
 #[tokio::test]
-async fn what_was_given_up_before_its_turn_is_not_started_and_leaves_nothing() {
+async fn start_abandoned_in_the_queue_leaves_no_process() {
     let starter = Starter { shared: Arc::default() };
     let (give_up, mut cancel) = oneshot::channel();
     drop(give_up);
@@ -45,7 +45,7 @@ async fn what_was_given_up_before_its_turn_is_not_started_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn what_is_given_up_in_the_middle_is_handed_over_all_the_same() {
+async fn start_abandoned_midway_is_still_handed_over() {
     let starter = Starter { shared: Arc::default() };
     let (give_up, mut cancel) = oneshot::channel();
     let shared = Arc::clone(&starter.shared);

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_forgets_what_was_armed_before_it_restarted_but_not_that_it_has() {
+    fn node_forgets_armings_after_a_restart_but_records_the_restart() {
         let dir = tempfile::tempdir().unwrap();
         let mut state = loaded();
         let mut first = role(dir.path());
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seat_drops_what_a_deputy_has_proven() {
+    fn seat_drops_armings_that_a_deputy_has_proven() {
         let dir = tempfile::tempdir().unwrap();
         let deputy = role(dir.path());
         assert!(!deputy.is_seat);

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_tells_of_a_tenure_whose_record_is_lost() {
+    fn lease_file_restores_an_arming_whose_record_is_lost() {
         let mut state = loaded(&[], false);
         amend(&mut state, &config(), &leases(Token(7)));
         assert_eq!(state.records[&name("a")].open, Some(Token(7)));
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn after_damage_what_this_boot_has_armed_has_seen_no_restart() {
+    fn arming_from_this_boot_does_not_count_as_rebooted_after_journal_damage() {
         let begun = Some("an earlier boot".to_owned());
         let mut state = Loaded { begun, ..loaded(&[], true) };
         amend(&mut state, &config(), &leases(Token(7)));
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn what_vanished_from_the_configuration_is_not_forgotten() {
+    fn armed_resource_missing_from_the_configuration_is_kept() {
         let mut resources = config().resources;
         let state = loaded(&[("gone", Some(Token(5))), ("over", None), ("a", None)], false);
         let (known, _) = known_records(state.records, &mut resources);

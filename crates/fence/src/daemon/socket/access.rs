@@ -26,7 +26,7 @@ pub(crate) struct Allowed {
 
 /// The listener's view of the access rules.
 #[derive(Clone, Debug)]
-pub(crate) struct Gate(watch::Receiver<Allowed>);
+pub(crate) struct AccessRules(watch::Receiver<Allowed>);
 
 /// The requests that a client may make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,9 +47,9 @@ pub(crate) struct Peer {
 }
 
 impl Access {
-    pub(crate) fn new(config: &Config) -> (Self, Gate) {
+    pub(crate) fn new(config: &Config) -> (Self, AccessRules) {
         let (access, allowed) = watch::channel(Allowed::of(config));
-        (Self(access), Gate(allowed))
+        (Self(access), AccessRules(allowed))
     }
 
     /// Applies the rules of `config` to new connections. Connected clients stay connected.
@@ -77,7 +77,7 @@ impl Allowed {
     }
 }
 
-impl Gate {
+impl AccessRules {
     pub(crate) fn open(&self) -> bool {
         self.0.borrow().open()
     }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_socket_is_open_to_those_who_may_join() {
+    fn socket_is_open_to_users_who_may_join() {
         let load = |text: &str| {
             sitegate_backend::config::parse(
                 &Source::new("fenced.toml", text),
@@ -163,13 +163,13 @@ mod tests {
             .unwrap()
         };
         let text = "[resource.db]\nfence = []\nunfenced = true\n";
-        let (access, gate) = Access::new(&load(text));
-        assert!(!gate.open());
+        let (access, rules) = Access::new(&load(text));
+        assert!(!rules.open());
         access.change(&load(&format!("{text}join = {{ uid = [990] }}\n")));
-        assert!(gate.open());
+        assert!(rules.open());
         access.change(&load(&format!("allow-uid = [990]\n{text}")));
-        assert!(gate.open());
+        assert!(rules.open());
         access.change(&load(text));
-        assert!(!gate.open());
+        assert!(!rules.open());
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::access::{Gate, Peer, Rights};
+use super::access::{AccessRules, Peer, Rights};
 use super::connection::{Connection, FromClient, OUT_BYTES_MAX, WRITE_WITHIN};
 
 /// The most connections of one user: enough for a site daemon, its successor and some status queries. Users
@@ -63,14 +63,14 @@ impl Rooms {
 }
 
 /// Accepts clients for ever.
-pub(crate) async fn accept(listener: UnixListener, gate: Gate, to: mpsc::Sender<FromClient>) {
+pub(crate) async fn accept(listener: UnixListener, rules: AccessRules, to: mpsc::Sender<FromClient>) {
     let mut rooms = Rooms::default();
     let mut next = 0;
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
                 next += 1;
-                match admit(&stream, &gate, &mut rooms) {
+                match admit(&stream, &rules, &mut rooms) {
                     Ok((peer, place)) => {
                         let client = ClientId(next);
                         debug!(?client, ?peer, "connected");
@@ -92,13 +92,13 @@ pub(crate) async fn accept(listener: UnixListener, gate: Gate, to: mpsc::Sender<
 /// The client's identity and its share of the quota, or why it is refused.
 fn admit(
     stream: &UnixStream,
-    gate: &Gate,
+    rules: &AccessRules,
     rooms: &mut Rooms,
 ) -> Result<(Peer, OwnedSemaphorePermit), String> {
     let credentials =
         stream.peer_cred().map_err(|error| format!("cannot read the client's credentials: {error}"))?;
     let uid = credentials.uid();
-    let Some(peer) = gate.admits(credentials) else {
+    let Some(peer) = rules.admits(credentials) else {
         let pid = credentials.pid();
         warn!(uid, pid, "refused a client: its user is not allowed to connect");
         return Err(format!(

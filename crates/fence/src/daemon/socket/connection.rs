@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_waits_for_all_clients_together_is_bounded() {
+    async fn total_queued_output_is_bounded() {
         let all = Arc::new(Semaphore::new(5));
         let [(one, mut first), (other, _second)] = [Outbox::new(Arc::clone(&all)), Outbox::new(all)];
         assert!(one.push("three".to_owned()), "as much as there is room for");
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_waits_for_a_client_is_bounded_in_bytes_too() {
+    async fn queued_output_per_client_is_bounded_in_bytes() {
         let (outbox, mut queue) = Outbox::new(Arc::new(Semaphore::new(4 * OUT_BYTES_MAX)));
         let line = "x".repeat(REPLY_BYTES_MAX);
         assert!(outbox.push(line.clone()) && outbox.push(line.clone()));

@@ -12,7 +12,7 @@ use tokio::runtime;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
-use super::access::{Gate, admit_users};
+use super::access::{AccessRules, admit_users};
 use super::admission::accept;
 use super::connection::FromClient;
 use crate::daemon::process::error::DaemonError;
@@ -25,13 +25,13 @@ const TRY_AGAIN: Duration = Duration::from_secs(1);
 /// not.
 pub(crate) fn start(
     path: PathBuf,
-    gate: Gate,
+    rules: AccessRules,
     to: mpsc::Sender<FromClient>,
 ) -> Result<oneshot::Receiver<Result<(), DaemonError>>, DaemonError> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(DaemonError::machine("create the async runtime"))?;
     let (tell, made) = oneshot::channel();
-    let thread = move || runtime.block_on(serve(path, gate, to, tell));
+    let thread = move || runtime.block_on(serve(path, rules, to, tell));
     thread::Builder::new()
         .name("clients".to_owned())
         .spawn(thread)
@@ -41,28 +41,28 @@ pub(crate) fn start(
 
 async fn serve(
     path: PathBuf,
-    gate: Gate,
+    rules: AccessRules,
     to: mpsc::Sender<FromClient>,
     made: oneshot::Sender<Result<(), DaemonError>>,
 ) {
     // The caller waits for the result, unless it has given up the start.
-    let listener = match listen(&path, gate.open()).await {
+    let listener = match listen(&path, rules.open()).await {
         Ok(listener) => {
             let _ = made.send(Ok(()));
             listener
         }
         Err(error) => {
             let _ = made.send(Err(error));
-            listen_at_last(&path, &gate).await
+            listen_at_last(&path, &rules).await
         }
     };
-    accept(listener, gate, to).await;
+    accept(listener, rules, to).await;
 }
 
-async fn listen_at_last(path: &Path, gate: &Gate) -> UnixListener {
+async fn listen_at_last(path: &Path, rules: &AccessRules) -> UnixListener {
     loop {
         tokio::time::sleep(TRY_AGAIN).await;
-        let open = gate.open();
+        let open = rules.open();
         if let Ok(listener) = listen(path, open).await {
             info!(socket = %path.display(), "listening for clients");
             return listener;

@@ -34,6 +34,8 @@ const PROCESS_COST: usize = 34;
 /// The limit of a level's test. One that takes half as long says more about the load than about the level.
 const TEST_WITHIN: Duration = Duration::from_secs(10);
 const KINDS: [Kind; 2] = [Kind::NotReady, Kind::PlanWouldFail];
+/// The findings that refuse nothing, and do not depend on whether the resource runs.
+const RISKS: [Kind; 2] = [Kind::Unproven, Kind::Fragile];
 
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
@@ -50,7 +52,7 @@ impl Readiness {
         self.not_before = None;
         self.unready.retain(|name| config.resources.contains_key(name));
         findings.end_where(|kind, name| {
-            (KINDS.contains(&kind) || kind == Kind::Unproven) && !config.resources.contains_key(name)
+            (KINDS.contains(&kind) || RISKS.contains(&kind)) && !config.resources.contains_key(name)
         });
     }
 
@@ -95,13 +97,13 @@ impl Readiness {
     pub(crate) fn end(&mut self, tested: Vec<Tested>, pump: &Pump, findings: &mut Findings) {
         let round = self.round.take().unwrap_or_default();
         let counts = |it: &Tested| round.contains(&it.ticket) && is_at_rest(pump, &it.ticket);
-        for Tested { ticket, failure: why, unproven } in tested.into_iter().filter(counts) {
-            match unproven {
-                Some(why) if findings.restate(Kind::Unproven, Some(&ticket), None, &why) => {
-                    warn!(%ticket, "{why}");
+        for Tested { ticket, failure: why, unproven, fragile } in tested.into_iter().filter(counts) {
+            for (kind, risk) in RISKS.into_iter().zip([unproven, fragile]) {
+                match risk {
+                    Some(why) if findings.restate(kind, Some(&ticket), None, &why) => warn!(%ticket, "{why}"),
+                    None if why.is_none() => drop(findings.end(&[kind], Some(&ticket))),
+                    _ => {}
                 }
-                None if why.is_none() => drop(findings.end(&[Kind::Unproven], Some(&ticket))),
-                _ => {}
             }
             let kind = if is_unarmed(pump, &ticket) { Kind::NotReady } else { Kind::PlanWouldFail };
             // A dead service has its own problem, and nothing may keep an operator from moving it.
@@ -150,12 +152,15 @@ async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<Te
     let hooks = off_loop("readiness", move || round.into_iter().map(of_hooks).collect::<Vec<_>>()).await;
     let mut tested = Vec::new();
     for (name, resource, mut why, mut unproven) in hooks.unwrap_or_default() {
+        let mut fragile = None;
         for level in Vec::from_iter(resource.plan.drivers().filter(|it| it.descriptor().is_tested_regularly))
         {
             let began = Instant::now();
             let (attempt, _never_cancelled) =
                 launcher.attempt(Verb::Test, name.clone(), boot_ns(), Role::REGULAR_TEST, TEST_WITHIN);
-            match level.test(attempt).await {
+            let review = level.review(attempt).await;
+            fragile = fragile.or(review.fragile.filter(|_| resource.plan.certain()));
+            match review.found {
                 Found::Failed { why: failure } if began.elapsed() < TEST_WITHIN / 2 => {
                     why = why.or(Some(failure));
                 }
@@ -163,7 +168,7 @@ async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<Te
                 _ => {}
             }
         }
-        tested.push(Tested { ticket: name, failure: why, unproven });
+        tested.push(Tested { ticket: name, failure: why, unproven, fragile });
     }
     tested
 }

@@ -23,6 +23,8 @@ pub(crate) struct Tested {
     pub(crate) failure: Option<String>,
     /// Why it could run without its ticket. That refuses nothing, because no other site is better.
     pub(crate) unproven: Option<String>,
+    /// Why a crash of its service could end in a reset. That refuses nothing either.
+    pub(crate) fragile: Option<String>,
 }
 
 /// How many completions may wait for the loop, which takes them all in one turn. A sender that finds the

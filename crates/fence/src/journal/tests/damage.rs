@@ -84,7 +84,7 @@ mod slow {
     /// armed. Anywhere else the journal is corrupt and everything is fenced, or the flip is harmless, like a
     /// capital digit in a checksum.
     #[test]
-    fn a_bit_that_rots_is_noticed_wherever_it_is() {
+    fn flipped_bit_is_detected_at_any_offset() {
         let history = history();
         let [.., before_both, before, last] = &history[..] else { unreachable!("there are some") };
         let newest = before.bytes.len();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use sitegate_api::{CheckRequest, Client, RefusalCode, Verdict};
 use sitegate_config::Member;
 use sitegate_host::few::few;
+use sitegate_host::message::unprefixed;
 use sitegate_host::text::{printable, shortened};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -113,7 +114,7 @@ async fn has_just_failed(series: &Series, member: &str) -> Result<bool, Stop> {
 /// The warnings of a member that accepts the text.
 fn warnings(member: &str, Verdict { problem, warnings }: Verdict) -> Result<Vec<String>, Stop> {
     if let Some(problem) = problem {
-        let problem = shown(problem.trim_start_matches("error: ").trim_end());
+        let problem = shown(unprefixed(&problem).trim_end());
         let text =
             format!("{member} cannot run with this configuration, so it was not committed:\n{problem}");
         return Err(Stop::refused(RefusalCode::CheckFailed, text, ""));

@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_is_said_by_name() {
+    fn results_name_the_site_and_the_ticket() {
         let held = tickets(Some(id(1)), Some(Token(257)));
         let free = tickets(None, None);
         let standby = |mode| Command::Standby(id(2), mode);
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gives_up_says_what() {
+    fn site_that_is_giving_a_ticket_up_is_named() {
         let names = Names::of(&example::configuration("tiebreak", ""));
         let held = tickets(Some(id(1)), None);
         assert_eq!(gives_up(id(1), &held, &names).as_deref(), Some("paris is still giving up db"));
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_waited_for_is_said_when_the_time_is_up() {
+    fn timeout_names_the_pending_step() {
         let Progress::Timeout { text } =
             out_of_time(&Command::Move(db(), id(2)), true, "paris is still fencing db.")
         else {

@@ -145,7 +145,7 @@ fn nothing_waits_for_the_lease_of_a_holder_without_a_deadline() {
 }
 
 #[test]
-fn without_a_majority_it_says_so() {
+fn lost_quorum_is_explained() {
     let (_, reasons, _) = explained(|explainer| {
         explainer.members[0].reachable = false;
         explainer.members[2].reachable = false;
@@ -155,7 +155,7 @@ fn without_a_majority_it_says_so() {
 }
 
 #[test]
-fn a_free_ticket_says_why_nobody_has_it() {
+fn free_ticket_is_explained() {
     let (headline, reasons, next) = explained(|explainer| {
         explainer.status.holder = None;
         explainer.status.proof = Some(FreeReason::Receipt);
@@ -201,7 +201,7 @@ fn failing_fencing_and_silence_are_loud() {
 }
 
 #[test]
-fn a_lost_tenure_is_not_told_as_held() {
+fn lost_lease_is_not_shown_as_held() {
     let headline = |state: &str, fence_up| {
         explained(|explainer| {
             explainer.me = "paris".into();

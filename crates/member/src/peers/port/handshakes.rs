@@ -11,7 +11,7 @@ const TOTAL_MAX: usize = 128;
 
 /// Counts the unauthenticated connections of each address.
 #[derive(Debug, Default)]
-pub(super) struct Gate(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
+pub(super) struct Handshakes(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 
 /// A slot for one unauthenticated connection, released when dropped.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(super) struct Pass {
     address: IpAddr,
 }
 
-impl Gate {
+impl Handshakes {
     /// A pass for a connection from `address`, if there is one left.
     pub(super) fn admit(&self, address: IpAddr) -> Option<Pass> {
         let address = address.to_canonical();
@@ -56,26 +56,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_bounded_by_address_and_in_all() {
-        let gate = Gate::default();
+    fn handshakes_are_bounded_per_address_and_in_total() {
+        let handshakes = Handshakes::default();
         let address = |last: u8| IpAddr::from([192, 0, 2, last]);
-        let mut passes: Vec<Pass> = (0..PER_ADDRESS_MAX).map(|_| gate.admit(address(1)).unwrap()).collect();
-        assert!(gate.admit(address(1)).is_none());
+        let mut passes: Vec<Pass> =
+            (0..PER_ADDRESS_MAX).map(|_| handshakes.admit(address(1)).unwrap()).collect();
+        assert!(handshakes.admit(address(1)).is_none());
         for last in 2..=8 {
-            passes.extend((0..PER_ADDRESS_MAX).map(|_| gate.admit(address(last)).unwrap()));
+            passes.extend((0..PER_ADDRESS_MAX).map(|_| handshakes.admit(address(last)).unwrap()));
         }
-        assert!(gate.admit(address(9)).is_none(), "all are taken");
+        assert!(handshakes.admit(address(9)).is_none(), "all are taken");
         passes.truncate(3);
-        assert!(gate.admit(address(9)).is_some());
+        assert!(handshakes.admit(address(9)).is_some());
         drop(passes);
-        assert!(gate.0.lock().unwrap().is_empty());
+        assert!(handshakes.0.lock().unwrap().is_empty());
     }
 
     #[test]
-    fn an_address_is_one_in_whatever_form() {
-        let gate = Gate::default();
+    fn mapped_address_counts_as_its_ipv4_form() {
+        let handshakes = Handshakes::default();
         let mapped: IpAddr = "::ffff:192.0.2.1".parse().unwrap();
-        let _passes: Vec<Pass> = (0..PER_ADDRESS_MAX).map(|_| gate.admit(mapped).unwrap()).collect();
-        assert!(gate.admit(IpAddr::from([192, 0, 2, 1])).is_none());
+        let _passes: Vec<Pass> = (0..PER_ADDRESS_MAX).map(|_| handshakes.admit(mapped).unwrap()).collect();
+        assert!(handshakes.admit(IpAddr::from([192, 0, 2, 1])).is_none());
     }
 }

@@ -109,7 +109,7 @@ mod slow {
     }
 
     #[test]
-    fn a_disk_that_lies_is_found_out_or_gives_itself_away() {
+    fn disk_that_loses_writes_is_detected() {
         let mut outcomes = BTreeMap::new();
         for operation in 1..=operations() {
             for fault in [Fault::TearsSilently, Fault::LosesSilently] {

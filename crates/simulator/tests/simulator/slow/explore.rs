@@ -26,7 +26,7 @@ fn complete<W>(cases: Vec<Case<W>>, explore: impl Fn(&W) -> (&'static str, Outco
 
 /// Worlds in which the ticket never changes hands would prove nothing.
 #[test]
-fn a_failover_is_met_and_so_is_a_return() {
+fn exploration_reaches_a_failover_and_a_return() {
     let case = worlds().into_iter().find(|case| case.world.name == "failover").unwrap();
     let tenures = case.world.explore(STATES_MAX).tenures;
     let sites: BTreeSet<u8> = tenures.iter().map(|token| Ballot::of(*token).member()).collect();
@@ -35,7 +35,7 @@ fn a_failover_is_met_and_so_is_a_return() {
 }
 
 #[test]
-fn what_is_planted_is_found() {
+fn planted_bug_is_found() {
     let members = planted().into_iter().map(|(w, breaks)| (w.name, breaks, w.explore(STATES_MAX)));
     let of_deadman =
         deadman::planted().into_iter().map(|(w, breaks)| (w.name, breaks, w.explore(STATES_MAX)));

@@ -54,7 +54,7 @@ fn found(dir: &Path, body: &str, keys: &str) -> (Vec<String>, Vec<String>) {
 }
 
 #[test]
-fn names_what_the_agent_does_not_take() {
+fn unsupported_agent_options_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let errors = |body, keys| {
         let (errors, warnings) = found(dir.path(), body, keys);
@@ -100,7 +100,7 @@ fn options_of_the_file_count_and_are_not_shown() {
 }
 
 #[test]
-fn an_agent_that_says_nothing_is_a_warning() {
+fn silent_agent_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let (errors, warnings) = found(dir.path(), "exit 1", "options = { whatever = 1 }");
     assert_eq!(errors, [""; 0]);

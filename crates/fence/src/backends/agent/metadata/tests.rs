@@ -5,7 +5,7 @@ use crate::backends::agent::fixture::script;
 const SOON: Duration = Duration::from_secs(30);
 
 #[test]
-fn reads_what_agents_say() {
+fn agent_metadata_is_parsed() {
     // Shortened from the shape that fence_apc 4.12 prints.
     let text = r#"<?xml version="1.0" ?>
 <resource-agent name="fence_apc" shortdesc="Fence agent for APC over telnet/ssh" >
@@ -36,7 +36,7 @@ fn reads_what_agents_say() {
 }
 
 #[test]
-fn what_is_no_description_is_told() {
+fn invalid_description_is_rejected() {
     let bomb = "<!DOCTYPE x [<!ENTITY a \"aaaa\"><!ENTITY b \"&a;&a;\">]><resource-agent name=\"&b;\"/>";
     let many = format!("<resource-agent>{}</resource-agent>", "<a/>".repeat(100_000));
     let deep = format!("<resource-agent>{}", "<a>".repeat(300_000));
@@ -54,7 +54,7 @@ fn what_is_no_description_is_told() {
 }
 
 #[test]
-fn says_why_there_is_none() {
+fn missing_metadata_is_explained() {
     let dir = tempfile::tempdir().unwrap();
     for (body, why) in [
         ("echo 'No module named pexpect' >&2; exit 1", "exited with code 1; output: No module named pexpect"),
@@ -75,7 +75,7 @@ fn says_why_there_is_none() {
 }
 
 #[test]
-fn does_not_wait_for_what_an_agent_leaves() {
+fn leftover_agent_processes_are_not_awaited() {
     let dir = tempfile::tempdir().unwrap();
     // The background process holds the pipes, and is killed with the group.
     let body = "read -r asked; sleep 3600 & echo \"<resource-agent name='$asked'><actions><action name='off'/></actions></resource-agent>\"";

@@ -47,7 +47,7 @@ fn units_join_the_target_from_either_side() {
 }
 
 #[test]
-fn what_stops_with_a_member_belongs_however_far() {
+fn units_that_stop_with_a_member_belong_transitively() {
     let lines = "sitegate-ticket@db.target: wants mydb.service
                  proxy.service: requires mydb.service
                  web.service: part-of proxy.service";
@@ -55,7 +55,7 @@ fn what_stops_with_a_member_belongs_however_far() {
 }
 
 #[test]
-fn what_joined_belongs_also_if_it_is_enabled_at_boot() {
+fn joined_unit_belongs_even_if_enabled_at_boot() {
     let lines = "sitegate-ticket@db.target: wants mydb.service srv-db.mount
                  multi-user.target: wants mydb.service
                  local-fs.target: wants srv-db.mount";
@@ -72,7 +72,7 @@ fn what_joined_belongs_also_if_it_is_enabled_at_boot() {
 }
 
 #[test]
-fn what_a_member_wants_belongs_if_nobody_else_wants_it() {
+fn wanted_unit_belongs_unless_others_want_it() {
     let lines = "sitegate-ticket@db.target: wants mydb.service
                  mydb.service: wants exporter.service shared.service mydb.socket
                  exporter.service: requires helper.service
@@ -83,7 +83,7 @@ fn what_a_member_wants_belongs_if_nobody_else_wants_it() {
 /// A unit is shared if a member wants it and an outside unit needs it. The outside unit does not become a
 /// member.
 #[test]
-fn what_is_shared_draws_nobody_in() {
+fn shared_unit_adds_no_members() {
     let lines = "sitegate-ticket@db.target: wants mydb.service
                  mydb.service: wants pool.service
                  stranger.service: requires pool.service";
@@ -152,7 +152,7 @@ fn other_units_of_systemd_belong_if_only_the_ticket_starts_them_and_are_reported
 }
 
 #[test]
-fn what_a_member_activates_belongs_even_if_others_start_it() {
+fn activated_unit_belongs_even_if_others_start_it() {
     let lines = "sitegate-ticket@db.target: wants mydb.socket srv.automount
                  mydb.socket: triggers mydb.service
                  srv.automount: triggers srv.mount
@@ -161,7 +161,7 @@ fn what_a_member_activates_belongs_even_if_others_start_it() {
 }
 
 #[test]
-fn what_the_ticket_started_belongs_after_it_was_unlinked_but_not_after_it_became_shared() {
+fn started_unit_belongs_after_unlinking_but_not_once_shared() {
     let table = table(
         "sitegate-ticket@db.target: wants mydb.service
          mydb.service: wants pool.service
@@ -176,7 +176,7 @@ fn what_the_ticket_started_belongs_after_it_was_unlinked_but_not_after_it_became
 }
 
 #[test]
-fn the_table_is_asked_for_what_it_lacks() {
+fn missing_units_are_queried() {
     let mut known = table("sitegate-ticket@db.target: wants mydb.service");
     assert_eq!(members("x.service", &[], &known).unread, BTreeSet::from(["x.service".to_owned()]));
     known.get_mut("mydb.service").unwrap().pulls.extend(["a.service".to_owned(), "basic.target".to_owned()]);

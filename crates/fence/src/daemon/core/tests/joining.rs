@@ -54,7 +54,7 @@ fn connected(core: &mut Core, client: ClientId) -> (Child, impl FnMut() -> Strin
 }
 
 #[tokio::test]
-async fn what_was_on_its_way_in_when_a_fence_began_is_killed_by_it_and_refused() {
+async fn join_that_races_a_fence_is_killed_and_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (mut core, mut ends) = armed(dir.path());
     let (journal, _disk) = Journal::on_hanging_disk(dir.path());
@@ -84,7 +84,7 @@ async fn what_was_on_its_way_in_when_a_fence_began_is_killed_by_it_and_refused()
 }
 
 #[tokio::test]
-async fn whoever_may_only_join_may_do_no_more_once_it_was_cut_off() {
+async fn join_only_client_gains_no_rights_by_being_cut_off() {
     let dir = tempfile::tempdir().unwrap();
     let (mut core, _ends) = armed(dir.path());
     let client = ClientId(1);
@@ -100,7 +100,7 @@ async fn whoever_may_only_join_may_do_no_more_once_it_was_cut_off() {
 }
 
 #[tokio::test]
-async fn what_has_joined_once_is_not_struck_out_by_joining_again() {
+async fn repeated_join_keeps_the_process_joined() {
     let dir = tempfile::tempdir().unwrap();
     let (mut core, mut ends) = armed(dir.path());
     let client = ClientId(1);
