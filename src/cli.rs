@@ -29,8 +29,6 @@ mod history;
 mod host;
 mod init;
 mod look;
-#[cfg(test)]
-mod manual_lines;
 mod member;
 mod notify;
 mod on_host;

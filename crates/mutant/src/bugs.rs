@@ -175,7 +175,7 @@ mutants! {
         ClaimKeptBack = "claim-kept-back": "a site confirms a revoke by majority without reporting the claim that it knows of";
         TakenBesideMajority = "taken-beside-majority": "a site takes a manual ticket that another site has revoked by majority since";
         RoundOutlivesReload = "round-outlives-reload": "a site begins a lease after it has called the ticket a free, manual one";
-        UnusedProposalKept = "unused-proposal-kept": "a site on standby gives no receipt for a lease that it proposed and never began";
+        UnusedProposalKept = "unused-proposal-kept": "a site on standby does not free a lease that it proposed and never began";
         GrantUsedUp = "grant-used-up": "a proposal that was outbid counts as the tenure that a grant was for";
         GiftNotAwaited = "gift-not-awaited": "a site takes a ticket that was just granted to another, because that is slow";
         AwaitsLastHolder = "awaits-last-holder": "a site waits for the check of the site that has just given the ticket up";

@@ -48,7 +48,8 @@ def with_kill(lab: InstallLab) -> None:
     lab.do("root@lyon#", "systemctl restart app || true")
 
     def has_failed_everywhere() -> bool:
-        logs = [lab.hosts[site].out("journalctl", "--unit", "app", check=False) for site in SITES]
+        # Not by unit: journald may find a process that ends at once too late to tell its unit.
+        logs = [lab.hosts[site].out("journalctl", "--identifier", "(slep)", check=False) for site in SITES]
         return all("/bin/slep" in log for log in logs)
 
     until("every site has tried the typo", has_failed_everywhere, 2 * PATIENCE_S)

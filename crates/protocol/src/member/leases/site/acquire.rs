@@ -21,7 +21,7 @@ use crate::ownership::{FreeReason, Ownership, Takeover};
 use crate::refusal::TicketRefusal;
 use crate::rules::SiteState;
 use crate::timer::Soonest;
-use crate::value::{Intent, StandbyMode};
+use crate::value::Intent;
 
 /// The head start, in heartbeats, that the target of a grant or move gets before another site tries.
 const COURTESY_HEARTBEATS: u64 = 5;
@@ -76,8 +76,7 @@ impl Site<'_> {
     }
 
     /// The token of a lease of this site that is in the register but has no receipt. A token that this
-    /// process proposed and never armed needs none, unless other sites wait for a receipt and this site will
-    /// not try again.
+    /// process proposed and never armed needs none: if this site will not try again, a confirming round frees it.
     fn unfenced_tenure(&self, ticket: &TicketName, local: &Local) -> Option<Token> {
         if planted!(TakesOwnUnfenced) {
             return None;
@@ -85,15 +84,7 @@ impl Site<'_> {
         if planted!(WritesOffOwn) {
             return None;
         }
-        let steps_back =
-            || self.cx.standby_mode(self.cx.me()) != StandbyMode::Online || !self.cx.takes_tickets();
-        let is_awaited = || {
-            let is_confirmed =
-                self.cx.ownership(ticket).held().is_some_and(|t| t.takeover == Takeover::Confirmed);
-            is_confirmed && steps_back() && !planted!(UnusedProposalKept)
-        };
-        let settled =
-            |token| local.receipt >= Some(token) || (local.never_armed == Some(token) && !is_awaited());
+        let settled = |token| local.receipt >= Some(token) || local.never_armed == Some(token);
         self.own_tenure(ticket).max(local.reported_token).filter(|&token| !settled(token))
     }
 

@@ -30,7 +30,9 @@ impl Site<'_> {
         if self.outbid_receipt(now, ticket, local, soonest) {
             return true;
         }
-        let is_unused = local.never_armed.is_some() && local.never_armed == self.own_tenure(ticket);
+        let is_unused = local.never_armed.is_some()
+            && local.never_armed == self.own_tenure(ticket)
+            && !planted!(UnusedProposalKept);
         let unfinished =
             (is_unused || self.is_unfinished(ticket)) && self.would_hold(now, ticket, local).is_none();
         let unsettled = unfinished || self.is_abandoned(ticket);
