@@ -115,10 +115,15 @@ def update_database(wiki: Wiki, holder: Host, standby: Host) -> None:
     if wiki.database.driver == "postgres":
         wiki.lab.follow(ROUTINE, "postgres restart")
         return
+
+    def await_sync(site: Host) -> None:
+        dry_run = ("sitegate", "move", "db", "--to", site.name, "--dry-run")
+        until(f"{site.name} is in sync", lambda: not wiki.lab.tiebreak.run(*dry_run, check=False).returncode, PATIENCE_S)
+
     standby.run("systemctl", "restart", "mariadb")
-    dry_run = ("sitegate", "move", "db", "--to", standby.name, "--dry-run")
-    until("the move is possible", lambda: not holder.run(*dry_run, check=False).returncode, PATIENCE_S)
+    await_sync(standby)
     wiki.lab.do("$", "sitegate move db --to other")
+    await_sync(holder)
     holder.run("systemctl", "restart", "mariadb")
 
 
