@@ -129,7 +129,8 @@ def update_database(wiki: Wiki, holder: Host, standby: Host) -> None:
 
 def reload_database(wiki: Wiki, holder: Host, standby: Host) -> None:
     """MariaDB has no reload."""
-    ways = [(f"root@{holder.name}#", "systemctl reload postgresql", [holder]), (*ROUTINE.commands("postgres reload")[0], [holder, standby])]
+    _, of_both = ROUTINE.commands("postgres reload")[0]
+    ways = [(f"root@{holder.name}#", "systemctl reload postgresql", [holder]), ("$", of_both, [holder, standby])]
     for megabytes, (prompt, command, reloaded) in enumerate(ways if wiki.database.driver == "postgres" else [], 7):
         for host in (holder, standby):
             host.run("pg_conftool", "set", "work_mem", f"{megabytes}MB")
@@ -204,6 +205,7 @@ def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:
         expect("hint: " not in said and host.status().get("version", old) != old, f"{host.name} runs the new version: {said}")
         until("no other problem is left", lambda at=host: all(it["id"] == "version-differs" for it in at.status()["problems"]), PATIENCE_S)
         wiki.restore_service()
+    lab.do("$", "dpkg --install /srv/lab/new/sitegate_*.deb")
 
 
 EVENTS = {

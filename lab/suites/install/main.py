@@ -11,12 +11,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lab import GUEST, ROOT
+from lab import GUEST
 from lab.rig.bare_hosts import INSTALL, OPERATIONS, SITES, InstallLab
 from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, expect, start
 from lab.rig.machine import until
 from lab.rig.network import Network
-from lab.rig.page import Page
 from lab.rig.text import replaced
 from lab.suites.install.clusters import NODES, node_tickets
 from lab.suites.install.deploys import bad_deploy
