@@ -88,7 +88,7 @@ fn commands(line: &str) -> Vec<Vec<String>> {
     let parts = OPERATORS.iter().fold(line.to_owned(), |line, operator| line.replace(operator, "\n"));
     let command = |part: &str| {
         // An operator may have cut a quoted command for ssh in two.
-        let words = shlex::split(part).or_else(|| shlex::split(&part.replace('\'', "")))?;
+        let words = shell_words::split(part).or_else(|_| shell_words::split(&part.replace('\'', ""))).ok()?;
         let at = words.iter().position(|word| word == "sitegate" || word.ends_with("/dist/sitegate"))?;
         let runs_next = |word: &String| {
             ["do", "until", "sudo", "--"].contains(&word.as_str())
