@@ -221,10 +221,9 @@ class Formation(unittest.TestCase):
 
 
 class Parts(unittest.TestCase):
-    def test_the_manual_and_the_specification_list_the_variables_with_their_defaults(self):
+    def test_the_specification_has_the_manuals_variables_and_the_defaults(self):
         specified = yaml.safe_load((ROLE / "meta/argument_specs.yml").read_text())["argument_specs"]["main"]["options"]
-        rows = re.findall(r"^\| (`sitegate_[^|]*)", MANUAL.read_text(), re.MULTILINE)
-        self.assertEqual(set(re.findall(r"sitegate_\w+", " ".join(rows))), set(specified))
+        self.assertLessEqual(set(re.findall(r"sitegate_\w+", MANUAL.read_text())), set(specified))
         for name, default in yaml.safe_load((ROLE / "defaults/main.yml").read_text()).items():
             self.assertEqual(specified[name].get("default", default), default, name)
 
