@@ -33,6 +33,8 @@ $wgCacheDirectory = '/var/lib/mediawiki/cache';
 $wgJobRunRate = 0;
 $wgShowExceptionDetails = true;
 """
+# Part of a deployment at each host. Otherwise the first requests after the first move build this cache, all at once.
+BUILD_CACHE = "rebuildLocalisationCache --lang en --no-database --skip-message-purge"
 ADD_FILES = "for n in $(seq 100); do mkdir -p old/$n; head -c 2000000 /dev/urandom | split -a 3 -b 2000 - old/$n/; done"
 ROUND_TRIP_MS = 30
 COMMANDS_MAX = 5
@@ -53,6 +55,7 @@ def install(wiki: Wiki) -> None:
     settings = paris.out("cat", SETTINGS_FILE) + SETTINGS
     for host in (paris, lyon):
         lab.write(host.name, SETTINGS_FILE, settings)
+        wiki.shell(host, f"runuser -u www-data -- php /var/lib/mediawiki/maintenance/run.php {BUILD_CACHE}")
     if lab.options.real_size:
         wiki.shell(paris, wiki.database.add_gigabyte)
         wiki.shell(paris, f"cd {UPLOADS}; {ADD_FILES}; chown -R www-data: old")
