@@ -2,7 +2,7 @@
 
 import unittest
 
-from lab.suites.application.judge import CRITICAL, OK, Figures, Health, Record, Request, complaints, is_served, measure
+from lab.suites.application.judge import CRITICAL, OK, Figures, Health, Record, Request, excesses, is_served, measure
 
 
 def requests(seconds, failing=(), user="First"):
@@ -26,10 +26,6 @@ class Judge(unittest.TestCase):
         for second, expected in ((requests(range(9), [], "Second"), True), (requests(range(9), [7], "Second"), False), ([], False)):
             self.assertEqual(is_served(requests(range(9)) + second, ["First", "Second"], 2), expected)
 
-    def test_a_known_failure_excuses_only_its_figures_and_must_still_fail(self):
-        def judged(**figures):
-            return complaints([Figures(**figures)], Figures(), {"failed_requests"})
-
-        self.assertEqual(judged(failed_requests=3), [])
-        self.assertEqual(judged(failed_requests=3, lost_edits=1), ["lost_edits is 1, and its limit 0"])
-        self.assertIn("passes now", judged()[0])
+    def test_only_figures_above_their_limits_fail(self):
+        found = excesses(Figures(failed_requests=3, lost_edits=1), Figures(failed_requests=3))
+        self.assertEqual(found, ["lost_edits is 1, and its limit 0"])

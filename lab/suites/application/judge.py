@@ -80,14 +80,6 @@ def measure(record: Record) -> Figures:
     )
 
 
-def excesses(figures: Figures, limits: Figures) -> dict[str, str]:
+def excesses(figures: Figures, limits: Figures) -> list[str]:
     compared = zip(Figures._fields, figures, limits, strict=True)
-    return {name: f"{name} is {value}, and its limit {limit}" for name, value, limit in compared if value > limit}
-
-
-def complaints(runs: Sequence[Figures], limits: Figures, known: Collection[str]) -> list[str]:
-    """`known` names the figures in which the event is known to fail. It excuses no others."""
-    found = [excess for figures in runs for excess in excesses(figures, limits).items()]
-    if known and runs and not found:
-        return ["it passes now, so remove it from the known failures"]
-    return [text for name, text in found if name not in known]
+    return [f"{name} is {value}, and its limit {limit}" for name, value, limit in compared if value > limit]

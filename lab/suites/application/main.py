@@ -14,8 +14,7 @@ from lab.rig.hosts import chosen
 from lab.suite import Say, Verdict
 from lab.suites.application import set_up
 from lab.suites.application.events import EVENTS
-from lab.suites.application.judge import Figures, complaints, excesses, measure
-from lab.suites.application.known import known_failures
+from lab.suites.application.judge import Figures, excesses, measure
 from lab.suites.application.wiki import Wiki
 
 HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s")
@@ -52,12 +51,10 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     wiki.lab.save_logs()
     rows = []
     for name, runs in measured.items():
-        limits, known = EVENTS[name].limits, known_failures(options.database, options.real_size).get(name, set())
-        why += [f"{name}: {text}" for text in complaints(runs, limits, known)]
         for figures in runs:
-            exceeded = excesses(figures, limits).keys()
-            result = "FAILED" if exceeded - known else "known failure" if exceeded else "ok"
-            rows.append({"event": name, **figures._asdict(), "result": result})
+            exceeded = excesses(figures, EVENTS[name].limits)
+            why += [f"{name}: {text}" for text in exceeded]
+            rows.append({"event": name, **figures._asdict(), "result": "FAILED" if exceeded else "ok"})
     return {"ok": not why, "why": why, "events": rows}
 
 

@@ -4,14 +4,13 @@ import itertools
 import time
 
 from lab import ROOT
-from lab.rig.bare_hosts import DESK, SITES
+from lab.rig.bare_hosts import DESK
 from lab.rig.hosts import PATIENCE_S, expect
 from lab.rig.machine import until
 from lab.rig.page import Page
 from lab.rig.text import replaced
 from lab.suites.application.databases import DATABASES
 from lab.suites.application.events import ROUTINE
-from lab.suites.application.known import MAX_LAG_AT_REAL_SIZE
 from lab.suites.application.wiki import PAGE, UPLOADS, Wiki
 from lab.suites.workloads import files
 from lab.suites.workloads.tutorial import TUTORIAL
@@ -83,9 +82,6 @@ def protect(wiki: Wiki) -> None:
         watch = f"for n in $(seq 9000); do curl -fso /dev/null '{PAGE}' && date +%s.%N; sleep 0.5; done >{ANSWERS}"
         paris.run("systemd-run", "--unit=watch-wiki", "sh", "-c", watch)
         lab.do("$", create)
-    for site in SITES if lab.options.real_size else ():
-        lab.hosts[site].edit("/etc/sitegate/fenced.toml", 'max-lag = "30s"', f'max-lag = "{MAX_LAG_AT_REAL_SIZE}"')
-        lab.do(f"root@{site}#", "sitegate reload")
     lab.do("$", grant)
     # On the clients' host, so that a reboot of the arbitrator does not take it down.
     balancer = replaced(replaced(TUTORIAL.block("haproxy", "httpchk"), ":8080", ":80", 2), "/tickets/app", "/tickets/web")
