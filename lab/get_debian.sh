@@ -9,7 +9,7 @@ if [ -n "$(ls -A "$root" 2>/dev/null)" ]; then
     exit 2
 fi
 mirror=$("$(dirname "$0")/debian_mirror.sh")
-host=(systemd-sysv dbus libpam-systemd openssh-server python3 procps iproute2 sudo curl)
+host=(systemd-sysv dbus libpam-systemd openssh-server python3 procps iproute2 sudo curl needrestart dpkg-repack)
 workloads=(postgresql mariadb-server mariadb-backup rsync haproxy mediawiki apache2 libapache2-mod-php php-pgsql php-mysql php-apcu)
 containers=(docker.io docker-cli docker-compose podman crun busybox-static)
 # The lab creates PostgreSQL's clusters itself. The masked units would configure the kernel, which the hosts share with this machine.

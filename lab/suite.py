@@ -65,6 +65,13 @@ def systems(default: str) -> Option:
     return option("--sut", "the systems to compare, with commas", default=default)
 
 
+def in_parts(scenarios: Iterable[str], count: int, arguments: str = "") -> list[str]:
+    """The arguments of `count` runs that share the scenarios, so that none takes more than 30 minutes."""
+    names = list(scenarios)
+    parts = (names[len(names) * index // count : len(names) * (index + 1) // count] for index in range(count))
+    return [f"{arguments} --scenarios {','.join(part)}".strip() for part in parts]
+
+
 def has_programs(needs: Mapping[str, str], say: Say) -> bool:
     if missing := [program for program in needs if not shutil.which(program)]:
         install = " ".join(dict.fromkeys(needs[program] for program in missing)).strip()

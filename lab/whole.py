@@ -19,7 +19,7 @@ from pathlib import Path
 from lab import ROOT
 from lab.judge.chance import may_repeat
 from lab.runner import NAMES, NEEDS, say, suite_of
-from lab.suite import absolute
+from lab.suite import RUNS, absolute
 
 # The shell line that fills the directory $0 with each tool, and the tool's path in there.
 TOOLS = {
@@ -36,9 +36,9 @@ MORE_PACKAGES = "apache2 etcd-server nginx pgbackrest python3-pika python3-venv 
 
 
 def runs() -> dict[str, tuple[str, str]]:
-    """The suite and the arguments of each run, by its name."""
+    """The suite and the arguments of each run, by its name. Each scenario is played once."""
     return {
-        f"{suite}-{number}" if number > 1 else suite: (suite, arguments)
+        f"{suite}-{number}" if number > 1 else suite: (suite, "--runs 1 " * (RUNS in suite_of(suite).options) + arguments)
         for suite in NAMES
         for number, arguments in enumerate(suite_of(suite).whole, 1)
     }

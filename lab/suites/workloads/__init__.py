@@ -1,16 +1,20 @@
 """Real services under tickets."""
 
-from lab.suite import FAULTS, HOST_NEEDS, HOST_ROOT, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, option, path
+from lab.suite import FAULTS, HOST_NEEDS, HOST_ROOT, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, in_parts, option, path
 from lab.suites.workloads import main
 
 SERVERS = {"pg_createcluster": "postgresql", "curl": "curl", "named": "bind9", "dig": "bind9-dnsutils", "haproxy": "haproxy"}
 SERVERS |= {"mariadbd": "mariadb-server", "mariadb-backup": "mariadb-backup", "setfacl": "acl", "rsync": "rsync"}
 
 
+def scenarios(*parts: str) -> list[str]:
+    return [name for part in parts for name in main.PARTS[part].SCENARIOS]
+
+
 SUITE = Suite(
     main.run,
     main.inside,
-    [name for part in main.PARTS.values() for name in part.SCENARIOS],
+    scenarios(*main.PARTS),
     [
         RUNS,
         FAULTS,
@@ -23,8 +27,14 @@ SUITE = Suite(
     HOST_NEEDS | SSH_NEEDS | SERVERS,
     [Ci("workloads", "workloads", "--runs 1 --scenarios move,with-move --package {package}")],
     whole=[
-        "--runs 1",
-        *(f"--runs 1 --patroni {{patroni}} --scenarios {','.join(part)}" for part in main.ON_REQUEST),
-        "--runs 1 --host-root {debian} --scenarios tutorial,mariadb-manual,mariadb-exact,files-manual",
+        *in_parts(scenarios("clients", "dependencies", "manual", "tutorial", "files", "replicas", "rabbitmq"), 1),
+        *in_parts((name for name in scenarios("postgres") if name not in {"random-faults", *main.ON_REQUEST}), 2),
+        "--scenarios random-faults",
+        "--patroni {patroni} --scenarios beside-patroni,availability",
+        *in_parts(scenarios("patroni"), 1, "--patroni {patroni}"),
+        *in_parts(scenarios("mariadb"), 1),
+        *in_parts(scenarios("mariadb-copies"), 1),
+        *in_parts(scenarios("prepared"), 1, "--host-root {debian}"),
+        "--host-root {debian} --scenarios tutorial,mariadb-manual,mariadb-exact,files-manual",
     ],
 )

@@ -13,7 +13,7 @@ from typing import Any
 from lab.rig.hosts import Say, chosen
 from lab.suites.workloads import clients as workloads_clients
 from lab.suites.workloads import dependencies as workloads_dependencies
-from lab.suites.workloads import files, mariadb, mariadb_copies, patroni_pair, rabbitmq, tutorial
+from lab.suites.workloads import files, mariadb, mariadb_copies, patroni_pair, prepared, rabbitmq, tutorial
 from lab.suites.workloads import manual as workloads_manual
 from lab.suites.workloads.postgres import main as workloads_postgres
 from lab.suites.workloads.replicas import rules as replicas
@@ -30,8 +30,9 @@ PARTS: dict[str, ModuleType] = {
     "replicas": replicas,
     "patroni": patroni_pair,
     "rabbitmq": rabbitmq,
+    "prepared": prepared,
 }
-ON_REQUEST = [part.ON_REQUEST for part in PARTS.values() if hasattr(part, "ON_REQUEST")]
+ON_REQUEST = [name for part in PARTS.values() for name in getattr(part, "ON_REQUEST", ())]
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
@@ -42,10 +43,11 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
 
 def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:
     """Scenarios in a part's `ON_REQUEST` run only if they are named."""
-    on_request = [name for names in ON_REQUEST for name in names]
     names = chosen(options, [name for part in PARTS.values() for name in part.SCENARIOS], say)
-    names = [name for name in names if options.scenarios or name not in on_request]
+    names = [name for name in names if options.scenarios or name not in ON_REQUEST]
     plan = {title: own for title, part in PARTS.items() if (own := [name for name in names if name in part.SCENARIOS])}
+    # Each of these needs fresh hosts.
+    plan |= {name: [name] for name in plan.pop("prepared", [])}
     if not plan:
         return 2
     say(f"workloads: {', '.join(names)}, in {directory}")
