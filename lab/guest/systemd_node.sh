@@ -21,12 +21,13 @@ mount --bind "$root/run/boot_id" "$root/proc/sys/kernel/random/boot_id"
 if [ "$first" ]; then
     echo "$name" >"$root/etc/hostname"
     cp "$shared/hosts" "$root/etc/hosts"
-    rm -rf "$root/etc/machine-id" "$root/etc/corosync/corosync.conf" "$root"/var/lib/{pcsd,pacemaker/cib}/* "$root/root/.ssh"
+    # Without an id, systemd would enable every service that is installed here.
+    tr -d - </proc/sys/kernel/random/uuid >"$root/etc/machine-id"
+    rm -rf "$root/etc/corosync/corosync.conf" "$root"/var/lib/{pcsd,pacemaker/cib}/* "$root/root/.ssh"
     cp -r "$shared/ssh" "$root/root/.ssh"
-    # What is installed here besides (the first boot enables some of it again, and it fills the disk), and what waits for hardware that is not there.
+    # What is installed here besides, and what waits for hardware that is not there.
     find "$root/etc/systemd/system" -name '*.wants' -exec rm -r {} +
-    for unit in systemd-networkd-wait-online.service console-getty.service getty.target \
-        etcd.service postgresql.service; do
+    for unit in systemd-networkd-wait-online.service console-getty.service getty.target; do
         ln -sf /dev/null "$root/etc/systemd/system/$unit"
     done
     mkdir -p "$root/etc/systemd/system/multi-user.target.wants" "$root/usr/lib/ocf/resource.d/lab"
