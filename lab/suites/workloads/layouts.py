@@ -43,6 +43,7 @@ def lay_out_postgres(host: Host, layout: Layout, debians_programs: str, has_clus
     script = f"""systemctl disable --now postgresql
         rm -rf /etc/postgresql /var/lib/postgresql/* /usr/lib/systemd/system/postgresql* /usr/lib/systemd/system-generators/postgresql*
         mkdir -p {layout.programs} /etc/sysconfig; cp -a {debians_programs}/. {layout.programs}; rm -r {debians_programs}
+        ln -s "$(dirname {debians_programs})/lib" {layout.programs}/../lib
         install -d -o postgres -g postgres -m 700 /var/lib/pgsql "$(dirname {layout.data})" {layout.data}
         printf %s "$0" >/usr/lib/systemd/system/{layout.unit}; [ -z "$1" ] || printf %s "$1" >/etc/sysconfig/postgresql
         systemctl daemon-reload"""

@@ -29,6 +29,8 @@ pub(super) struct Plan<'r> {
     pub(super) request: &'r Request,
     /// Whether sitegate runs the resource at hand already. Nothing of it is stopped then.
     pub(super) is_in_use: bool,
+    /// The resources whose present settings do not count, because they leave with the data that is moved aside.
+    pub(super) replaced: BTreeSet<String>,
     pub(super) reply: Reply,
     pub(super) steps: Vec<Step>,
 }

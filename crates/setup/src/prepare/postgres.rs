@@ -24,8 +24,9 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
         let addresses = plan.addresses();
         let is_moved = must_move(plan, &server)? && !plan.is_in_use;
         // A configuration in the data directory comes with the base backup.
-        if server.config_file().exists() && !(is_moved && server.config_file().starts_with(server.data_dir()))
-        {
+        if is_moved && server.config_file().starts_with(server.data_dir()) {
+            plan.replaced.extend(fenced.resources.keys().map(ToString::to_string));
+        } else if server.config_file().exists() {
             plan.note_port(&server.setting("port")?);
             let has_tls = configure(plan, &server)?;
             let line = |address: &std::net::IpAddr| {

@@ -33,7 +33,13 @@ pub fn on_host(directory: &Path, request: &Request) -> Result<Reply, Failure> {
         request.fenced.as_ref().map_or(present, |text| parse(&Source::new(&path, &**text), &registry()))?;
     let empty = FenceConfig { resources: std::collections::BTreeMap::new(), ..fenced.clone() };
     let make = || {
-        let mut plan = Plan { request, is_in_use: false, reply: Reply::default(), steps: Vec::new() };
+        let mut plan = Plan {
+            request,
+            is_in_use: false,
+            replaced: BTreeSet::new(),
+            reply: Reply::default(),
+            steps: Vec::new(),
+        };
         // Services stop before the databases that they use.
         for part in [units, others, ssh_access::files, mariadb::plan, postgres::plan] {
             for (name, resource) in &fenced.resources {
@@ -61,7 +67,9 @@ pub fn on_host(directory: &Path, request: &Request) -> Result<Reply, Failure> {
     if request.stage == Stage::Configure {
         let left = make().steps.into_iter().filter(|step| step.stage == Stage::Configure);
         let left = left.map(|step| format!("another file overrides the step to {}", step.text));
-        refuse(left.chain(workload::obstacles(&fenced, false)).collect())?;
+        let mut staying = fenced.clone();
+        staying.resources.retain(|name, _| !plan.replaced.contains(name.as_str()));
+        refuse(left.chain(workload::obstacles(&staying, false)).collect())?;
     }
     Ok(Reply::default())
 }
