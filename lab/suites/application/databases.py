@@ -15,6 +15,7 @@ class Database(NamedTuple):
     option: str
     # Shell lines for the primary's host.
     create: str
+    adapt_schema: str
     add_gigabyte: str
     kill_backend: str
     # Changes 500 MB of pages, which stay in the buffers.
@@ -33,6 +34,7 @@ DATABASES = {
         "postgres",
         f"--postgres /var/lib/postgresql/{VERSION}/main",
         create=f"""{PSQL} -c "CREATE USER wiki PASSWORD 'wiki'" -c "CREATE DATABASE wiki OWNER wiki" """,
+        adapt_schema="true",
         add_gigabyte=f'{PSQL} wiki -c "CREATE TABLE old_text AS SELECT id, repeat(md5(id::text), 31) FROM generate_series(1, 1000000) id"',
         kill_backend=rf"printf '%s\n' 'SELECT pg_backend_pid() AS pid \gset' '\setenv PID :pid' '\! kill -KILL $PID' | {PSQL}",
         dirty=f'{PSQL} wiki -c "DROP TABLE IF EXISTS dirty; CREATE TABLE dirty (id int) WITH (fillfactor = 10)" '
@@ -47,6 +49,8 @@ DATABASES = {
         "mysql",
         "--mariadb",
         create="""mariadb -e "CREATE DATABASE wiki; GRANT ALL ON wiki.* TO wiki@localhost IDENTIFIED BY 'wiki'" """,
+        # With MyISAM, every crash costs a copy of the whole database.
+        adapt_schema='mariadb wiki -e "ALTER TABLE searchindex ENGINE = InnoDB"',
         add_gigabyte='mariadb wiki -e "CREATE TABLE old_text (PRIMARY KEY (seq)) SELECT seq, REPEAT(MD5(seq), 31) t FROM seq_1_to_1000000"',
         # Its sessions are threads of one process.
         kill_backend="systemctl kill --signal=KILL mariadb",

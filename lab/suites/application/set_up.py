@@ -47,10 +47,13 @@ def install(wiki: Wiki) -> None:
     lab.install_servers()
     for host in (paris, lyon):
         wiki.shell(host, wiki.database.enlarge_buffers)
+        # The journal is kept, and shows why a stop was slow.
+        lab.write(host.name, "/etc/apache2/conf-enabled/journal.conf", "ErrorLog syslog\n")
     wiki.shell(paris, wiki.database.create)
     database = f"--dbtype={wiki.database.driver} --dbserver=127.0.0.1 --dbname=wiki --dbuser=wiki --dbpass=wiki"
     site = "--server=http://127.0.0.1 --scriptpath=/mediawiki --confpath=/etc/mediawiki --skins=Vector --pass=a-wiki-in-the-lab"
     wiki.shell(paris, f"php /var/lib/mediawiki/maintenance/run.php install {database} {site} Lab Admin")
+    wiki.shell(paris, wiki.database.adapt_schema)
     settings = paris.out("cat", SETTINGS_FILE) + SETTINGS
     for host in (paris, lyon):
         lab.write(host.name, SETTINGS_FILE, settings)

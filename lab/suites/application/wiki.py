@@ -148,7 +148,7 @@ class Wiki:
             time.sleep(1)
             status = self.lab.tiebreak.status()
             problems = status.get("problems", [])
-            for act in {act for problem in problems for act in remedies(problem)} - done:
+            for act in {act for problem in problems if problem["member"] for act in remedies(problem)} - done:
                 done.add(act)
                 self.intervene(*act)
             servers = [(it["role"], it["in_sync"]) for pair in status.get("databases", []) for it in pair["servers"]]
