@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -9,7 +10,7 @@ from typing import Any
 
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
-from lab.suites.workloads.mariadb import FAULTS, KEPT, MariadbLab, play
+from lab.suites.workloads.mariadb import FAULTS, FENCED, KEPT, MariadbLab, play
 
 EVERY_KIND = Path(__file__).with_name("every_kind.sql").read_text()
 FAILOVERS = 10
@@ -173,9 +174,26 @@ def dump_changes_nothing(lab: MariadbLab, primary: Host, standby: Host) -> None:
     move(lab, standby)
 
 
+def stopped_standby_is_not_awaited(lab: MariadbLab, primary: Host, standby: Host) -> None:
+    def set_timeout(seconds: int) -> None:
+        agent = primary.main_pid("sitegate-replica")
+        primary.edit(FENCED, 'standby-timeout = "[^"]*"', f'standby-timeout = "{seconds}s"')
+        primary.run("sitegate", "reload")
+        until("the agent has restarted", lambda: primary.main_pid("sitegate-replica") != agent, PATIENCE_S)
+        lab.heal()
+
+    set_timeout(60)
+    standby.run("sh", "-ec", "systemctl stop sitegate-replica; systemctl stop mariadb")
+    since = time.monotonic()
+    until("the primary goes on long before the timeout", lambda: lab.rows[-1].sent > since, 30)
+    standby.run("systemctl", "start", "sitegate-replica")
+    set_timeout(3)
+
+
 RULES: list[Callable[[MariadbLab, Host, Host], None]] = [
     filter_costs_the_mark, killed_commit_is_a_problem, own_statement_is_reported, move_needs_no_root_and_ends_a_job,
     applier_error_is_reported, foreign_id_costs_the_mark, failover_needs_no_key, events_follow_the_primary, dump_changes_nothing,
+    stopped_standby_is_not_awaited,
 ]  # fmt: skip
 
 

@@ -183,13 +183,15 @@ impl Recipe {
         if self.has(verb, within).await? { self.run(verb, &[], within).await.map(Some) } else { Ok(None) }
     }
 
-    /// The answers of `guard` and `position` from one verb, which succeeds only at a primary.
-    pub(super) async fn observe(&self, within: Duration) -> Result<(Option<bool>, u64)> {
+    /// The answers of `guard` and `position` from one verb, which succeeds only at a primary, and whether writes
+    /// wait for a standby that has disconnected.
+    pub(super) async fn observe(&self, within: Duration) -> Result<(Option<bool>, u64, bool)> {
         let output = self.run("observe", &[], within).await?;
+        let rest = output.strip_suffix(" disconnected");
         let read = |(guard, position): (&str, &str)| {
-            Some((GUARDS.iter().find(|(word, _)| *word == guard)?.1, position.parse().ok()?))
+            Some((GUARDS.iter().find(|(word, _)| *word == guard)?.1, position.parse().ok()?, rest.is_some()))
         };
-        output
+        rest.unwrap_or(&output)
             .split_once(' ')
             .and_then(read)
             .ok_or_else(|| unexpected("observe", &output, "a guard and a position"))
@@ -292,7 +294,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_observation_needs_both_answers() {
-        assert_eq!(recipe("echo on 7").observe(LONG).await.unwrap(), (Some(true), 7));
+        assert_eq!(recipe("echo on 7").observe(LONG).await.unwrap(), (Some(true), 7, false));
+        assert_eq!(recipe("echo on 7 disconnected").observe(LONG).await.unwrap(), (Some(true), 7, true));
         for script in ["echo on", "echo 7", "echo yes 7"] {
             assert!(recipe(script).observe(LONG).await.is_err(), "{script}");
         }

@@ -53,15 +53,24 @@ impl Primary {
         let began = Instant::now();
         let probed = disk::probe(server).await;
         let has_observe = recipe.has("observe", QUICK).await?;
-        let (position, is_guarded) = if has_observe {
+        let (position, is_guarded, is_disconnected) = if has_observe {
             match recipe.observe(QUICK).await {
-                Ok((is_guarded, position)) => (Ok(position), Ok(is_guarded)),
-                Err(error) => (Err(Error::Blocked(error.to_string())), Err(error)),
+                Ok((is_guarded, position, is_disconnected)) => {
+                    (Ok(position), Ok(is_guarded), is_disconnected)
+                }
+                Err(error) => (Err(Error::Blocked(error.to_string())), Err(error), false),
             }
         } else {
-            tokio::join!(recipe.number("position", QUICK), recipe.is_guarded(QUICK))
+            let (position, is_guarded) =
+                tokio::join!(recipe.number("position", QUICK), recipe.is_guarded(QUICK));
+            (position, is_guarded, false)
         };
-        let standby = recipe.number("peer", options.standby_timeout).await;
+        // Writes are waiting, and the question to a host that is off would take seconds.
+        let standby = if is_disconnected {
+            Err(Error::Blocked("it has disconnected".to_owned()))
+        } else {
+            recipe.number("peer", options.standby_timeout).await
+        };
         // This comes last: a primary that has died or restarted must not disqualify the only site that works.
         let is_well = has_observe && position.is_ok() && standby.is_ok();
         let role = if is_well { Ok(Role::Primary) } else { recipe.role(QUICK).await };
@@ -97,7 +106,7 @@ impl Primary {
             standby: standby.as_ref().ok().copied(),
             confirmed: standby.as_ref().ok().copied(),
             is_in_doubt: is_unguardable || is_rebuilding,
-            is_gone: lags.is_gone || (runs_alone && standby.is_err()),
+            is_gone: lags.is_gone || is_disconnected || (runs_alone && standby.is_err()),
             ..lags
         };
         let stepped = self.steps.step(server, marks, seen).await;
