@@ -10,4 +10,5 @@ SUITE = Suite(
     [PACKAGE, STACK],
     HOST_NEEDS | SSH_NEEDS | {"ansible-playbook": ""},
     [Ci("set-up", "ansible", "--scenarios repeated,keys --package {package}")],
+    whole=[f"--scenarios {','.join(names)}" for names in (main.SINGLE, main.CLUSTER)],
 )
