@@ -223,7 +223,8 @@ EVENTS = {
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED),
     "both-web-servers-broken": Event(break_both_web_servers, UNPLANNED._replace(longest_wait_s=math.inf)),
-    "deploy": Event(deploy, PLANNED),
+    # A reload empties PHP's cache. The next requests may then take so long that they count as an outage, although the wiki runs.
+    "deploy": Event(deploy, PLANNED._replace(health_wrong_s=2)),
     "scheduled-job": Event(schedule_job, PLANNED),
     "database-update": Event(update_database, PLANNED),
     "database-reload": Event(reload_database, PLANNED),
