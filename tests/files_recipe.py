@@ -116,6 +116,12 @@ class FilesRecipe(unittest.TestCase):
         self.standby.run("drain")
         self.assertEqual(contents(self.standby.data), {"new": "old"})
 
+    def test_the_first_primary_answers_its_successor_before_a_pass(self):
+        self.primary.run("demote")
+        self.standby.promote()
+        # It asks the only daemon, which is the former primary's.
+        self.assertEqual(self.standby.run("peer"), "0")
+
     def test_another_data_set_is_not_copied(self):
         (self.primary.data / ".sitegate-id").write_text("43\n")
         write(self.primary, secret="secret")
