@@ -1,11 +1,14 @@
 """A user of the wiki behind this host's load balancer.
 
-    wiki_client.py LOG NAME    edits and uploads in turn, and appends each request to LOG as a line of JSON
-    wiki_client.py LOG         prints the acknowledged edits and uploads of LOG that the wiki no longer has
+    wiki_client.py SECONDS LOG NAME    edits and uploads in turn, and appends each request to LOG as a line of JSON
+    wiki_client.py SECONDS LOG         prints the acknowledged edits and uploads of LOG that the wiki no longer has
+
+It gives a request up after SECONDS.
 """
 
 import http.client
 import json
+import socket
 import sys
 import time
 import urllib.error
@@ -15,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 API = "http://127.0.0.1/mediawiki/api.php"
-EVERY_S, GIVES_UP_S, LIFE_S = 1, 15, 4 * 3600
+EVERY_S, LIFE_S = 1, 4 * 3600
 BOUNDARY = "end-of-field"
 # The CSRF token of anonymous users.
 TOKEN = "+\\"
@@ -28,7 +31,7 @@ def call(**fields: str) -> Any:
         lines += [f"--{BOUNDARY}", f'Content-Disposition: form-data; name="{key}"{filename}', "", value]
     body = "\r\n".join([*lines, f"--{BOUNDARY}--", ""]).encode()
     request = urllib.request.Request(API, body, {"Content-Type": f"multipart/form-data; boundary={BOUNDARY}"})
-    with urllib.request.urlopen(request, timeout=GIVES_UP_S) as response:
+    with urllib.request.urlopen(request) as response:
         return json.load(response)
 
 
@@ -66,7 +69,7 @@ def listed(kind: str, **fields: str) -> Iterator[Any]:
 
 def content(url: str) -> str | None:
     try:
-        with urllib.request.urlopen(url, timeout=GIVES_UP_S) as response:
+        with urllib.request.urlopen(url) as response:
             return str(response.read().decode())
     except urllib.error.HTTPError as error:
         if error.code != 404:
@@ -83,7 +86,8 @@ def audit(log: Path) -> None:
 
 
 if __name__ == "__main__":
-    if sys.argv[2:]:
-        work(Path(sys.argv[1]), sys.argv[2])
+    socket.setdefaulttimeout(float(sys.argv[1]))
+    if sys.argv[3:]:
+        work(Path(sys.argv[2]), sys.argv[3])
     else:
-        audit(Path(sys.argv[1]))
+        audit(Path(sys.argv[2]))

@@ -3,6 +3,9 @@
 from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, option, path, switch
 from lab.suites.application import databases, events, main
 
+ORDINARY = ",".join(name for name in events.EVENTS if name != "upgrade")
+PARTS = ("", f"--real-size --scenarios {ORDINARY}", "--real-size --scenarios upgrade")
+
 SUITE = Suite(
     main.run,
     main.inside,
@@ -17,5 +20,5 @@ SUITE = Suite(
     ],
     HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap"},
     [Ci("application", "application", "--scenarios move,reboot-holder,power-cut --package {package} --host-root {scratch}/debian")],
-    whole=[f"--host-root {{debian}} --database {name}{size}" for size in ("", " --real-size") for name in databases.DATABASES],
+    whole=[f"--host-root {{debian}} --database {name} {part}" for part in PARTS for name in databases.DATABASES],
 )

@@ -51,8 +51,9 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     wiki.lab.save_logs()
     rows = []
     for name, runs in measured.items():
+        limits = EVENTS[name].limits
         for figures in runs:
-            exceeded = excesses(figures, EVENTS[name].limits)
+            exceeded = excesses(figures, limits._replace(longest_wait_s=limits.longest_wait_s + wiki.copy_s))
             why += [f"{name}: {text}" for text in exceeded]
             rows.append({"event": name, **figures._asdict(), "result": "FAILED" if exceeded else "ok"})
     return {"ok": not why, "why": why, "events": rows}

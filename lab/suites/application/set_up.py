@@ -77,6 +77,10 @@ def protect(wiki: Wiki) -> None:
         # The last release has no `--prepare`.
         prepare_by_hand(wiki)
         lab.do("$", replaced(create, " --prepare", ""))
+        # It also needs minutes for a copy of 100 000 files, so its users have raised the limit.
+        for host in lab.sites if lab.options.real_size else ():
+            host.edit("/etc/sitegate/fenced.toml", 'max-lag = "30s"', 'max-lag = "5m"')
+            lab.do(f"root@{host.name}#", "sitegate reload")
     else:
         for host in lab.sites:
             host.run("systemctl", "enable", "--now", "apache2")

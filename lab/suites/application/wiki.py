@@ -22,7 +22,10 @@ from lab.suites.application.judge import Health, Record, Request, is_served
 
 UPLOADS = "/var/lib/mediawiki/images"
 PAGE = "http://127.0.0.1/mediawiki/index.php?title=Main_Page&action=raw"
-CLIENT, USERS = ("python3", "/srv/lab/wiki_client.py", "/srv/lab/requests.jsonl"), ("First", "Second", "Third")
+USERS = ("First", "Second", "Third")
+GIVES_UP_S = 15
+# A hand-over waits for one copy of the files. docs/files.md lets that take a quarter of the default `max-lag`.
+REAL_COPY_S = 7.5
 # An operator steps in when the wiki has been down for so long.
 PAGED_AFTER_S = 60
 
@@ -34,6 +37,9 @@ class Wiki:
         self.members = [*self.lab.sites, self.lab.tiebreak]
         # For anything that copies the data.
         self.patience_s = PATIENCE_S * (6 if options.real_size else 2)
+        # How much longer the clients have to wait at this size.
+        self.copy_s = REAL_COPY_S if options.real_size else 0
+        self.client = ("python3", "/srv/lab/wiki_client.py", str(GIVES_UP_S + self.copy_s), "/srv/lab/requests.jsonl")
         self.record = Record()
         self.switched_off: set[Host] = set()
         self.lost: set[str] = set()
@@ -52,7 +58,7 @@ class Wiki:
 
     def newly_lost(self) -> set[str]:
         """The acknowledged edits and uploads that the wiki has lost since the last call."""
-        lost = set(self.lab.desk.out(*CLIENT, timeout=self.patience_s).split()) - self.lost
+        lost = set(self.lab.desk.out(*self.client, timeout=self.patience_s).split()) - self.lost
         self.lost |= lost
         return lost
 
@@ -60,7 +66,7 @@ class Wiki:
         shutil.copy(GUEST / "wiki_client.py", self.lab.shared)
         (self.lab.shared / "requests.jsonl").touch()
         for user in USERS:
-            self.lab.desk.run("systemd-run", *CLIENT, user)
+            self.lab.desk.run("systemd-run", *self.client, user)
         self.expect_served(PATIENCE_S)
 
     def requests(self) -> list[Request]:
