@@ -23,6 +23,8 @@ const UPDATE_GAP: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A fence daemon that has missed three heartbeats hangs.
 const SILENT_AFTER: Duration = fenced::HEARTBEAT.saturating_mul(4);
+/// The findings about a service that should run, and does not.
+pub(super) const DOWN: [Kind; 2] = [Kind::ServiceDown, Kind::StartFailed];
 
 #[derive(Debug, Default)]
 struct Current {
@@ -97,9 +99,10 @@ impl FenceFindings {
         self.next_update = Instant::now() + UPDATE_GAP;
     }
 
-    /// Whether the `status` hook finds the service of `ticket` down.
+    /// Whether the service of `ticket` has failed to start, or the `status` hook finds it down.
     pub(super) fn is_down(&self, ticket: &TicketName) -> bool {
-        self.current.borrow().found.contains_key(&(Kind::ServiceDown, Some(ticket.clone())))
+        let found = &self.current.borrow().found;
+        DOWN.into_iter().any(|kind| found.contains_key(&(kind, Some(ticket.clone()))))
     }
 
     /// The findings as problems of `site`.

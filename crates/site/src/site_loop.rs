@@ -37,7 +37,7 @@ use super::budget::{self, Errors};
 use super::catch_up::CatchUps;
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
-use super::findings::FenceFindings;
+use super::findings::{DOWN, FenceFindings};
 use super::health_check::Listeners;
 use super::hooks::{Launchers, Run};
 use super::link::{Linked, connect};
@@ -524,7 +524,7 @@ impl SiteLoop {
     }
 
     fn findings_changed(&mut self) {
-        let down = [Kind::ServiceDown, Kind::StartFailed].map(|kind| self.findings.tickets_with(kind));
+        let down = DOWN.map(|kind| self.findings.tickets_with(kind));
         self.unmanaged.update(down.concat(), &self.lookout);
         let facts = self.port.shared.site();
         let findings = self.all_findings();

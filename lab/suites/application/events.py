@@ -94,16 +94,20 @@ def broken_web_servers(wiki: Wiki, holder: Host, *others: Host) -> Iterator[None
 
 def break_web_server(wiki: Wiki, holder: Host, _: Host) -> None:
     """A bad configuration reaches one site, and is corrected only after the wiki is back."""
+    began = f"--since=@{time.time():.0f}"
     with broken_web_servers(wiki, holder):
         wiki.restore_service()
+    said = holder.out("journalctl", "--unit=sitegate-fenced", began)
+    expect("has the last write" in said and "caught up" not in said, f"the outage has not waited for a catch-up: {said}")
 
 
 def break_both_web_servers(wiki: Wiki, holder: Host, standby: Host) -> None:
     with broken_web_servers(wiki, holder, standby):
-        until("the group has moved", lambda: wiki.lab.tiebreak.ticket("db")["holder"] == standby.name, FAILOVER_S + START_S)
+        within_s = FAILOVER_S + START_S + wiki.copy_s
+        until("the group has moved", lambda: wiki.lab.tiebreak.ticket("db")["holder"] == standby.name, within_s)
         token = wiki.lab.tiebreak.ticket("db")["token"]
         # As long as the first move was given.
-        time.sleep(FAILOVER_S + START_S)
+        time.sleep(within_s)
         expect(wiki.lab.tiebreak.ticket("db")["token"] == token, "the group has moved only once")
 
 

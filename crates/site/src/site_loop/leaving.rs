@@ -90,15 +90,23 @@ impl SiteLoop {
         tokio::spawn(async move { reply.send(failure.await) });
     }
 
-    /// Ends with why the replica has not caught up. One that does not run has nothing to do.
+    /// Ends with why the replica has not caught up. Without clients, a catch-up would only prolong the outage.
     fn catch_up(
         &mut self,
         ticket: &TicketName,
         within: Duration,
     ) -> impl Future<Output = Option<String>> + use<> {
-        let run = self.started.get(ticket).filter(|_| !self.findings.is_down(ticket)).zip(self.link.as_ref());
+        let run = self.started.get(ticket).filter(|_| self.serves_clients(ticket)).zip(self.link.as_ref());
         let joined = run.map(|(run, link)| self.catch_ups.join((ticket, run.token), within, &link.client));
         async { joined?.await }
+    }
+
+    /// Whether neither the replica nor a critical follower of its group is down.
+    fn serves_clients(&self, replica: &TicketName) -> bool {
+        let configuration = self.port.shared.configuration.get();
+        let dependencies = &configuration.formation.dependencies;
+        let critical = dependencies.critical_followers(dependencies.head(replica));
+        !critical.iter().chain([replica]).any(|ticket| self.findings.is_down(ticket))
     }
 
     /// Passes an order of the protocol on, unless it is a planned stop that has to wait.
