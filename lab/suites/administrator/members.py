@@ -77,7 +77,8 @@ def recover(desk: Desk) -> None:
     desk.granted.clear()
     command = ["recover", "--dead", ",".join(dead), "--reason", "fire", "--yes-they-are-gone-for-good"]
     desk.expect_lost(dead)
-    if desk.attempt(alive[0], *command).returncode != 0:
+    # It waits out the longest lease, which may outlast one attempt.
+    if desk.type(alive[0], *command, "--timeout", f"{desk.failover_s + 10:.0f}s").returncode != 0:
         raise Violation(WAY_OUT, "`recover` does not succeed")
 
 

@@ -141,7 +141,9 @@ def obstruct(desk: Desk) -> None:
     if target in desk.formation.seats:
         pairs += [(fault_at_target("node-off"), event) for event in (move, lose_holder)]
     if desk.followers(name):
-        pairs += [(paused_follower, move), (excluded_follower, move), (excluded_follower, lose_holder)]
+        pairs += [(paused_follower, move), (excluded_follower, move)]
+        # With two sites, the follower would have no failover by design, which is no problem.
+        pairs += [(excluded_follower, lose_holder)] * (len(desk.site_names()) > 2)
     if commands.could_move(desk, name, target):
         pairs += [(failed_start, lose_holder), (reported_unready, force), (cut_link, move_at_arbitrator)]
         pairs += [(fault_at_target(kind), crash) for kind in ("start-fails", "power-cut") if desk.drawn[name].fails_over]
