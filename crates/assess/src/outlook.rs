@@ -85,7 +85,7 @@ impl OwnServices {
 impl Outlook {
     /// The state of the ticket's service at its holder, if that is known.
     pub fn service(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
-        let holder = ticket.view.ownership.held()?.site;
+        let holder = ticket.view.ownership.held().filter(|it| !self.prospects.is_stalled(it))?.site;
         if holder == self.prospects.settings.me {
             return self.here.state(name, ticket);
         }

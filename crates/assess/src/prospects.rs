@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use sitegate_api::{ProblemId, Standby};
 use sitegate_mutant::planted;
-use sitegate_protocol::{Date, MemberId, Settings, SiteState, StandbyMode, TicketName, TicketRefusal};
+use sitegate_protocol::{
+    Date, MemberId, Settings, SiteState, StandbyMode, Tenancy, TicketName, TicketRefusal,
+};
 
 use crate::quorum::{Quorum, Voter};
 use crate::report::{Readiness, Runs};
@@ -72,6 +74,12 @@ impl Prospects {
     #[must_use]
     pub fn cannot_commit(&self, member: MemberId) -> bool {
         self.member(member).is_some_and(|it| it.state.cannot_commit)
+    }
+
+    /// Whether the holder waits for its disk while its deadline approaches. It still answers, but neither renews
+    /// the lease nor notices its end.
+    pub(crate) fn is_stalled(&self, tenancy: &Tenancy) -> bool {
+        tenancy.has_deadline && self.cannot_commit(tenancy.site)
     }
 
     /// Whether `member` is reachable. One that does not vote sends no heartbeats, so its connections count.

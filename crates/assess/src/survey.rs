@@ -315,8 +315,10 @@ impl Surveyor<'_> {
     /// Whether the lease has certainly ended. A member without quorum cannot know: the holder may be renewing
     /// with the others.
     fn has_expired(&self, ticket: &Ticket, tenancy: &Tenancy, survey: &mut Survey) -> bool {
-        let is_silent = self.prospects.member(tenancy.site).is_some_and(|holder| holder.is_silent);
-        if !(is_silent || self.is_replaced(tenancy)) || !ticket.is_granted() || !self.prospects.has_quorum {
+        let is_unrenewed = self.prospects.member(tenancy.site).is_some_and(|holder| holder.is_silent)
+            || self.prospects.is_stalled(tenancy)
+            || self.is_replaced(tenancy);
+        if !is_unrenewed || !ticket.is_granted() || !self.prospects.has_quorum {
             return false;
         }
         let guard =

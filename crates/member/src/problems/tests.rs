@@ -182,7 +182,10 @@ impl World {
         if other != me && self.dead != Some(other) && !self.cuts.contains(&(other, me)) {
             self.nodes[me].links[other].report = self.nodes[other].report.clone();
             self.nodes[me].heard[other] = self.second;
-            self.nodes[me].snapshot.view.heartbeats.insert(id(other), example::now(self.second));
+            // Reports come from another task than the heartbeats that renew leases.
+            if !self.nodes[other].host.is_commit_stuck {
+                self.nodes[me].snapshot.view.heartbeats.insert(id(other), example::now(self.second));
+            }
         }
         let node = &self.nodes[me];
         let seen = &self.nodes[other];
@@ -383,6 +386,20 @@ fn a_dead_holder_is_counted_down_and_each_outage_is_another_occurrence() {
     assert_eq!(world.after(6)[LYON..], ["no-failover-target quorum-at-risk member-unreachable"; 2]);
     let text = world.problem(TIEBREAK, &ProblemId::NoFailoverTarget).text;
     assert_eq!(text, "no site could take db over from lyon now: paris is unreachable");
+}
+
+#[test]
+fn stalled_holder_has_an_outage_once_its_lease_has_expired() {
+    for has_deadline in [true, false] {
+        let mut world = World::new();
+        world.put(&held(Tenancy { has_deadline, ..example::tenancy() }));
+        world.nodes[PARIS].host.is_commit_stuck = true;
+        let outages = |problems: [String; 3]| problems.map(|ids| ids.contains("ticket-not-running"));
+        assert_eq!(outages(world.after(10)), [false; 3]);
+        assert_eq!(outages(world.after(55)), [has_deadline; 3]);
+        let service = (!has_deadline).then_some(ServiceState::Running);
+        assert_eq!([PARIS, LYON].map(|node| world.service(node)), [service.clone(), service]);
+    }
 }
 
 #[test]
