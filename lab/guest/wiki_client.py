@@ -14,6 +14,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -81,7 +82,10 @@ def audit(log: Path) -> None:
     acknowledged = {name for name, _, _, error in map(json.loads, log.read_text().split("\n")[:-1]) if not error}
     pages = listed("allrevisions", arvprop="comment", arvnamespace="0", arvlimit="max")
     edits = {revision["comment"] for page in pages for revision in page["revisions"]}
-    uploads = {file["name"] for file in listed("allimages", aiprop="url", ailimit="max") if content(file["url"]) == file["name"]}
+    urls = {file["name"]: file["url"] for file in listed("allimages", aiprop="url", ailimit="max")}
+    # One by one, thousands of uploads would take minutes from a distant site.
+    with ThreadPoolExecutor(8) as pool:
+        uploads = {name for name, text in zip(urls, pool.map(content, urls.values()), strict=True) if text == name}
     print(*acknowledged - edits - uploads)
 
 

@@ -1,10 +1,10 @@
 """MediaWiki with its database, its uploads and a load balancer, judged by its clients."""
 
-from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, option, path, switch
+from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, in_parts, option, path, switch
 from lab.suites.application import databases, events, main
 
-ORDINARY = ",".join(name for name in events.EVENTS if name != "upgrade")
-PARTS = ("", f"--real-size --scenarios {ORDINARY}", "--real-size --scenarios upgrade")
+ORDINARY = (name for name in events.EVENTS if name != "upgrade")
+PARTS = ("", *in_parts(ORDINARY, 2, "--real-size"), "--real-size --scenarios upgrade")
 
 SUITE = Suite(
     main.run,
