@@ -85,12 +85,16 @@ impl OwnServices {
 impl Outlook {
     /// The state of the ticket's service at its holder, if that is known.
     pub fn service(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
-        let holder = ticket.view.ownership.held().filter(|it| !self.prospects.is_stalled(it))?.site;
-        if holder == self.prospects.settings.me {
-            return self.here.state(name, ticket);
-        }
-        let reported = self.elsewhere.get(&holder).filter(|it| ticket.lease_position <= it.agreed_at)?;
-        reported.states.get(name).cloned()
+        let tenancy = ticket.view.ownership.held()?;
+        let state = if tenancy.site == self.prospects.settings.me {
+            self.here.state(name, ticket)?
+        } else {
+            let reported =
+                self.elsewhere.get(&tenancy.site).filter(|it| ticket.lease_position <= it.agreed_at)?;
+            reported.states.get(name)?.clone()
+        };
+        // A stalled holder may have been fenced since. A service that was starting or down is no better off.
+        (state != ServiceState::Running || !self.prospects.is_stalled(tenancy)).then_some(state)
     }
 
     /// Whether the ticket's service runs. A holder of a release without reports gets the benefit of the

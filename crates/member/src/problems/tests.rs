@@ -399,6 +399,9 @@ fn stalled_holder_has_an_outage_once_its_lease_has_expired() {
         assert_eq!(outages(world.after(55)), [has_deadline; 3]);
         let service = (!has_deadline).then_some(ServiceState::Running);
         assert_eq!([PARIS, LYON].map(|node| world.service(node)), [service.clone(), service]);
+        world.nodes[PARIS].find(ProblemId::ServiceDown, Some(db()));
+        world.after(3);
+        assert_eq!([PARIS, LYON].map(|node| world.service(node)), [const { Some(ServiceState::Down) }; 2]);
     }
 }
 
