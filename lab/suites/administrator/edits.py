@@ -84,7 +84,9 @@ def edit_formation(desk: Desk) -> None:
 def apply(desk: Desk, edit: Edit, what: str, but: str = "") -> None:
     host = desk.dice.choice([host for host in desk.hosts if host != but])
     file = desk.machines[host].directory / "new.toml"
-    file.write_text(edit(desk.ask(host, "config", "show").stdout))
+    if (shown := desk.ask(host, "config", "show")).returncode != 0:
+        raise Violation(TRUE_COMMANDS, f"`config show` fails at {host}: {shown.stderr}")
+    file.write_text(edit(shown.stdout))
     desk.tell(f"root@{host}# sitegate config show >new.toml && $EDITOR new.toml  # {what}")
     dry, done, again = (desk.type(host, "config", "apply", file, *more, *TIMEOUT) for more in (["--dry-run"], [], []))
     if not dry.returncode == done.returncode == again.returncode:

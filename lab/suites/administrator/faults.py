@@ -17,6 +17,7 @@ from lab.suites.administrator.troubles import BRIEF, DOWN, FURTHER, OF_HOSTS, OF
 LENGTHS_S = (0.5, 2, 8, NOTICED_WITHIN_S + 3)
 # From the ticket to its start hook.
 START_S = 2
+BOOT_S_MAX = 30
 DRAWS_MAX = 20
 
 
@@ -120,7 +121,7 @@ def strike(desk: Desk, restore: Callable[[Desk], None], kind: str = "", member: 
 
 @contextlib.contextmanager
 def without_power(desk: Desk, site: str) -> Iterator[float]:
-    """Yields the time of the power cut, and boots the site afterwards."""
+    """Yields the time of the power cut. Afterwards it boots the site, and waits until a command can be typed there."""
     desk.tell(f"# {site} loses power")
     since = desk.log("begin", kind="power-cut", id=site, member=site)
     for machine in desk.formation.site(site):
@@ -129,6 +130,8 @@ def without_power(desk: Desk, site: str) -> Iterator[float]:
     for machine in desk.formation.site(site):
         desk.boot(machine)
     desk.log("heal", kind="power-cut", id=site)
+    if not desk.comes_true(lambda: desk.status(site), BOOT_S_MAX):
+        raise Violation(NO_HARM, f"{site} does not answer after a power cut")
 
 
 def start_began(desk: Desk, name: str) -> float:
