@@ -1,6 +1,6 @@
 """docs/install.md on bare hosts, from the packages to a failover."""
 
-from lab.suite import CLUSTER_NEEDS, HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, STACK, Ci, Suite
+from lab.suite import CLUSTER_NEEDS, HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, STACK, Ci, Suite, in_parts
 from lab.suites.install import main
 
 SUITE = Suite(
@@ -13,4 +13,5 @@ SUITE = Suite(
         Ci("set-up", "install", "--scenarios quick --package {package}"),
         Ci("set-up", "node-tickets", "--scenarios node-tickets --package {package}"),
     ],
+    whole=in_parts(main.SCENARIOS, 2),
 )

@@ -1,6 +1,6 @@
 """Two real clusters and an arbitrator."""
 
-from lab.suite import FAULTS, HOST_NEEDS, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, path
+from lab.suite import FAULTS, HOST_NEEDS, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, in_parts, path
 from lab.suites.kubernetes import main
 
 SUITE = Suite(
@@ -10,5 +10,5 @@ SUITE = Suite(
     [RUNS, FAULTS, PACKAGE, path("--kubernetes", "the tools: see lab/get_kubernetes.sh")],
     HOST_NEEDS | SSH_NEEDS | {"openssl": "openssl", "umoci": "umoci"},
     [Ci("kubernetes", "kubernetes", "--runs 1 --scenarios failover --package {package} --kubernetes {scratch}/kubernetes")],
-    whole=["--kubernetes {kubernetes}"],
+    whole=in_parts(main.SCENARIOS, 2, "--kubernetes {kubernetes}"),
 )

@@ -1,12 +1,17 @@
 """Sites that are real Pacemaker clusters."""
 
-from lab.suite import BESIDE, CLUSTER_NEEDS, PACKAGE, RUNS, STACK, Ci, Suite, option, switch
+from lab.suite import BESIDE, CLUSTER_NEEDS, PACKAGE, RUNS, STACK, Ci, Suite, in_parts, option, switch
 from lab.suites.pacemaker import main, stops
+
+SCENARIOS = [*main.SCENARIOS, *stops.SCENARIOS]
+# The scenarios that need another formation than the usual one, by its options.
+SPECIAL = {"--beside 1000": "many-lost,slow-beside", "--arbitrators 2": "seat-dead-alone", "--both": "seats-dead,seats-crashed"}
+USUAL = [name for name in SCENARIOS if name not in ",".join(SPECIAL.values()).split(",")]
 
 SUITE = Suite(
     main.run,
     main.inside,
-    [*main.SCENARIOS, *stops.SCENARIOS],
+    SCENARIOS,
     [
         RUNS,
         PACKAGE,
@@ -27,5 +32,9 @@ SUITE = Suite(
             "--runs 1 --cluster-stack {scratch}/stack --scenarios moved,set-by-reference,supported-version,agent-validates",
         ),
     ],
-    whole=["", "--cluster-stack {pacemaker}"],
+    whole=[
+        *in_parts(USUAL, 3),
+        *in_parts(USUAL, 3, "--cluster-stack {pacemaker}"),
+        *(f"{options} --scenarios {names}" for options, names in SPECIAL.items()),
+    ],
 )
