@@ -27,7 +27,7 @@ SUITE = Suite(
     HOST_NEEDS | SSH_NEEDS | SERVERS,
     [Ci("workloads", "workloads", "--runs 1 --scenarios move,with-move --package {package}")],
     whole=[
-        *in_parts(scenarios("clients", "dependencies", "manual", "tutorial", "files", "replicas", "rabbitmq"), 1),
+        *in_parts(scenarios("clients", "dependencies", "manual", "tutorial", "files"), 1),
         *in_parts((name for name in scenarios("postgres") if name not in {"random-faults", *main.ON_REQUEST}), 2),
         "--scenarios random-faults",
         "--patroni {patroni} --scenarios beside-patroni,availability",
@@ -36,5 +36,6 @@ SUITE = Suite(
         *in_parts(scenarios("mariadb-copies"), 1),
         *in_parts(scenarios("prepared"), 1, "--host-root {debian}"),
         "--host-root {debian} --scenarios tutorial,mariadb-manual,mariadb-exact,files-manual",
+        *in_parts(scenarios("replicas", "rabbitmq"), 1),
     ],
 )

@@ -15,7 +15,7 @@ from lab.rig.machine import FITHAW, until
 from lab.suites.workloads.postgres.main import FAILURES
 from lab.suites.workloads.postgres.takeovers import changed
 from lab.suites.workloads.replicas.lab import ReplicasLab
-from lab.suites.workloads.replicas.products import Product
+from lab.suites.workloads.replicas.products import FILES, Product
 
 # 24 MB need 24 s over this link.
 SLOW_LINK_KBIT = 8000
@@ -50,9 +50,11 @@ def asynchronous(lab: ReplicasLab, paris: Host, lyon: Host) -> None:
     """Neither a crash nor a stop whose hook is killed loses the writes that an asynchronous standby lacks."""
 
     def kill_hook(product: Product) -> None:
-        lab.tiebreak.run("sitegate", "move", product.ticket, "--to", lyon.name, "--no-wait")
+        # The standby cannot catch up, so an ordinary move would be refused.
+        lab.tiebreak.run("sitegate", "move", product.ticket, "--to", lyon.name, "--no-wait", "--force")
         lab.expect_server(product, lyon, "in_sync", "no")
-        paris.run("pkill", "-KILL", "--full", "sitegate-[a-z]* (hook )?stop", check=False)
+        kill = ["pkill", "-KILL", "--full", "sitegate-[a-z]* (hook )?stop"]
+        until(f"the stop hook of {product.ticket} is killed", lambda: paris.run(*kill, check=False).returncode == 0, PATIENCE_S)
 
     with lab.asynchronous():
         for fault in (lambda product: paris.run("sh", "-c", product.crash), kill_hook):
@@ -110,11 +112,15 @@ def copy_progress(lab: ReplicasLab, paris: Host, lyon: Host) -> None:
     for product in lab.products:
         paris.run("sh", "-c", product.bulk)
         with slow_link(lab, lyon, SLOW_LINK_KBIT):
-            if not product.asynchronous_keys:
-                # Files that the standby has are not fetched again.
+            if product is FILES:
+                # Files that the standby has are not fetched again, so no regular pass may get these first.
+                lyon.run("systemctl", "stop", product.agent)
                 paris.run("sh", "-c", product.bulk)
             program = product.agent.removeprefix("sitegate-")
             lab.tiebreak.run("systemd-run", "sitegate", program, "reinit", product.ticket, "--site", lyon.name)
+            if product is FILES:
+                until("lyon has the request", lambda: "reinit" in lyon.out("sitegate", "attr", "list", FILES.ticket), PATIENCE_S)
+                lyon.run("systemctl", "start", product.agent)
             lab.expect_server(product, lyon, "copied", "bytes")
             expect("B copied)" in lab.tiebreak.out("sitegate", "status", check=False), "status shows the progress")
         lab.settle(product, paris)
