@@ -124,6 +124,9 @@ def foreign_id_costs_the_mark(lab: MariadbLab, primary: Host, standby: Host) -> 
     sql(primary, "SET GLOBAL server_id = 77")
     expect_problem(lab, "server_id has been changed")
     expect(lab.tiebreak.run("sitegate", "move", "db", "--to", standby.name, check=False).returncode == 1, "a move is refused")
+    # A standby remembers the id that it has read when it connected.
+    sql(standby, "STOP SLAVE; START SLAVE")
+    until("it has read 77", lambda: "Master_Server_Id: 77" in standby.out("mariadb", "-e", r"SHOW SLAVE STATUS\G"), PATIENCE_S)
     sql(primary, f"SET GLOBAL server_id = {own}")
 
 
