@@ -25,6 +25,8 @@ ARBITRATORS = ("tiebreak", "referee")
 # In the network. The last ones are for members that are added later.
 PLACES = 7
 LEVEL_S = 6.0
+# As in docs/pacemaker.md. With a thousand tickets, Pacemaker needs about a second for each transition and each query.
+LEVEL_MANY_S = 20.0
 # The cluster that Debian's package has made.
 POSTGRESQL = """<primitive id="r_pg" class="ocf" provider="heartbeat" type="pgsql"><instance_attributes id="g">
 <nvpair id="g-1" name="pgctl" value="/usr/lib/postgresql/15/bin/pg_ctl"/><nvpair id="g-2" name="pgdata" value="/var/lib/postgresql/15/main"/>
@@ -49,7 +51,8 @@ class PacemakerLab:
         self.tail = Tail(self.writes, checker.PAUSE_S)
         # With nothing to run under them.
         self.idle = [f"idle-{number}" for number in range(options.beside)]
-        self.times, self.bound_s = options.times, options.times.failover_s(2) + LEVEL_S
+        self.level_s = LEVEL_MANY_S if options.beside else LEVEL_S
+        self.times, self.bound_s = options.times, options.times.failover_s(2) + self.level_s
         threading.Thread(target=self.cut_power, daemon=True).start()
 
     def program(self, name):
@@ -167,7 +170,7 @@ class PacemakerLab:
                 f'concurrency = {len(self.idle) + 2}\n')
         if len(nodes) > 1:
             text += f'\n[pacemaker]\nnodes = {json.dumps(nodes)}\n'
-        ticket, level = f"ticket-{TICKET}", f'driver = "pacemaker", within = "{LEVEL_S:.0f}s", ticket = '
+        ticket, level = f"ticket-{TICKET}", f'driver = "pacemaker", within = "{self.level_s:.0f}s", ticket = '
         text += (f'\n[resource.{TICKET}]\nlast-level-may-fail = true\n'
                  f'start = {{ pacemaker = "{ticket}", within = "20s" }}\nstop = {{ pacemaker = "{ticket}", within = "20s" }}\n'
                  f'fence = [\n  {{ {level}"{ticket}" }},\n  {{ driver = "command", command = {last}, within = "1s" }},\n]\n')
