@@ -31,7 +31,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         let sites = api.members(observed).into_iter().filter(|member| member.role == Role::Site);
         let silent: Vec<String> = sites.filter(|site| !site.reachable).map(|site| site.name).collect();
         return match &silent[..] {
-            [] => format!("asking the sites whether they hold {ticket}"),
+            [] => manual_step(command, ticket, &observed.snapshot.tickets, &api.shared.names),
             silent => format!("{} does not answer", silent.join(", ")),
         };
     }
@@ -42,8 +42,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
     let leaving = command.ticket().and_then(|ticket| holder(ticket, &observed.snapshot.tickets));
     let leaving =
         leaving.filter(|site| recorded && *site != names.me() && !is_silent(&names.name(*site), &members));
-    let stops =
-        |ticket| leaving.map(|site| format!("waiting for {} to stop and fence {ticket}", names.name(site)));
+    let stops = |ticket| leaving.map(|site| waiting_for_fence(site, ticket, names));
     let obstacle = majority.or_else(|| match command {
         Command::Move(ticket, site) if leaving.is_some_and(|holder| holder != *site) => stops(ticket),
         Command::Revoke(ticket) | Command::RevokeWith(ticket, _) if leaving.is_some() => stops(ticket),
@@ -79,6 +78,19 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         | Command::Configure(_) => None,
     });
     obstacle.unwrap_or_else(|| WAITING_FOR_QUORUM.into())
+}
+
+/// The step that a command on a manual ticket waits for while all sites answer.
+fn manual_step(command: &Command, ticket: &TicketName, tickets: &Tickets, names: &Names) -> String {
+    match (command, holder(ticket, tickets)) {
+        (Command::Move(_, to), Some(from)) if from != *to => waiting_for_fence(from, ticket, names),
+        (Command::Revoke(_), Some(from)) => waiting_for_fence(from, ticket, names),
+        _ => format!("asking the sites whether they hold {ticket}"),
+    }
+}
+
+fn waiting_for_fence(site: MemberId, ticket: &TicketName, names: &Names) -> String {
+    format!("waiting for {} to stop and fence {ticket}", names.name(site))
 }
 
 fn is_silent(name: &str, members: &[MemberStatus]) -> bool {
@@ -377,6 +389,17 @@ mod tests {
             described(&grant, &Done::Held(id(1), Token(257)), &held),
             "paris holds db, with token 257"
         );
+    }
+
+    #[test]
+    fn a_manual_move_or_revoke_waits_for_the_holders_fence() {
+        let names = Names::of(&example::configuration("tiebreak", ""));
+        let step = |command, holder| manual_step(&command, &db(), &tickets(holder, None), &names);
+        for command in [Command::Move(db(), id(2)), Command::Revoke(db())] {
+            assert_eq!(step(command.clone(), Some(id(1))), "waiting for paris to stop and fence db");
+            assert_eq!(step(command, None), "asking the sites whether they hold db");
+        }
+        assert_eq!(step(Command::Move(db(), id(2)), Some(id(2))), "asking the sites whether they hold db");
     }
 
     #[test]
