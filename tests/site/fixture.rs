@@ -70,14 +70,29 @@ impl Fixture {
 
     /// Replaces the tickets in every site's formation.toml.
     pub(crate) fn write_tickets(&self, tickets: &str) {
-        let text = formation_toml("100ms", "50ms", self.members.clone()) + tickets;
+        self.write_formation("50ms", tickets);
+    }
+
+    /// Like [`Self::write_tickets`], for commands on manual tickets. These are refused if a site needs more than
+    /// eight round trips to answer, including its commit, which a busy disk can delay for seconds.
+    pub(crate) fn write_manual_tickets(&self, tickets: &str) {
+        self.write_formation("500ms", tickets);
+    }
+
+    fn write_formation(&self, rtt_max: &str, tickets: &str) {
+        let text = formation_toml("100ms", rtt_max, self.members.clone()) + tickets;
         SITES.iter().for_each(|site| fs::write(self.of(site, "formation.toml"), &text).unwrap());
     }
 
     /// Writes fenced.toml with one level, whose limit is `within`.
     pub(crate) fn write_fenced(&self, site: &str, within: &str) {
+        self.write_fenced_with_limits(site, within, "200ms");
+    }
+
+    /// Without control groups, each kill reads all of /proc, and must do so in `kill_within`.
+    pub(crate) fn write_fenced_with_limits(&self, site: &str, within: &str, kill_within: &str) {
         let text = format!(
-            "state-dir = \"fstate\"\nruntime-dir = \"frun\"\ncontainment = \"tree\"\nkill-within = \"200ms\"\n[resource.db]\n\
+            "state-dir = \"fstate\"\nruntime-dir = \"frun\"\ncontainment = \"tree\"\nkill-within = \"{kill_within}\"\n[resource.db]\n\
              last-level-may-fail = true\nstart = {{ command = [\"/bin/true\"], within = \"2s\" }}\n\
              stop = {{ command = [\"/bin/true\"], within = \"2s\" }}\n\
              fence = [ {{ driver = \"command\", command = [\"/bin/true\"], within = \"{within}\" }} ]\n"
@@ -184,10 +199,11 @@ impl Fixture {
         })
     }
 
-    /// Sends a command, and returns the last line of the reply.
+    /// Sends a command, and returns the last line of the reply. A test that fails shows the whole reply.
     pub(crate) fn give(&self, site: &str, command: &Value) -> Value {
         let answer = self.api(site).post("/v1/commands", command);
-        assert_eq!(answer.status, 200, "{}", answer.body);
+        println!("{site}: {command}\n{}", answer.body);
+        assert_eq!(answer.status, 200);
         answer.lines().pop().unwrap()
     }
 

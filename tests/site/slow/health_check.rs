@@ -34,7 +34,7 @@ fn check_passes_from_the_end_of_the_start_until_the_stop() {
     let fixture = Fixture::new();
     let port = free_port();
     let tickets = ["db", "a/hand"];
-    fixture.write_tickets(
+    fixture.write_manual_tickets(
         "[ticket-defaults]\nacquire-after = \"5s\"\n[ticket.db]\n[ticket.\"a/hand\"]\nmanual = true\n",
     );
     prepend(&fixture, "paris", &format!("health-listen = \"127.0.0.1:{port}\""));

@@ -240,7 +240,8 @@ fn a_ticket_that_no_file_has_any_more_is_fenced_and_forgotten() {
 #[test]
 fn a_manual_ticket_is_where_people_want_it() {
     let fixture = Fixture::new();
-    fixture.write_tickets("[ticket.db]\nmanual = true\n");
+    fixture.write_manual_tickets("[ticket.db]\nmanual = true\n");
+    SITES.iter().for_each(|site| fixture.write_fenced_with_limits(site, "20s", "20s"));
     let _fenced = SITES.map(|site| fixture.start_fenced(site));
     let mut sites: Vec<Process> = SITES.iter().map(|site| fixture.start(site)).collect();
     SITES.iter().for_each(|site| fixture.wait_until_voting(site));
@@ -250,7 +251,7 @@ fn a_manual_ticket_is_where_people_want_it() {
     });
     let give = |site: &str, command: &str, to: &str, force: bool| {
         let asked =
-            json!({ "command": command, "ticket": "db", "site": to, "force": force, "timeout_ms": 10_000 });
+            json!({ "command": command, "ticket": "db", "site": to, "force": force, "timeout_ms": 60_000 });
         fixture.give(site, &asked)
     };
     // Any member relays the command.
