@@ -58,7 +58,11 @@ fn modes_do_not_depend_on_the_umask_and_old_ones_are_corrected() {
         assert_modes(&fixture);
 
         paris.into_iter().for_each(Process::kill);
-        for path in modes(&fixture).keys().filter(|path| path.is_file() || path.ends_with("frun")) {
+        // Every release has created the events' files with the right mode, so a start does not correct them.
+        let events = fixture.of("paris", "state/events");
+        let may_be_open =
+            |path: &&PathBuf| (path.is_file() || path.ends_with("frun")) && !path.starts_with(&events);
+        for path in modes(&fixture).keys().filter(may_be_open) {
             fs::set_permissions(path, Permissions::from_mode(if path.is_dir() { 0o777 } else { 0o666 }))
                 .unwrap();
         }
