@@ -108,13 +108,12 @@ fn stop(unit: &str) -> io::Result<String> {
     }
 }
 
-/// The other units that count as running under the ticket of `unit`.
+/// The other units that count as running under the ticket of `unit`, as far as systemd lists them. They are no
+/// part of the proof, so a missing list must not cost a node that has left a reset.
 fn members(unit: &str) -> io::Result<Vec<String>> {
     let ticket = Name::new(SUBCOMMAND).map_err(io::Error::other)?;
     let unit = UnitName::new(unit).map_err(io::Error::other)?;
-    let members = systemd::members_of(&[(&ticket, &unit)]).remove(&unit);
-    let members = members
-        .ok_or_else(|| io::Error::other(format!("systemd does not list the units that belong to {unit}")))?;
+    let members = systemd::members_of(&[(&ticket, &unit)]).remove(&unit).unwrap_or_default();
     Ok(members.into_iter().map(|member| member.name).filter(|name| kind(name) != "target").collect())
 }
 
