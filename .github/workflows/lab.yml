@@ -40,7 +40,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.run == 'kubernetes'
+        if: startsWith(matrix.run, 'kubernetes')
       - name: Prepare the container
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
