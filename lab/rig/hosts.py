@@ -15,6 +15,7 @@ from typing import Any
 from lab import GUEST
 from lab.judge import checker
 from lab.judge.history import Log, Tail, read_events, read_writes
+from lab.judge.verdict import read_verdict
 from lab.rig import packages, scene, systemd
 from lab.rig.machine import until
 from lab.rig.network import Network, address, run
@@ -276,8 +277,19 @@ def chosen(options: Namespace, known: list[str], say: Say) -> list[str]:
 def start(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], names: list[str]) -> int:
     """Runs scenarios in namespaces of their own, prints the verdict, and returns the exit code."""
     ended = wait([spawn(options, directory, 3, scenarios=",".join(names), runs=options.runs, faults=options.faults)])
-    path = directory / "verdict.json"
-    verdict: dict[str, Any] = json.loads(path.read_text()) if path.exists() else {"ok": False, "why": [ended or "no verdict"]}
+    verdict = read_verdict(directory, ended)
     summary = f"{'ok' if verdict['ok'] else 'NOT OK'}: {verdict.get('overlaps')} overlaps in {verdict.get('tenures')} tenures"
     print(json.dumps(verdict) if options.json else "\n".join([summary, *verdict["why"]]), flush=True)
     return 0 if verdict["ok"] else 1
+
+
+def start_parts(
+    options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], parts: dict[str, list[str]]
+) -> int:
+    """Like `start`, with new hosts for the scenarios of each part."""
+    ended = wait((spawn(options, directory / part, 3, scenarios=",".join(names)) for part, names in parts.items()), options.parallel)
+    verdicts = {part: read_verdict(directory / part, ended) for part in parts}
+    is_ok = all(verdict["ok"] for verdict in verdicts.values())
+    lines = [line for part, verdict in verdicts.items() for line in (f"{part}: {'ok' if verdict['ok'] else 'NOT OK'}", *verdict["why"])]
+    print(json.dumps({"ok": is_ok, "parts": verdicts}) if options.json else "\n".join(lines), flush=True)
+    return 0 if is_ok else 1

@@ -39,5 +39,5 @@ SUITE = Suite(
         NO_KEY,
         option("--loss-for", "seconds for which `loss-30` and `loss-50` lose packets, under the short lease of `chaos`", type=float),
     ],
-    whole=["--booth {booth}"],
+    whole=["--sut sitegate,booth,etcd --parallel 14 --booth {booth}"],
 )

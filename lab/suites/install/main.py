@@ -13,7 +13,7 @@ from typing import Any
 
 from lab import GUEST
 from lab.rig.bare_hosts import INSTALL, OPERATIONS, SITES, InstallLab
-from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, expect, start
+from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, expect, start_parts
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.text import replaced
@@ -238,4 +238,4 @@ def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Ca
     if not names:
         return 2
     say(f"following docs/install.md: {', '.join(names)}, in {directory}")
-    return max([start(options, directory / name, spawn, wait, [name]) for name in names])
+    return start_parts(options, directory, spawn, wait, {name: [name] for name in names})

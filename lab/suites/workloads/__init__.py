@@ -1,6 +1,6 @@
 """Real services under tickets."""
 
-from lab.suite import FAULTS, HOST_NEEDS, HOST_ROOT, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, in_parts, option, path
+from lab.suite import FAULTS, HOST_NEEDS, HOST_ROOT, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, at_once, in_parts, option, path
 from lab.suites.workloads import main
 
 SERVERS = {"pg_createcluster": "postgresql", "curl": "curl", "named": "bind9", "dig": "bind9-dnsutils", "haproxy": "haproxy"}
@@ -16,6 +16,7 @@ SUITE = Suite(
     main.inside,
     scenarios(*main.PARTS),
     [
+        at_once(1),
         RUNS,
         FAULTS,
         PACKAGE,
@@ -30,12 +31,13 @@ SUITE = Suite(
         *in_parts(scenarios("clients", "dependencies", "manual", "tutorial", "files"), 1),
         *in_parts((name for name in scenarios("postgres") if name not in {"random-faults", *main.ON_REQUEST}), 2),
         "--scenarios random-faults",
-        "--patroni {patroni} --scenarios beside-patroni,availability",
+        "--patroni {patroni} --scenarios beside-patroni",
         *in_parts(scenarios("patroni"), 1, "--patroni {patroni}"),
         *in_parts(scenarios("mariadb"), 1),
         *in_parts(scenarios("mariadb-copies"), 1),
-        *in_parts(scenarios("prepared"), 1, "--host-root {debian}"),
-        "--host-root {debian} --scenarios tutorial,mariadb-manual,mariadb-exact,files-manual",
-        *in_parts(scenarios("replicas", "rabbitmq"), 1),
+        *in_parts(scenarios("prepared"), 1, "--parallel 2 --host-root {debian}"),
+        "--parallel 2 --host-root {debian} --scenarios tutorial,mariadb-manual,mariadb-exact,files-manual",
+        *in_parts(scenarios("replicas", "rabbitmq"), 1, "--parallel 2"),
+        "--patroni {patroni} --scenarios availability",
     ],
 )

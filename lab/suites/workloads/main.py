@@ -3,14 +3,13 @@
 Each part is a module with `SCENARIOS` and `inside`, and gets hosts of its own.
 """
 
-import json
 from argparse import Namespace
 from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from lab.rig.hosts import Say, chosen
+from lab.rig.hosts import Say, chosen, start_parts
 from lab.suites.workloads import clients as workloads_clients
 from lab.suites.workloads import dependencies as workloads_dependencies
 from lab.suites.workloads import files, mariadb, mariadb_copies, patroni_pair, prepared, rabbitmq, tutorial
@@ -33,6 +32,8 @@ PARTS: dict[str, ModuleType] = {
     "prepared": prepared,
 }
 ON_REQUEST = [name for part in PARTS.values() for name in getattr(part, "ON_REQUEST", ())]
+# The first begin without a formation, and each benchmark has timers of its own.
+ON_FRESH_HOSTS = [*prepared.SCENARIOS, *workloads_postgres.ON_REQUEST]
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
@@ -45,22 +46,10 @@ def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Ca
     """Scenarios in a part's `ON_REQUEST` run only if they are named."""
     names = chosen(options, [name for part in PARTS.values() for name in part.SCENARIOS], say)
     names = [name for name in names if options.scenarios or name not in ON_REQUEST]
-    plan = {title: own for title, part in PARTS.items() if (own := [name for name in names if name in part.SCENARIOS])}
-    # Each of these needs fresh hosts.
-    plan |= {name: [name] for name in plan.pop("prepared", [])}
+    together = [name for name in names if name not in ON_FRESH_HOSTS]
+    plan = {title: own for title, part in PARTS.items() if (own := [name for name in together if name in part.SCENARIOS])}
+    plan |= {name: [name] for name in names if name in ON_FRESH_HOSTS}
     if not plan:
         return 2
     say(f"workloads: {', '.join(names)}, in {directory}")
-    verdicts: dict[str, dict[str, Any]] = {}
-    for title, own in plan.items():
-        ended = wait([spawn(options, directory / title, 3, scenarios=",".join(own))])
-        path = directory / title / "verdict.json"
-        verdicts[title] = json.loads(path.read_text()) if path.exists() else {"ok": False, "why": [ended or "no verdict"]}
-        if not options.json:
-            print("\n".join([f"{title}: {'ok' if verdicts[title]['ok'] else 'NOT OK'}", *verdicts[title]["why"]]), flush=True)
-        if ended:
-            break
-    is_ok = all(verdict["ok"] for verdict in verdicts.values())
-    if options.json:
-        print(json.dumps({"ok": is_ok, "parts": verdicts}), flush=True)
-    return 0 if is_ok else 1
+    return start_parts(options, directory, spawn, wait, plan)
