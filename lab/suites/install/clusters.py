@@ -54,6 +54,15 @@ def set_up(lab: InstallLab) -> list[Host]:
     return nodes
 
 
+def revoke(node: Host, is_bus_frozen: bool) -> None:
+    if is_bus_frozen:
+        node.run("systemctl", "kill", "--signal", "STOP", "dbus")
+    node.run("sitegate", "revoke", f"node/{node.name}")
+    state = node.out("systemctl", "is-active", "corosync", check=False).strip()
+    expect(state == "inactive", f"a revoke stops corosync too{', without the message bus' * is_bus_frozen}")
+    node.run("systemctl", "kill", "--signal", "CONT", "dbus")
+
+
 def node_tickets(lab: InstallLab) -> None:
     """The link between the nodes is cut, and the loser comes back, leaves cleanly, and joins again. Then the survivor shuts down."""
     a, b = nodes = set_up(lab)
@@ -69,10 +78,10 @@ def node_tickets(lab: InstallLab) -> None:
     loser.boot()
     both_online(survivor)
     lab.expect_healthy()
-    loser.run("sitegate", "revoke", f"node/{loser.name}")
-    expect(loser.run("systemctl", "is-active", "corosync", check=False).returncode != 0, "a revoke stops corosync too")
-    survivor.run("sitegate", "grant", f"node/{loser.name}", "--site", loser.name)
-    both_online(survivor)
+    for is_bus_frozen in (False, True):
+        revoke(loser, is_bus_frozen)
+        survivor.run("sitegate", "grant", f"node/{loser.name}", "--site", loser.name)
+        both_online(survivor)
     survivor.shut_down()
     survivor.expect_off()
     lab.expect_at("cluster")

@@ -108,13 +108,19 @@ fn stop(unit: &str) -> io::Result<String> {
     }
 }
 
-/// The other units that count as running under the ticket of `unit`, as far as systemd lists them. They are no
-/// part of the proof, so a missing list must not cost a node that has left a reset.
+/// The other units that count as running under the ticket of `unit`. They are no part of the proof, so a
+/// message bus that does not answer must not cost a node that has left a reset: `systemctl` needs no bus, and
+/// the packaged units are known to require Corosync.
 fn members(unit: &str) -> io::Result<Vec<String>> {
     let ticket = Name::new(SUBCOMMAND).map_err(io::Error::other)?;
-    let unit = UnitName::new(unit).map_err(io::Error::other)?;
-    let members = systemd::members_of(&[(&ticket, &unit)]).remove(&unit).unwrap_or_default();
-    Ok(members.into_iter().map(|member| member.name).filter(|name| kind(name) != "target").collect())
+    let root = UnitName::new(unit).map_err(io::Error::other)?;
+    Ok(match systemd::members_of(&[(&ticket, &root)]).remove(&root) {
+        Some(listed) => {
+            listed.into_iter().map(|member| member.name).filter(|name| kind(name) != "target").collect()
+        }
+        None if matches!(unit, "pacemaker.service" | "dlm.service") => vec!["corosync.service".to_owned()],
+        None => Vec::new(),
+    })
 }
 
 /// Succeeds if `unit` has stopped without failing, and DLM has no lockspace.
