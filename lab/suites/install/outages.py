@@ -14,6 +14,8 @@ from lab.rig.network import Network
 
 # What a busy machine explains.
 NO_OUTAGE_S = 1.5
+# `create` promises the takeover within the first. A command counts as started once it has run for the second.
+FAILOVER_S, START_S = 30, 1
 STATE = "/var/lib/sitegate"
 
 
@@ -89,7 +91,7 @@ class Outages:
         """They come first, because a drill is refused for a while after a crash."""
         self.mend()
         with self.within("a drill", 11, "paris"):
-            said = self.paris.out("sitegate", "drill", "db", "--yes", "--within", "30s")
+            said = self.paris.out("sitegate", "drill", "db", "--yes", "--within", f"{FAILOVER_S + START_S}s")
             self.lab.say(said)
         self.mend()
         with self.within("the successor dies in a drill", 11, "paris"):
@@ -97,7 +99,7 @@ class Outages:
             until("paris fences", lambda: self.paris.ticket("db")["local"]["state"] == "stopped", PATIENCE_S)
             self.lyon.end()
         self.mend()
-        with self.within("the holder dies", 30, "lyon"):
+        with self.within("the holder dies", FAILOVER_S, "lyon"):
             since = time.monotonic()
             self.paris.end()
             until("the start ends", lambda: (db := self.lyon.ticket("db"))["holder"] == "lyon" and db["service"] == "running", PATIENCE_S)
