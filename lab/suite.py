@@ -67,9 +67,12 @@ def systems(default: str) -> Option:
 
 def in_parts(scenarios: Iterable[str], count: int, arguments: str = "") -> list[str]:
     """The arguments of `count` runs that share the scenarios, so that none takes more than 30 minutes."""
-    names = list(scenarios)
-    parts = (names[len(names) * index // count : len(names) * (index + 1) // count] for index in range(count))
-    return [f"{arguments} --scenarios {','.join(part)}".strip() for part in parts]
+    return [f"{arguments} --scenarios {','.join(part)}".strip() for part in divided(list(scenarios), count)]
+
+
+def divided(names: list[str], count: int) -> list[list[str]]:
+    """At most `count` lists of about the same length, none of them empty."""
+    return [part for index in range(count) if (part := names[len(names) * index // count : len(names) * (index + 1) // count])]
 
 
 def has_programs(needs: Mapping[str, str], say: Say) -> bool:

@@ -29,10 +29,10 @@ SUITE = Suite(
     [Ci("workloads", "workloads", "--runs 1 --scenarios move,with-move --package {package}")],
     whole=[
         *in_parts(scenarios("clients", "dependencies", "manual", "tutorial", "files"), 1),
-        *in_parts((name for name in scenarios("postgres") if name not in {"random-faults", *main.ON_REQUEST}), 2),
+        *in_parts((name for name in scenarios("postgres") if name not in {"random-faults", *main.ON_REQUEST}), 2, "--parallel 2"),
         "--scenarios random-faults",
         "--patroni {patroni} --scenarios beside-patroni",
-        *in_parts(scenarios("patroni"), 1, "--patroni {patroni}"),
+        *in_parts(scenarios("patroni"), 1, "--parallel 2 --patroni {patroni}"),
         *in_parts(scenarios("mariadb"), 1),
         *in_parts(scenarios("mariadb-copies"), 1),
         *in_parts(scenarios("prepared"), 1, "--parallel 2 --host-root {debian}"),

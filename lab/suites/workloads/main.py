@@ -10,6 +10,7 @@ from types import ModuleType
 from typing import Any
 
 from lab.rig.hosts import Say, chosen, start_parts
+from lab.suite import divided
 from lab.suites.workloads import clients as workloads_clients
 from lab.suites.workloads import dependencies as workloads_dependencies
 from lab.suites.workloads import files, mariadb, mariadb_copies, patroni_pair, prepared, rabbitmq, tutorial
@@ -43,12 +44,15 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
 
 
 def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:
-    """Scenarios in a part's `ON_REQUEST` run only if they are named."""
+    """Scenarios in a part's `ON_REQUEST` run only if they are named. With `--parallel`, a single part is divided."""
     names = chosen(options, [name for part in PARTS.values() for name in part.SCENARIOS], say)
     names = [name for name in names if options.scenarios or name not in ON_REQUEST]
     together = [name for name in names if name not in ON_FRESH_HOSTS]
     plan = {title: own for title, part in PARTS.items() if (own := [name for name in together if name in part.SCENARIOS])}
     plan |= {name: [name] for name in names if name in ON_FRESH_HOSTS}
+    if len(plan) == 1 and options.parallel > 1:
+        title, own = plan.popitem()
+        plan = {f"{title}-{number}": share for number, share in enumerate(divided(own, options.parallel), 1)}
     if not plan:
         return 2
     say(f"workloads: {', '.join(names)}, in {directory}")

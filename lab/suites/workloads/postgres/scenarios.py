@@ -235,7 +235,7 @@ def standby_killed(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 def standby_frozen(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     figures = goes_on_alone(lab, primary, standby, lambda: lab.signal(standby, "STOP"))
-    lab.expect_problem("no-failover-target", "in-sync")
+    lab.expect_problem("no-failover-target", f"now: {standby.name} ")
     expect("NOT IN SYNC" in primary.out("sitegate", "health", check=False), "health shows the sync state")
     return figures
 
