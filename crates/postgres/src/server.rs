@@ -153,6 +153,13 @@ impl Server {
         Ok(self.list("pg_wal/archive_status")?.iter().filter_map(|name| name.strip_suffix(".ready")).count())
     }
 
+    /// Whether `archive_command` has used up its time for one file. The time counts from the command's start, so
+    /// the steps of a hand-over do not each wait that long.
+    pub(crate) fn is_archiver_stuck(&self) -> bool {
+        let command = processes::command_of(self.data_dir(), "archiver").ok().flatten();
+        command.is_some_and(|command| processes::age(command) >= ARCHIVE_WITHIN)
+    }
+
     /// Why a disk is too full for a promotion.
     pub(crate) fn full_disk(&self) -> Option<String> {
         let is_full = |name: &&str| {
@@ -433,8 +440,8 @@ impl Server {
         Ok(processes::of(self.data_dir())?.contains(&stat.process).then_some(stat.process))
     }
 
-    /// A fast shutdown. Kills what is left after `within`, or when only a standby that does not answer delays
-    /// the end.
+    /// A fast shutdown. Kills what is left after `within`, or when only a standby that does not answer or a
+    /// stuck archiver delays the end.
     pub(crate) async fn shut_down(&self, within: Duration) -> Result<()> {
         if let Some(postmaster) = self.postmaster()? {
             processes::signal(postmaster, Signal::INT)?;
@@ -445,10 +452,7 @@ impl Server {
                 if Instant::now() >= check_at {
                     check_at = Instant::now() + SHUTDOWN_CHECK_EVERY;
                     if self.control().await.is_ok_and(|control| control.shutdown_checkpoint().is_some()) {
-                        // No other server would archive what is left. An archiver that fails ends by itself.
-                        let is_archiving = self.unarchived().is_ok_and(|count| count > 0);
-                        let patience = if is_archiving { ARCHIVE_WITHIN } else { Duration::ZERO };
-                        until = until.min(Instant::now() + self.instance.standby_timeout.max(patience));
+                        until = until.min(Instant::now() + self.patience_after_checkpoint());
                     }
                 }
             }
@@ -459,6 +463,20 @@ impl Server {
             sleep(POLL_EVERY).await;
         }
         Ok(())
+    }
+
+    /// How long a shutdown that has written its checkpoint may still need for the standby and the archive.
+    fn patience_after_checkpoint(&self) -> Duration {
+        let for_standby = self.instance.standby_timeout;
+        if self.is_archiver_stuck() {
+            let has_sent_all = matches!(processes::of_kind(self.data_dir(), "walsender"), Ok(None));
+            if has_sent_all { Duration::ZERO } else { for_standby }
+        } else if self.unarchived().is_ok_and(|count| count > 0) {
+            // Perhaps no other server would archive what is left. An archiver that fails ends by itself.
+            for_standby.max(ARCHIVE_WITHIN)
+        } else {
+            for_standby
+        }
     }
 }
 

@@ -29,7 +29,7 @@ SUITE = Suite(
     [Ci("workloads", "workloads", "--runs 1 --scenarios move,with-move --package {package}")],
     whole=[
         *in_parts(scenarios("clients", "dependencies", "manual", "tutorial", "files"), 1),
-        *in_parts((name for name in scenarios("postgres") if name not in {"random-faults", *main.ON_REQUEST}), 2, "--parallel 2"),
+        *in_parts((name for name in scenarios("postgres") if name not in {"random-faults", *main.ON_REQUEST}), 2, "--parallel 3"),
         "--scenarios random-faults",
         "--patroni {patroni} --scenarios beside-patroni",
         *in_parts(scenarios("patroni"), 1, "--parallel 2 --patroni {patroni}"),

@@ -42,7 +42,8 @@ async fn drain_archive(server: &Server, session: &Session) -> Result<()> {
                  FROM pg_stat_archiver";
     let unarchived = async || {
         let count = server.unarchived()? as u64;
-        Ok((count > 0 && session.run(works).await?.is_true(0)).then_some(count))
+        Ok((count > 0 && !server.is_archiver_stuck() && session.run(works).await?.is_true(0))
+            .then_some(count))
     };
     while_gaining(ARCHIVE_WITHIN, unarchived).await
 }

@@ -113,7 +113,10 @@ async fn leave_archive(server: &Server, session: &Session, marks: &Marks) -> Res
     }
     bypass::skip_archiving(server)?;
     let until = Instant::now() + server.instance.standby_timeout;
-    while Instant::now() < until && processes::command_of(server.data_dir(), "archiver")?.is_some() {
+    while Instant::now() < until
+        && !server.is_archiver_stuck()
+        && processes::command_of(server.data_dir(), "archiver")?.is_some()
+    {
         sleep(ASK_AGAIN_AFTER).await;
     }
     Ok(())

@@ -9,7 +9,7 @@ from lab.rig.machine import until
 from lab.rig.text import replaced
 from lab.suites.workloads.postgres.lab import MANUAL, PostgresLab
 from lab.suites.workloads.postgres.scenarios import CLONED, REWOUND, Figures, Scenario, delete_kept, diverge
-from lab.suites.workloads.postgres.setups import as_postgres, restarted_with
+from lab.suites.workloads.postgres.setups import as_postgres, expect_archive_forgotten, restarted_with
 
 REPOSITORY = "/srv/lab/repository"
 READY = "pg_ls_archive_statusdir() WHERE name LIKE '%.ready'"
@@ -38,6 +38,7 @@ def backed_up(lab: PostgresLab) -> Iterator[None]:
         with restarted_with(lab, replaced(MANUAL.block("ini", "archive-push"), "archive_command = '", stall)):
             pgbackrest(lab, primary, "backup")
             yield
+        expect_archive_forgotten(lab)
     finally:
         shutil.rmtree(repository)
 

@@ -42,6 +42,16 @@ def restarted_with(lab: PostgresLab, settings: str) -> Iterator[None]:
         restart_after(f"rm {file}")
 
 
+def archived_position(lab: PostgresLab, host: Host) -> str:
+    """Empty if the host's agent knows of no archive."""
+    return str(host.out("cat", f"/var/lib/sitegate-postgres{lab.data}/archived", check=False))
+
+
+def expect_archive_forgotten(lab: PostgresLab) -> None:
+    """Otherwise the next archive would rightly lack the files since this one's last."""
+    until("both sites forget the archive", lambda: not any(archived_position(lab, host) for host in lab.sites), PATIENCE_S)
+
+
 @contextlib.contextmanager
 def archiving(lab: PostgresLab, delay_s: float = 0) -> Iterator[Path]:
     """Both sites share a directory as their archive."""
@@ -52,10 +62,7 @@ def archiving(lab: PostgresLab, delay_s: float = 0) -> Iterator[Path]:
     try:
         with restarted_with(lab, f"archive_mode = on\narchive_command = '{store}'\nrestore_command = 'cp {there}/%f %p 2>/dev/null'"):
             yield archive
-        # Otherwise the next archive would rightly lack the files since this one's last.
-        for host in lab.sites:
-            position = ["test", "-e", f"/var/lib/sitegate-postgres{lab.data}/archived"]
-            until(f"{host.name} forgets the archive", lambda host=host, test=position: host.run(*test, check=False).returncode, PATIENCE_S)
+        expect_archive_forgotten(lab)
     finally:
         shutil.rmtree(archive)
 
@@ -193,12 +200,17 @@ def hung_archiver(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     with archiving(lab):
         command = "ALTER SYSTEM SET archive_command = 'sleep 3600'"
         lab.sql(primary, command, "SELECT pg_reload_conf()", "SELECT pg_sleep(0.5)", "SELECT pg_switch_wal()")
-        until("the archiver hangs", lambda: lab.pids(primary, "^sleep 3600"), PATIENCE_S)
-        figures = paused(lab, lambda: lab.move_to(standby), standby)
-        expect(primary.is_running(), f"{primary.name} was not reset")
-        lab.heal()
-        for host in lab.sites:
-            lab.sql(host, "ALTER SYSTEM RESET archive_command", "SELECT pg_reload_conf()")
+        try:
+            until("the archiver hangs", lambda: lab.pids(primary, "^sleep 3600"), PATIENCE_S)
+            figures = paused(lab, lambda: lab.move_to(standby), standby)
+            expect(primary.is_running(), f"{primary.name} was not reset")
+            expect(figures["pause_s"] < 5, f"no commit waits for the archiver: {figures}")
+        finally:
+            lab.heal()
+            for host in lab.sites:
+                lab.sql(host, "ALTER SYSTEM RESET archive_command", "SELECT pg_reload_conf()")
+                # As a standby, the former primary runs the command for the files that it has left.
+                host.run("pkill", "--full", "^sleep 3600", check=False)
         lab.move_to(primary)
     return figures
 

@@ -9,7 +9,7 @@ from lab.suites.workloads.postgres.archives import SWITCH, backed_up, expect_res
 from lab.suites.workloads.postgres.lab import PostgresLab
 from lab.suites.workloads.postgres.operations import command
 from lab.suites.workloads.postgres.scenarios import CLONED, Figures, Scenario, paused
-from lab.suites.workloads.postgres.setups import archiving, as_postgres, restarted_with, service
+from lab.suites.workloads.postgres.setups import archived_position, archiving, as_postgres, restarted_with, service
 
 
 @contextlib.contextmanager
@@ -133,8 +133,13 @@ def archive_gap(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     with archiving(lab) as archive:
         limits = ("max_slot_wal_keep_size", "wal_keep_size")
         lab.sql(standby, *(f"ALTER SYSTEM SET {name} = '16MB'" for name in limits), "SELECT pg_reload_conf()")
-        position = f"/var/lib/sitegate-postgres{lab.data}/archived"
-        until("the standby follows the archiver", lambda: standby.out("cat", position, check=False), PATIENCE_S)
+        since = lab.sql(primary, "SELECT pg_current_wal_lsn()")
+        lab.sql(primary, *SWITCH)
+
+        def follows() -> bool:
+            return lab.sql(primary, f"SELECT '{archived_position(lab, standby) or '0/0'}'::pg_lsn >= '{since}'") == "t"
+
+        until("the standby follows the archiver", follows, PATIENCE_S)
         archive.chmod(0o555)
         recycle_wal(lab, primary, standby)
         lab.sql(standby, *(f"ALTER SYSTEM RESET {name}" for name in limits), "SELECT pg_reload_conf()")
