@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
+use rustix::process::Signal;
 use sitegate_host::durable;
 use tracing::{info, warn};
 
-use crate::bypass;
 use crate::error::{Error, Result};
 use crate::lineage::Lineage;
 use crate::peer::Peer;
@@ -18,6 +18,7 @@ use crate::replication::Receiving;
 use crate::server::{Server, history_file};
 use crate::sql::{ARCHIVE_SLOT, Session};
 use crate::wal::{Lsn, split_name};
+use crate::{bypass, processes};
 
 /// Where a file from the archive is put, only to be deleted.
 const PROBE: &str = "pg_wal/sitegate.probe";
@@ -44,34 +45,22 @@ pub(crate) async fn keep(
     has_gate: bool,
     has_succeeded: bool,
 ) -> Result<()> {
-    let sql = format!(
-        "SELECT current_setting('archive_mode') = 'on', current_setting('archive_command'),
-             pg_size_bytes(current_setting('wal_segment_size')), pg_is_in_recovery(), (SELECT restart_lsn {})",
-        slot()
-    );
-    let row = session.run(&sql).await?;
-    let is_standby = row.is_true(3);
+    let row = session.run(&format!("SELECT pg_is_in_recovery(), (SELECT restart_lsn {})", slot())).await?;
+    let is_standby = row.is_true(0);
     if is_standby == has_gate {
         return Err(Error::NotReady);
     }
-    let Some(restore_command) = restore_command(&session).await?.filter(|_| row.is_true(0)) else {
+    let Some(archive) = Archive::of(&server, &session).await? else {
         session.run(&format!("SELECT pg_drop_replication_slot(slot_name) {}", slot())).await?;
         server.state.remove_durable(GAP)?;
         return forget_position(&server);
     };
-    let archive = Archive {
-        server: &server,
-        session: &session,
-        restore_command,
-        archive_command: row.require(1)?,
-        segment_bytes: row.require(2)?,
-    };
     session.ensure_slot(ARCHIVE_SLOT).await?;
-    let stored: Option<Lsn> = stored(&server, POSITION)?.trim().parse().ok();
+    let stored = stored_position(&server)?;
     let position = if is_standby {
         archive.unarchived_at_standby(stored).await?
     } else {
-        if let Some(from) = stored.or(row.get(4)).filter(|_| !has_succeeded) {
+        if let Some(from) = stored.or(row.get(1)).filter(|_| !has_succeeded) {
             archive.complete(from).await?;
         }
         archive.unarchived_at_primary(stored).await?
@@ -92,6 +81,18 @@ pub(crate) async fn keep(
     archive.shrink_gap(stored_gap(&server)?).await
 }
 
+/// Gives the archiver the files that the last primary has left, if the agent has not got past them yet. Otherwise
+/// it makes no request to the archive.
+pub(crate) async fn adopt_leftovers(server: &Server, session: &Session) -> Result<()> {
+    if let Some(from) = stored_position(server)?
+        && let Some(archive) = Archive::of(server, session).await?
+        && !archive.lineage().await?.finished_files(from, archive.segment_bytes).is_empty()
+    {
+        archive.complete(from).await?;
+    }
+    Ok(())
+}
+
 /// The operator's `restore_command`, if there is one, also while the server bypasses it.
 pub(crate) async fn restore_command(session: &Session) -> Result<Option<String>> {
     let sql = format!(
@@ -107,7 +108,7 @@ pub(crate) async fn restore_command(session: &Session) -> Result<Option<String>>
 pub(crate) async fn fetch_timelines(server: &Server, restore_command: &str) -> Result<()> {
     let names = server.list("pg_wal")?;
     let known = names.iter().filter_map(|name| u32::from_str_radix(name.strip_suffix(".history")?, 16).ok());
-    let scratch = format!("{PROBE}-{}", std::process::id());
+    let scratch = own_probe();
     for timeline in known.max().unwrap_or(1).saturating_add(1)..u32::MAX {
         let line = filled_in(restore_command, &format!("{timeline:08X}.history"), &scratch);
         let is_found = run(server, "restore_command", &line).await;
@@ -141,11 +142,32 @@ fn stored(server: &Server, name: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
+fn stored_position(server: &Server) -> Result<Option<Lsn>> {
+    Ok(stored(server, POSITION)?.trim().parse().ok())
+}
+
 fn stored_gap(server: &Server) -> Result<Vec<String>> {
     Ok(stored(server, GAP)?.lines().filter(|name| split_name(name).is_some()).map(str::to_owned).collect())
 }
 
-impl Archive<'_> {
+impl<'a> Archive<'a> {
+    /// `None` unless the server archives as a primary only, and can read the archive.
+    async fn of(server: &'a Server, session: &'a Session) -> Result<Option<Self>> {
+        let sql = "SELECT current_setting('archive_mode') = 'on', current_setting('archive_command'),
+                       pg_size_bytes(current_setting('wal_segment_size'))";
+        let row = session.run(sql).await?;
+        let Some(restore_command) = restore_command(session).await?.filter(|_| row.is_true(0)) else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            server,
+            session,
+            restore_command,
+            archive_command: row.require(1)?,
+            segment_bytes: row.require(2)?,
+        }))
+    }
+
     /// The beginning of the first segment that is not archived. A segment is marked for the archiver only a
     /// moment after its end.
     async fn unarchived_at_primary(&self, stored: Option<Lsn>) -> Result<Lsn> {
@@ -201,13 +223,18 @@ impl Archive<'_> {
         Ok(waiting)
     }
 
-    /// Makes the archiver store the files of earlier timelines, `from` that position on. Repeating it does no
-    /// harm.
-    async fn complete(&self, from: Lsn) -> Result<()> {
+    /// The timelines that lead to a primary's position.
+    async fn lineage(&self) -> Result<Lineage> {
         let sql = "SELECT pg_current_wal_lsn(), ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint";
         let row = self.session.run(sql).await?;
         let timeline = row.require(1)?;
-        let lineage = Lineage::new(timeline, &self.server.read(&history_file(timeline))?, row.require(0)?)?;
+        Lineage::new(timeline, &self.server.read(&history_file(timeline))?, row.require(0)?)
+    }
+
+    /// Makes the archiver store the files of earlier timelines, `from` that position on. Repeating it does no
+    /// harm.
+    async fn complete(&self, from: Lsn) -> Result<()> {
+        let lineage = self.lineage().await?;
         let mut missing = Vec::new();
         // A restore finds the latest timeline only through an unbroken series of history files.
         for (timeline, _) in lineage.forks.iter().rev() {
@@ -232,6 +259,10 @@ impl Archive<'_> {
                 missing.len(),
                 self.server.instance.pair.peer
             );
+            // The archiver would otherwise sleep for up to a minute.
+            if let Some(archiver) = processes::of_kind(self.server.data_dir(), "archiver")? {
+                processes::signal(archiver, Signal::USR1)?;
+            }
         }
         self.shrink_gap(gap).await
     }
@@ -263,9 +294,10 @@ impl Archive<'_> {
     /// Whether the archive has the file. Many archive commands fail for ever on a file that exists already,
     /// so only missing ones may be archived again.
     async fn has(&self, name: &str) -> Result<bool> {
+        let probe = own_probe();
         let is_found =
-            run(self.server, "restore_command", &filled_in(&self.restore_command, name, PROBE)).await;
-        self.server.remove(PROBE).and(is_found)
+            run(self.server, "restore_command", &filled_in(&self.restore_command, name, &probe)).await;
+        self.server.remove(&probe).and(is_found)
     }
 
     /// Runs `archive_command` for the file. False if there is no such command, as with `archive_library`.
@@ -284,6 +316,11 @@ async fn run(server: &Server, setting: &'static str, line: &str) -> Result<bool>
         Err(Error::Program { .. }) => Ok(false),
         ended => ended.map(|_| true),
     }
+}
+
+/// The agent and a hook may read the archive at the same time.
+fn own_probe() -> String {
+    format!("{PROBE}-{}", std::process::id())
 }
 
 fn status(name: &str, state: &str) -> String {

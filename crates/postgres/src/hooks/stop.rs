@@ -15,7 +15,7 @@ use super::catch_up::shorten_shutdown;
 use crate::error::{Error, Result};
 use crate::product::Postgres;
 use crate::replication::Sending;
-use crate::server::Server;
+use crate::server::{ARCHIVE_WITHIN, Server};
 use crate::sql::{ANSWER_WITHIN, NAME, Session};
 use crate::state::State;
 use crate::{archive, bypass, commits, processes};
@@ -58,7 +58,11 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     };
     // The clients keep working meanwhile, and the agent still notices a standby that fails.
     if let Some(session) = &session {
-        let _ = timeout(within / 3, shorten_shutdown(&server, session)).await;
+        let prepare = async {
+            let _ = timeout(ARCHIVE_WITHIN, complete_archive(&server, session, &marks)).await;
+            shorten_shutdown(&server, session).await
+        };
+        let _ = timeout(within / 3, prepare).await;
     }
     let _lock = state
         .lock(LOCK_WITHIN.min(within / 6))
@@ -100,6 +104,18 @@ async fn kill(state: &State, why: &str) -> Result<String> {
     Ok(format!("killed the server, which {why}"))
 }
 
+/// No primary follows a revoke, but a restore may. So the files that a move has just left must be archived now.
+async fn complete_archive(server: &Server, session: &Session, marks: &Marks) -> Result<()> {
+    if archive::restore_command(session).await?.is_some() && is_revoked(marks).await? {
+        archive::adopt_leftovers(server, session).await?;
+    }
+    Ok(())
+}
+
+async fn is_revoked(marks: &Marks) -> Result<bool> {
+    Ok(marks.view().await?.ticket.wanted == Wanted::Revoked)
+}
+
 /// Keeps the shutdown from archiving its last files while the clients wait. The next primary archives them, and
 /// otherwise this server does as its standby. After a revoke, neither may happen soon.
 async fn leave_archive(server: &Server, session: &Session, marks: &Marks) -> Result<()> {
@@ -107,7 +123,7 @@ async fn leave_archive(server: &Server, session: &Session, marks: &Marks) -> Res
         "SELECT current_setting('archive_mode') = 'on' AND current_setting('archive_command') <> ''";
     if !session.run(archives).await?.is_true(0)
         || archive::restore_command(session).await?.is_none()
-        || marks.view().await?.ticket.wanted == Wanted::Revoked
+        || is_revoked(marks).await?
     {
         return Ok(());
     }

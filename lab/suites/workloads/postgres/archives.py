@@ -9,7 +9,7 @@ from lab.rig.machine import until
 from lab.rig.text import replaced
 from lab.suites.workloads.postgres.lab import MANUAL, PostgresLab
 from lab.suites.workloads.postgres.scenarios import CLONED, REWOUND, Figures, Scenario, delete_kept, diverge
-from lab.suites.workloads.postgres.setups import as_postgres, expect_archive_forgotten, restarted_with
+from lab.suites.workloads.postgres.setups import archived_position, as_postgres, expect_archive_forgotten, restarted_with
 
 REPOSITORY = "/srv/lab/repository"
 READY = "pg_ls_archive_statusdir() WHERE name LIKE '%.ready'"
@@ -37,6 +37,7 @@ def backed_up(lab: PostgresLab) -> Iterator[None]:
     try:
         with restarted_with(lab, replaced(MANUAL.block("ini", "archive-push"), "archive_command = '", stall)):
             pgbackrest(lab, primary, "backup")
+            until("both agents know of the archive", lambda: all(archived_position(lab, host) for host in lab.sites), PATIENCE_S)
             yield
         expect_archive_forgotten(lab)
     finally:
@@ -104,7 +105,7 @@ def clone_from_backup(lab: PostgresLab, primary: Host, standby: Host) -> Figures
 
 
 def point_in_time(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
-    """The manual's restore undoes a mistake, and the other site keeps what came after it."""
+    """The manual's restore undoes a mistake, and the other site keeps what came after it. The revoke comes just after a move."""
     paris, lyon = lab.sites
     with backed_up(lab):
         lab.sql(primary, "CREATE TABLE precious AS SELECT 1 n")
