@@ -30,6 +30,7 @@ while action == "publish":
         while True:
             body = f"{host} {time.monotonic()}"
             writer.basic_publish("", queue, body, pika.BasicProperties(delivery_mode=2), mandatory=True)
-            print(body, flush=True)
+            # Two publishers share the file, and an unbuffered `print` writes the line's end separately.
+            print(f"{body}\n", end="", flush=True)
             time.sleep(0.2)
     time.sleep(1)
