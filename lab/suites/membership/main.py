@@ -14,7 +14,7 @@ from typing import Any
 
 from lab.rig.machine import until
 from lab.rig.times import CHAOS, COMPARE, PACEMAKER
-from lab.suites.membership import pacemaker as membership_pacemaker
+from lab.suites.membership import cluster
 from lab.suites.membership.lab import MembershipLab, with_verify
 
 
@@ -115,7 +115,7 @@ UNPROVABLE = ("disturbed", "recovered")
 def inside(options: Any, ground: Path, say: Any) -> dict[str, Any]:
     if options.scenario == CLUSTER:
         options.times = PACEMAKER
-        return membership_pacemaker.inside(options, ground, say)
+        return cluster.inside(options, ground, say)
     name, options.scenario = options.scenario, None
     options.members, options.many, options.watched = 3, False, False
     options.times = CHAOS if name == "disturbed" and not options.beside else COMPARE
