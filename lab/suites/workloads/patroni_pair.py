@@ -127,6 +127,8 @@ class PairLab(InstallLab):
         return str(host.out("psql", "-XAt", "-h", "/tmp", "-U", "postgres", "-c", statement))
 
     def patronictl(self, site: str, *words: str) -> None:
+        # A fenced Patroni starts again only once the other site has the ticket.
+        until(f"Patroni answers at {site}", lambda: all(map(self.ask, self.of(site))), PATIENCE_S)
         self.of(site)[0].run("patronictl", "-c", CONFIG, *words)
 
     def holder(self) -> str:
@@ -205,6 +207,11 @@ def move_held_back(lab: PairLab, site: str) -> str:
     """The standby still believes that it streams, so the move begins."""
     lab.hold_back(site)
     lab.do("$", f"! sitegate move db --to {other(site)} --wait-started", says="bytes of the WAL")
+    lab.expect_writes(site)
+    lab.network.heal("fault")
+    lab.settle(site, is_gated=False)
+    # As the problem `start-failed` asks.
+    lab.do(f"root@{other(site)}#", "sitegate fence test db")
     return site
 
 
