@@ -295,7 +295,7 @@ def lagging(lab: PairLab, site: str) -> str:
     until("status shows the lag", lambda: "NOT IN SYNC" in lab.tiebreak.out("sitegate", "status"), PATIENCE_S)
     lab.hosts[site].end()
     until("the lease and the wait are over", lambda: not lab.tiebreak.ticket("db")["guard_remaining_ms"], PATIENCE_S)
-    lab.do("root@tiebreak#", "sitegate status", says="in-sync")
+    lab.do("root@tiebreak#", "sitegate status", says="has no standby that is in sync")
     expect(lab.holder() == site, "nothing has taken over")
     lab.hosts[site].boot()
     return site
