@@ -59,7 +59,11 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     // The clients keep working meanwhile, and the agent still notices a standby that fails.
     if let Some(session) = &session {
         let prepare = async {
-            let _ = timeout(ARCHIVE_WITHIN, complete_archive(&server, session, &marks)).await;
+            match timeout(ARCHIVE_WITHIN, complete_archive(&server, session, &marks)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => outln!("cannot check the WAL archive for gaps: {error}"),
+                Err(_) => outln!("cannot check the WAL archive for gaps: timed out"),
+            }
             shorten_shutdown(&server, session).await
         };
         let _ = timeout(within / 3, prepare).await;
