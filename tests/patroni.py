@@ -49,7 +49,7 @@ class Node(unittest.TestCase):
         self.assertNotIn("Traceback", done.stderr)
 
     def spawn(self, *command):
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.addCleanup(lambda: (process.terminate(), process.wait()))
         return process
 
@@ -58,9 +58,24 @@ class Node(unittest.TestCase):
         subprocess.run([BIN / "initdb", "--no-sync", "--auth=trust", "--locale=C", data], stdout=subprocess.DEVNULL, check=True)
         if is_standby:
             (data / "standby.signal").touch()
+        return self.serve(name)
+
+    def serve(self, name):
+        data = self.home / name
         process = self.spawn(BIN / "postgres", "-D", data, "-h", "", "-k", data)
         until(f"{name} runs", lambda: subprocess.run([BIN / "pg_isready", "-q", "-h", data]).returncode == 0)
         return process
+
+    def psql(self, name):
+        return [BIN / "psql", "-XqAt", "-h", self.home / name, "-d", "postgres"]
+
+    def ask(self, name, query):
+        return subprocess.check_output([*self.psql(name), "-c", query], text=True).strip()
+
+    def script(self, text):
+        with tempfile.NamedTemporaryFile("w", dir=self.home, delete=False) as file:
+            file.write(text)
+        return file.name
 
     def patroni(self):
         (self.home / "patroni").write_text("import time; time.sleep(600)")
@@ -93,6 +108,26 @@ class Node(unittest.TestCase):
         self.config.write_text(": :")
         self.expect("fence", 0)
         self.assertEqual((ours.wait(10), patroni.wait(10)), (-9, -9))
+
+    def test_fence_lets_acknowledged_commits_reach_a_connected_standby(self):
+        ours = self.server("ours")
+        self.ask("ours", "create table t (id int)")
+        subprocess.run([BIN / "pg_basebackup", "-RN", "-c", "fast", "-h", self.home / "ours", "-D", self.home / "copy"], check=True)
+        (self.home / "copy/.s.PGSQL.5432.lock").unlink()
+        self.serve("copy")
+        until("the standby streams", lambda: self.ask("ours", "select state from pg_stat_replication") == "streaming")
+        # In the order of process IDs, these sessions lie between the WAL sender and the writer.
+        self.spawn(BIN / "pgbench", "-n", "-c", "80", "-f", self.script("select pg_sleep(600)"), "-h", self.home / "ours", "postgres")
+        until("they are connected", lambda: self.ask("ours", "select count(*) from pg_stat_activity where wait_event = 'PgSleep'") == "80")
+        inserts = self.script("select format('insert into t values (%s) returning id', generate_series(1, 1000000)) \\gexec")
+        acknowledged = self.home / "acknowledged"
+        writer = self.spawn(*self.psql("ours"), "-f", inserts, "-o", acknowledged)
+        until("commits arrive", lambda: self.ask("copy", "select max(id) from t"))
+        self.expect("fence", 0)
+        self.assertEqual((ours.wait(10), writer.wait(10)), (-9, 2))
+        until("the stream ends", lambda: not self.ask("copy", "select 1 from pg_stat_wal_receiver"))
+        self.ask("copy", "select pg_promote()")
+        self.assertGreaterEqual(int(self.ask("copy", "select max(id) from t")), int(acknowledged.read_text().split()[-1]))
 
     def test_settings_are_read_as_people_save_them_and_mistakes_are_named(self):
         good = self.settings.read_text()
