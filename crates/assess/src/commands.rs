@@ -101,6 +101,24 @@ impl Facts<'_> {
         self.route_to(ticket, *site).inspect_err(|_| drop(self.intents.remove(ticket)))
     }
 
+    /// Like [`Self::give`], for a dry run. A move to a site that is still fencing succeeds only if the fence
+    /// ends within seconds. So a dry run cannot promise it, but the move's own checks must allow for it.
+    ///
+    /// # Errors
+    /// Why the site would not get the ticket now.
+    pub fn rehearse(
+        &mut self,
+        command: &Command,
+        is_starting: impl Fn(&TicketName) -> bool,
+    ) -> Result<Route, Objection> {
+        if let Command::Move(ticket, site) = command
+            && self.prospects.member(*site).is_some_and(|it| it.why_fencing(ticket).is_some())
+        {
+            return Err(CommandRefusal::Unreachable(*site).into());
+        }
+        self.give(command, is_starting)
+    }
+
     /// Why `site` does not answer about `ticket` although it is reachable, as a clause that names the site. The
     /// protocol sees only the silence, and refuses with [`CommandRefusal::Unreachable`].
     #[must_use]
@@ -112,7 +130,7 @@ impl Facts<'_> {
             _ if state.cannot_commit => hindered(Hindrance::Disk),
             Some(Err(obstacle)) => Some(self.prospects.describe(&obstacle)),
             Some(Ok(_)) => Some(format!("{} is still stopping {ticket}", self.prospects.name(site))),
-            None => None,
+            None => self.prospects.member(site)?.why_fencing(ticket),
         }
     }
 

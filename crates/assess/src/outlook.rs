@@ -131,10 +131,12 @@ impl Outlook {
                 crate::databases::why_no_failover(ticket, &facts.failover_fault(name)?, &self.prospects);
             Some(format!("no site could take {name} over now: {why}"))
         };
+        let of_fencing = |(name, _)| self.prospects.members.iter().find_map(|it| it.why_fencing(name));
         let settling = self.prospects.members.iter().find(|it| it.is_settling && granted().next().is_some());
         granted()
             .find_map(of_running)
             .or_else(|| granted().find_map(of_failover))
+            .or_else(|| granted().find_map(of_fencing))
             .or_else(|| Some(format!("{} has only just connected", settling?.name)))
     }
 

@@ -9,7 +9,7 @@ use sitegate_protocol::{
 };
 
 use crate::quorum::{Quorum, Voter};
-use crate::report::{Readiness, Runs};
+use crate::report::{Readiness, Runs, STILL_FENCING};
 use crate::seen::Seen;
 
 /// The members and the configuration. They change seldom.
@@ -189,6 +189,12 @@ impl Participant {
     /// Whether the member rests after a failure of `ticket`.
     pub(crate) fn rests(&self, ticket: &TicketName) -> bool {
         self.refusals.get(ticket) == Some(&TicketRefusal::Resting)
+    }
+
+    /// Says that the member is fencing a former lease of `ticket`, if it is.
+    pub(crate) fn why_fencing(&self, ticket: &TicketName) -> Option<String> {
+        (!self.state.is_unreachable && self.refusals.get(ticket) == Some(&STILL_FENCING))
+            .then(|| format!("{} is still fencing {ticket}", self.name))
     }
 
     /// Whether the member has a quorum, also without the vote of `lost`.

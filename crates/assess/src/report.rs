@@ -6,6 +6,9 @@ use sitegate_protocol::{MemberId, NoReceipt, TicketName, TicketRefusal};
 
 /// The most problems in a report.
 pub const REPORTED_MAX: usize = 32;
+/// In [`PeerReport::refusals`]: the site is fencing a lease that has ended, and answers nothing about the
+/// ticket until it is done. Older releases decode this value, and ignore it.
+pub(crate) const STILL_FENCING: TicketRefusal = TicketRefusal::NotVoting;
 /// The most runs in [`Runs`].
 const RUNS_MAX: usize = 64;
 /// The longest id, severity or state, in bytes.

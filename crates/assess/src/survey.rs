@@ -16,7 +16,7 @@ use crate::databases;
 use crate::facts::Facts;
 use crate::outlook::OwnServices;
 use crate::prospects::Prospects;
-use crate::report::Runs;
+use crate::report::{Runs, STILL_FENCING};
 use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
 use crate::symptom::{Folded, Scope, Symptom, TicketSample};
@@ -154,8 +154,11 @@ impl Surveyor<'_> {
             survey.unready.push(name, state.is_unready.then_some(()));
             survey.plan_faults.push(name, state.plan_fault);
             survey.resets.push(name, self.snapshot.view.reviews.of(name).has_reset_host.then_some(()));
+            let is_holder = ticket.view.ownership.held().is_some_and(|it| it.site == settings.me);
+            let is_fencing = local.state == LocalState::Fencing && !is_holder && !settings.is_manual(name);
             let refusals = [
                 (state.lacks_plan, TicketRefusal::NotConfigured),
+                (is_fencing, STILL_FENCING),
                 (self.failed_checks.contains(name), TicketRefusal::CheckFailed),
                 (local.resting, TicketRefusal::Resting),
             ];

@@ -125,6 +125,13 @@ impl Node {
         }
     }
 
+    fn change_local(&mut self, change: impl FnOnce(&mut LocalView)) {
+        let mut view = self.snapshot.ticket(&db()).unwrap().clone();
+        change(view.local.as_mut().unwrap());
+        self.snapshot.position += 1;
+        self.snapshot.put(&db(), view, false);
+    }
+
     fn put(&mut self, name: &TicketName, view: &TicketView, failing: bool) {
         let is_holder = view.ownership.held().is_some_and(|tenancy| tenancy.site == self.snapshot.view.me);
         let local = LocalView {
@@ -592,13 +599,7 @@ fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
         (LocalState::Held, true, 0, "waits to start it"),
     ] {
         let mut world = World::new();
-        let snapshot = &mut world.nodes[PARIS].snapshot;
-        let mut view = snapshot.ticket(&db()).unwrap().clone();
-        let local = view.local.as_mut().unwrap();
-        local.state = state;
-        local.stalled = stalled;
-        snapshot.position += 1;
-        snapshot.put(&db(), view, false);
+        world.nodes[PARIS].change_local(|local| (local.state, local.stalled) = (state, stalled));
         assert_eq!(world.after(lease + 3), [""; 3]);
         assert_eq!(world.after(5), ["ticket-not-running"; 3]);
         let problem = world.problem(TIEBREAK, &ProblemId::TicketNotRunning);
@@ -682,6 +683,23 @@ fn no_attestation_is_asked_for_unless_a_site_could_then_take_over() {
         problems.contains("ticket-not-running") && !problems.contains("takeover-unconfirmed"),
         "{problems}"
     );
+}
+
+#[test]
+fn a_site_that_fences_a_former_lease_fails_a_dry_run_and_is_unsettled() {
+    let mut world = World::new();
+    for (state, cause) in [(LocalState::Fencing, Some("lyon is still fencing db")), (LocalState::Idle, None)]
+    {
+        world.nodes[LYON].change_local(|local| local.state = state);
+        world.after(5);
+        let Node { monitor, snapshot, .. } = &world.nodes[TIEBREAK];
+        let outlook = monitor.outlook().unwrap();
+        let command = Command::Move(db(), id(LYON));
+        assert_eq!(outlook.why_unsettled(snapshot).as_deref(), cause);
+        assert_eq!(outlook.facts(snapshot).why_silent(&db(), id(LYON)).as_deref(), cause);
+        assert_eq!(outlook.facts(snapshot).rehearse(&command, |_| false).is_err(), cause.is_some());
+        assert!(outlook.facts(snapshot).give(&command, |_| false).is_ok(), "the move's stops are checked");
+    }
 }
 
 #[test]

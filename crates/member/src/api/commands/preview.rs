@@ -69,7 +69,7 @@ fn predict(
     let mut refusals = Vec::new();
     for (ticket, command) in commands {
         let no_quorum = no_quorum.clone().filter(|_| !outlook.prospects.settings.is_manual(ticket));
-        let refusal = match (facts.give(command, is_starting(outlook, &observed.snapshot)), no_quorum) {
+        let refusal = match (facts.rehearse(command, is_starting(outlook, &observed.snapshot)), no_quorum) {
             (Err(Objection::Refused(why)), _) => refused_with_cause(command, &why, &api.shared.names, facts),
             (_, Some(text)) => blocked(RefusalCode::NoQuorum, text),
             (Err(Objection::Blocked(why)), None) => {
