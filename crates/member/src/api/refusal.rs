@@ -224,6 +224,11 @@ impl RefusedCommand<'_> {
             ),
             CommandRefusal::NotASite(_) => "name a site: arbitrators never hold tickets".into(),
             CommandRefusal::ClaimedBy(holder) => self.hint_when_claimed(*holder),
+            // The new site asks the others only after the old one has stopped.
+            CommandRefusal::Unanswered(id) if matches!(self.command, Command::Move(..)) => format!(
+                "{ticket} may be stopped at every site; run `sitegate grant {ticket} --site {site}` once {} answers",
+                self.names.name(*id)
+            ),
             CommandRefusal::Unanswered(id) => format!(
                 "if you have verified that {ticket} is not running at {}, `--force` takes the ticket without asking",
                 self.names.name(*id)
@@ -407,6 +412,10 @@ mod tests {
                 "lyon cannot take db: its fence daemon does not answer",
                 "start sitegate-fenced at lyon"
             ]
+        );
+        assert_eq!(
+            told(&Command::Move(db.clone(), id(2)), &CommandRefusal::Unanswered(id(1)))[2],
+            "db may be stopped at every site; run `sitegate grant db --site lyon` once paris answers"
         );
         assert_eq!(
             told(&Command::Pause(db), &CommandRefusal::NoSuchTicket)[1],
