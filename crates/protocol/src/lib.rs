@@ -73,7 +73,7 @@ pub use ids::{
 };
 pub use invariant::{Broken, never_regresses};
 pub use key::Key;
-pub use member::{ATTRIBUTE_REGISTERS_MAX, Member, REGISTERS_MAX, Start};
+pub use member::{ATTRIBUTE_REGISTERS_MAX, CHECK_AGAIN, Member, REGISTERS_MAX, Start};
 pub use membership::{
     Identities, MEMBERS_MAX, MemberChange, MemberEntry, MemberRequest, MemberStatus, Membership,
     MembershipPhase, Obstacle, Profile, Role,

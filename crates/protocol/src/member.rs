@@ -17,6 +17,7 @@ mod standing;
 mod status;
 
 pub use self::context::{ATTRIBUTE_REGISTERS_MAX, REGISTERS_MAX};
+pub use self::leases::readiness::CHECK_AGAIN;
 
 use alloc::sync::Arc;
 

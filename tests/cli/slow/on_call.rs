@@ -184,6 +184,13 @@ fn a_dry_run_predicts_the_command_and_changes_nothing() {
     formation.ok("tiebreak", "pause web");
     both_refuse("grant web --site paris", "web is paused");
     assert_eq!(state(), before);
+
+    // Once a dry run passes, the check's last failure refuses no move.
+    formation.ok("tiebreak", "online lyon");
+    both_refuse("move db --to lyon", "its before-acquire check fails");
+    fs::remove_file(formation.path("lyon/unready")).unwrap();
+    wait_for_output(&formation, "tiebreak", "move db --to lyon --dry-run", 0, &[]);
+    formation.ok("tiebreak", "move db --to lyon");
 }
 
 #[test]

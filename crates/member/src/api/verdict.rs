@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode, SiteVerdict};
 use sitegate_assess::{Change, Obstacle};
-use sitegate_protocol::{Command, CommandRefusal, MemberId, TicketName, TicketRefusal};
+use sitegate_protocol::{
+    CHECK_AGAIN, CheckState, Command, CommandRefusal, MemberId, TicketName, TicketRefusal,
+};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::error::ApiError;
 use super::refusal::refused;
@@ -108,16 +110,32 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
     }
 
     let until = Instant::now() + CHECKS_WITHIN;
+    let mut passed = Vec::new();
     for (name, result) in checks {
         match timeout_at(until, result).await {
-            Ok(Ok(None)) => {}
+            Ok(Ok(None)) => passed.push(name),
             Ok(Ok(Some(error))) => {
                 verdict.refusals.push(declined(api, name, TicketRefusal::CheckFailed, Some(&error)));
             }
             Ok(Err(_)) | Err(_) => verdict.unchecked += 1,
         }
     }
+    outwait_failures(api, &passed).await?;
     Ok(verdict)
+}
+
+/// The protocol goes by its own last check for a moment. If that has failed for a ticket whose check has now
+/// `passed`, a command that follows the verdict at once would still be refused.
+async fn outwait_failures(api: &Api, passed: &[&TicketName]) -> Result<(), ApiError> {
+    if passed.is_empty() {
+        return Ok(());
+    }
+    let snapshot = api.look().await?.snapshot;
+    let mut locals = passed.iter().filter_map(|name| snapshot.ticket(name)?.local.as_ref());
+    if locals.any(|local| local.check == CheckState::Failed) {
+        sleep(Duration::from_millis(CHECK_AGAIN.as_millis())).await;
+    }
+    Ok(())
 }
 
 /// Starts the `before-acquire` check of `ticket`; `None` if the site has no room for another.

@@ -10,8 +10,8 @@ use crate::ids::TicketName;
 use crate::member::context::Context;
 use crate::timer::Soonest;
 
-/// How long after a failure the check is run again.
-pub(crate) const CHECK_AGAIN: Span = Span::from_secs(2);
+/// How long a failed `before-acquire` check stands before it is run again.
+pub const CHECK_AGAIN: Span = Span::from_secs(2);
 
 /// How long a passed check is valid, in addition to its time limit.
 const CHECK_BELIEVED: Span = Span::from_secs(10);
