@@ -154,8 +154,10 @@ impl Surveyor<'_> {
             survey.unready.push(name, state.is_unready.then_some(()));
             survey.plan_faults.push(name, state.plan_fault);
             survey.resets.push(name, self.snapshot.view.reviews.of(name).has_reset_host.then_some(()));
-            let is_holder = ticket.view.ownership.held().is_some_and(|it| it.site == settings.me);
-            let is_fencing = local.state == LocalState::Fencing && !is_holder && !settings.is_manual(name);
+            // The other members see a planned stop in the registers.
+            let is_fencing = local.state == LocalState::Fencing
+                && !settings.is_manual(name)
+                && self.facts().release_by(name, settings.me).is_none();
             let refusals = [
                 (state.lacks_plan, TicketRefusal::NotConfigured),
                 (is_fencing, STILL_FENCING),

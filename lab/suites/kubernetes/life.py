@@ -56,9 +56,11 @@ def second_runtime(lab: KubernetesLab) -> None:
         lab.command("move", "ledger", "--to", "lyon")
         find = ["sh", "-c", "grep -l slice:cri-containerd: /proc/[0-9]*/cgroup"]
         until("its containers run astray", lambda: len(lab.lyon.nodes[0].out(*find, check=False).split()) >= 4, PATIENCE_S)
+        token = lab.ticket("ledger")["token"]
         with lab.stopped([lab.lyon.control], "kube-apiserver"), lab.cut(lab.lyon.nodes, [*lab.paris.nodes, lab.tiebreak]):
             lab.expect_on("ledger")
-        # Paris has taken it, unless the API server was back first.
+        # Paris takes it, unless the API server is back first.
+        until("the ticket has a new tenure", lambda: lab.ticket("ledger")["token"] > token, PATIENCE_S)
         lab.bring("ledger", "lyon")
         lab.expect_on("ledger", "lyon1", within_s=2 * PATIENCE_S)
         lab.lyon.kubectl("delete", "deployment", "stray", "--namespace=shop")

@@ -712,8 +712,11 @@ fn a_reachable_site_that_ignores_a_move_has_a_named_cause() {
         vacate(world);
         world.nodes[PARIS].snapshot.view.fence_up = false;
     };
-    let cases: [(Fault, Option<&str>, bool); 5] = [
+    let fence =
+        |world: &mut World| world.nodes[PARIS].change_local(|local| local.state = LocalState::Fencing);
+    let cases: [(Fault, Option<&str>, bool); 6] = [
         (|_| {}, None, false),
+        (fence, Some("paris is still fencing db"), true),
         (|it| it.dead = Some(PARIS), None, true),
         (vacate, Some("paris is still stopping db"), false),
         (stuck, Some("paris cannot prove that it has stopped: its fence daemon does not answer"), true),
@@ -727,7 +730,7 @@ fn a_reachable_site_that_ignores_a_move_has_a_named_cause() {
         let outlook = monitor.outlook().unwrap();
         let mut facts = outlook.facts(snapshot);
         assert_eq!(facts.why_silent(&db(), id(PARIS)).as_deref(), cause);
-        let dry_run = facts.give(&Command::Move(db(), id(PARIS)), |_| false);
+        let dry_run = facts.rehearse(&Command::Move(db(), id(PARIS)), |_| false);
         assert_eq!(dry_run == Err(CommandRefusal::Unreachable(id(PARIS)).into()), is_refused, "{cause:?}");
     }
 }
