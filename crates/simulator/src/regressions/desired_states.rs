@@ -70,6 +70,49 @@ fn an_attestation_covers_no_tenure_that_began_after_the_operator_had_looked() {
     assert_eq!(s.token(PARIS), later);
 }
 
+/// Paris is cut off after `before`, and is attested dead although it runs. Its lease outlasts the scene.
+fn expect_fence_after_wrong_attestation(
+    before: impl Fn(&mut Stage),
+    meanwhile: impl Fn(&mut Stage),
+    state: LocalState,
+) {
+    let mut plan = with_ticket(|ticket| ticket.expire = sitegate_protocol::Span::from_secs(120));
+    plan.faults.stop_max = 100_000 * SECOND;
+    let mut s = Stage::running_at(PARIS, plan);
+    let token = s.token(PARIS).unwrap();
+    before(&mut s);
+    s.isolate(PARIS, 8 * SECOND);
+    meanwhile(&mut s);
+    s.run(SECOND);
+    s.world.checks.attested.insert(db(), token);
+    s.ask_unseen(LYON, Command::AttestDead(id_of(PARIS), Some(db()), None));
+    s.wait_for(6 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+    assert_eq!(s.state(PARIS), state);
+    s.wait_for(20 * SECOND, "paris learns of it", |s| s.intent(PARIS).attests(token));
+    s.run(10 * MS);
+    assert_ne!(s.state(PARIS), state);
+    s.wait_for(5 * SECOND, "paris has fenced", |s| !s.runs_at(PARIS));
+}
+
+#[test]
+fn wrongly_attested_holder_fences_at_once() {
+    expect_fence_after_wrong_attestation(|_| {}, |_| {}, LocalState::Held);
+}
+
+#[test]
+fn wrongly_attested_holder_fences_at_once_after_a_restart_of_its_daemon() {
+    expect_fence_after_wrong_attestation(|_| {}, |s| s.restart_member(PARIS), LocalState::Resuming);
+}
+
+#[test]
+fn wrongly_attested_holder_fences_at_once_during_a_slow_stop() {
+    let begin_move = |s: &mut Stage| {
+        s.ask(LYON, Command::Move(db(), id_of(LYON)));
+        s.wait_for(SECOND, "paris stops", |s| s.state(PARIS) == LocalState::Stopping);
+    };
+    expect_fence_after_wrong_attestation(begin_move, |_| {}, LocalState::Stopping);
+}
+
 #[test]
 fn reachable_site_is_not_attested_dead() {
     let mut s = Stage::held();

@@ -74,7 +74,17 @@ impl Site<'_> {
         local: &mut Local,
         soonest: &mut Soonest,
     ) -> State {
+        // After an attestation another site may start at once, whatever this one is doing.
+        let is_attested = |token| self.cx.intent(ticket).is_some_and(|intent| intent.attests(token));
         match state {
+            State::Resuming { token, .. } if is_attested(token) => {
+                self.stop_resuming(ticket, token, FenceReason::Attested)
+            }
+            State::Arming(tenure) | State::Held(tenure) | State::Leaving(tenure, ..)
+                if is_attested(tenure.terms.token) =>
+            {
+                self.lose(ticket, tenure, FenceReason::Attested)
+            }
             State::Idle => self.step_idle(now, ticket, local, soonest),
             State::Resuming { token, deadline } => self.step_resuming(now, ticket, token, deadline, soonest),
             State::Arming(tenure) => {
@@ -134,9 +144,7 @@ impl Site<'_> {
     ) -> State {
         let is_orphaned = matches!(self.related.leader, Some(Presence::Absent | Presence::Lost));
         if is_orphaned || (deadline.has_passed(now) && !planted!(ResumesLate)) {
-            self.end_own_round(ticket);
-            self.cx.order(Order::Fence(ticket.clone(), token, FenceReason::Lost), None);
-            return State::Fencing { token, reason: FenceReason::Lost };
+            return self.stop_resuming(ticket, token, FenceReason::Lost);
         }
         soonest.deadline(deadline);
         // A follower's deadline is cut to its leader's lease, so the leader resumes first.
@@ -144,6 +152,12 @@ impl Site<'_> {
             self.begin_or_wait(now, ticket, 0, Aim::Resume, soonest);
         }
         State::Resuming { token, deadline }
+    }
+
+    fn stop_resuming(&mut self, ticket: &TicketName, token: Token, reason: FenceReason) -> State {
+        self.end_own_round(ticket);
+        self.cx.order(Order::Fence(ticket.clone(), token, reason), None);
+        State::Fencing { token, reason }
     }
 
     fn step_stopped(

@@ -45,9 +45,6 @@ impl Site<'_> {
             local.lapsed = self.lapses(&tenure) || local.drill.is_some();
             return self.lose(ticket, tenure, FenceReason::Lost);
         }
-        if self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenure.terms.token)) {
-            return self.lose(ticket, tenure, FenceReason::Attested);
-        }
         alone::step(self.cx, now, ticket, &mut tenure, soonest);
         if tenure.cohort.is_none() {
             soonest.deadline(deadline);
