@@ -2,8 +2,8 @@
 
 use sitegate_mutant::planted;
 use sitegate_protocol::{
-    Command, CommandRefusal, Hindrance, Intent, MemberId, Occasion, Registers, StandingView, TicketName,
-    TicketRefusal,
+    Command, CommandRefusal, Hindrance, Intent, LocalState, MemberId, Occasion, Registers, StandingView,
+    TicketName, TicketRefusal,
 };
 
 use crate::facts::Facts;
@@ -101,22 +101,14 @@ impl Facts<'_> {
         self.route_to(ticket, *site).inspect_err(|_| drop(self.intents.remove(ticket)))
     }
 
-    /// Like [`Self::give`], for a dry run. A move to a site that is still fencing succeeds only if the fence
-    /// ends within seconds. So a dry run cannot promise it, but the move's own checks must allow for it.
-    ///
-    /// # Errors
-    /// Why the site would not get the ticket now.
-    pub fn rehearse(
-        &mut self,
-        command: &Command,
-        is_starting: impl Fn(&TicketName) -> bool,
-    ) -> Result<Route, Objection> {
-        if let Command::Move(ticket, site) = command
-            && self.prospects.member(*site).is_some_and(|it| it.why_fencing(ticket).is_some())
-        {
-            return Err(CommandRefusal::Unreachable(*site).into());
-        }
-        self.give(command, is_starting)
+    /// Whether this member is fencing a lease of `ticket` that it has lost. Unlike a planned stop, that does
+    /// not show in the registers.
+    #[must_use]
+    pub fn fences_lost_lease(&self, ticket: &TicketName) -> bool {
+        let local = self.ticket(ticket).and_then(|it| it.view.local.as_ref());
+        local.is_some_and(|it| it.state == LocalState::Fencing)
+            && !self.settings.is_manual(ticket)
+            && self.release_by(ticket, self.settings.me).is_none()
     }
 
     /// Why `site` does not answer about `ticket` although it is reachable, as a clause that names the site. The

@@ -154,13 +154,9 @@ impl Surveyor<'_> {
             survey.unready.push(name, state.is_unready.then_some(()));
             survey.plan_faults.push(name, state.plan_fault);
             survey.resets.push(name, self.snapshot.view.reviews.of(name).has_reset_host.then_some(()));
-            // The other members see a planned stop in the registers.
-            let is_fencing = local.state == LocalState::Fencing
-                && !settings.is_manual(name)
-                && self.facts().release_by(name, settings.me).is_none();
             let refusals = [
                 (state.lacks_plan, TicketRefusal::NotConfigured),
-                (is_fencing, STILL_FENCING),
+                (self.facts().fences_lost_lease(name), STILL_FENCING),
                 (self.failed_checks.contains(name), TicketRefusal::CheckFailed),
                 (local.resting, TicketRefusal::Resting),
             ];

@@ -173,7 +173,7 @@ impl World {
             Trial::Lose(i) => after = after.with(Change::Lost(self.nodes[*i].id)),
             Trial::Exclude(..) => after = after.with(Change::Settings(&settings)),
             Trial::Command(Command::Standby(site, mode)) => after = after.with(Change::Standby(*site, *mode)),
-            Trial::Command(command) => dry_run = Some(after.rehearse(command, |_| false)),
+            Trial::Command(command) => dry_run = Some(after.give(command, |_| false)),
         }
         let mut predictions: Vec<Prediction> =
             self.plan.tickets.iter().map(|it| self.predict(it, &facts, &after, trial)).collect();

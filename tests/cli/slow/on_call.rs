@@ -194,6 +194,30 @@ fn a_dry_run_predicts_the_command_and_changes_nothing() {
 }
 
 #[test]
+fn a_site_that_still_fences_after_a_restart_fails_the_dry_run_of_a_move() {
+    let level =
+        r#"{ driver = "command", command = ["/bin/sh", "-c", "test ! -e {host}/stuck"], within = "5s" }"#;
+    let resources = RESOURCES.replacen(
+        "fence = []\nunfenced = true",
+        &format!("fence = [{level}]\nlast-level-may-fail = true"),
+        1,
+    );
+    let mut formation =
+        Formation::start_with(Setup { tickets: TICKETS.into(), resources, ..Setup::default() });
+    formation.write("paris/stuck", "");
+    formation.kill("paris");
+    wait_for_output(&formation, "lyon", "attest-dead paris --reason off --yes-i-have-seen-it-dead", 0, &[]);
+    wait_for_output(&formation, "lyon", "explain db", 0, &["lyon holds db"]);
+    formation.boot("paris");
+    for line in ["move db --to paris --dry-run", "move db --to paris"] {
+        wait_for_output(&formation, "tiebreak", line, 1, &["paris is still fencing db"]);
+    }
+    fs::remove_file(formation.path("paris/stuck")).unwrap();
+    wait_for_output(&formation, "tiebreak", "move db --to paris --dry-run", 0, &[]);
+    formation.ok("tiebreak", "move db --to paris");
+}
+
+#[test]
 fn a_failed_start_is_reported_by_any_member() {
     let formation = formation("");
     formation.ok("tiebreak", "move db --to lyon --wait-started");

@@ -71,6 +71,15 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
     let mut verdict = SiteVerdict::default();
     let mut checks = Vec::new();
     for (name, ticket) in selection.page(snapshot, None, None).tickets {
+        // The move itself waits a moment for the fence, which a dry run cannot count on.
+        if asked.dry_run && asked.command == Kind::Move && is_new_site && model.fences_lost_lease(name) {
+            let text = format!("{} is still fencing {name}", names.name(names.me()));
+            let hint = format!("`sitegate fence history {name}` there shows what it waits for");
+            verdict
+                .refusals
+                .push(Progress::Refused { code: RefusalCode::Unwilling, text, hint }.of_ticket(name));
+            continue;
+        }
         if snapshot.holder(ticket) == Some(names.me()) {
             let plan = facts.runnable.as_ref().and_then(|plans| plans.get(name));
             let within_ms = plan.and_then(|plan| u64::try_from(plan.within.as_millis()).ok());

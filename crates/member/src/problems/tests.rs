@@ -686,7 +686,7 @@ fn no_attestation_is_asked_for_unless_a_site_could_then_take_over() {
 }
 
 #[test]
-fn a_site_that_fences_a_former_lease_fails_a_dry_run_and_is_unsettled() {
+fn a_site_that_fences_a_former_lease_is_unsettled() {
     let mut world = World::new();
     for (state, cause) in [(LocalState::Fencing, Some("lyon is still fencing db")), (LocalState::Idle, None)]
     {
@@ -697,7 +697,6 @@ fn a_site_that_fences_a_former_lease_fails_a_dry_run_and_is_unsettled() {
         let command = Command::Move(db(), id(LYON));
         assert_eq!(outlook.why_unsettled(snapshot).as_deref(), cause);
         assert_eq!(outlook.facts(snapshot).why_silent(&db(), id(LYON)).as_deref(), cause);
-        assert_eq!(outlook.facts(snapshot).rehearse(&command, |_| false).is_err(), cause.is_some());
         assert!(outlook.facts(snapshot).give(&command, |_| false).is_ok(), "the move's stops are checked");
     }
 }
@@ -716,7 +715,7 @@ fn a_reachable_site_that_ignores_a_move_has_a_named_cause() {
         |world: &mut World| world.nodes[PARIS].change_local(|local| local.state = LocalState::Fencing);
     let cases: [(Fault, Option<&str>, bool); 6] = [
         (|_| {}, None, false),
-        (fence, Some("paris is still fencing db"), true),
+        (fence, Some("paris is still fencing db"), false),
         (|it| it.dead = Some(PARIS), None, true),
         (vacate, Some("paris is still stopping db"), false),
         (stuck, Some("paris cannot prove that it has stopped: its fence daemon does not answer"), true),
@@ -730,7 +729,7 @@ fn a_reachable_site_that_ignores_a_move_has_a_named_cause() {
         let outlook = monitor.outlook().unwrap();
         let mut facts = outlook.facts(snapshot);
         assert_eq!(facts.why_silent(&db(), id(PARIS)).as_deref(), cause);
-        let dry_run = facts.rehearse(&Command::Move(db(), id(PARIS)), |_| false);
+        let dry_run = facts.give(&Command::Move(db(), id(PARIS)), |_| false);
         assert_eq!(dry_run == Err(CommandRefusal::Unreachable(id(PARIS)).into()), is_refused, "{cause:?}");
     }
 }

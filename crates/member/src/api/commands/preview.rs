@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sitegate_api::{CommandRequest, Progress, RefusalCode, SiteVerdict, at_most};
+use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode, SiteVerdict, at_most};
 use sitegate_assess::{Change, Facts, Objection, Obstacle, Outlook, Route};
 use sitegate_host::few::few;
 use sitegate_protocol::{Command, MemberId, TicketName};
@@ -32,7 +32,8 @@ pub(super) async fn preview(
     let mut preview = Preview { api, site, notes: Vec::new() };
     let asked = CommandRequest { site: Some(api.shared.names.name(site)), ..asked.clone() };
 
-    if routes.values().any(|route| *route != Route::Stays)
+    // A move asks even the holder.
+    if routes.values().any(|route| *route != Route::Stays || asked.command == Kind::Move)
         && let Some(verdict) = preview.ask(site, &asked).await
     {
         preview.note_unchecked(verdict.unchecked);
@@ -69,7 +70,7 @@ fn predict(
     let mut refusals = Vec::new();
     for (ticket, command) in commands {
         let no_quorum = no_quorum.clone().filter(|_| !outlook.prospects.settings.is_manual(ticket));
-        let refusal = match (facts.rehearse(command, is_starting(outlook, &observed.snapshot)), no_quorum) {
+        let refusal = match (facts.give(command, is_starting(outlook, &observed.snapshot)), no_quorum) {
             (Err(Objection::Refused(why)), _) => refused_with_cause(command, &why, &api.shared.names, facts),
             (_, Some(text)) => blocked(RefusalCode::NoQuorum, text),
             (Err(Objection::Blocked(why)), None) => {
