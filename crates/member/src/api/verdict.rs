@@ -74,7 +74,7 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
         // The move itself waits a moment for the fence, which a dry run cannot count on.
         if asked.dry_run && asked.command == Kind::Move && is_new_site && model.fences_lost_lease(name) {
             let text = format!("{} is still fencing {name}", names.name(names.me()));
-            let hint = format!("`sitegate fence history {name}` there shows what it waits for");
+            let hint = format!("try again shortly; if this lasts, run `sitegate fence history {name}` there");
             verdict
                 .refusals
                 .push(Progress::Refused { code: RefusalCode::Unwilling, text, hint }.of_ticket(name));
