@@ -120,6 +120,16 @@ impl Facts<'_> {
         match self.release_by(ticket, site) {
             _ if state.lacks_vote => hindered(Hindrance::NotVoting),
             _ if state.cannot_commit => hindered(Hindrance::Disk),
+            _ if self.settings.is_manual(ticket)
+                && !state.is_unreachable
+                && let Some(other) = self.settings.sites().find(|other| self.is_cut(*other, site)) =>
+            {
+                Some(format!(
+                    "{} receives nothing from {}",
+                    self.prospects.name(other),
+                    self.prospects.name(site)
+                ))
+            }
             Some(Err(obstacle)) => Some(self.prospects.describe(&obstacle)),
             Some(Ok(_)) => Some(format!("{} is still stopping {ticket}", self.prospects.name(site))),
             None => self.prospects.member(site)?.why_fencing(ticket),
@@ -195,10 +205,12 @@ impl Facts<'_> {
         let claims = self.ticket(ticket).into_iter().flat_map(|it| &it.view.claims);
         let others: Vec<_> = claims.map(|(holder, _)| *holder).filter(|holder| *holder != site).collect();
         let holder = self.ownership(ticket).held().map(|tenancy| tenancy.site);
-        let silent = self.settings.sites().find(|site| {
-            let state = self.state(*site, ticket);
-            state.is_unreachable || state.lacks_vote || state.cannot_commit
+        let silent = self.settings.sites().find(|other| {
+            let state = self.state(*other, ticket);
+            state.is_unreachable || state.lacks_vote || state.cannot_commit || self.is_cut(site, *other)
         });
+        let unfenced =
+            self.settings.sites().find(|it| Some(*it) != holder && self.state(*it, ticket).lacks_fence);
         // The holder acquires nothing, so it runs no check.
         let counts = |why: &Hindrance| {
             why.is_firm() && (holder != Some(site) || why.refusal() != TicketRefusal::CheckFailed)
@@ -206,10 +218,12 @@ impl Facts<'_> {
         let hindrance = self.hindrance(ticket, site, Occasion::Granted).filter(counts);
         Ok(match (command, others.first().copied(), silent) {
             (Command::Move(..), ..) if holder.is_none() => Err(CommandRefusal::NotHeld),
+            _ if self.state(site, ticket).is_unreachable => Err(CommandRefusal::Unreachable(site)),
             _ if let Some(why) = hindrance => Err(why.of_manual(site)),
             (_, None, _) if holder == Some(site) => Ok(Route::Stays),
             (Command::GrantUnasked(..), other, _) => Ok(other.map_or(Route::Free, Route::Forced)),
             (Command::Move(..), _, Some(silent)) => Err(CommandRefusal::Unreachable(silent)),
+            (Command::Move(..), ..) if let Some(other) = unfenced => Err(Hindrance::NoFence.of_manual(other)),
             (Command::Move(..), Some(other), None) if holder != Some(site) => {
                 // A move stops only one of two holders.
                 let second = others.iter().find(|it| Some(**it) != holder);
@@ -217,8 +231,13 @@ impl Facts<'_> {
             }
             (_, Some(other), _) => Err(CommandRefusal::ClaimedBy(other)),
             (_, None, Some(silent)) => Err(CommandRefusal::Unanswered(silent)),
-            (_, None, None) => Ok(Route::Free),
+            (_, None, None) => unfenced.map_or(Ok(Route::Free), |it| Err(CommandRefusal::Unanswered(it))),
         }?)
+    }
+
+    /// Whether `site` reports that it receives nothing from `other`.
+    fn is_cut(&self, site: MemberId, other: MemberId) -> bool {
+        self.prospects.member(site).is_some_and(|it| it.unheard.contains(&other))
     }
 }
 

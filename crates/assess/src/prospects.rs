@@ -46,6 +46,8 @@ pub(crate) struct Participant {
     spare_votes: Option<usize>,
     /// The voters whose votes it cannot get.
     pub(crate) missing_votes: Vec<MemberId>,
+    /// The members from which it reports that it receives nothing.
+    pub(crate) unheard: Vec<MemberId>,
     pub(crate) standby: StandbyMode,
     /// The member's state, as far as it applies to every ticket.
     pub(crate) state: SiteState,
@@ -148,6 +150,7 @@ impl Participant {
             is_settling: report.is_none() && member.readiness().is_some(),
             spare_votes: quorum.spare(),
             missing_votes: quorum.missing.iter().filter_map(|(it, _)| MemberId::new(it.id)).collect(),
+            unheard: all.iter().map(|it| it.id).filter(|id| member.reaches(*id) == Some(false)).collect(),
             standby: match member.status.standby {
                 Some(Standby::Keep) => StandbyMode::Keep,
                 Some(Standby::Vacate) => StandbyMode::Vacate,

@@ -60,6 +60,7 @@ mutants! {
         GuardIgnored = "guard-ignored": "a candidate is promised during another's lease";
         ReleaseCountsAsRival = "release-counts-as-rival": "the target of a move backs off after the release has outbid it";
         ReleasedLeaseAwaited = "released-lease-awaited": "a candidate that a release has outbid waits for the end of the released lease";
+        OfferNotChecked = "offer-not-checked": "a site agrees to the move of a manual ticket without running its check";
         WillingByOldCheck = "willing-by-old-check": "a site agrees to a move by a check that passed many seconds ago";
         PausedHandedOver = "paused-handed-over": "a holder gives a paused ticket up for a site that may not take it";
         RestartedUnchecked = "restarted-unchecked": "a service restarts in place although its repeated check before acquiring still fails";

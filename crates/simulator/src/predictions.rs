@@ -194,6 +194,12 @@ impl World {
         }
 
         let began = self.time;
+        let manual = match trial {
+            Trial::Command(Command::Move(ticket, _)) if settings.is_manual(ticket) => {
+                Some((ticket, self.holders(ticket)))
+            }
+            _ => None,
+        };
         let reply = self.make(via, trial);
         // A grant that has no effect yet is recorded all the same.
         let is_predicted = dry_run
@@ -204,6 +210,12 @@ impl World {
             let reply =
                 self.answers.iter().rev().find(|(id, _)| Some(*id) == reply).map(|(_, reply)| reply.clone());
             self.compare_dry_run(command, dry_run, reply.as_ref());
+        }
+        // Leased tickets have predictions, which cover this.
+        if matches!(dry_run, Some(Err(_)))
+            && manual.is_some_and(|(ticket, before)| self.holders(ticket) != before)
+        {
+            self.checks.violate("P3", self.time, format!("{trial:?} is refused, but has stopped the ticket"));
         }
         self.noted = None;
         for prediction in predictions.iter().filter(|_| is_predicted) {

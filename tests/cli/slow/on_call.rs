@@ -248,3 +248,21 @@ fn a_failed_start_is_reported_by_any_member() {
     wait_for_output(&formation, "paris", "move db --to lyon --dry-run", 0, &[]);
     formation.fails("paris", "move db --to lyon --wait-started", 7, &["db failed to start at lyon"]);
 }
+
+#[test]
+fn a_manual_move_to_a_site_whose_check_fails_stops_nothing() {
+    let check =
+        "[ticket.web]\nbefore-acquire = { command = [\"/bin/sh\", \"-c\", \"test ! -e {host}/unready\"] }\n";
+    let tickets = "[ticket.db]\nexpire = \"10m\"\nacquire-after = \"30s\"\n[ticket.web]\nmanual = true\n";
+    let formation = Formation::start_with(Setup {
+        tickets: tickets.into(),
+        hooks: check.into(),
+        resources: RESOURCES.into(),
+        ..Setup::default()
+    });
+    formation.write("lyon/unready", "");
+    wait_for_output(&formation, "paris", "grant web --site paris", 0, &[]);
+    wait_for_output(&formation, "paris", "move db --to lyon --dry-run", 0, &[]);
+    formation.fails("paris", "move web --to lyon", 1, &["its before-acquire check fails"]);
+    assert_eq!(formation.status("paris")["tickets"][1]["holder"], "paris");
+}

@@ -735,6 +735,23 @@ fn a_reachable_site_that_ignores_a_move_has_a_named_cause() {
 }
 
 #[test]
+fn the_dry_run_of_a_manual_move_names_a_cut_between_the_sites() {
+    let mut world = World::new();
+    for node in &mut world.nodes {
+        let terms = Arc::make_mut(&mut node.settings).tickets.get_mut(&db()).unwrap();
+        Arc::make_mut(terms).manual = Some(sitegate_protocol::Twice::Fence);
+    }
+    world.cuts.insert((PARIS, LYON));
+    world.after(10);
+    let Node { monitor, snapshot, .. } = &world.nodes[TIEBREAK];
+    let outlook = monitor.outlook().unwrap();
+    let mut facts = outlook.facts(snapshot);
+    assert_eq!(facts.why_silent(&db(), id(PARIS)).as_deref(), Some("lyon receives nothing from paris"));
+    let dry_run = facts.give(&Command::Move(db(), id(LYON)), |_| false);
+    assert_eq!(dry_run, Err(CommandRefusal::Unreachable(id(PARIS)).into()));
+}
+
+#[test]
 fn a_follower_is_no_problem_while_its_leader_hands_over() {
     let web = TicketName::new("web").unwrap();
     let mut world = World::new();

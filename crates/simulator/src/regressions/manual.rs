@@ -1,7 +1,11 @@
 //! Manual tickets: which site may take one, and what happens when two sites hold it.
 
 use sitegate_deadman::RunId;
-use sitegate_protocol::{Body, Command, CommandRefusal, Done, Identity, Key, Note, Ownership, Reply, Twice};
+use sitegate_protocol::{
+    Body, Command, CommandRefusal, Done, FenceEvent, Identity, Key, Note, Ownership, Reply, TicketRefusal,
+    Twice,
+};
+use sitegate_types::Span;
 
 use super::*;
 use crate::fenced::Fencing;
@@ -106,6 +110,57 @@ fn any_member_can_move_a_manual_ticket() {
     let moved = s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
     s.run(SECOND);
     assert!(is_done(&s, moved) && s.runs_at(LYON) && !s.runs_at(PARIS));
+}
+
+/// Three sites with a `before-acquire` check, of which paris holds the ticket.
+fn three_sites_with_a_check() -> Stage {
+    let mut plan = manual();
+    plan.settings.local.values_mut().for_each(|local| local.check = Some(Span::from_millis(100)));
+    plan.members[TIEBREAK].role = Role::Site;
+    plan.settings.members.insert(id_of(TIEBREAK), Role::Site);
+    let mut s = Stage::bootstrapped_with(plan);
+    s.ask(PARIS, takes(PARIS));
+    s.run(SECOND);
+    s
+}
+
+#[test]
+fn a_manual_move_that_cannot_finish_stops_nothing() {
+    type Fault = fn(&mut Stage);
+    let unwilling = |i, why| CommandRefusal::Unwilling(id_of(i), why);
+    let cut: Fault = |s| {
+        s.isolate_from(PARIS, LYON, 60 * SECOND);
+        s.run(4 * SECOND);
+    };
+    let unfence: Fault = |s| s.world.deliver(TIEBREAK, Event::Fence(FenceEvent::Down));
+    let cases: [(Fault, CommandRefusal); 3] = [
+        (|s| s.world.nodes[LYON].unready_until = Time::MAX, unwilling(LYON, TicketRefusal::CheckFailed)),
+        (cut, CommandRefusal::Unreachable(id_of(PARIS))),
+        (unfence, unwilling(TIEBREAK, TicketRefusal::NoFence)),
+    ];
+    for (fault, refusal) in cases {
+        let mut s = three_sites_with_a_check();
+        let token = s.token(PARIS);
+        fault(&mut s);
+        let moved = s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
+        s.run(5 * SECOND);
+        assert_eq!(s.answer(moved), Some(&Reply::Refused(refusal)));
+        assert!(s.runs_at(PARIS) && s.token(PARIS) == token);
+    }
+}
+
+#[test]
+fn a_refused_manual_move_does_not_void_one_under_way() {
+    let mut s = three_sites_with_a_check();
+    s.world.nodes[TIEBREAK].unready_until = Time::MAX;
+    s.lose(|from, _, body| from == PARIS && (is_claim(body) || matches!(body, Body::Entrusted { .. })));
+    let first = s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
+    s.wait_for(SECOND, "paris has stopped", |s| !s.runs_at(PARIS));
+    let refusal = CommandRefusal::Unwilling(id_of(TIEBREAK), TicketRefusal::CheckFailed);
+    assert_eq!(s.finish(TIEBREAK, Command::Move(db(), id_of(TIEBREAK))), Reply::Refused(refusal));
+    s.world.lost = None;
+    s.run(5 * SECOND);
+    assert!(is_done(&s, first) && s.runs_at(LYON));
 }
 
 /// A rebooted site asks the others first, since the ticket may have been granted elsewhere meanwhile.

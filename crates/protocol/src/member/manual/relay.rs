@@ -14,6 +14,7 @@ use crate::member::commands::room;
 use crate::member::context::Context;
 use crate::message::{Body, RequestId};
 use crate::ownership::Ownership;
+use crate::refusal::TicketRefusal;
 use crate::timer::Timer;
 use crate::value::Wanted;
 
@@ -29,7 +30,7 @@ pub(crate) struct Relay {
     of: BTreeMap<CommandId, Job>,
 }
 
-/// The current step of a command. A move goes through `Offer`, `Reserve`, `Release` and `One`.
+/// The current step of a command. A move goes through `Offer`, `Consult`, `Reserve`, `Release` and `One`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Task {
     /// A single request, whose result is the command's.
@@ -43,9 +44,10 @@ pub(crate) enum Task {
         /// The sites that have not confirmed that the ticket is stopped, and why.
         unconfirmed: Vec<(MemberId, CommandRefusal)>,
     },
-    /// Ask the new site whether it would take the ticket. The remaining sites must answer too, since the new
-    /// site will have to ask them.
+    /// Ask the new site whether it would take the ticket.
     Offer { from: MemberId, to: MemberId },
+    /// The remaining sites must answer too, since the new site will have to ask them.
+    Consult { from: MemberId, to: MemberId },
     /// Reserve a turn at the new site before the old one stops. Any later command voids that turn.
     Reserve { from: MemberId, to: MemberId },
     /// The old site releases the ticket.
@@ -270,9 +272,8 @@ impl Relay {
             (Task::Revoke { .. }, Reply::Refused(CommandRefusal::NotHeld | CommandRefusal::ClaimedBy(_))) => {
             }
             (Task::Revoke { unconfirmed, .. }, Reply::Refused(why)) => unconfirmed.push((site, why)),
-            (Task::Offer { to, .. }, Reply::Refused(why))
-                if site != *to && why != CommandRefusal::Unreachable(site) => {}
-            (Task::Offer { .. }, Reply::Done(_)) => {}
+            (Task::Consult { to, .. }, Reply::Refused(why)) if !blocks_move(site, *to, &why) => {}
+            (Task::Offer { .. } | Task::Consult { .. }, Reply::Done(_)) => {}
             (&mut Task::Release { from, to, turn }, Reply::Done(_)) => {
                 // The new site may not have received the old site's release yet.
                 cx.announce(&Key::Claim(job.ticket.clone(), from));
@@ -292,8 +293,18 @@ impl Relay {
                     None => return Some((command, Command::Revoke(job.ticket), caller)),
                 }
             }
-            Task::Offer { from, to } => {
-                self.go_on(cx, now, command, Job { task: Task::Reserve { from, to }, ..job }, None);
+            Task::Offer { from, to } if cx.settings.sites().any(|site| site != from && site != to) => {
+                self.go_on(cx, now, command, Job { task: Task::Consult { from, to }, ..job }, None);
+            }
+            Task::Offer { from, to } | Task::Consult { from, to } => {
+                // A move stops only one of two holders.
+                let second = cx.claimants(&job.ticket).map(|it| it.0).find(|it| *it != from && *it != to);
+                match second {
+                    Some(site) => cx.out.answer(command, Reply::Refused(CommandRefusal::ClaimedBy(site))),
+                    None => {
+                        self.go_on(cx, now, command, Job { task: Task::Reserve { from, to }, ..job }, None)
+                    }
+                }
             }
             _ => self.go_on(cx, now, command, job, reserved),
         }
@@ -318,12 +329,24 @@ impl Task {
         match *self {
             Self::One(site, errand) => Vec::from([(site, errand)]),
             Self::Revoke { .. } => sites.map(|site| (site, Errand::GiveUp)).collect(),
-            Self::Offer { from, .. } => {
-                sites.filter(|site| *site != from).map(|site| (site, Errand::Offer)).collect()
+            Self::Offer { to, .. } => Vec::from([(to, Errand::Offer)]),
+            Self::Consult { from, to } => {
+                sites.filter(|site| *site != from && *site != to).map(|site| (site, Errand::Offer)).collect()
             }
             Self::Reserve { to, .. } => Vec::from([(to, Errand::Take)]),
             Self::Release { from, .. } => Vec::from([(from, Errand::GiveUp)]),
         }
+    }
+}
+
+/// Whether a third `site` that refuses an offer for this reason would not confirm to the new site, `to`, that
+/// it does not run the ticket.
+fn blocks_move(site: MemberId, to: MemberId, why: &CommandRefusal) -> bool {
+    match *why {
+        CommandRefusal::Unreachable(silent) => silent == site || silent == to,
+        CommandRefusal::Unwilling(_, why) => why == TicketRefusal::NoFence,
+        CommandRefusal::Unmet(..) => false,
+        _ => true,
     }
 }
 

@@ -1,6 +1,8 @@
 //! The state machine of one manual ticket at a site. A grant or revoke goes to the site itself, which asks
 //! the other sites before it starts.
 
+mod offer;
+
 use sitegate_mutant::planted;
 use sitegate_types::{Arming, Boot, Deadline, Now, Span};
 
@@ -82,6 +84,7 @@ impl ManualSite<'_> {
             }
             ManualStage::Stopping(_) | ManualStage::Fencing(..) => {}
         }
+        self.answer_offers(now, ticket, local, &mut soonest);
         soonest
     }
 
@@ -351,16 +354,14 @@ impl ManualSite<'_> {
         if turn != Some(current) && !planted!(LateErrandDone) {
             return self.cx.reply(from, nonce, Body::Turn { id, turn: current });
         }
-        local.manual.turn = None;
-        match errand {
-            Errand::Offer => {
-                let refusal = self.refusal(now, ticket, local);
-                self.answer_caller(
-                    local,
-                    caller,
-                    refusal.map_or(Reply::Done(Done::DesiredState), Reply::Refused),
-                );
+        if errand != Errand::Offer {
+            local.manual.turn = None;
+            for (earlier, _) in core::mem::take(&mut local.manual.offers) {
+                self.answer_caller(local, earlier, Reply::Refused(CommandRefusal::Overruled));
             }
+        }
+        match errand {
+            Errand::Offer => self.on_offer(now, ticket, local, caller),
             Errand::Take => self.grant(now, ticket, local, caller, false),
             Errand::TakeUnasked => self.grant(now, ticket, local, caller, true),
             Errand::GiveUp => self.revoke(now, ticket, local, caller),

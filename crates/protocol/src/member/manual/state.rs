@@ -22,6 +22,8 @@ pub(crate) struct Manual {
     pub(crate) is_evicted: bool,
     /// The relayed commands that wait for the current stage to end.
     pub(crate) callers: Vec<Requester>,
+    /// The offers that this site has yet to answer, and when each arrived.
+    pub(crate) offers: Vec<(Requester, Boot)>,
     /// The current turn, which a relayed command must name. It changes with each command.
     pub(crate) turn: Option<RequestId>,
     /// The last reply, kept in case it was lost and the request is repeated.
