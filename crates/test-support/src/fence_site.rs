@@ -1,6 +1,5 @@
 //! A fence daemon in a directory of its own, with resources that can be joined; for tests of its clients.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -11,9 +10,9 @@ use sitegate_fence_client::wire::Extension;
 use sitegate_fence_client::wire::{Boot, Deadline, Incarnation, Now, Raw, Span, Token};
 use sitegate_host::clock::{boot_ns, raw_ns};
 use sitegate_host::process;
-use sitegate_host::sweep::{Sweeper, Target};
 use tempfile::TempDir;
 
+use crate::process::kill_services;
 use crate::programs::program;
 use crate::terms::{SOON, db, name};
 
@@ -143,17 +142,6 @@ impl Drop for FenceSite {
         if std::thread::panicking() {
             eprintln!("the daemon's log:\n{}", self.text("log"));
         }
-        let mark = self.text("run/containment-id").trim().to_owned();
-        if mark.is_empty() {
-            return;
-        }
-        let target = Target { mark, cgroups: Vec::new(), processes: BTreeSet::new() };
-        // A thread of its own, since this may run within a runtime.
-        let sweep = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async { Sweeper::start().unwrap().kill(target, SOON).await })
-        });
-        let swept = sweep.join().unwrap();
-        assert!(std::thread::panicking() || swept.is_ok(), "{swept:?}");
+        kill_services(&self.path("run"));
     }
 }

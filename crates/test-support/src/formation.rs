@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::http::Unix;
 use crate::port::free_port;
-use crate::process::Process;
+use crate::process::{Process, kill_services};
 use crate::programs::program;
 use crate::wait::wait_for;
 
@@ -322,6 +322,10 @@ impl Drop for Formation {
                 "log of {host}:\n{}",
                 fs::read_to_string(self.path(&format!("{host}/log"))).unwrap_or_default()
             );
+        }
+        self.daemons.clear();
+        for host in fs::read_dir(self.directory.path()).into_iter().flatten().flatten() {
+            kill_services(&host.path().join("fence-run"));
         }
     }
 }

@@ -1,11 +1,14 @@
 //! A process that ends with its test.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
+use sitegate_host::sweep::{Sweeper, Target};
 
+use crate::terms::SOON;
 use crate::wait::wait_for;
 
 /// A child process that is killed when dropped.
@@ -56,6 +59,23 @@ impl Drop for Process {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Kills whatever the fence daemon with this `runtime_dir` has started. Services outlive their daemon.
+pub(crate) fn kill_services(runtime_dir: &Path) {
+    let mark =
+        std::fs::read_to_string(runtime_dir.join("containment-id")).unwrap_or_default().trim().to_owned();
+    if mark.is_empty() {
+        return;
+    }
+    let target = Target { mark, cgroups: Vec::new(), processes: BTreeSet::new() };
+    // A thread of its own, since this may run within a runtime.
+    let sweep = std::thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async { Sweeper::start().unwrap().kill(target, SOON).await })
+    });
+    let swept = sweep.join().unwrap();
+    assert!(std::thread::panicking() || swept.is_ok(), "{swept:?}");
 }
 
 /// Waits until a line of `log` has all of `parts`, and returns it.
