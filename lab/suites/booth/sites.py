@@ -206,7 +206,8 @@ class BoothSites:
         if any(self.leader(name) != "none" for name in PLACES):
             self.do("paris", "booth", "revoke", "-w", TICKET)
         self.expect_nothing_runs()
-        self.expect_known(None)
+        # No scenario is timed here. Under packet loss, the news can need a new connection and two more heartbeats.
+        self.expect_known(None, COMMAND_S_MAX)
 
     def boot(self, name):
         node = self.nodes[name]
