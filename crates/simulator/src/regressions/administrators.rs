@@ -2,8 +2,8 @@
 //! `forget`.
 
 use sitegate_protocol::{
-    ATTRIBUTE_REGISTERS_MAX, Change, CommandRefusal, Date, Done, Duty, FreeReason, Ownership, Register,
-    Revocation, Span, TicketName, Token,
+    ATTRIBUTE_REGISTERS_MAX, Ballot, Change, CommandRefusal, Date, Done, Duty, FreeReason, Ownership,
+    Register, Revocation, Span, TicketName, Token, ValidFrame, Value,
 };
 
 use super::*;
@@ -153,6 +153,27 @@ fn a_revoke_without_a_stop_waits_for_no_stop_hook() {
         s.run(5 * SECOND);
         assert_eq!(s.state(PARIS), LocalState::Stopping, "the next revoke runs the hook again");
     }
+}
+
+/// A grant through an older release keeps the mark of an earlier `revoke --no-stop`.
+#[test]
+fn a_plain_revoke_runs_the_stop_hook_after_an_older_members_grant() {
+    let mut s = Stage::held();
+    s.world.plan.faults.stop_max = 100_000 * SECOND;
+    let granted = s.intent(PARIS);
+    let marked = Intent { version: granted.version + 1, vacate: Some(Token(0)), ..(*granted).clone() };
+    let ballot = Ballot::new(100, id_of(TIEBREAK).get());
+    let chosen = Body::Chosen { key: Key::Intent(db()), ballot, value: Value::Intent(marked.into()) };
+    for i in [PARIS, LYON] {
+        let frame = s.frame_of(TIEBREAK, i, chosen.clone());
+        let frame = ValidFrame::check(frame, id_of(TIEBREAK), &s.world.nodes[i].settings).unwrap();
+        s.world.deliver(i, Event::Frame(frame));
+    }
+    s.run(SECOND);
+    assert_eq!(s.intent(PARIS).vacate, Some(Token(0)));
+    s.ask(LYON, Command::Revoke(db()));
+    s.run(5 * SECOND);
+    assert_eq!(s.state(PARIS), LocalState::Stopping);
 }
 
 #[test]
