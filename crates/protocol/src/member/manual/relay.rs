@@ -302,7 +302,7 @@ impl Relay {
                 match second {
                     Some(site) => cx.out.answer(command, Reply::Refused(CommandRefusal::ClaimedBy(site))),
                     None => {
-                        self.go_on(cx, now, command, Job { task: Task::Reserve { from, to }, ..job }, None)
+                        self.go_on(cx, now, command, Job { task: Task::Reserve { from, to }, ..job }, None);
                     }
                 }
             }
