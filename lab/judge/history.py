@@ -49,6 +49,8 @@ class Tail:
         self.path, self.pause_s = path, pause_s
         self.offset, self.rest = 0, b""
         self.last, self.since = {}, {}
+        # By ticket and site: the times of the first and the last write since that site's own last pause.
+        self.stretches = {}
 
     def read_on(self):
         with open(self.path, "rb") as file:
@@ -59,18 +61,21 @@ class Tail:
         for line in lines:
             write = parse(line.decode())
             last = self.last.get(write.ticket)
-            if last is None or write.at - last.at > self.pause_s:
-                self.since[write.ticket] = write.at
             if last is None or write.site != last.site or write.at - last.at > self.pause_s:
                 self.since[write.ticket, write.site] = write.at
             self.last[write.ticket] = write
+            first, previous = self.stretches.get((write.ticket, write.site), (write.at, write.at))
+            self.stretches[write.ticket, write.site] = (first if write.at - previous <= self.pause_s else write.at, write.at)
 
     def is_steady(self, ticket, after, for_s):
-        """Written without a pause for `for_s`, all of it later than `after`, until now."""
+        """The last writer's site has written without a pause for `for_s`, all of it later than `after`, until now.
+
+        Another site's writes do not count. A scenario would otherwise end with the first write of a split brain, before any overlap.
+        """
         last = self.last.get(ticket)
         if last is None or time.monotonic() - last.at > self.pause_s:
             return False
-        return last.at - max(self.since[ticket], after) >= for_s
+        return last.at - max(self.stretches[ticket, last.site][0], after) >= for_s
 
 
 def writers_of(marker):

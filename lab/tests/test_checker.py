@@ -1,6 +1,7 @@
 """The checker is handed runs that are well, and runs with planted faults that it must see: python3 -m unittest discover -t . lab/tests"""
 
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
@@ -137,7 +138,17 @@ class Files(unittest.TestCase):
             with open(path, "a") as file:
                 file.write("000000000\n")
             tail.read_on()
-            self.assertEqual((tail.last["db"].at, tail.since["db"]), (9.0, 9.0))
+            self.assertEqual((tail.last["db"].at, tail.since["db", tail.last["db"].site]), (9.0, 9.0))
+
+    def test_a_new_site_is_not_steady_by_the_old_sites_writes(self):
+        now = time.monotonic()
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory) / "writes"
+            for sites, is_steady in ((("paris", "paris", "lyon"), False), (("lyon", "paris", "lyon"), True)):
+                path.write_text("".join(f"db {site} 1 1 {int((now + n) * 1e9)}\n" for n, site in enumerate(sites)))
+                tail = Tail(path, 3600)
+                tail.read_on()
+                self.assertEqual(tail.is_steady("db", now, 1), is_steady)
 
     def test_a_broken_line_is_an_error(self):
         with self.assertRaises(ValueError):
