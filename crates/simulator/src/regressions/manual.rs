@@ -150,17 +150,91 @@ fn a_manual_move_that_cannot_finish_stops_nothing() {
 }
 
 #[test]
-fn a_refused_manual_move_does_not_void_one_under_way() {
+fn a_manual_move_with_two_holders_stops_nothing() {
     let mut s = three_sites_with_a_check();
-    s.world.nodes[TIEBREAK].unready_until = Time::MAX;
-    s.lose(|from, _, body| from == PARIS && (is_claim(body) || matches!(body, Body::Entrusted { .. })));
-    let first = s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
-    s.wait_for(SECOND, "paris has stopped", |s| !s.runs_at(PARIS));
-    let refusal = CommandRefusal::Unwilling(id_of(TIEBREAK), TicketRefusal::CheckFailed);
-    assert_eq!(s.finish(TIEBREAK, Command::Move(db(), id_of(TIEBREAK))), Reply::Refused(refusal));
-    s.world.lost = None;
+    [PARIS, LYON, TIEBREAK].into_iter().for_each(|i| set_manual(&mut s, i, Some(Twice::Alarm)));
+    s.finish(TIEBREAK, Command::GrantUnasked(db(), id_of(TIEBREAK)));
+    s.run(SECOND);
+    let reply = s.finish(LYON, Command::Move(db(), id_of(LYON)));
+    assert_eq!(reply, Reply::Refused(CommandRefusal::ClaimedBy(id_of(PARIS))));
+    assert!(s.runs_at(PARIS) && s.runs_at(TIEBREAK));
+}
+
+/// Begins a move to lyon. Paris stops only when `end_stop` is called.
+fn slow_move() -> (Stage, CommandId) {
+    let mut s = three_sites_with_a_check();
+    s.world.plan.faults.stop_max = 3600 * SECOND;
+    let id = s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
+    s.wait_for(SECOND, "paris is stopping", |s| s.state(PARIS) == LocalState::Stopping);
+    (s, id)
+}
+
+fn end_stop(s: &mut Stage) {
+    let token = s.ticket(PARIS).ownership.token();
+    fence_token(s, token);
     s.run(5 * SECOND);
+}
+
+#[test]
+fn a_refused_manual_move_does_not_void_one_under_way() {
+    let (mut s, first) = slow_move();
+    s.world.nodes[TIEBREAK].unready_until = Time::MAX;
+    let refusal = CommandRefusal::Unwilling(id_of(TIEBREAK), TicketRefusal::CheckFailed);
+    s.run(6 * SECOND); // until the check's last result is too old
+    assert_eq!(s.finish(TIEBREAK, Command::Move(db(), id_of(TIEBREAK))), Reply::Refused(refusal));
+    end_stop(&mut s);
     assert!(is_done(&s, first) && s.runs_at(LYON));
+}
+
+#[test]
+fn abandoned_manual_moves_do_not_void_one_under_way() {
+    for to in [LYON, TIEBREAK] {
+        let (mut s, first) = slow_move();
+        s.lose(|from, _, body| from == LYON && matches!(body, Body::Entrusted { .. }));
+        for _ in 0..2 {
+            let later = s.ask(TIEBREAK, Command::Move(db(), id_of(to)));
+            s.run(300 * MS);
+            s.world.time_out(later);
+        }
+        s.world.lost = None;
+        end_stop(&mut s);
+        assert!(is_done(&s, first) && s.runs_at(LYON), "{to}: {:?}", s.answer(first));
+    }
+}
+
+#[test]
+fn a_later_manual_move_overrules_one_under_way() {
+    for to in [LYON, TIEBREAK] {
+        let (mut s, first) = slow_move();
+        let later = s.ask(PARIS, Command::Move(db(), id_of(to)));
+        s.run(500 * MS);
+        end_stop(&mut s);
+        assert!(is_done(&s, later) && s.runs_at(to), "{to}: {:?}", s.answer(later));
+        assert_eq!(s.answer(first), Some(&Reply::Refused(CommandRefusal::Overruled)));
+    }
+}
+
+#[test]
+fn a_revoke_voids_two_manual_moves_under_way() {
+    let (mut s, _) = slow_move();
+    for command in [Command::Move(db(), id_of(TIEBREAK)), Command::Revoke(db())] {
+        s.ask(PARIS, command);
+        s.run(400 * MS);
+    }
+    end_stop(&mut s);
+    assert!(shown(&s, PARIS).is_empty());
+}
+
+#[test]
+fn one_of_two_simultaneous_manual_grants_succeeds() {
+    for step in 0..60 {
+        let mut s = Stage::bootstrapped_with(manual());
+        s.ask(LYON, takes(LYON));
+        s.run(step * MS / 4);
+        s.ask(PARIS, takes(PARIS));
+        s.run(3 * SECOND);
+        assert!(s.runs_at(PARIS) != s.runs_at(LYON), "step {step}");
+    }
 }
 
 /// A rebooted site asks the others first, since the ticket may have been granted elsewhere meanwhile.

@@ -48,7 +48,7 @@ pub(crate) enum Task {
     Offer { from: MemberId, to: MemberId },
     /// The remaining sites must answer too, since the new site will have to ask them.
     Consult { from: MemberId, to: MemberId },
-    /// Reserve a turn at the new site before the old one stops. Any later command voids that turn.
+    /// Reserve a turn at the new site before the old one stops. A later command that goes ahead voids it.
     Reserve { from: MemberId, to: MemberId },
     /// The old site releases the ticket.
     Release { from: MemberId, to: MemberId, turn: RequestId },

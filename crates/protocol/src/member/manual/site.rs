@@ -3,6 +3,8 @@
 
 mod offer;
 
+use core::task::Poll;
+
 use sitegate_mutant::planted;
 use sitegate_types::{Arming, Boot, Deadline, Now, Span};
 
@@ -351,11 +353,19 @@ impl ManualSite<'_> {
             return;
         }
         let current = *local.manual.turn.get_or_insert_with(|| self.cx.request_id());
-        if turn != Some(current) && !planted!(LateErrandDone) {
+        let counts = match turn {
+            Some(turn) if turn != current && errand == Errand::Take => {
+                self.outlasts_offers(ticket, local, turn)
+            }
+            _ => Poll::Ready(turn == Some(current)),
+        };
+        let Poll::Ready(counts) = counts else { return };
+        if !counts && !planted!(LateErrandDone) {
             return self.cx.reply(from, nonce, Body::Turn { id, turn: current });
         }
         if errand != Errand::Offer {
             local.manual.turn = None;
+            local.manual.displaced.clear();
             for (earlier, _) in core::mem::take(&mut local.manual.offers) {
                 self.answer_caller(local, earlier, Reply::Refused(CommandRefusal::Overruled));
             }
@@ -545,7 +555,7 @@ impl ManualSite<'_> {
     }
 
     /// Answers another site's question whether this site holds the ticket. If two sites ask each other, the
-    /// one with the lower id proceeds.
+    /// one that has already claimed it proceeds, or else the one with the lower id.
     pub(crate) fn on_question(
         &mut self,
         from: MemberId,
@@ -555,9 +565,12 @@ impl ManualSite<'_> {
         id: RequestId,
     ) {
         let me = self.cx.me();
-        let yields = matches!(local.manual.stage, ManualStage::Asking { .. })
-            && !claims::is_claimed_here(self.cx, ticket)
-            && from < me;
+        let is_ahead = self.cx.claimants(ticket).any(|(site, _)| site == from);
+        let yields = !claims::is_claimed_here(self.cx, ticket)
+            && match local.manual.stage {
+                ManualStage::Asking { unasked, .. } => from < me || (is_ahead && !unasked),
+                _ => false,
+            };
         if yields {
             self.refuse_callers(local, &CommandRefusal::WentTo(from));
             local.manual.stage = ManualStage::Idle;

@@ -26,6 +26,9 @@ pub(crate) struct Manual {
     pub(crate) offers: Vec<(Requester, Boot)>,
     /// The current turn, which a relayed command must name. It changes with each command.
     pub(crate) turn: Option<RequestId>,
+    /// The turns that offers have ended since the last grant or revoke, each with whether a grant that names
+    /// it has been deferred.
+    pub(crate) displaced: Vec<(RequestId, bool)>,
     /// The last reply, kept in case it was lost and the request is repeated.
     pub(crate) answered: Option<Box<(MemberId, RequestId, Reply)>>,
 }

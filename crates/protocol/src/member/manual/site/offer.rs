@@ -12,10 +12,11 @@ use crate::ids::TicketName;
 use crate::member::leases::readiness;
 use crate::member::leases::ticket::{Local, Readiness};
 use crate::member::manual::state::{ManualStage, Requester};
+use crate::message::RequestId;
 use crate::refusal::TicketRefusal;
 use crate::timer::Soonest;
 
-/// How many offers may wait per ticket.
+/// How many offers may wait per ticket, and how many displaced turns are kept.
 const OFFERS_MAX: usize = 32;
 
 impl ManualSite<'_> {
@@ -35,8 +36,7 @@ impl ManualSite<'_> {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// Answers the offers that can be decided. Only a yes starts a new turn: a refused move must not void one
-    /// that has already stopped the holder.
+    /// Answers the offers that can be decided. Only a yes starts a new turn.
     pub(super) fn answer_offers(
         &mut self,
         now: Now,
@@ -49,9 +49,30 @@ impl ManualSite<'_> {
                 Poll::Pending => local.manual.offers.push((caller, since)),
                 Poll::Ready(Err(why)) => self.answer_caller(local, caller, Reply::Refused(why)),
                 Poll::Ready(Ok(())) => {
-                    local.manual.turn = None;
+                    if let Some(turn) = local.manual.turn.take() {
+                        local.manual.displaced.insert(0, (turn, false));
+                        local.manual.displaced.truncate(OFFERS_MAX);
+                    }
                     self.answer_caller(local, caller, Reply::Done(Done::DesiredState));
                 }
+            }
+        }
+    }
+
+    /// Whether a grant still counts although `turn` has ended. A later move that ended it may never go ahead,
+    /// while the earlier one has stopped the holder. So the later move has until the grant is repeated.
+    pub(super) fn outlasts_offers(
+        &self,
+        ticket: &TicketName,
+        local: &mut Local,
+        turn: RequestId,
+    ) -> Poll<bool> {
+        match local.manual.displaced.iter_mut().find(|(displaced, _)| *displaced == turn) {
+            None => Poll::Ready(false),
+            Some((_, true)) => Poll::Ready(self.cx.claimants(ticket).next().is_none()),
+            Some((_, is_deferred)) => {
+                *is_deferred = true;
+                Poll::Pending
             }
         }
     }
