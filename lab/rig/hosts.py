@@ -234,8 +234,8 @@ class HostsLab:
 
     def expect_ready(self, *variables: str) -> None:
         """Both sites are ready for a command. `variables`, as NAME=VALUE, can select an instance."""
-        for host in (self.nodes(site)[0] for site in ("paris", "lyon")):
-            until(f"{host.name} is ready", lambda host=host: is_ready(host.status(*variables)), PATIENCE_S)
+        for site in ("paris", "lyon"):
+            until(f"{site} is ready", lambda site=site: any(is_ready(node.status(*variables)) for node in self.nodes(site)), PATIENCE_S)
 
     def expect_well(self) -> None:
         for site in ("paris", "lyon"):
