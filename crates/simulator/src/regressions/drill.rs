@@ -1,6 +1,8 @@
 //! A drill is a real failover, and never leaves the service down.
 
-use sitegate_protocol::{Body, Event, FenceEvent, LocalState, Note};
+use std::sync::Arc;
+
+use sitegate_protocol::{Body, Event, FenceEvent, LocalState, Note, Span};
 
 use crate::clock::{MS, SECOND};
 use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, plan};
@@ -82,4 +84,17 @@ fn a_service_that_runs_after_its_receipt_is_neither_released_nor_taken_over() {
     assert!(s.ownership(LYON).held().is_some_and(|tenancy| tenancy.token == token));
     s.world.deliver(PARIS, Event::Fence(FenceEvent::Stray(db(), false)));
     s.wait_for(5 * SECOND, "paris takes it back", |s| s.runs_at(PARIS));
+}
+
+/// Checks I7. The round chooses a new ballot, whose support the drill then gives up.
+#[test]
+fn a_drill_that_begins_during_a_renewal_stops_the_holder() {
+    let mut s = Stage::held();
+    let mut settings = s.world.nodes[PARIS].settings.clone();
+    settings.tickets.values_mut().for_each(|it| Arc::make_mut(it).acquire_after = Span::from_secs(3));
+    s.world.reload_with(PARIS, settings);
+    s.wait_for(SECOND, "paris proposes the new terms", |s| s.round(PARIS).is_some_and(|it| it.accepting));
+    s.drill(true);
+    s.wait_for(15 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+    assert!(!s.runs_at(PARIS));
 }

@@ -166,3 +166,27 @@ fn a_holder_that_was_suspended_still_wins_a_member_that_does_not_support_it() {
     s.wait_for(8 * SECOND, "tiebreak accepts the lease", |s| s.ownership(TIEBREAK).held().is_some());
     assert!(!is_lost(&s));
 }
+
+/// An ack extends the lease during the commit that the start waits for, past the deadline of the arming.
+#[test]
+fn a_holder_with_a_slow_disk_starts_its_service() {
+    let commit = |s: &mut Stage, site, takes| {
+        s.slow_disk(PARIS, takes);
+        s.ask(PARIS, Command::Standby(id_of(site), sitegate_protocol::StandbyMode::Online));
+    };
+    // With some of these offsets, the arming's confirmation shares its turn with the last command.
+    for offset in 0..15 {
+        let mut s = Stage::bootstrapped();
+        s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
+        s.wait_for(SECOND, "paris proposes its lease", |s| s.round(PARIS).is_some_and(|it| it.accepting));
+        commit(&mut s, LYON, 1500 * MS);
+        s.wait_for(2 * SECOND, "paris arms", |s| s.state(PARIS) == LocalState::Arming);
+        s.run(MS + MS / 5);
+        s.slow_disk(PARIS, 2 * MS);
+        s.ask(PARIS, Command::Resume(db()));
+        s.run(offset * MS / 5);
+        commit(&mut s, PARIS, 4 * SECOND);
+        s.run(20 * SECOND);
+        assert!(s.holder().is_some_and(|i| s.runs_at(i)), "offset {offset}");
+    }
+}

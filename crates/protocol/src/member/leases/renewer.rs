@@ -238,7 +238,8 @@ impl Renewer<'_> {
         for tickets in listed.chunks(LIST_PAGE) {
             mirror.change(tickets.iter().map(|(ticket, _)| (ticket.clone(), None)), false);
         }
-        mirror.take_changed();
+        let changed = mirror.take_changed();
+        self.support_changed(&changed);
         for tickets in listed.chunks(LIST_PAGE) {
             self.cx.send(id, Body::Forgo { tickets: tickets.to_vec() });
         }

@@ -184,7 +184,6 @@ impl Tenure {
         self.votes = Some(Box::new(votes));
         self.unsupported = None;
         self.interrupted = false;
-        self.is_forgone = false;
     }
 
     /// Notes that a renewal round has failed.

@@ -210,7 +210,7 @@ impl ManualSite<'_> {
                 let Arming { token, deadline, .. } = *armed;
                 self.cx.note(Note::Held(ticket.clone(), token, deadline));
                 if matches!(event, FenceEvent::Armed(..)) {
-                    self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                    self.cx.order(Order::Start(ticket.clone(), token), None);
                 }
                 local.manual.stage = ManualStage::Held(token);
                 self.answer_callers(local, &Reply::Done(Done::Held(self.cx.me(), token)));

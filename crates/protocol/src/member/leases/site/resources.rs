@@ -63,6 +63,8 @@ impl Site<'_> {
                     let configured = self.cx.settings.tickets.get(ticket).map(|ticket| ticket.expire);
                     deadlines::leave_cohort(self.cx, ticket, tenure);
                     tenure.renewed(terms.clone(), ballot, votes, configured, now);
+                    // A drill may have begun during the round.
+                    tenure.is_forgone = local.drill.is_some();
                 }
                 state
             }
@@ -135,8 +137,8 @@ impl Site<'_> {
     pub(super) fn start(&mut self, ticket: &TicketName, tenure: &mut Tenure) {
         tenure.progress = Progress::Starting;
         tenure.has_stopped = false;
-        let deadline = self.cx.cohorts.countdown(tenure).deadline();
-        self.cx.order(Order::Start(ticket.clone(), tenure.terms.token), Some(deadline));
+        // Acks may extend the lease during the commit, so only the fence daemon knows whether this is too late.
+        self.cx.order(Order::Start(ticket.clone(), tenure.terms.token), None);
     }
 
     pub(crate) fn on_started(
