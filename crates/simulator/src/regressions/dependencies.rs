@@ -219,3 +219,15 @@ fn the_best_site_takes_over_whenever_the_needed_ticket_starts_and_wherever() {
         assert!(runs(&s, LYON, &app()), "db went to {db_goes_to} in round {later}");
     }
 }
+
+/// The restart of the arbitrator voids its acks, so the leader has no majority for a later deadline.
+#[test]
+fn a_follower_starts_within_the_deadline_of_a_leader_that_awaits_acks() {
+    let mut s = Stage::starting_promptly(formation(with_db()));
+    s.world.power_off(LYON);
+    s.grant();
+    s.lose(|_, _, body| matches!(body, Body::Ack { .. } | Body::Listing { .. }));
+    s.restart_member(TIEBREAK);
+    s.ask(PARIS, Command::Grant(app(), id_of(PARIS)));
+    s.wait_for(SECOND, "app runs", |s| runs(s, PARIS, &app()));
+}

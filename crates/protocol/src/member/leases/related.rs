@@ -142,7 +142,9 @@ pub(crate) fn within_leaders(
     let mut leaders = cx.settings.dependencies.leaders(ticket).filter(|_| !planted!(FollowerOutlivesLeader));
     leaders.try_fold(deadline, |deadline, leader| {
         let tenure = tenure_of(leader)?;
-        let end = deadlines::lease_end(cx, leader, tenure)?;
+        // Until a majority's next acks arrive, the leader has only the deadline that it was last given.
+        let end = deadlines::lease_end(cx, leader, tenure)
+            .unwrap_or_else(|| cx.cohorts.countdown(tenure).ordered());
         // After a reload, the leader's lease may still have a shorter `acquire-after` than the follower
         // needs.
         let own = cx.settings.takeover_terms(ticket, tenure_of(ticket).map(|own| &own.terms));
