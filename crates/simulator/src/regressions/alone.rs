@@ -234,3 +234,20 @@ fn a_lone_holder_keeps_its_ticket_if_it_needs_a_quorum_when_it_reconnects() {
         s.world.reload_with(PARIS, Settings { tickets, ..s.world.nodes[PARIS].settings.clone() });
     });
 }
+
+/// Its heartbeats would keep the others from every ticket that it has lost.
+#[test]
+fn a_lone_holder_without_answers_suspends_heartbeats_after_its_peers_restart() {
+    let mut s = Stage::running_at(PARIS, run_if_alone());
+    s.finish(TIEBREAK, Command::Pause(db()));
+    s.expect_takeover(Takeover::Confirmed);
+    s.run(3 * SECOND);
+    s.lose(|_, to, body| {
+        to == PARIS && matches!(body, Body::Ack { .. } | Body::Pong { .. } | Body::Listing { .. })
+    });
+    s.restart_member(LYON);
+    s.restart_member(TIEBREAK);
+    s.ask(TIEBREAK, Command::Inspect(db()));
+    s.run(10 * SECOND);
+    assert!(s.runs_at(PARIS) && s.process(PARIS).member().view().suspension.is_some());
+}

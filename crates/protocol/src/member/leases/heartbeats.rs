@@ -182,6 +182,8 @@ impl Heartbeats {
         }
         let unheard = match majority_answered(cx) {
             Some(at) => now.since_at_most(at) > smallest.divided(2),
+            // Peers' restarts void their answers, and such a lease never runs out.
+            None if any_renews_itself(cx, tickets) => now.since_at_most(self.started) > smallest.divided(2),
             None => loose(tickets).any(|tenure| now.since_at_most(tenure.since) > smallest.divided(2)),
         };
         unheard.then_some(Suspension::Unheard)
