@@ -273,3 +273,25 @@ fn the_fourth_site_in_the_order_takes_over() {
     s.world.power_off(PARIS);
     s.wait_for(9 * SECOND, "the last site takes over", |s| s.token(4).is_some());
 }
+
+/// Nice has asked for the ticket with the best rank, but the holder has since taken a higher ballot.
+#[test]
+fn an_outbid_candidate_does_not_delay_a_later_failover() {
+    let [usual, delayed] = [false, true].map(|is_parked| {
+        let nice = TIEBREAK;
+        let mut plan = five();
+        plan.members[nice].role = Role::Site;
+        plan.settings.members.insert(id_of(nice), Role::Site);
+        let mut s = Stage::held_with(plan);
+        if is_parked {
+            let ballot = sitegate_protocol::Ballot::of(Token(s.ownership(PARIS).token().0 + 2));
+            let prepare = Body::Prepare { key: sitegate_protocol::Key::Ownership(db()), ballot, rank: 0 };
+            s.world.arrive(LYON, nice, s.frame_of(nice, LYON, prepare));
+        }
+        s.restart_member(PARIS);
+        s.run(3 * SECOND);
+        s.world.power_off(PARIS);
+        s.wait_for(15 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON))
+    });
+    assert!(delayed < usual + 20 * MS, "{usual} and {delayed}");
+}

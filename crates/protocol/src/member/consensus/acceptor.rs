@@ -309,10 +309,13 @@ impl Acceptor {
         taken
     }
 
-    /// Whether a candidate with a better rank than `rank` is parked.
+    /// Whether a candidate with a better rank than `rank` is parked, with a ballot that can still be promised.
     pub(crate) fn has_better(&self, cx: &Context, ticket: &TicketName, rank: u8) -> bool {
-        let better =
-            |(id, parked): (&MemberId, &Parked)| parked.rank < rank && cx.peers.is_current(*id, parked.nonce);
+        let better = |(id, parked): (&MemberId, &Parked)| {
+            parked.rank < rank
+                && cx.peers.is_current(*id, parked.nonce)
+                && parked.ballot > cx.memory.promised(&Key::Ownership(ticket.clone()))
+        };
         self.parked.get(ticket).is_some_and(|parked| parked.iter().any(better))
     }
 
