@@ -112,7 +112,10 @@ impl Commands {
         room::check(cx, &command)?;
         let seen = Ownership::NEVER;
         let wrote = None;
-        let follows_relay = matches!(&command, Command::Revoke(ticket) if cx.settings.is_manual(ticket));
+        let follows_relay = match &command {
+            Command::Revoke(ticket) if cx.settings.is_manual(ticket) => Some(cx.ownership(ticket).token()),
+            _ => None,
+        };
         let replaced = matches!(command, Command::Configure(_)).then(|| cx.revision().cloned()).flatten();
         let judged = match &command {
             Command::Move(ticket, _) => {
@@ -624,7 +627,12 @@ impl Commands {
         let done = match pending.command {
             // Every site has given the manual ticket up; this only withdraws a grant from before it was
             // manual.
-            Command::Revoke(ref ticket) if pending.follows_relay => {
+            Command::Revoke(ref ticket) if let Some(last) = pending.follows_relay => {
+                // A site whose file no longer has `manual` may have acted on that grant meanwhile.
+                let is_new = |it: &Ownership| it.held().is_some_and(|lease| lease.token > last);
+                if is_new(&pending.seen) || is_new(cx.ownership(ticket)) {
+                    return self.answer(cx, id, Reply::Refused(CommandRefusal::Overruled));
+                }
                 Some(Done::Free(Ownership::released(cx.ownership(ticket).token())))
             }
             Command::Revoke(_) | Command::Pause(_) if planted!(RevokeConfirmedByRead) => {

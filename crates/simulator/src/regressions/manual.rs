@@ -495,3 +495,21 @@ fn a_stop_that_was_killed_does_not_stop_the_next_tenure() {
     s.world.on_fencing(PARIS, generation, Fencing::Stop(RunId(0), db()));
     assert!(s.runs_at(PARIS));
 }
+
+/// The others' files no longer have `manual`, so an earlier grant counts until the revoke has withdrawn it.
+#[test]
+fn a_manual_revoke_does_not_report_a_new_lease_as_free() {
+    let mut s = Stage::bootstrapped_with(manual());
+    [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, None));
+    s.finish(PARIS, takes(PARIS));
+    [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, Some(Twice::Fence)));
+    s.run(8 * SECOND);
+    s.lose(|from, _, body| from == TIEBREAK && matches!(body, Body::Prepare { .. }));
+    let revoked = s.ask(TIEBREAK, Command::Revoke(db()));
+    s.run(100 * MS);
+    [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, None));
+    s.wait_for(2 * SECOND, "the grant counts again", |s| s.runs_at(PARIS));
+    s.world.lost = None;
+    s.run(5 * SECOND);
+    assert_eq!(s.answer(revoked), Some(&Reply::Refused(CommandRefusal::Overruled)));
+}
