@@ -88,6 +88,8 @@ struct Seen {
     process: u64,
     /// Whether the machine's clocks have changed their rates, so that its leases end at other true times.
     clocks_changed: bool,
+    /// The members before the current event.
+    members: Option<std::sync::Arc<sitegate_protocol::Membership>>,
     /// Tickets that are fenced to be given up.
     fencing: BTreeSet<usize>,
     /// The process's newest bases at the last check.

@@ -24,6 +24,7 @@ impl World {
             let rest = places.iter().flatten().filter(|t| tickets.binary_search(t).is_err());
             self.look_at_cohort(i, rest.copied(), &superseded);
         }
+        self.checks.seen[i].members = self.members_at(i);
     }
 
     fn look_at(&mut self, i: usize, t: usize, superseded: &Superseded) {

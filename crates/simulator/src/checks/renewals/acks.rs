@@ -3,10 +3,11 @@
 //! acks. It reads the registers of the answering member when the answer leaves.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use sitegate_protocol::{
-    Ballot, Body, Deadline, Header, LeaseView, MemberStatus, Now, Ownership, Record, Register, Span,
-    Takeover, TicketName, WithoutQuorum, majority,
+    Ballot, Body, Deadline, Header, LeaseView, MemberStatus, Membership, Now, Ownership, Record, Register,
+    Span, Takeover, TicketName, WithoutQuorum, majority,
 };
 
 use super::bases::{Base, Support};
@@ -157,7 +158,7 @@ impl World {
         let previous = before.map_or(in_force, |b| b.in_force[usize::from(b.in_force[0] == in_force)]);
         // A sole voter chooses and counts its lease in one step, before its vote is durable; it acts only
         // afterwards.
-        let is_alone = self.voters_at(i) == 1;
+        let is_alone = self.voters_of(self.members_at(i).as_deref()) == 1;
         if before.is_none_or(|b| b.in_force[0] != in_force) && !is_alone {
             self.check_chosen(i, &self.checks.places.ownership(t), lease.ballot, "renews");
         }
@@ -208,9 +209,14 @@ impl World {
                 .all(|tenancy| tenancy.takeover == Takeover::Confirmed && !tenancy.has_deadline)
     }
 
-    /// How many voters there are in the epoch of `i`.
-    fn voters_at(&self, i: usize) -> usize {
-        let membership = self.nodes[i].process.as_ref().and_then(|process| process.member().membership());
+    /// The members in the epoch of `i`; `None` if they have never changed.
+    pub(crate) fn members_at(&self, i: usize) -> Option<Arc<Membership>> {
+        let members = self.nodes[i].process.as_ref()?.member().membership()?;
+        let known = self.checks.seen[i].members.clone().filter(|known| **known == *members);
+        known.or_else(|| Some(Arc::new(members.clone())))
+    }
+
+    fn voters_of(&self, membership: Option<&Membership>) -> usize {
         membership.map_or(self.nodes.len(), |all| all.with_status(MemberStatus::Voter).count())
     }
 
@@ -224,14 +230,19 @@ impl World {
         before: Option<Deadline>,
         in_force: [(Ballot, Span); 2],
     ) {
-        let majority = majority(self.voters_at(i));
+        // One frame can complete a lease by the old voters, and then begin a new epoch.
+        let epochs = [self.members_at(i), self.checks.seen[i].members.clone()];
         let is_over = deadline.has_passed(self.checks.renewals.now(i));
-        let is_allowed = |terms| {
-            let ends = self.ends(i, t, terms).map(|end| before.map_or(end, |before| end.later(before)));
+        let mut is_allowed = |terms, members| {
+            let majority = majority(self.voters_of(members));
+            let ends =
+                self.ends(i, t, terms, members).map(|end| before.map_or(end, |before| end.later(before)));
             ends.filter(|end| deadline.no_later_than(*end)).nth(majority - 1).is_some()
         };
-        if !is_over && !in_force.into_iter().any(is_allowed) {
-            let ends = in_force.map(|terms| self.ends(i, t, terms).collect::<Vec<_>>());
+        if !is_over
+            && !epochs.iter().any(|it| in_force.into_iter().any(|terms| is_allowed(terms, it.as_deref())))
+        {
+            let ends = in_force.map(|terms| self.ends(i, t, terms, epochs[0].as_deref()).collect::<Vec<_>>());
             let what = format!(
                 "{:?} counts on {} until {deadline:?}; what was answered for it at {in_force:?} allows {ends:?}",
                 self.nodes[i].id,
@@ -247,6 +258,7 @@ impl World {
         i: usize,
         t: usize,
         (ballot, expire): (Ballot, Span),
+        members: Option<&Membership>,
     ) -> impl Iterator<Item = Deadline> {
         let process = self.nodes[i].process.as_ref();
         let span = self.plan.settings.timing.drift.at_most(expire);
@@ -254,8 +266,7 @@ impl World {
             move |(answers, node)| {
                 // The answers of an acceptor's earlier incarnation do not count once a later one is known.
                 let member = process?.member();
-                let votes =
-                    member.membership().is_none_or(|all| all.status(node.id) == Some(MemberStatus::Voter));
+                let votes = members.is_none_or(|all| all.status(node.id) == Some(MemberStatus::Voter));
                 let life = member.life_of(node.id).filter(|_| votes)?;
                 Some(Deadline::after(answers.find(t, life.nonce, ballot)?.base, span))
             },
