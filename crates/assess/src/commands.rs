@@ -145,7 +145,7 @@ impl Facts<'_> {
     ) -> Result<(), Objection> {
         let state = self.state(site, ticket);
         // A site answers once it has stopped the ticket, which takes a receipt.
-        let is_stuck = matches!(self.release_by(ticket, site), Some(Err(_)));
+        let is_stuck = state.has_stuck_fence || matches!(self.release_by(ticket, site), Some(Err(_)));
         if state.is_unreachable || state.lacks_vote || state.cannot_commit || is_stuck {
             return Err(CommandRefusal::Unreachable(site).into());
         }
@@ -158,12 +158,13 @@ impl Facts<'_> {
                 || (matches!(self.settle(needed), Outcome::Runs(_)) && !is_starting(needed))
         };
         let hindrance = self.hindrance(ticket, site, Occasion::Held);
+        let depends = || !self.settings.dependencies.needs(ticket).after.iter().all(has_started);
         let refusal = match hindrance.filter(|why| why.is_firm() || !self.is_forced) {
             Some(why @ (Hindrance::NotReady | Hindrance::WasReset)) => return Err(hindered(site, why)),
+            // A site runs its check last.
+            Some(Hindrance::CheckFailed) if !state.is_unready && depends() => TicketRefusal::Dependency,
             Some(why) => why.refusal(),
-            None if !self.settings.dependencies.needs(ticket).after.iter().all(has_started) => {
-                TicketRefusal::Dependency
-            }
+            None if depends() => TicketRefusal::Dependency,
             None => return Ok(()),
         };
         Err(CommandRefusal::Unwilling(site, refusal).into())

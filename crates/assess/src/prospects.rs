@@ -178,13 +178,15 @@ impl Participant {
     /// The member's state for one ticket.
     pub(crate) fn state_for(&self, ticket: &TicketName) -> SiteState {
         let refusal = self.refusals.get(ticket);
+        let plan_fault = self.readiness.plan_faults.get(ticket).copied();
         SiteState {
+            has_stuck_fence: refusal == Some(&STILL_FENCING) && plan_fault.is_some(),
             lacks_plan: refusal == Some(&TicketRefusal::NotConfigured),
             fails_check: refusal == Some(&TicketRefusal::CheckFailed),
             is_unready: self.state.is_unready || self.readiness.unready.get(ticket).is_some(),
             was_reset: self.readiness.resets.get(ticket).is_some(),
             has_failed_start: self.failed_starts.contains(ticket),
-            plan_fault: self.readiness.plan_faults.get(ticket).copied(),
+            plan_fault,
             ..self.state
         }
     }

@@ -17,6 +17,7 @@ fn hindered(why: &Hindrance) -> String {
         Hindrance::NotVoting => "does not vote",
         Hindrance::Disk => "cannot write to its state-dir",
         Hindrance::Departed => "has handed its tickets over (`sitegate site leave`, or a shutdown)",
+        Hindrance::StuckFence => "cannot finish fencing the ticket",
         Hindrance::NoFence => "has no working fence daemon",
         Hindrance::NotConfigured => "has no usable fence plan for the ticket",
         Hindrance::WasReset => {

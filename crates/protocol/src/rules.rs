@@ -66,6 +66,8 @@ pub struct SiteState {
     pub splits_group: bool,
     /// A failed stop of the ticket has reset the site's host, and no fence test has passed there since.
     pub was_reset: bool,
+    /// The site is fencing an earlier lease of the ticket, and its plan cannot finish.
+    pub has_stuck_fence: bool,
     /// The site's `before-acquire` check fails.
     pub fails_check: bool,
     /// Why the site's fence plan would give no valid receipt.
@@ -96,6 +98,8 @@ pub enum Hindrance {
     NoFence,
     /// A failed stop of the ticket has reset the site's host.
     WasReset,
+    /// The site cannot finish fencing an earlier lease, and answers nothing about the ticket.
+    StuckFence,
     /// The formation or the fence daemon does not know the ticket.
     NotConfigured,
     /// The site does not meet this prerequisite, which tests this attribute.
@@ -153,7 +157,7 @@ impl Hindrance {
                 TicketRefusal::NotConfigured
             }
             Self::Standby | Self::Membership | Self::Departed => TicketRefusal::Standby,
-            Self::Unreachable | Self::NotVoting | Self::Disk => TicketRefusal::NotVoting,
+            Self::Unreachable | Self::NotVoting | Self::Disk | Self::StuckFence => TicketRefusal::NotVoting,
             Self::NoFence => TicketRefusal::NoFence,
             Self::Unmet(..) => TicketRefusal::Unmet,
             _ => TicketRefusal::CheckFailed,
@@ -176,7 +180,7 @@ impl Hindrance {
             Self::NotASite => CommandRefusal::NotASite(site),
             Self::Excluded => CommandRefusal::Excluded(site),
             Self::Standby | Self::Membership => CommandRefusal::OnStandby(site),
-            Self::Unreachable => CommandRefusal::Unreachable(site),
+            Self::Unreachable | Self::StuckFence => CommandRefusal::Unreachable(site),
             Self::Unmet(prerequisite, attribute) => CommandRefusal::Unmet(site, prerequisite, attribute),
             other => CommandRefusal::Unwilling(site, other.refusal()),
         }
@@ -218,6 +222,7 @@ impl<'r> Rules<'r> {
         when(self.settings().excludes(ticket, site), Hindrance::Excluded)
             .or_else(|| self.site_hindrance(site, SiteState { is_unready: false, ..state }))
             .or_else(|| when(state.was_reset, Hindrance::WasReset))
+            .or_else(|| when(state.has_stuck_fence, Hindrance::StuckFence))
             .or_else(|| when(state.lacks_plan, Hindrance::NotConfigured))
             .or_else(|| self.unmet(ticket, site, occasion))
             .or_else(|| when(state.fails_check, Hindrance::CheckFailed))

@@ -24,7 +24,7 @@ const LOOK: Time = 50 * MS;
 
 /// A change whose result is predicted.
 #[derive(Clone, Debug)]
-enum Trial {
+pub(crate) enum Trial {
     Nothing,
     Lose(usize),
     Command(Command),
@@ -159,7 +159,7 @@ impl World {
         }
     }
 
-    fn compare_with_prediction(&mut self, trial: &Trial) {
+    pub(crate) fn compare_with_prediction(&mut self, trial: &Trial) {
         let via = self.draw_live();
         let Some((prospects, snapshot)) = self.observe(via).filter(|_| !self.checks.is_violated()) else {
             return;
@@ -329,9 +329,8 @@ impl World {
                 ("P1", took <= *within)
             }
             (Outcome::Starts(_), Some(_)) => {
-                let terms = &self.plan.settings.tickets[ticket];
                 let is_failover = matches!(trial, Trial::Lose(_));
-                if !is_failover || !self.do_ranks_decide(terms.expire, terms.acquire_after) {
+                if !is_failover || self.may_be_outrun(ticket) {
                     return false;
                 }
                 ("P1", false)
@@ -350,6 +349,12 @@ impl World {
             self.checks.violate(invariant, self.time, what);
         }
         holds
+    }
+
+    /// Whether a worse candidate may win when the lease of `ticket` expires.
+    fn may_be_outrun(&self, ticket: &TicketName) -> bool {
+        let terms = &self.plan.settings.tickets[ticket];
+        !self.do_ranks_decide(terms.expire, terms.acquire_after)
     }
 
     /// Whether site `i` is giving `ticket` up, but keeps the lease because its plan or a follower's fails.
@@ -378,6 +383,9 @@ impl World {
         let is_done = matches!(reply, Some(Reply::Done(Done::Held(..))));
         let agrees = match (dry_run, reply) {
             (Ok(Route::Attestation(_)), _) => reply == Some(&Reply::Recorded),
+            (Ok(Route::Unproven(_)), Some(Reply::Refused(CommandRefusal::WentTo(_)))) => {
+                command.ticket().is_some_and(|ticket| self.may_be_outrun(ticket))
+            }
             (Ok(_), _) => is_done,
             (Err(Objection::Refused(predicted)), Some(Reply::Refused(real)))
                 if matches!(command, Command::Move(..)) =>

@@ -11,6 +11,7 @@ mod dependencies;
 mod desired_states;
 mod downtime;
 mod drill;
+mod dry_runs;
 mod epochs;
 mod fence_link;
 mod groups;
