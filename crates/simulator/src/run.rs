@@ -182,6 +182,7 @@ impl World {
         self.wait(3 * lease);
         self.expect_quiet(commits, frames, since);
         self.expect_unchanged(&before, "in the calm");
+        self.expect_started(&before);
         if self.rng.percent(10) {
             self.change_timers();
             self.expect_unchanged(&before, "when timers were reloaded");

@@ -215,6 +215,19 @@ impl World {
         tenures
     }
 
+    /// Expects that no start is pending under these leases, unless it may wait for another ticket.
+    pub(crate) fn expect_started(&mut self, tenures: &Tenures) {
+        for (ticket, _) in tenures.iter().filter(|(_, token)| token.is_some()) {
+            let local = self
+                .holder(ticket)
+                .and_then(|(i, _)| self.nodes[i].process.as_ref()?.member().ticket_view(ticket).local);
+            if local.is_some_and(|it| it.starting) && self.plan.settings.dependencies.needs(ticket).is_empty()
+            {
+                self.checks.violate("L1", self.time, format!("{ticket} is held, but has not started"));
+            }
+        }
+    }
+
     // L2.
 
     /// Expects that no lease has changed.
