@@ -21,6 +21,8 @@ pub struct Facts<'f> {
     read: Option<(&'f TicketName, &'f Ticket)>,
     /// The checks that have just failed. If this is set, all others count as passed.
     failed_checks: Option<BTreeSet<(MemberId, TicketName)>>,
+    /// For each ticket, a site that counts as having finished its fence.
+    pub(crate) fenced: BTreeMap<TicketName, MemberId>,
     /// Whether a command may give a ticket to a site that is not ready.
     pub(crate) is_forced: bool,
     /// The desired states that commands would write.
@@ -60,6 +62,7 @@ impl<'f> Facts<'f> {
             standby: None,
             read: None,
             failed_checks: None,
+            fenced: BTreeMap::new(),
             is_forced: false,
             intents: BTreeMap::new(),
             claims: BTreeMap::new(),
@@ -137,7 +140,8 @@ impl<'f> Facts<'f> {
         let in_force = &self.prospects.settings;
         let is_reported = in_force.tickets.contains_key(ticket) && !in_force.excludes(ticket, site);
         let state = if is_reported { member.state_for(ticket) } else { member.state };
-        let state = state.with_attributes(self.attributes_at(ticket, site));
+        let mut state = state.with_attributes(self.attributes_at(ticket, site));
+        state.has_stuck_fence &= self.fenced.get(ticket) != Some(&site);
         match &self.failed_checks {
             Some(failed) => SiteState { fails_check: failed.contains(&(site, ticket.clone())), ..state },
             None => state,

@@ -12,9 +12,9 @@ use sitegate_api::{
 use sitegate_assess::{PeerReport, Snapshot};
 use sitegate_protocol::{
     Asked, Attribute, Attributes, Author, CheckState, Claim, Command, CommandRefusal, Comparison, Conditions,
-    Date, Dependencies, GuardView, Intent, LocalState, LocalView, MemberId, Needs, Nonce, Ownership,
-    Prerequisite, Settings, Span, StandingView, Suspension, Takeover, Takeovers, Tenancy, TicketName,
-    TicketView, Token, Twice, Wanted,
+    Date, Dependencies, GuardView, Intent, LocalState, LocalView, MemberId, Needs, NoReceipt, Nonce,
+    Ownership, Prerequisite, Review, Reviews, Settings, Span, StandingView, Suspension, Takeover, Takeovers,
+    Tenancy, TicketName, TicketView, Token, Twice, Wanted,
 };
 
 use super::{Host, Inputs, Monitor, Sighting};
@@ -699,6 +699,27 @@ fn a_site_that_fences_a_former_lease_is_unsettled() {
         assert_eq!(outlook.facts(snapshot).why_silent(&db(), id(LYON)).as_deref(), cause);
         assert!(outlook.facts(snapshot).give(&command, |_| false).is_ok(), "the move's stops are checked");
     }
+}
+
+#[test]
+fn a_move_to_a_site_with_a_stuck_fence_has_its_stops_checked() {
+    let mut world = World::new();
+    world.nodes[LYON].change_local(|local| local.state = LocalState::Fencing);
+    let review = Review { no_receipt: Some(NoReceipt::Nodes), ..Review::default() };
+    for site in [PARIS, LYON] {
+        let tickets = [(db(), review)].into_iter().collect();
+        world.nodes[site].snapshot.view.reviews = Reviews { tickets, ..Reviews::default() }.into();
+    }
+    world.after(5);
+    let Node { monitor, snapshot, .. } = &world.nodes[TIEBREAK];
+    let outlook = monitor.outlook().unwrap();
+    let command = Command::Move(db(), id(LYON));
+    let before = outlook.facts(snapshot);
+    let mut after = before.clone();
+    assert_eq!(after.give(&command, |_| false), Err(CommandRefusal::Unreachable(id(LYON)).into()));
+    after.give_once_answered(&command).unwrap();
+    let stops = before.stops(&after, [db()].iter());
+    assert!(matches!(&stops[..], [stop] if !stop.is_safe()), "{stops:?}");
 }
 
 #[test]

@@ -108,7 +108,7 @@ async fn of_move(
     let mut after = before.clone().with(Change::Forced(is_forced));
     let mut moved = BTreeSet::new();
     for command in moves {
-        match after.give(command, |_| false) {
+        match after.give_once_answered(command) {
             Ok(_) => moved.extend(command.ticket()),
             Err(Objection::Blocked(why @ Obstacle::Hindered(_))) if moves.len() == 1 => return Err(why),
             Err(_) => {}
