@@ -204,7 +204,7 @@ impl RefusedCommand<'_> {
                 format!("{site} does not hold {ticket}; `sitegate revoke {ticket}` revokes it at every site")
             }
             Command::Revoke(_) | Command::Forget(_) => format!(
-                "{holder} holds {ticket} as a manual ticket: revoke it there; `sitegate config apply` gives all members the same formation.toml"
+                "{holder} holds {ticket} as a manual ticket: revoke it there; if it is not manual here, `sitegate config apply` gives all members the same formation.toml"
             ),
             _ => format!(
                 "revoke it first: `sitegate revoke {ticket}`; if {holder} is dead, `--force` takes the ticket without asking"

@@ -112,10 +112,6 @@ impl Commands {
         room::check(cx, &command)?;
         let seen = Ownership::NEVER;
         let wrote = None;
-        let follows_relay = match &command {
-            Command::Revoke(ticket) if cx.settings.is_manual(ticket) => Some(cx.ownership(ticket).token()),
-            _ => None,
-        };
         let replaced = matches!(command, Command::Configure(_)).then(|| cx.revision().cloned()).flatten();
         let judged = match &command {
             Command::Move(ticket, _) => {
@@ -135,7 +131,6 @@ impl Commands {
             given: now,
             vouched,
             readmission,
-            follows_relay,
             attempted: None,
             outcome: None,
         };
@@ -589,6 +584,13 @@ impl Commands {
         Some(Value::Membership(Arc::new(next)))
     }
 
+    /// Removes and returns command `id` if it revokes a manual ticket, which no ownership round can confirm.
+    pub(super) fn take_manual_revoke(&mut self, cx: &Context, id: CommandId) -> Option<(TicketName, Caller)> {
+        let Command::Revoke(ticket) = &self.pending.get(&id)?.command else { return None };
+        let ticket = cx.settings.is_manual(ticket).then(|| ticket.clone())?;
+        Some((ticket, self.pending.remove(&id)?.caller))
+    }
+
     /// Advances a command after its value is chosen. Most commands then wait for the value to take effect.
     pub(super) fn written(&mut self, cx: &mut Context, now: Now, id: CommandId, key: &Key, value: &Value) {
         if let Some(Pending { readmission: Some(readmission), .. }) = self.pending.get(&id)
@@ -625,16 +627,6 @@ impl Commands {
             _ => Vec::new(),
         };
         let done = match pending.command {
-            // Every site has given the manual ticket up; this only withdraws a grant from before it was
-            // manual.
-            Command::Revoke(ref ticket) if let Some(last) = pending.follows_relay => {
-                // A site whose file no longer has `manual` may have acted on that grant meanwhile.
-                let is_new = |it: &Ownership| it.held().is_some_and(|lease| lease.token > last);
-                if is_new(&pending.seen) || is_new(cx.ownership(ticket)) {
-                    return self.answer(cx, id, Reply::Refused(CommandRefusal::Overruled));
-                }
-                Some(Done::Free(Ownership::released(cx.ownership(ticket).token())))
-            }
             Command::Revoke(_) | Command::Pause(_) if planted!(RevokeConfirmedByRead) => {
                 Some(Done::Free(pending.seen.clone()))
             }

@@ -496,14 +496,20 @@ fn a_stop_that_was_killed_does_not_stop_the_next_tenure() {
     assert!(s.runs_at(PARIS));
 }
 
-/// The others' files no longer have `manual`, so an earlier grant counts until the revoke has withdrawn it.
-#[test]
-fn a_manual_revoke_does_not_report_a_new_lease_as_free() {
+/// A manual ticket that runs nowhere, and has a grant from before it was manual.
+fn with_earlier_grant() -> Stage {
     let mut s = Stage::bootstrapped_with(manual());
     [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, None));
     s.finish(PARIS, takes(PARIS));
     [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, Some(Twice::Fence)));
     s.run(8 * SECOND);
+    s
+}
+
+/// The sites' files no longer have `manual`, so an earlier grant counts until the revoke has withdrawn it.
+#[test]
+fn a_manual_revoke_does_not_report_a_new_lease_as_free() {
+    let mut s = with_earlier_grant();
     s.lose(|from, _, body| from == TIEBREAK && matches!(body, Body::Prepare { .. }));
     let revoked = s.ask(TIEBREAK, Command::Revoke(db()));
     s.run(100 * MS);
@@ -511,5 +517,32 @@ fn a_manual_revoke_does_not_report_a_new_lease_as_free() {
     s.wait_for(2 * SECOND, "the grant counts again", |s| s.runs_at(PARIS));
     s.world.lost = None;
     s.run(5 * SECOND);
-    assert_eq!(s.answer(revoked), Some(&Reply::Refused(CommandRefusal::Overruled)));
+    assert_eq!(s.answer(revoked), Some(&Reply::Refused(CommandRefusal::NotManual)));
+}
+
+#[test]
+fn a_manual_revoke_notices_a_lease_that_begins_between_two_confirmations() {
+    let mut s = with_earlier_grant();
+    s.lose(|from, _, body| from == LYON && matches!(body, Body::Entrusted { .. }));
+    let revoked = s.ask(TIEBREAK, Command::Revoke(db()));
+    s.run(100 * MS);
+    [PARIS, TIEBREAK].into_iter().for_each(|i| set_manual(&mut s, i, None));
+    s.wait_for(2 * SECOND, "the grant counts again", |s| s.runs_at(PARIS));
+    set_manual(&mut s, TIEBREAK, Some(Twice::Fence));
+    s.world.lost = None;
+    s.run(5 * SECOND);
+    assert_eq!(s.answer(revoked), Some(&Reply::Refused(CommandRefusal::NotManual)));
+}
+
+#[test]
+fn a_manual_revoke_that_waits_for_a_quorum_spares_a_later_grant() {
+    let mut s = with_earlier_grant();
+    s.lose(|from, _, body| from == TIEBREAK && matches!(body, Body::Prepare { .. }));
+    let revoked = s.ask(TIEBREAK, Command::Revoke(db()));
+    s.run(100 * MS);
+    s.finish(LYON, takes(LYON));
+    s.world.lost = None;
+    s.run(5 * SECOND);
+    assert_eq!(s.answer(revoked), Some(&Reply::Refused(CommandRefusal::ClaimedBy(id_of(LYON)))));
+    assert!(s.runs_at(LYON));
 }

@@ -37,8 +37,6 @@ pub(super) struct Pending {
     pub(super) readmission: Option<Readmission>,
     /// The version of the configuration that the command replaces.
     pub(super) replaced: Option<Arc<Revision>>,
-    /// If the command completes the revoke of a manual ticket: the token of the last lease known at that time.
-    pub(super) follows_relay: Option<Token>,
     /// The lowest version of attributes that the command has proposed.
     pub(super) attempted: Option<u64>,
     /// The reply to send once the current round's value is chosen.

@@ -169,7 +169,10 @@ impl Member {
         }
         self.value_chosen(now, key, &value);
         if let Aim::Command(id) | Aim::Grant(id) = aim {
-            self.commands.written(&mut self.cx, now, id, key, &value);
+            match self.commands.take_manual_revoke(&self.cx, id) {
+                Some((ticket, caller)) => self.relay.confirm_revoke(&mut self.cx, now, id, ticket, &caller),
+                None => self.commands.written(&mut self.cx, now, id, key, &value),
+            }
         }
     }
 

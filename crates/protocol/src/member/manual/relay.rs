@@ -140,6 +140,23 @@ impl Relay {
         true
     }
 
+    /// Asks the sites again, after a revoke has withdrawn a grant from before the ticket was manual. A site
+    /// whose file no longer has `manual` may have acted on that grant. A claim made meanwhile is left alone.
+    pub(crate) fn confirm_revoke(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        id: CommandId,
+        ticket: TicketName,
+        caller: &Caller,
+    ) {
+        let claimant = cx.claimants(&ticket).next().map(|(site, _)| site);
+        if let Some(site) = claimant {
+            return cx.out.answer(id, Reply::Refused(CommandRefusal::ClaimedBy(site)));
+        }
+        self.accept(cx, now, id, &Command::Revoke(ticket), caller);
+    }
+
     /// Starts a command, unless too many are pending.
     pub(crate) fn begin(
         &mut self,
