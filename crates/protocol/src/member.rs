@@ -212,6 +212,8 @@ impl Member {
             Event::Drill(ticket, token, on) => {
                 if let Some(local) = self.tickets.get_mut(&ticket) {
                     leases::drill::set(&mut self.cx, now, &ticket, local, token, on);
+                    // The next heartbeat could overtake a later `Forgo`, and prolong the outage.
+                    self.renewer().settle_loose();
                 }
             }
             Event::Suspect if self.cx.standing == Standing::Retired => {}

@@ -29,6 +29,19 @@ fn a_drill_takes_as_long_as_the_death_of_the_holder() {
     assert!(real.abs_diff(drill) < SECOND / 2, "{real} and {drill}");
 }
 
+/// Heartbeats have their own connection, and can overtake a `Forgo` that leaves with them.
+#[test]
+fn the_heartbeat_after_a_drill_has_begun_does_not_delay_the_takeover() {
+    let mut s = Stage::held();
+    s.run(50 * MS);
+    s.drill(true);
+    s.run(20 * MS);
+    let due = s.guard_over(TIEBREAK, &db());
+    s.lose(|_, _, body| matches!(body, Body::Forgo { .. }));
+    s.run(2 * SECOND);
+    assert!(s.guard_over(TIEBREAK, &db()).abs_diff(due) < 50 * MS);
+}
+
 #[test]
 fn a_cancelled_drill_or_a_lost_member_stops_nothing() {
     for lost in [None, Some(LYON), Some(TIEBREAK)] {

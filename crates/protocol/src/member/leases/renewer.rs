@@ -210,7 +210,7 @@ impl Renewer<'_> {
 
     /// Stops visiting tickets that are in a cohort or no longer renewed, until they change. Sends `Forgo` for
     /// the latter, since this site's heartbeats would otherwise keep other sites waiting.
-    fn settle_loose(&mut self) {
+    pub(crate) fn settle_loose(&mut self) {
         let mut unused = Vec::new();
         for ticket in self.tickets.loose() {
             let tenure = self.tickets.get(&ticket).and_then(|local| local.state.tenure());
