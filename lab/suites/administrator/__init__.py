@@ -12,6 +12,7 @@ SUITE = Suite(
         path("--last-release", "its programs, with which some hosts then begin: python3 tests/release --build-only"),
         at_once(3),
     ],
+    needs={"ps": "procps"},
     ci=[Ci("chaos", "administrator", "--seed 1 --acts 8")],
     whole=["--minutes 20 --seed {seed} --last-release {last_release}"],
 )

@@ -67,7 +67,7 @@ def accept(desk: Desk, site: str, is_online: bool) -> Command:
 
 def attribute(desk: Desk, name: str, site: str, value: str) -> Command:
     where = ["--site", desk.formation.member_of(site)]
-    stops = {name, *desk.followers(name), *desk.drawn[name].needs} if value == "no" else set()
+    stops = desk.moves_with(name) if value == "no" else set()
     read = ["attr", "get", name, "ready", *where, "--consistent"]
     return Command(["attr", "set", name, "ready", value, *where], lambda host, _: desk.ask(host, *read).stdout.strip() == value, stops)
 

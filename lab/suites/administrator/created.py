@@ -21,7 +21,9 @@ EXPIRE_S = 6
 def create(options: Namespace, ground: Path, dice: random.Random) -> None:
     """Writes the files into `ground`, and their tickets and timers into `options`."""
     leaders = dict([("db", ""), ("web", "db"), ("mail", dice.choice(("db", "web")))][: dice.randint(1, 3)])
-    options.drawn = {name: Ticket({"with": leader} if leader else {}, [name], fails_over=True) for name, leader in leaders.items()}
+    options.drawn = {
+        name: Ticket({"with": leader, "critical": True} if leader else {}, [name], fails_over=True) for name, leader in leaders.items()
+    }
     writer = ["nsenter", f"--time={ground / 'clock'}", "--", *PYTHON, GUEST / "writer.py", options.directory / "writes"]
     service = shlex.join(map(str, ["/bin/sh", GUEST / "service.sh", ground, *writer]))
     words = [f"--{role}={name}={address(node)}" for node, (name, role) in enumerate(options.roles.items(), 1)]

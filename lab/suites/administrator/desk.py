@@ -126,6 +126,19 @@ class Desk(MembershipLab):
         direct = {other for other, ticket in self.drawn.items() if ticket.terms.get("with") == name}
         return direct.union(*map(self.followers, direct))
 
+    def moves_with(self, name: str) -> set[str]:
+        """The tickets that may stop when this one can no longer run at its site. A critical follower moves its whole group."""
+        head = name
+        if self.drawn[name].terms.get("critical"):
+            while leader := self.drawn[head].terms.get("with"):
+                head = leader
+        return {head, *self.followers(head), *self.drawn[name].needs}
+
+    def has_started_within(self, host: str, seconds: int) -> bool:
+        """Whether the member's daemon is younger than that."""
+        ages = self.machines[host].run("ps", "-C", "sitegated,sitegate-arbitrator", "-o", "etimes=").stdout.split()
+        return bool(ages) and max(map(int, ages)) < seconds
+
     # What the services write.
 
     def look(self) -> None:

@@ -68,7 +68,7 @@ def edit_formation(desk: Desk) -> None:
         ]
     )
     edit, what = with_key(table, key, value), f"[{table}] {key} = {value}"
-    moves = {name, *desk.followers(name), *desk.drawn[name].needs} if key in ("never", "prerequisites", "with") else set()
+    moves = desk.moves_with(name) if key in ("never", "prerequisites", "with") else set()
     if moves or dice.random() < 0.6:
         apply(desk, edit, what)
     else:

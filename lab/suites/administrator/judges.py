@@ -33,7 +33,7 @@ def never_two(desk: Desk) -> None:
 
 
 def true_health(desk: Desk) -> None:
-    """While a ticket has long run nowhere, no member says OK. Only one that does not vote, and so cannot know, may merely warn."""
+    """While a ticket has long run nowhere, no member says OK. One that does not vote, or has just started, may merely warn."""
 
     def is_missed(name: str) -> bool:
         lasts = [desk.last_write(resource) for resource in desk.drawn[name].resources]
@@ -42,6 +42,8 @@ def true_health(desk: Desk) -> None:
     def is_too_mild(host: str, code: int) -> bool:
         if code != WARNING:
             return code == OK
+        if desk.has_started_within(host, NOTICED_WITHIN_S):
+            return False
         shown = desk.ask(host, "status", "--json").stdout
         return not shown.startswith("{") or json.loads(shown)["standing"] == "voting"
 
