@@ -53,12 +53,14 @@ class Judges(unittest.TestCase):
             judges.never_two(self.with_writes(("paris", 1, 1), ("paris", 1, 3), receipts={("db", "paris", 1, 2)}))
 
     def test_an_outage_must_be_critical_at_every_voter(self):
-        def judge(code, standing):
+        def judge(code, standing, is_young=False):
             answer = SimpleNamespace(returncode=code, stdout=json.dumps({"standing": standing}))
-            judges.true_health(desk(granted={"db": time.monotonic() - 600}, ask=lambda *_: answer))
+            judges.true_health(desk(granted={"db": time.monotonic() - 600}, ask=lambda *_: answer, has_started_within=lambda *_: is_young))
 
         judge(2, "voting")
         judge(1, "recovering")
+        judge(1, "voting", is_young=True)
+        self.assertRaises(Violation, judge, 0, "voting", is_young=True)
         for mild in ((0, "voting"), (0, "recovering"), (1, "voting")):
             with self.assertRaises(Violation, msg=mild):
                 judge(*mild)
