@@ -101,18 +101,6 @@ impl Facts<'_> {
         self.route_to(ticket, *site).inspect_err(|_| drop(self.intents.remove(ticket)))
     }
 
-    /// Like [`Self::give`], for a move that is about to be sent. By the time its site answers, services may have
-    /// started and a stuck fence may have ended, so neither is an objection here.
-    ///
-    /// # Errors
-    /// Why the site would not get the ticket even then.
-    pub fn give_once_answered(&mut self, command: &Command) -> Result<Route, Objection> {
-        if let Command::Move(ticket, site) = command {
-            self.fenced.insert(ticket.clone(), *site);
-        }
-        self.give(command, |_| false)
-    }
-
     /// Whether this member is fencing a lease of `ticket` that it has lost. Unlike a planned stop, that does
     /// not show in the registers.
     #[must_use]

@@ -21,8 +21,8 @@ pub struct Facts<'f> {
     read: Option<(&'f TicketName, &'f Ticket)>,
     /// The checks that have just failed. If this is set, all others count as passed.
     failed_checks: Option<BTreeSet<(MemberId, TicketName)>>,
-    /// For each ticket, a site that counts as having finished its fence.
-    pub(crate) fenced: BTreeMap<TicketName, MemberId>,
+    /// A site that counts as up, online and done with its fences, whatever its last report says.
+    recovered: Option<MemberId>,
     /// Whether a command may give a ticket to a site that is not ready.
     pub(crate) is_forced: bool,
     /// The desired states that commands would write.
@@ -36,6 +36,8 @@ pub struct Facts<'f> {
 pub enum Change<'f> {
     /// A member loses power.
     Lost(MemberId),
+    /// A site overcomes all that keeps it from answering, or from taking any ticket at all.
+    Recovered(MemberId),
     /// An operator changes the standby mode of a site.
     Standby(MemberId, StandbyMode),
     /// An operator revokes a leased ticket.
@@ -62,7 +64,7 @@ impl<'f> Facts<'f> {
             standby: None,
             read: None,
             failed_checks: None,
-            fenced: BTreeMap::new(),
+            recovered: None,
             is_forced: false,
             intents: BTreeMap::new(),
             claims: BTreeMap::new(),
@@ -74,6 +76,10 @@ impl<'f> Facts<'f> {
     pub fn with(mut self, change: Change<'f>) -> Self {
         match change {
             Change::Lost(member) => self.lost = Some(member),
+            Change::Recovered(site) => {
+                self.recovered = Some(site);
+                self.standby = Some((site, StandbyMode::Online));
+            }
             Change::Standby(site, mode) => self.standby = Some((site, mode)),
             Change::Revoked(ticket) => drop(self.intents.insert(ticket.clone(), Intent::initial())),
             Change::Forced(is_forced) => self.is_forced = is_forced,
@@ -141,7 +147,17 @@ impl<'f> Facts<'f> {
         let is_reported = in_force.tickets.contains_key(ticket) && !in_force.excludes(ticket, site);
         let state = if is_reported { member.state_for(ticket) } else { member.state };
         let mut state = state.with_attributes(self.attributes_at(ticket, site));
-        state.has_stuck_fence &= self.fenced.get(ticket) != Some(&site);
+        if self.recovered == Some(site) {
+            state = SiteState {
+                is_unreachable: false,
+                lacks_vote: false,
+                cannot_commit: false,
+                has_departed: false,
+                lacks_fence: false,
+                has_stuck_fence: false,
+                ..state
+            };
+        }
         match &self.failed_checks {
             Some(failed) => SiteState { fails_check: failed.contains(&(site, ticket.clone())), ..state },
             None => state,
@@ -156,7 +172,7 @@ impl<'f> Facts<'f> {
     /// Whether `site` could get the votes of a quorum.
     pub(crate) fn has_quorum(&self, site: MemberId) -> bool {
         let lost = self.lost.filter(|lost| self.settings.voters().any(|voter| voter == *lost));
-        self.prospects.member(site).is_some_and(|member| member.has_quorum(lost))
+        self.recovered == Some(site) || self.prospects.member(site).is_some_and(|it| it.has_quorum(lost))
     }
 }
 

@@ -22,6 +22,16 @@ fn stranding_a_follower_needs_force_and_standby_warns() {
     formation.ok("paris", "move db --to lyon --force");
 }
 
+/// The site may return while the move waits for its answer.
+#[test]
+fn a_move_to_an_unreachable_site_has_its_stops_checked() {
+    let mut formation = with_tickets("[ticket.web]\nwith = \"db\"\nnever = \"lyon\"\n");
+    formation.ok("paris", "grant web --site paris");
+    formation.kill("lyon");
+    formation.wait_until_lost("paris", "lyon");
+    formation.fails("paris", "move db --to lyon", 1, &["lyon does not answer", "web at paris"]);
+}
+
 #[test]
 fn a_move_fails_if_the_start_does() {
     let start = r#"start = { command = ["/bin/sh", "-c", "[ {name} = paris ] || { sleep 2; exit 9; }"], within = "9s" }"#;

@@ -9,7 +9,7 @@ use sitegate_api::{
     FenceDaemon, Forecast, MemberReport, MemberStatus, Problem, ProblemId, Role, ServiceState, Severity,
     Standby, Standing,
 };
-use sitegate_assess::{PeerReport, Snapshot};
+use sitegate_assess::{Change, PeerReport, Snapshot};
 use sitegate_protocol::{
     Asked, Attribute, Attributes, Author, CheckState, Claim, Command, CommandRefusal, Comparison, Conditions,
     Date, Dependencies, GuardView, Intent, LocalState, LocalView, MemberId, Needs, NoReceipt, Nonce,
@@ -717,7 +717,8 @@ fn a_move_to_a_site_with_a_stuck_fence_has_its_stops_checked() {
     let before = outlook.facts(snapshot);
     let mut after = before.clone();
     assert_eq!(after.give(&command, |_| false), Err(CommandRefusal::Unreachable(id(LYON)).into()));
-    after.give_once_answered(&command).unwrap();
+    after = after.with(Change::Recovered(id(LYON)));
+    after.give(&command, |_| false).unwrap();
     let stops = before.stops(&after, [db()].iter());
     assert!(matches!(&stops[..], [stop] if !stop.is_safe()), "{stops:?}");
 }

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::error::ApiError;
 use crate::api::gate::{self, REPORTS_TRAIL};
+use crate::api::refusal::refused_with_cause;
 use crate::api::stand_down;
 use crate::api::state::Api;
 use crate::api::verdict::verdict_of;
@@ -62,11 +63,30 @@ pub(super) async fn judge(
             Err(obstacle) => (outlook.prospects.describe(&obstacle), "nothing was changed".to_owned()),
         };
         if Instant::now() >= until {
+            let (code, text, hint) = match predicted_refusal(api, &outlook, snapshot, commands) {
+                Some(Progress::Refused { code, text: first, hint }) => {
+                    (code, format!("{first}; besides, {text}"), hint)
+                }
+                _ => (RefusalCode::Unwilling, text, hint),
+            };
             let text = if asked.dry_run { format!("dry run: {text}") } else { text };
-            return Ok(Err(Progress::Refused { code: RefusalCode::Unwilling, text, hint }));
+            return Ok(Err(Progress::Refused { code, text, hint }));
         }
         sleep(REPORTS_TRAIL / 4).await;
     }
+}
+
+/// How the protocol would refuse a single move unless its site recovers. `--force` does not help against that.
+fn predicted_refusal(
+    api: &Api,
+    outlook: &Outlook,
+    snapshot: &Snapshot,
+    moves: &[&Command],
+) -> Option<Progress> {
+    let [command] = moves else { return None };
+    let mut facts = outlook.facts(snapshot).with(Change::Checked(BTreeSet::new()));
+    let Err(Objection::Refused(why)) = facts.give(command, |_| false) else { return None };
+    Some(refused_with_cause(command, &why, &api.shared.names, &facts))
 }
 
 /// Whether `asked` forces a move to a site that is not ready. To the protocol, such a site answers like one whose
@@ -96,7 +116,7 @@ pub(super) fn is_starting(outlook: &Outlook, snapshot: &Snapshot) -> impl Fn(&Ti
 }
 
 /// The stops of moves, or why the site of a single move is not ready. Other refusals are left to the
-/// protocol, which asks a quorum.
+/// protocol, which asks a quorum. The site may recover and services may start while it does, so that is assumed.
 async fn of_move(
     api: &Api,
     outlook: &Outlook,
@@ -108,7 +128,10 @@ async fn of_move(
     let mut after = before.clone().with(Change::Forced(is_forced));
     let mut moved = BTreeSet::new();
     for command in moves {
-        match after.give_once_answered(command) {
+        if let Command::Move(_, site) = command {
+            after = after.with(Change::Recovered(*site));
+        }
+        match after.give(command, |_| false) {
             Ok(_) => moved.extend(command.ticket()),
             Err(Objection::Blocked(why @ Obstacle::Hindered(_))) if moves.len() == 1 => return Err(why),
             Err(_) => {}
