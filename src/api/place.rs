@@ -147,6 +147,14 @@ impl PlaceArgs {
         trusts(&files.ca, &directory).then_some(directory)
     }
 
+    /// Whether the formation that this command talks to is known to have another CA than `directory`. Two
+    /// formations may share a name, and a named socket may lead to any of them.
+    pub(crate) fn is_foreign(&self, directory: &SetupDirectory) -> bool {
+        let is_known = self.member.is_some() || (self.socket.is_none() && named_socket().is_none());
+        let files = self.identity().filter(|it| is_known && CertificateDer::from_pem_file(&it.ca).is_ok());
+        files.is_some_and(|it| !trusts(&it.ca, directory))
+    }
+
     /// Updates this machine's remembered formation from `config`.
     pub(crate) fn remember(&self, config: &ConfigText) {
         if let Some(directory) = self.own_setup_directory() {

@@ -133,7 +133,14 @@ impl HostArgs {
 
     /// The directory for the bundle. It has to be usable only if the user named it.
     async fn directory(&self, place: &PlaceArgs) -> Result<Option<SetupDirectory>, Failure> {
-        let Some(directory) = setup_directory(self.dir.as_deref()) else {
+        let mut directory = setup_directory(self.dir.as_deref());
+        if let Some(foreign) = directory.take_if(|it| self.dir.is_none() && place.is_foreign(it)) {
+            errln!(
+                "note: {} belongs to another formation, and is not used",
+                foreign.formation_file().display()
+            );
+        }
+        let Some(directory) = directory else {
             let failure =
                 Failure::new(Exit::Usage, "--ssh needs the CA, to issue the new member's certificate")
                     .hint("pass the directory that `sitegate create` wrote with --dir");

@@ -62,6 +62,7 @@ impl Desk {
     fn run<'w>(&self, words: impl IntoIterator<Item = &'w str>) -> (Option<i32>, String, String) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_sitegate"));
         command.args(words).current_dir(self.0.path()).env("SITEGATE_CONFIG", self.path("host"));
+        command.env("XDG_CONFIG_HOME", self.path("home"));
         let output = command.stdin(Stdio::null()).output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         (output.status.code(), text(output.stdout), text(output.stderr))

@@ -227,6 +227,7 @@ impl Formation {
         let mut command = installed("sitegate");
         command.args(line.split(' ')).current_dir(self.directory.path()).stdin(Stdio::null());
         command.env("SITEGATE_CONFIG", self.path(host)).env_remove("SITEGATE_SOCKET");
+        command.env("XDG_CONFIG_HOME", self.path("home"));
         command
     }
 

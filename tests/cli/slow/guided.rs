@@ -112,7 +112,7 @@ fn a_created_formation_runs_its_command_renews_a_certificate_and_grows() {
 /// `sitegate` on a machine without a member, in the test's directory or elsewhere.
 fn at_desk(formation: &Formation, is_elsewhere: bool, line: &str) -> (Option<i32>, String) {
     let mut command = formation.command("", line);
-    command.env_remove("SITEGATE_CONFIG").env("XDG_CONFIG_HOME", formation.path("home"));
+    command.env_remove("SITEGATE_CONFIG");
     let output = if is_elsewhere { command.current_dir("/") } else { &mut command }.output().unwrap();
     let printed = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
     println!("desk$ sitegate {line}\n{printed}");
@@ -156,6 +156,21 @@ fn a_workstation_asks_any_member_and_its_files_follow() {
     formation.kill("tiebreak");
     let (code, printed) = at_desk(&formation, true, "status");
     assert!(code == Some(3) && printed.contains("no member answers"), "{printed}");
+}
+
+#[test]
+fn a_new_member_gets_no_bundle_from_another_formation_of_the_same_name() {
+    let (formation, other) = (Formation::start(), Formation::empty());
+    let members = "--site paris=127.0.0.1:1 --site lyon=127.0.0.1:2 --arbitrator tiebreak=127.0.0.1:3";
+    other.ok("", &format!("create acme {members} --ticket db --command /bin/true"));
+    let file = || fs::read_to_string(other.path("formation.toml")).unwrap();
+    let before = file();
+    let add = format!("member add rome --role arbitrator --address {} --no-wait", free_address());
+    let output = formation.command("paris", &add).current_dir(other.path("")).output().unwrap();
+    assert_eq!(file(), before);
+    let printed = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success() && printed.contains("belongs to another formation"), "{printed}");
+    assert!(!other.path("rome.bundle").exists());
 }
 
 /// Gives the site a plan and a check for guided/jobs, as `--ssh` does. The plan that `ticket add` writes would
