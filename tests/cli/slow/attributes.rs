@@ -2,12 +2,14 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use sitegate_api::{
     AttributeWrite, AttributesQuery, Client, Command, CommandRequest, Error, RefusalCode, StatusQuery,
     WriteOutcome,
 };
+use sitegate_protocol::CHECK_AGAIN;
 use sitegate_test_support::formation::{Formation, Setup, TICKETS};
 
 fn last_line(text: &str) -> Value {
@@ -169,4 +171,18 @@ fn a_site_that_a_job_reports_as_not_ready_is_no_target_of_a_move() {
     std::fs::remove_file(formation.path("lyon/broken")).unwrap();
     formation.ok("paris", "attr delete db sitegate-unready --site lyon");
     formation.ok("paris", "move db --to lyon");
+}
+
+/// The check makes the report, so that the member which relays the move cannot know of it beforehand.
+#[test]
+fn force_overrides_a_site_that_has_only_just_become_unready() {
+    let report = format!("{} attr set db sitegate-unready lagging", env!("CARGO_BIN_EXE_sitegate"));
+    let check = format!("[ ! -e {{host}}/lags ] || SITEGATE_CONFIG={{host}} {report}");
+    let hooks = format!("[ticket.db]\nbefore-acquire = {{ command = [\"/bin/sh\", \"-c\", \"{check}\"] }}\n");
+    let formation = Formation::start_with(Setup { hooks, ..Setup::default() });
+    // A move reuses a check that is younger than this.
+    std::thread::sleep(Duration::from_millis(CHECK_AGAIN.as_millis()) * 2);
+    formation.write("lyon/lags", "");
+    formation.ok("paris", "move db --to lyon --force");
+    assert_eq!(formation.ok("lyon", "attr get db sitegate-unready").trim(), "lagging");
 }

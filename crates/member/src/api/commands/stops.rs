@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use sitegate_api::{CommandRequest, Progress, RefusalCode, ServiceState};
 use sitegate_assess::{Change, Objection, Obstacle, Outlook, Snapshot, Stop};
-use sitegate_protocol::{Command, Occasion, StandbyMode, TicketName};
+use sitegate_protocol::{Command, Hindrance, Occasion, StandbyMode, TicketName};
 use tokio::time::{Instant, sleep};
 
 use crate::api::error::ApiError;
@@ -89,23 +89,34 @@ fn predicted_refusal(
     Some(refused_with_cause(command, &why, &api.shared.names, &facts))
 }
 
-/// Whether `asked` forces a move to a site that is not ready. To the protocol, such a site answers like one whose
+/// Whether `asked` forces a move even if its site is not ready. To the protocol, such a site answers like one whose
 /// `before-acquire` check fails. The service would stop for nothing in that case, so the site runs its check first.
+/// Its last report may be out of date, and decides only if the verdict is incomplete.
 pub(super) async fn overrides_unready(
     api: &Api,
     asked: &CommandRequest,
     commands: &[&Command],
 ) -> Result<bool, ApiError> {
-    let (&Command::Move(_, site), true) = (commands[0], asked.force) else { return Ok(false) };
-    let is_unready = {
+    let (&Command::Move(_, site), true) = (commands[0], asked.force && !asked.dry_run) else {
+        return Ok(false);
+    };
+    let reported: Vec<Option<Hindrance>> = {
         let observed = api.look().await?;
         let outlook = api.outlook(&observed)?;
         let facts = outlook.facts(&observed.snapshot);
-        let mut tickets = commands.iter().filter_map(|command| command.ticket());
-        tickets.any(|it| facts.hindrance(it, site, Occasion::Held).is_some_and(|why| !why.is_firm()))
+        let tickets = commands.iter().filter_map(|command| command.ticket());
+        let leased = tickets.filter(|it| !outlook.prospects.settings.is_manual(it));
+        leased.map(|it| facts.hindrance(it, site, Occasion::Held)).collect()
     };
+    if reported.iter().all(|why| *why == Some(Hindrance::Unreachable)) {
+        return Ok(false);
+    }
     let asked = CommandRequest { site: Some(api.shared.names.name(site)), ..asked.clone() };
-    Ok(is_unready && verdict_of(api, site, &asked).await.ok().is_none_or(|it| it.refusals.is_empty()))
+    Ok(match verdict_of(api, site, &asked).await {
+        Ok(verdict) if !verdict.refusals.is_empty() => false,
+        Ok(verdict) if verdict.unchecked == 0 => true,
+        _ => reported.iter().flatten().any(|why| !why.is_firm()),
+    })
 }
 
 /// Whether the service of a ticket has not started yet.
