@@ -49,6 +49,7 @@ def install(wiki: Wiki) -> None:
         wiki.shell(host, wiki.database.enlarge_buffers)
         # The journal is kept, and shows why a stop was slow or a request was dropped.
         lab.write(host.name, "/etc/apache2/conf-enabled/journal.conf", "ErrorLog syslog\nLogLevel notice\n")
+        lab.write(host.name, "/etc/apache2/conf-enabled/stop.conf", "GracefulShutdownTimeout 1\n")
     wiki.shell(paris, wiki.database.create)
     database = f"--dbtype={wiki.database.driver} --dbserver=127.0.0.1 --dbname=wiki --dbuser=wiki --dbpass=wiki"
     site = "--server=http://127.0.0.1 --scriptpath=/mediawiki --confpath=/etc/mediawiki --skins=Vector --pass=a-wiki-in-the-lab"
