@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import operator
 import re
 import time
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from lab.rig.network import Network
 NO_OUTAGE_S = 1.5
 # `create` promises the takeover within the first. A command counts as started once it has run for the second.
 FAILOVER_S, START_S = 30, 1
+HEARTBEAT_S, JITTER_S = 1, 0.5
 STATE = "/var/lib/sitegate"
 
 
@@ -87,6 +89,11 @@ class Outages:
             raise RuntimeError(f"an outage of the network has counted as {takeovers} takeovers")
         self.mend()
 
+    def await_heartbeat(self) -> None:
+        """Returns just after a heartbeat of paris, when a failover takes longest."""
+        remaining = itertools.pairwise(self.lyon.ticket("db")["guard_remaining_ms"] for _ in itertools.count())
+        until("a heartbeat extends the lease", lambda: operator.lt(*next(remaining)), PATIENCE_S)
+
     def drills(self) -> None:
         """They come first, because a drill is refused for a while after a crash."""
         self.mend()
@@ -100,13 +107,15 @@ class Outages:
             self.lyon.end()
         self.mend()
         with self.within("the holder dies", FAILOVER_S, "lyon"):
+            self.await_heartbeat()
             since = time.monotonic()
             self.paris.end()
             until("the start ends", lambda: (db := self.lyon.ticket("db"))["holder"] == "lyon" and db["service"] == "running", PATIENCE_S)
             real_s = time.monotonic() - since
         self.lab.say(f"  its start had ended after {real_s:.1f} s")
         drilled_s = float(re.findall(r"recovered in ([\d.]+) s", said)[0])
-        if abs(drilled_s - real_s) > 1:
+        # The drill has begun at any time between two heartbeats.
+        if not real_s - HEARTBEAT_S - JITTER_S <= drilled_s <= real_s + JITTER_S:
             raise RuntimeError(f"the drill has measured {drilled_s} s, and the failover took {real_s:.1f} s")
         self.mend()
 
