@@ -9,6 +9,7 @@ use sitegate_host::errln;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
+mod adopted;
 #[cfg(test)]
 mod advice;
 mod args;
@@ -122,7 +123,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Reload(args) => reload::run(args).await,
         Command::Import(ImportCommand::Booth(args)) => booth::import_booth(args),
         Command::Export(ExportCommand::Booth(args)) => booth::export_booth(args),
-        Command::Create(args) => sitegate_setup::create::run(args),
+        Command::Create(args) => adopted::create(args).await,
         Command::Bundle(args) => sitegate_setup::repack::run(args),
         Command::Join(args) => sitegate_setup::join::run(args).await,
         Command::Init(args) => init::run(args),

@@ -63,10 +63,10 @@ class InstallLab(HostsLab):
 
         self.on_each(list(self.hosts.values()), bring_up)
 
-    def do(self, prompt: str, command: str, exit_code: int = 0, says: str = "") -> str:
+    def do(self, prompt: str, command: str, exit_code: int = 0, says: str = "", within_s: float = 2 * PATIENCE_S) -> str:
         """Types `command` at a prompt of the manual: `$` on the workstation, or `root@HOST#` over ssh."""
         line = ["bash", "-ec", f"cd {DESK}; {command}"] if prompt == "$" else ["ssh", "-n", prompt.removesuffix("#"), command]
-        done = self.desk.run("env", "HOME=/root", *line, check=False, timeout=2 * PATIENCE_S)
+        done = self.desk.run("env", "HOME=/root", *line, check=False, timeout=within_s)
         said: str = done.stderr + done.stdout
         with open(self.options.directory / "transcript", "a") as transcript:
             transcript.write(f"{prompt} {command}\n{said}")

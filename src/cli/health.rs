@@ -64,6 +64,12 @@ pub(crate) async fn run(args: &HealthArgs) -> ExitCode {
     health.print(args.json)
 }
 
+/// Whether `status` is OK, and the line of the check without its performance data.
+pub(super) fn verdict(status: &Status) -> (bool, String) {
+    let health = Health { performance: None, ..Health::of(status) };
+    (health.state == State::Ok, health.line())
+}
+
 /// Reports an invalid command line. The usual exit code for that, 2, would mean `CRITICAL`.
 pub(super) fn invalid_usage(error: &str, json: bool) -> ExitCode {
     Health::unknown(error).print(json)

@@ -13,7 +13,7 @@ use super::command::{Change, HowArgs, NewHost, too_old};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use sitegate_setup::pki::SetupDirectory;
-use sitegate_setup::prepare::{self, PrepareArgs};
+use sitegate_setup::prepare::{AdoptArgs, Preparation, PrepareArgs};
 pub(crate) use sitegate_setup::rollout::bundles::{self, Purpose};
 pub(crate) use sitegate_setup::rollout::follow::{Edits, record};
 use sitegate_setup::rollout::probe::{self, Peer};
@@ -231,7 +231,11 @@ impl HostArgs {
             );
             let is_new = |host: &Host| hosts.iter().any(|new| std::ptr::eq(new, host));
             let all = others.reached.hosts.iter().chain(&hosts);
-            prepare::run(all, &sites, |host| is_new(host).then(|| fenced.clone()), self.member.dry_run)?;
+            let mut preparation = Preparation::new(all, &sites, |host| is_new(host).then(|| fenced.clone()))?;
+            preparation.plan(&[], &AdoptArgs::default(), self.member.dry_run)?;
+            if !self.member.dry_run {
+                preparation.for_new_member(directory)?;
+            }
         }
         Ok(hosts)
     }

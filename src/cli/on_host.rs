@@ -20,8 +20,8 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
 
-/// The longest input line, more than the addresses of any formation.
-const LINE_BYTES_MAX: u64 = 1024 * 1024;
+/// The longest input line, more than the plans and facts of 10 000 tickets.
+const LINE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// How long the member's port may take to accept a connection from its own host.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// How long a removed member may take to learn of its removal, and how often that is checked.
@@ -45,6 +45,15 @@ pub(crate) enum OnHostCommand {
     /// Prepare this host's services for their tickets
     #[command(hide = true)]
     Prepare,
+    /// Take this host's services over, or undo the attempt; the program of sitegate-take-over.service
+    #[command(hide = true)]
+    TakeOver {
+        /// The attempt in the host's record
+        attempt: String,
+    },
+    /// Remove the member of a formation whose creation has failed
+    #[command(hide = true)]
+    UndoJoin,
     /// Stop and disable the daemons of a removed member
     #[command(hide = true)]
     Retire,
@@ -66,8 +75,12 @@ pub(super) async fn run(command: &OnHostCommand) -> Result<(), Failure> {
         }
         OnHostCommand::Drill => drill::run_confirmed(read_json()?, end_of_input()).await,
         OnHostCommand::Prepare => {
-            print_json_line(&sitegate_setup::prepare::on_host(&directory(), &read_json()?)?)
+            print_json_line(&sitegate_setup::prepare::on_host(&directory(), read_json()?).await?)
         }
+        OnHostCommand::TakeOver { attempt } => {
+            sitegate_setup::prepare::take_over::run(&directory(), attempt).await
+        }
+        OnHostCommand::UndoJoin => sitegate_setup::join::undo::run(&directory(), &read_json::<Vec<_>>()?),
         OnHostCommand::Retire => retire().await,
     }
 }

@@ -18,7 +18,7 @@ use crate::api::client::client_of;
 use sitegate_setup::environment::directory;
 use sitegate_setup::gate::tables::check_label;
 use sitegate_setup::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
-use sitegate_setup::prepare::PrepareArgs;
+use sitegate_setup::prepare::{AdoptArgs, Group, Preparation, Undone, site_with_data};
 use sitegate_setup::risk::RiskArgs;
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::{SiteEdit, without};
@@ -48,7 +48,7 @@ pub(crate) struct AddTicketArgs {
     #[command(flatten)]
     reset: RiskArgs,
     #[command(flatten)]
-    preparation: PrepareArgs,
+    preparation: AdoptArgs,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -107,7 +107,12 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Usage, format!("say what {name} gates, with one of {flags}")));
     };
     workload.kind.on_nodes.map_or(Ok(()), |_| check_label(name.as_str()))?;
-    let (wait, old) = change.begin().await?;
+    let prepares = args.preparation.prepares() && workload.kind.on_nodes.is_none();
+    let adopts = args.preparation.adopt;
+    if adopts && !prepares {
+        return Err(Failure::new(Exit::Usage, "--adopt does not apply to --kubernetes"));
+    }
+    let (wait, old) = change.begin(adopts).await?;
     let leader = workload.options.with.as_ref();
     let status = client_of(wait.place.resolve()?)
         .status(&StatusQuery::matching(&[leader.unwrap_or(name).to_string()]))
@@ -131,17 +136,29 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let edit = SiteEdit {
         ticket: name.to_string(),
         tables: Some(draft.tables),
-        is_unprepared: args.preparation.prepare,
+        is_unprepared: prepares,
         ..SiteEdit::default()
     };
     let is_new = !old.formation.tickets.contains_key(name);
-    let is_changed = sites.check(&edit).await? || is_new;
+    let mut is_changed = sites.check(&edit).await? || is_new;
     args.reset.settle(std::mem::take(&mut sites.risks))?;
     if !wait.json {
         print(&draft.summary)?;
     }
-    if args.preparation.prepare {
-        sites.prepare(&edit, change.dry_run)?;
+    let new = Formation::parse_candidate(&Source::new(FORMATION_FILE, &*draft.formation))?;
+    let known = status.tickets.iter().find_map(site_with_data);
+    let mut site = known
+        .clone()
+        .or((!workload.kind.replicates && leader.is_none()).then(|| new.tickets[name].order[0].to_string()));
+    if prepares {
+        let mut preparation = sites.preparation(&edit)?;
+        let group = Group { tickets: vec![name.to_string()], site: known.filter(|_| leader.is_some()) };
+        preparation.plan(&[group], &args.preparation, change.dry_run)?;
+        is_changed |= preparation.has_work();
+        site = preparation.sources().remove(name.as_str());
+        if !change.dry_run {
+            change.take_over(&mut preparation, &sites, &edit, &old, &draft.formation).await?;
+        }
     }
     if change.dry_run {
         let result = if is_changed { "would be added" } else { "is set up already" };
@@ -149,12 +166,11 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     }
     sites.edit(&edit).await?;
     sites.write_bundles(&draft.formation);
-    let new = Formation::parse_candidate(&Source::new(FORMATION_FILE, &*draft.formation))?;
     let mut lacking = sites.plans(&wait.place, name.as_str()).await;
     lacking.retain(|(site, has)| *has != Some(true) && !new.tickets[name].never.contains(&site.name));
     let names = names(&lacking);
     let again = "repeat this command there as root, or here with --ssh";
-    if is_new && lacking.iter().any(|(_, has)| has.is_some()) {
+    if is_new && !prepares && lacking.iter().any(|(_, has)| has.is_some()) {
         return finish(
             &wait,
             &format!("{name} is added once it is set up at {names} too: {again}"),
@@ -162,27 +178,41 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
             &lacking,
         );
     }
-    if is_new {
+    if is_new && !prepares {
         change.apply(&wait, &old, draft.formation, "add").await?;
     }
     if !lacking.is_empty() {
         errln!("warning: {name} may not be set up at {names}: {again}");
     }
-    let holder = status.tickets.into_iter().find_map(|ticket| ticket.holder);
-    let site = holder.unwrap_or_else(|| new.tickets[name].order[0].to_string());
-    let result = match (is_new, is_changed) {
-        (true, _) => format!("{name} is added; start it with `sitegate grant {name} --site {site}`"),
-        (false, true) => format!("{name} is set up"),
-        (false, false) => format!("{name} is set up already; nothing was changed"),
-    };
-    finish(&wait, &result, is_changed, &lacking)
+    finish(&wait, &added(name, site, adopts, is_new, is_changed), is_changed, &lacking)?;
+    let replicas = Vec::from_iter(workload.kind.replicates.then(|| name.to_string()));
+    if adopts && !wait.no_wait {
+        super::adopted::watch(&wait.place, &replicas, wait.json).await
+    } else {
+        Ok(())
+    }
+}
+
+/// The result of `ticket add`. `site` is where the ticket starts, if that is known.
+fn added(name: &TicketName, site: Option<String>, adopts: bool, is_new: bool, is_changed: bool) -> String {
+    match site {
+        Some(site) if adopts => format!("{name} runs at {site} under sitegate"),
+        Some(site) if is_new => {
+            format!("{name} is added; start it with `sitegate grant {name} --site {site}`")
+        }
+        None if is_new => format!(
+            "{name} is added; start it at the site that has the data, with `sitegate grant {name} --site SITE`"
+        ),
+        _ if is_changed => format!("{name} is set up"),
+        _ => format!("{name} is set up already; nothing was changed"),
+    }
 }
 
 pub(super) async fn remove(
     RemoveTicketArgs { hand_back, change: args }: &RemoveTicketArgs,
 ) -> Result<(), Failure> {
     let name = &args.ticket;
-    let (wait, old) = args.begin().await?;
+    let (wait, old) = args.begin(false).await?;
     let is_listed = old.formation.tickets.contains_key(name);
     let text = without(&old.file, "ticket", name.as_str())?;
     Formation::parse_candidate(&Source::new(FORMATION_FILE, &*text))?;
@@ -197,8 +227,14 @@ pub(super) async fn remove(
         return Err(Failure::new(Exit::Refused, format!("{name} is granted; nothing was changed"))
             .hint(format!("stop it first, with `sitegate revoke {name}`; or keep its service running, with --hand-back --ssh")));
     }
+    if let Some(site) = &heir {
+        errln!(
+            "warning: a load balancer that checks /tickets/{name} sends no requests after the hand-back; point it directly at {site} first"
+        );
+    }
     let mut sites = Sites::find(&old.formation, &wait.place, args.dry_run)?;
-    let edit = SiteEdit { ticket: name.to_string(), hand_back: heir.clone(), ..SiteEdit::default() };
+    let token = status.tickets.first().map_or(0, |ticket| ticket.token);
+    let edit = SiteEdit { ticket: name.to_string(), token, hand_back: heir.clone(), ..SiteEdit::default() };
     let is_changed = sites.check(&edit).await? || is_listed;
     if args.dry_run {
         let result = if is_changed { "would be removed" } else { "is removed already" };
@@ -211,15 +247,8 @@ pub(super) async fn remove(
     if is_listed {
         args.apply(&wait, &old, text.clone(), "remove").await?;
     }
-    let forget = CommandRequest {
-        ticket: Some(name.to_string()),
-        reason: args.how.reason.clone(),
-        ..CommandRequest::new(Command::Forget)
-    };
-    match obtain(forget, &wait).await {
-        Err(failure) if failure.code != Some(RefusalCode::NoSuchTicket) => return Err(failure),
-        _ => sites.edit(&edit).await?,
-    }
+    args.forget(&wait).await?;
+    sites.edit(&edit).await?;
     sites.write_bundles(&text);
     let mut left = sites.plans(&wait.place, name.as_str()).await;
     left.retain(|(_, has)| *has == Some(true));
@@ -247,12 +276,76 @@ pub(super) async fn edit_site(args: &EditSiteArgs) -> Result<(), Failure> {
 }
 
 impl ChangeArgs {
-    async fn begin(&self) -> Result<(WaitArgs, InForce), Failure> {
-        let wait = self.how.wait.around(self.dir.as_deref(), None);
+    async fn begin(&self, implies_ssh: bool) -> Result<(WaitArgs, InForce), Failure> {
+        let mut wait = self.how.wait.around(self.dir.as_deref(), None);
+        wait.place.ssh.imply(implies_ssh);
         let ConfigText { version, text } =
             client_of(wait.place.resolve()?).config(None).await.map_err(too_old)?;
         let file = Source::new(FORMATION_FILE, text);
         Ok((wait, InForce { version, formation: Formation::parse_candidate(&file)?, file }))
+    }
+
+    /// Adds the ticket around its running service, or leaves both as they were. `text` is the new configuration.
+    async fn take_over(
+        &self,
+        preparation: &mut Preparation<'_>,
+        sites: &Sites<'_>,
+        edit: &SiteEdit,
+        old: &InForce,
+        text: &str,
+    ) -> Result<(), Failure> {
+        let mut wait = self.how.wait.around(self.dir.as_deref(), None);
+        wait.no_wait = false;
+        let is_new = !old.formation.tickets.contains_key(&self.ticket);
+        let mut withheld = SiteEdit { withholds: true, ..edit.clone() };
+        // A removal would leave the listener behind, so it is added last.
+        withheld.tables.iter_mut().for_each(|tables| tables.health_listen = None);
+        let added = async {
+            preparation.configure()?;
+            sites.edit(&withheld).await?;
+            if is_new {
+                self.apply(&wait, old, text.to_owned(), "add").await?;
+            }
+            preparation.take_over()
+        };
+        let Err(failure) = added.await else { return Ok(()) };
+        let mut undone = preparation.undo();
+        let removed = async {
+            let (_, now) = self.begin(true).await?;
+            if now.formation.tickets.contains_key(&self.ticket) {
+                // The ticket may have changed its leader's timers.
+                let is_ours = is_new && now.version == old.version + 1;
+                let text = if is_ours {
+                    old.file.text().to_owned()
+                } else {
+                    without(&now.file, "ticket", self.ticket.as_str())?
+                };
+                self.apply(&wait, &now, text, "remove").await?;
+                self.forget(&wait).await?;
+            }
+            sites.edit(&SiteEdit { ticket: self.ticket.to_string(), ..SiteEdit::default() }).await
+        };
+        if matches!(undone, Undone::All)
+            && let Err(cause) = removed.await
+        {
+            undone = Undone::Partly(vec![format!(
+                "the service is as it was, but its ticket is not removed: {}",
+                cause.text()
+            )]);
+        }
+        Err(undone.explain(&failure))
+    }
+
+    async fn forget(&self, wait: &WaitArgs) -> Result<(), Failure> {
+        let forget = CommandRequest {
+            ticket: Some(self.ticket.to_string()),
+            reason: self.how.reason.clone(),
+            ..CommandRequest::new(Command::Forget)
+        };
+        match obtain(forget, wait).await {
+            Err(failure) if failure.code != Some(RefusalCode::NoSuchTicket) => Err(failure),
+            _ => Ok(()),
+        }
     }
 
     async fn apply(&self, wait: &WaitArgs, old: &InForce, text: String, verb: &str) -> Result<(), Failure> {

@@ -51,6 +51,8 @@ pub enum Topic {
     UnusedResource,
     /// A program of one of sitegate's own packages is not installed.
     MissingPackage,
+    /// A set-up command has not put a plan in force yet.
+    Withheld,
 }
 
 impl Checked {

@@ -310,6 +310,14 @@ impl<'a> Host<'a> {
         }
         for ticket in checked.tickets.iter().filter(|ticket| ticket.lacks_plan) {
             let name = &ticket.name;
+            if Name::new(name).is_ok_and(|name| fence.withheld.contains(&name)) {
+                let warning = format!(
+                    "ticket {name}: its plan is withheld, so this site cannot acquire it; repeat the set-up command if it was interrupted"
+                );
+                checked.topics.push((Topic::Withheld, warning.clone()));
+                checked.warnings.push(warning);
+                continue;
+            }
             checked.problems.push(format!(
                 "ticket {name}: {FENCED_FILE} has no [resource.{name}], so this site cannot fence the ticket and will never acquire it"
             ));

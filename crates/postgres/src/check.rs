@@ -62,6 +62,10 @@ pub(crate) async fn major_version(layout: &Layout, owner: &Owner) -> Result<u32>
         .split(|c: char| !c.is_ascii_digit())
         .find_map(|digits| digits.parse().ok())
         .unwrap_or_default();
+    supported(major)
+}
+
+pub(crate) fn supported(major: u32) -> Result<u32> {
     if major < VERSION_MIN {
         return Err(Error::Blocked(format!(
             "PostgreSQL {major} is too old: sitegate needs {VERSION_MIN} or later"

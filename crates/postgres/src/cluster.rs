@@ -1,12 +1,15 @@
 //! Finds out which cluster a data directory holds.
 
-use std::fs::File;
-use std::io::Read;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
 use crate::server::Server;
 use crate::sql::{NAME, Session};
 
+/// The first number of an object that a user has created (`FirstNormalObjectId`).
+const FIRST_USER_OBJECT: u32 = 16384;
 /// The beginning of the comment on the replication role. The system identifier follows.
 const COMMENT: &str = "sitegate replicates the cluster ";
 
@@ -33,6 +36,20 @@ pub(crate) fn system(server: &Server) -> Result<u64> {
         let mut bytes = [0; 8];
         File::open(path)?.read_exact(&mut bytes).map(|()| u64::from_ne_bytes(bytes))
     })
+}
+
+/// Whether the cluster may have a table of a user. The files tell that, so the server need not run.
+pub(crate) fn has_tables(data_dir: &Path) -> io::Result<bool> {
+    let entries =
+        |path: PathBuf| fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
+    let is_of_user = |file: &PathBuf| {
+        file.file_name()
+            .and_then(|name| name.to_str()?.parse().ok())
+            .is_some_and(|number: u32| number >= FIRST_USER_OBJECT)
+    };
+    let databases =
+        entries(data_dir.join("base"))?.into_iter().map(entries).collect::<io::Result<Vec<_>>>()?;
+    Ok(databases.iter().flatten().any(is_of_user) || !entries(data_dir.join("pg_tblspc"))?.is_empty())
 }
 
 /// The statement that records the identifier where `pg_upgrade` carries it over.

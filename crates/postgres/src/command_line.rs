@@ -61,6 +61,8 @@ enum Hook {
     #[command(hide = true)]
     Promote(Call),
     #[command(hide = true)]
+    Launch(Call),
+    #[command(hide = true)]
     CatchUp(Call),
     #[command(hide = true)]
     Stop(Call),
@@ -110,6 +112,7 @@ impl Hook {
     async fn run(&self) -> Result<Answer> {
         let (Self::Claim(call)
         | Self::Promote(call)
+        | Self::Launch(call)
         | Self::CatchUp(call)
         | Self::Stop(call)
         | Self::Status(call)
@@ -123,6 +126,7 @@ impl Hook {
             Ok(Answer::Yes(match self {
                 Self::Claim(_) => hooks::claim(data_dir, token).await?,
                 Self::Promote(_) => hooks::promote(data_dir, token, within).await?,
+                Self::Launch(_) => hooks::launch(data_dir, token).await?,
                 Self::CatchUp(_) => hooks::catch_up(data_dir).await?,
                 Self::Stop(_) => hooks::stop(data_dir, within).await?,
                 Self::Status(_) => return hooks::status(data_dir),

@@ -27,7 +27,7 @@ mod start;
 mod stop;
 
 pub(crate) use catch_up::catch_up;
-pub(crate) use start::{claim, promote};
+pub(crate) use start::{claim, launch, promote};
 pub(crate) use stop::stop;
 
 /// How long `ready` waits for a standby to start and to stream: a ticket may come straight back to the site
@@ -129,12 +129,14 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
 /// pause.
 pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     let server = Server::published(data_dir)?;
-    start::refuse_unusable(&server)?;
     let until = Instant::now() + READY_WITHIN;
     let marks = server.instance.marks();
     let view = marks.view().await?;
+    marks.refuse_first_grant(&view)?;
+    start::refuse_unusable(&server)?;
     // After a revoke, the agent starts the server only when the grant is recorded.
-    let session = if view.ticket.wanted == Wanted::Revoked && server.is_stopped_primary().await {
+    let is_resting = view.ticket.wanted == Wanted::Revoked && server.is_stopped_primary().await;
+    let session = if is_resting || server.is_original_primary().await {
         None
     } else {
         timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))

@@ -1,14 +1,11 @@
 //! A server that no agent tends: before sitegate takes it over, and when it hands it back. Everything here blocks.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use serde::{Deserialize, Serialize};
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::postgres::Options;
-use sitegate_host::causes::with_causes;
 use sitegate_host::durable;
 
 use crate::check::{blocking, major_version, program_output};
@@ -19,14 +16,14 @@ use crate::layout::Layout;
 use crate::owner::Owner;
 use crate::requirements::Circumstances;
 pub use crate::requirements::Unmet;
+pub use crate::running::Running;
+use crate::running::refuse_old;
 use crate::server::{AUTO_CONF, with_settings};
 use crate::sql::{AWAITED_SLOTS, NAME};
 use crate::state::{STANDBY_SIGNAL, State};
 pub use crate::unit::Unit;
-use crate::{bypass, processes};
+use crate::{bypass, cluster, processes};
 
-/// The first number of an object that a user has created (`FirstNormalObjectId`).
-const FIRST_USER_OBJECT: u32 = 16384;
 /// The time limit for a shutdown or a promotion.
 const WITHIN: Duration = Duration::from_secs(900);
 /// The settings that the agent writes into postgresql.auto.conf.
@@ -49,7 +46,7 @@ pub struct Installation {
 }
 
 /// The cluster in a data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cluster {
     /// The system identifier, which all its copies share.
     pub system: u64,
@@ -63,7 +60,72 @@ fn plain<T>(result: Result<T>) -> io::Result<T> {
     result.map_err(|error| io::Error::other(error.to_string()))
 }
 
+/// Runs `work` with only the rights of `user`.
+///
+/// # Errors
+/// There is no such user, or `work` fails.
+pub fn as_user<T: Send>(user: &str, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    plain(Owner::find(user))?.act(work)
+}
+
 impl Installation {
+    /// The servers of `fenced`, each with its answers if it runs. `options` gets the paths that the agent would not find
+    /// by itself.
+    ///
+    /// # Errors
+    /// A server is too old, admits no session, or would not start again.
+    pub fn ask_all(fenced: &FenceConfig) -> io::Result<Vec<(Self, Option<Running>)>> {
+        let ask = |(data_dir, (_, options)): (&Path, (_, &Options))| {
+            let (owner, mut options) = (Owner::find(&options.owner)?, options.clone());
+            refuse_old(data_dir, &owner)?;
+            let running = blocking(async || Running::ask(data_dir, &owner).await)?;
+            if let Some(Running { bin_dir, config_file, .. }) = &running {
+                let is_same = |a: &Path, b: &Path| a.canonicalize().ok() == b.canonicalize().ok();
+                if !Layout::find(data_dir, &options, &owner).is_ok_and(|it| is_same(&it.bin_dir, bin_dir)) {
+                    options.bin_dir = Some(bin_dir.clone());
+                }
+                if !is_same(&Layout::find(data_dir, &options, &owner)?.config_file, config_file) {
+                    options.config_file = Some(config_file.clone());
+                }
+            }
+            Ok((Self { layout: Layout::find(data_dir, &options, &owner)?, owner, options }, running))
+        };
+        plain(levels(fenced).into_iter().map(ask).collect())
+    }
+
+    /// The major version of the server's programs.
+    ///
+    /// # Errors
+    /// It is too old.
+    pub fn version(&self) -> io::Result<u32> {
+        plain(blocking(async || major_version(&self.layout, &self.owner).await))
+    }
+
+    /// Whether replication limits the values of a setting.
+    #[must_use]
+    pub fn has_rule_for(setting: &str) -> bool {
+        crate::requirements::has_rule_for(setting)
+    }
+
+    /// The unlogged tables. A database that admits no session is named instead.
+    #[must_use]
+    pub fn unlogged_tables(&self, running: &Running) -> Vec<String> {
+        let query =
+            ["SELECT oid::regclass FROM pg_catalog.pg_class WHERE relpersistence = 'u' AND relkind = 'r'"
+                .to_owned()];
+        let of = |database: &String| match self.psql(database, &query) {
+            Ok(names) => names.lines().map(|name| format!("{database}.{name}")).collect(),
+            Err(_) => vec![format!("any in {database}")],
+        };
+        running.databases.iter().flat_map(of).collect()
+    }
+
+    /// The file of [`sitegate_replica::files::ORIGINAL`].
+    #[must_use]
+    pub fn original_flag(&self) -> PathBuf {
+        State::of(self.data_dir()).durable_file(sitegate_replica::files::ORIGINAL)
+    }
+
     /// The servers of `fenced`.
     ///
     /// # Errors
@@ -126,55 +188,41 @@ impl Installation {
         }
         let control =
             blocking(async || program_output(&self.layout, &self.owner, "pg_controldata", data_dir).await);
-        let entries = |path: PathBuf| {
-            fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()
-        };
-        let is_of_user = |file: &PathBuf| {
-            file.file_name()
-                .and_then(|name| name.to_str()?.parse().ok())
-                .is_some_and(|number: u32| number >= FIRST_USER_OBJECT)
-        };
-        let has_tables = self.owner.act(|| {
-            let databases =
-                entries(data_dir.join("base"))?.into_iter().map(entries).collect::<io::Result<Vec<_>>>()?;
-            Ok(databases.iter().flatten().any(is_of_user) || !entries(data_dir.join("pg_tblspc"))?.is_empty())
-        })?;
+        let has_tables = self.owner.act(|| cluster::has_tables(data_dir))?;
         let system = plain(control.and_then(|text| Control(text).system()))?;
         Ok(Some(Cluster { system, has_tables, is_standby: data_dir.join(STANDBY_SIGNAL).exists() }))
     }
 
-    /// Runs `work` with the rights of the server's user, if that user could put a link in the place of `file`.
-    fn on_file<T: Send>(&self, file: &Path, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-        if file.parent().unwrap_or(file).metadata()?.uid() == 0 { work() } else { self.owner.act(work) }
+    /// The text of postgresql.auto.conf. Every byte is one character, since the file may have any encoding.
+    fn auto_conf(&self) -> io::Result<Option<String>> {
+        let bytes =
+            self.owner.act(|| durable::read(&self.data_dir().join(AUTO_CONF)).map_err(|it| it.source))?;
+        Ok(bytes.map(|bytes| bytes.into_iter().map(char::from).collect()))
     }
 
-    /// The contents of one of the server's files; empty if it is missing.
-    ///
-    /// # Errors
-    /// It cannot be read.
-    pub fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
-        self.on_file(file, || {
-            Ok(durable::read(file).map_err(|it| io::Error::other(with_causes(&it)))?.unwrap_or_default())
-        })
+    fn edit_auto_conf(&self, edit: impl FnOnce(&str) -> String) -> io::Result<()> {
+        let Some(text) = self.auto_conf()? else { return Ok(()) };
+        let bytes = Vec::from_iter(edit(&text).chars().map(|c| c as u8));
+        self.owner.act(|| durable::rewrite(&self.data_dir().join(AUTO_CONF), &bytes).map_err(|it| it.source))
     }
 
-    /// Replaces one of the server's files. A new one gets `mode`.
+    /// The user's lines in postgresql.auto.conf that the agent will replace.
     ///
     /// # Errors
-    /// It cannot be written.
-    pub fn write(&self, file: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-        let before = file.metadata().ok();
-        let mode = before.as_ref().map_or(mode, |it| it.mode() & 0o777);
-        self.on_file(file, || {
-            let path = fs::canonicalize(file).unwrap_or_else(|_| file.into());
-            durable::write_with_mode(&path, bytes, mode).map_err(|it| io::Error::other(with_causes(&it)))?;
-            // A file that root has written must stay readable for the server.
-            let is_roots = path.metadata()?.uid() == 0 && mode & 0o004 == 0;
-            is_roots
-                .then(|| std::os::unix::fs::chown(&path, Some(self.owner.0.uid), None))
-                .transpose()
-                .map(drop)
-        })
+    /// The file cannot be read.
+    pub fn replaced_settings(&self) -> io::Result<String> {
+        let text = self.auto_conf()?.unwrap_or_default();
+        let is_replaced =
+            |line: &&str| with_settings(line, &OF_AGENT, &[]).is_empty() || line.starts_with(TIMELINE);
+        Ok(text.lines().filter(is_replaced).flat_map(|line| [line, "\n"]).collect())
+    }
+
+    /// Puts the [replaced settings](Self::replaced_settings) back, after [`let_go`](Self::let_go).
+    ///
+    /// # Errors
+    /// The file cannot be changed.
+    pub fn restore_settings(&self, lines: &str) -> io::Result<()> {
+        self.edit_auto_conf(|text| with_settings(text, &[TIMELINE], &[]) + lines)
     }
 
     /// Whether a server runs in the data directory.
@@ -183,13 +231,33 @@ impl Installation {
         processes::has_postmaster(self.data_dir()).unwrap_or(true)
     }
 
-    fn run(&self, program: &'static str, arguments: &[&str]) -> io::Result<()> {
+    fn run(&self, program: &'static str, arguments: &[&str]) -> io::Result<String> {
         let mut command = self.owner.command(&self.layout.bin_dir.join(program));
         command
             .args(arguments)
+            .envs(self.layout.environment(&self.owner))
             .env("PGDATA", self.data_dir())
             .env("PGCTLTIMEOUT", WITHIN.as_secs().to_string());
-        plain(blocking(async || self.owner.output(program, command, WITHIN).await)).map(drop)
+        plain(blocking(async || self.owner.output(program, command, WITHIN).await))
+    }
+
+    fn psql(&self, database: &str, statements: &[String]) -> io::Result<String> {
+        let pid_file = self.owner.act(|| fs::read_to_string(self.data_dir().join("postmaster.pid")))?;
+        let line = |index| pid_file.lines().nth(index).unwrap_or_default().trim();
+        let database = format!("dbname='{}'", database.replace('\\', "\\\\").replace('\'', "\\'"));
+        let options = ["-XAtw", "-v", "ON_ERROR_STOP=1", "-h", line(4), "-p", line(3), "-d", &database];
+        let commands = statements.iter().flat_map(|statement| ["-c", statement]);
+        self.run("psql", &Vec::from_iter(options.into_iter().chain(commands)))
+    }
+
+    /// Starts the server without a unit. `options` are words for a shell.
+    ///
+    /// # Errors
+    /// It does not start.
+    pub fn start(&self, options: &str) -> io::Result<()> {
+        let file = self.config_file().to_string_lossy().replace('\'', r"'\''");
+        self.run("pg_ctl", &["start", "--log=/dev/null", "-o", &format!("--config-file='{file}' {options}")])
+            .map(drop)
     }
 
     /// Shuts the server down, if it runs.
@@ -197,7 +265,7 @@ impl Installation {
     /// # Errors
     /// It does not stop.
     pub fn stop(&self) -> io::Result<()> {
-        if self.is_running() { self.run("pg_ctl", &["stop", "--mode=fast"]) } else { Ok(()) }
+        if self.is_running() { self.run("pg_ctl", &["stop", "--mode=fast"]).map(drop) } else { Ok(()) }
     }
 
     /// Has the server read its files again, if it runs.
@@ -205,7 +273,7 @@ impl Installation {
     /// # Errors
     /// It cannot be signalled.
     pub fn reload(&self) -> io::Result<()> {
-        if self.is_running() { self.run("pg_ctl", &["reload"]) } else { Ok(()) }
+        if self.is_running() { self.run("pg_ctl", &["reload"]).map(drop) } else { Ok(()) }
     }
 
     /// Stops the server, and removes the agent's settings and state.
@@ -214,16 +282,12 @@ impl Installation {
     /// It does not stop, or a file cannot be changed.
     pub fn let_go(&self) -> io::Result<()> {
         self.stop()?;
-        let file = self.data_dir().join(AUTO_CONF);
-        if file.exists() {
-            // The file may have any encoding.
-            let text: String = self.read(&file)?.into_iter().map(char::from).collect();
+        self.edit_auto_conf(|text| {
             let text =
                 String::from_iter(text.split_inclusive('\n').filter(|line| !line.contains(bypass::COMMAND)));
             // The archive may have the timeline of a restore test.
-            let text = with_settings(&text, &OF_AGENT, &[(TIMELINE, "current")]);
-            self.write(&file, &Vec::from_iter(text.chars().map(|c| c as u8)), 0o600)?;
-        }
+            with_settings(&text, &OF_AGENT, &[(TIMELINE, "current")])
+        })?;
         State::of(self.data_dir()).forget()
     }
 
@@ -243,16 +307,16 @@ impl Installation {
                 "DO $$ BEGIN IF to_regrole('{NAME}') IS NOT NULL THEN DROP OWNED BY {NAME}; DROP ROLE {NAME}; END IF; END $$"
             ),
         ];
-        let (sockets, port) = (self.setting("unix_socket_directories")?, self.setting("port")?);
-        let socket = sockets.split(',').next().unwrap_or_default().trim();
-        let commands = statements.iter().flat_map(|statement| ["-c", statement]);
-        self.run(
-            "psql",
-            &Vec::from_iter(
-                ["-X", "-v", "ON_ERROR_STOP=1", "-h", socket, "-p", &port, "-d", "postgres"]
-                    .into_iter()
-                    .chain(commands),
-            ),
-        )
+        self.psql("postgres", &statements).map(drop)
+    }
+
+    /// Like [`make_ordinary`](Self::make_ordinary), for a stopped server that still has sitegate's settings. The user's
+    /// own may allow no slot or no session in recovery.
+    ///
+    /// # Errors
+    /// The server does not start, or a statement fails.
+    pub fn make_ordinary_offline(&self) -> io::Result<()> {
+        self.start("--listen_addresses=")?;
+        self.make_ordinary().and(self.stop())
     }
 }

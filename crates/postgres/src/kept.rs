@@ -48,6 +48,12 @@ pub(crate) fn new_path(directory: &Path) -> Result<PathBuf> {
     Ok(sibling(directory, &format!("{DIVERGED_SUFFIX}{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ"))))
 }
 
+/// The path for a cluster without tables. It may have roles or settings, but is worth no warning.
+pub(crate) fn unused_path(directory: &Path) -> PathBuf {
+    let mut paths = (1..=u32::MAX).map(|number| sibling(directory, &format!(".unused-{number}")));
+    paths.find(|path| !path.exists()).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,7 +30,7 @@ impl Layout {
         let written = owner.act(|| fs::read_to_string(data_dir.join("PG_VERSION"))).ok();
         let known = written
             .as_deref()
-            .or(debian.map(|(version, _)| version))
+            .or(debian.as_ref().map(|(version, _)| version.as_str()))
             .or_else(|| Some(data_dir.to_str()?.strip_prefix("/var/lib/pgsql/")?.split_once('/')?.0))
             .and_then(|text| text.trim().parse::<u32>().ok());
         let versions: Vec<u32> = known.map_or_else(|| VERSIONS.rev().collect(), |version| vec![version]);
@@ -88,13 +88,25 @@ impl Layout {
     }
 }
 
-/// The version and the name in `/var/lib/postgresql/VERSION/NAME`.
-pub(crate) fn debian_cluster(data_dir: &Path) -> Option<(&str, &str)> {
-    data_dir
-        .to_str()?
-        .strip_prefix("/var/lib/postgresql/")?
-        .split_once('/')
-        .filter(|(_, name)| !name.contains('/'))
+/// The version and the name of the cluster, if Debian's tools manage it.
+pub(crate) fn debian_cluster(data_dir: &Path) -> Option<(String, String)> {
+    let split = |path: &Path, parent| {
+        let (version, name) = path.to_str()?.strip_prefix(parent)?.split_once('/')?;
+        (!name.contains('/')).then(|| (version.to_owned(), name.to_owned()))
+    };
+    let entries =
+        |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let names_it = |cluster: &PathBuf| {
+        let text = fs::read(cluster.join("postgresql.conf")).unwrap_or_default();
+        let named = variables(&String::from_utf8_lossy(&text))
+            .into_iter()
+            .rfind(|(name, _)| name == "data_directory");
+        named.is_some_and(|(_, path)| Path::new(&path) == data_dir)
+            && !data_dir.join("postgresql.conf").exists()
+    };
+    split(data_dir, "/var/lib/postgresql/").or_else(|| {
+        split(&entries("/etc/postgresql".into()).flat_map(entries).find(names_it)?, "/etc/postgresql/")
+    })
 }
 
 /// The lines `NAME = value` and `NAME = 'value'`.

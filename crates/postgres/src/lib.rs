@@ -26,6 +26,7 @@ mod processes;
 mod product;
 mod replication;
 mod requirements;
+mod running;
 mod server;
 mod settings;
 mod slots;

@@ -54,7 +54,7 @@ impl Product for Postgres<'_> {
         let is_handed_over = std::env::var("SITEGATE_PROOF").is_ok_and(|proof| proof == "receipt");
         let is_complete =
             !is_forced && !self.is_restored() && (self.server.instance.max_lag.is_none() || is_handed_over);
-        if !is_complete {
+        if !is_complete || self.server.is_original_primary().await {
             return bypass::end(self.server);
         }
         match self.session {

@@ -61,6 +61,12 @@ const RULES: [Rule; 12] = [
     ("allow_alter_system", IS_ON, "on", ", because sitegate switches replication with it"),
 ];
 
+/// Whether replication limits the values of a setting. Any directory will do for the socket.
+pub(crate) fn has_rule_for(setting: &str) -> bool {
+    ["listen_addresses", "wal_keep_size"].contains(&setting)
+        || RULES.iter().any(|rule| rule.0 == setting && !rule.2.is_empty())
+}
+
 impl Circumstances {
     fn needs(self, name: &str) -> bool {
         match name {

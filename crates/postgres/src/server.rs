@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::OpenOptionsExt;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
 use rustix::process::Signal;
 use sitegate_api::postgres::size;
 use sitegate_host::durable;
@@ -25,7 +23,7 @@ use crate::lineage::Lineage;
 use crate::owner::Owner;
 use crate::processes::{self, DirectoryId};
 use crate::sql::{AWAITED_SLOTS, NAME, Session};
-use crate::state::{RECOVERY_SIGNAL, STANDBY_SIGNAL, State};
+use crate::state::{Flag, RECOVERY_SIGNAL, STANDBY_SIGNAL, State};
 use crate::wal::{Lsn, split_name};
 
 pub(crate) const AUTO_CONF: &str = "postgresql.auto.conf";
@@ -123,6 +121,12 @@ impl Server {
         !self.is_standby() && self.control().await.is_ok_and(|control| control.has_state("shut down"))
     }
 
+    /// Whether the server is a primary as the set-up has stopped it. Any recovery would empty its unlogged tables, so it
+    /// is not started as a standby.
+    pub(crate) async fn is_original_primary(&self) -> bool {
+        self.state.has(Flag::Original) && !self.is_restored() && self.is_stopped_primary().await
+    }
+
     /// Whether the server has data, and no rewind or clone is unfinished.
     pub(crate) fn is_whole(&self) -> Result<bool> {
         Ok(!self.read("PG_VERSION")?.is_empty() && !self.state.is_rebuilding())
@@ -204,32 +208,8 @@ impl Server {
         Ok(options.split_once(TIMELINE_OPTION).and_then(|(_, rest)| rest.split('"').next()?.parse().ok()))
     }
 
-    /// Connects to the socket that the pid file names. PostgreSQL's `pidfile.h` lists that file's lines.
     pub(crate) async fn connect(&self) -> Result<Session> {
-        let pid_file = self.read("postmaster.pid")?;
-        let [_, _, _, port, directory, _, _, _, ..] = pid_file.lines().collect::<Vec<_>>()[..] else {
-            return Err(Error::NotRunning);
-        };
-        let path = PathBuf::from(directory).join(format!(".s.PGSQL.{}", port.trim()));
-        let connected = self.owner.act(|| {
-            // A blocking connect would hang once the backlog of a frozen server is full.
-            let socket = socket_with(
-                AddressFamily::UNIX,
-                SocketType::STREAM,
-                SocketFlags::NONBLOCK | SocketFlags::CLOEXEC,
-                None,
-            )?;
-            connect(&socket, &SocketAddrUnix::new(&path)?)?;
-            Ok(UnixStream::from(socket))
-        });
-        match connected.and_then(tokio::net::UnixStream::from_std) {
-            Ok(socket) => Session::open(socket, &self.owner.0.name).await,
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
-                Err(Error::NotRunning)
-            }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(Error::Silent("PostgreSQL")),
-            Err(error) => Err(Error::file("connect to", &path)(error)),
-        }
+        Session::local(&self.owner, &self.read("postmaster.pid")?).await
     }
 
     /// Waits for a server that is starting, and for `absent_for` also for one that has not been started yet.

@@ -1,14 +1,19 @@
 //! A superuser's session with the local server.
 
+use std::io::ErrorKind;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 use crate::error::{Error, Result};
+use crate::owner::Owner;
 
 /// The name of the replication role, of the slot, and of the standby in `synchronous_standby_names`.
 pub(crate) const NAME: &str = "sitegate";
@@ -31,6 +36,33 @@ pub(crate) struct Session(Client);
 pub(crate) struct Row(Vec<Option<String>>);
 
 impl Session {
+    /// Connects to the socket that the text of the pid file names. PostgreSQL's `pidfile.h` lists that file's lines.
+    pub(crate) async fn local(owner: &Owner, pid_file: &str) -> Result<Self> {
+        let [_, _, _, port, directory, _, _, _, ..] = pid_file.lines().collect::<Vec<_>>()[..] else {
+            return Err(Error::NotRunning);
+        };
+        let path = PathBuf::from(directory).join(format!(".s.PGSQL.{}", port.trim()));
+        let connected = owner.act(|| {
+            // A blocking connect would hang once the backlog of a frozen server is full.
+            let socket = socket_with(
+                AddressFamily::UNIX,
+                SocketType::STREAM,
+                SocketFlags::NONBLOCK | SocketFlags::CLOEXEC,
+                None,
+            )?;
+            connect(&socket, &SocketAddrUnix::new(&path)?)?;
+            Ok(UnixStream::from(socket))
+        });
+        match connected.and_then(tokio::net::UnixStream::from_std) {
+            Ok(socket) => Self::open(socket, &owner.0.name).await,
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
+                Err(Error::NotRunning)
+            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(Error::Silent("PostgreSQL")),
+            Err(error) => Err(Error::file("connect to", &path)(error)),
+        }
+    }
+
     pub(crate) async fn open(
         socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         user: &str,

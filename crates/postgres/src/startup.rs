@@ -16,7 +16,7 @@ use crate::sql::Session;
 const TAIL_BYTES: u64 = 16 << 10;
 /// Finds the mistakes that a reload only logs, and on which a start fails. A line of pg_hba.conf that has an
 /// error and a type is valid, and only never matches.
-const FATAL_AT_START: &str = "
+pub(crate) const FATAL_AT_START: &str = "
     SELECT coalesce(
         (SELECT format('%s:%s: %s', current_setting('hba_file'), line_number, error) FROM pg_hba_file_rules
             WHERE error IS NOT NULL AND type IS NULL LIMIT 1),

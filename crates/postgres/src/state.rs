@@ -45,6 +45,8 @@ pub(crate) enum Flag {
     Strayed,
     /// An operator has asked to leave the server alone.
     Maintenance,
+    /// See [`files::ORIGINAL`].
+    Original,
 }
 
 #[derive(Clone, Debug)]
@@ -175,6 +177,7 @@ impl Flag {
             Self::Cloning => "cloning",
             Self::Strayed => "strayed",
             Self::Maintenance => "maintenance",
+            Self::Original => files::ORIGINAL,
         }
     }
 }

@@ -15,6 +15,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::{Error, Result};
 
+/// The flag with which a set-up command marks the data that it has found. The first grant promotes that data, or lets
+/// the agent keep it aside.
+pub const ORIGINAL: &str = "original";
 const LOCK_AGAIN_AFTER: Duration = Duration::from_millis(2);
 
 /// The directory below `root` that belongs to a data directory.

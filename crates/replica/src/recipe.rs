@@ -8,6 +8,7 @@ pub mod command_line;
 mod disk;
 mod hooks;
 mod kept;
+pub mod mariadb;
 mod policy;
 mod product;
 mod server;

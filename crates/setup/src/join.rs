@@ -28,6 +28,7 @@ mod install;
 pub(crate) mod kill_is_enough;
 mod running;
 mod summary;
+pub mod undo;
 mod units;
 mod wait;
 mod write;
@@ -35,10 +36,12 @@ mod write;
 pub use args::JoinArgs;
 use args::Step;
 pub(crate) use edit::{EditMode, edit_site};
-use error::{REPEAT, failed};
+use error::REPEAT;
+pub(crate) use error::failed;
 use install::Installation;
 use running::{only_added, refuse_unless_ready, refuse_without_curl, reload};
 use summary::Summary;
+pub(crate) use units::refresh_agents;
 pub use units::stop_all as stop_daemons;
 pub(crate) use write::Write;
 
@@ -84,6 +87,7 @@ impl<'a> Join<'a> {
         for unit in &args.kill_is_enough {
             installation.edit_fenced(|text| kill_is_enough::list(text, unit))?;
         }
+        let withheld = if args.withhold { installation.withhold()? } else { None };
         let Installation { formation_file, member_file, fenced_file, formation, local, me, .. } =
             &installation;
         if !installation.is_installed && !args.any_host {
@@ -140,7 +144,7 @@ impl<'a> Join<'a> {
             formation: bundle.formation.to_string(),
             member: bundle.member.to_string(),
             role: me.role.to_string(),
-            reset_risks: new.as_ref().map(risks).unwrap_or_default(),
+            reset_risks: withheld.or(new).as_ref().map(risks).unwrap_or_default(),
             changed: !written.is_empty() || !drop_ins.is_empty() || initialized || !started.is_empty(),
             reloaded: !written.is_empty() && reloads,
             kept: installation.kept.clone(),
@@ -154,7 +158,7 @@ impl<'a> Join<'a> {
 
     fn note_files(&mut self, bundle: &Bundle) {
         let Installation { kept, local, .. } = &self.installation;
-        for path in kept {
+        for path in kept.iter().filter(|path| !self.args.withhold || !path.ends_with(FENCED_FILE)) {
             let why = if *path == local.tls.cert {
                 "it is newer than the bundle's"
             } else if self.args.overwrite {
@@ -208,7 +212,10 @@ impl<'a> Join<'a> {
                 "other users can read the webhook's URL in {file}; if it is a secret, run `chmod 600 {file}` or use `webhook-file`"
             ));
         }
-        let checked = workload::check_on_host(directory)?;
+        let mut checked = workload::check_on_host(directory)?;
+        if self.args.withhold {
+            checked = checked.without(sitegate_check::Topic::Withheld);
+        }
         checked.warnings.into_iter().for_each(|warning| self.report.warn(warning));
         if !checked.problems.is_empty() {
             let text = format!(

@@ -9,6 +9,7 @@ pub mod create;
 mod drafts;
 pub mod drop_ins;
 pub mod environment;
+mod fenced_file;
 pub mod gate;
 pub mod join;
 pub mod keys;

@@ -34,6 +34,19 @@ impl UnitState {
     }
 }
 
+/// The words in the values of a unit's `properties`, which have commas between them.
+pub(crate) fn show(unit: &str, properties: &str) -> io::Result<Vec<String>> {
+    let values = systemctl(&["show", "--value", "--property", properties, "--", unit])?;
+    Ok(values.split_whitespace().map(str::to_owned).collect())
+}
+
+/// The service whose main process is `pid`.
+pub(crate) fn unit_of(pid: i32) -> Option<String> {
+    let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    let unit = groups.split(['/', '\n']).rfind(|name| name.ends_with(".service"))?;
+    (show(unit, "MainPID").ok()? == [pid.to_string()]).then(|| unit.to_owned())
+}
+
 /// Whether systemd is this host's init (`sd_booted(3)`).
 pub(crate) fn is_booted() -> bool {
     Path::new("/run/systemd/system").is_dir()

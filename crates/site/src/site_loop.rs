@@ -466,7 +466,9 @@ impl SiteLoop {
             let text = if runnable.contains_key(name) {
                 format!("{site}: {}", self.late.get(name)?)
             } else {
-                format!("{site} cannot acquire {name}: its fenced.toml has no [resource.{name}]")
+                format!(
+                    "{site} cannot acquire {name}: its fenced.toml has no [resource.{name}], or withholds it"
+                )
             };
             Some((Some(name.clone()), text))
         });

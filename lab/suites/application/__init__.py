@@ -4,7 +4,7 @@ from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, in_p
 from lab.suites.application import databases, events, main
 
 ORDINARY = (name for name in events.EVENTS if name != "upgrade")
-PARTS = ("", *in_parts(ORDINARY, 2, "--real-size"), "--real-size --scenarios upgrade")
+PARTS = ("", "--failed-adoptions --scenarios move", *in_parts(ORDINARY, 2, "--real-size"), "--real-size --scenarios upgrade")
 
 SUITE = Suite(
     main.run,
@@ -16,6 +16,7 @@ SUITE = Suite(
         path("--previous", "the .deb that `upgrade` begins with, if not one built from the last release"),
         option("--runs", "how often each event happens", type=int, default=1),
         option("--database", "the wiki's database", choices=list(databases.DATABASES), default="postgresql"),
+        switch("--failed-adoptions", "begin with a start that fails, and with commands that are killed while the wiki is down"),
         switch("--real-size", "1 GB in the database, 100 000 files, and a round trip of 30 ms between the sites"),
     ],
     HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap"},

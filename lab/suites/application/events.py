@@ -172,7 +172,7 @@ def schedule_job(wiki: Wiki, holder: Host, standby: Host) -> None:
         lab.write(host.name, "/etc/systemd/system/nightly.service", "[Service]\nType=oneshot\nExecStart=/bin/touch /run/nightly\n")
         lab.write(host.name, "/etc/systemd/system/nightly.timer", ROUTINE.block("ini", "[Timer]") + "OnActiveSec=1\nAccuracySec=1\n")
         host.run("systemctl", "daemon-reload")
-    lab.follow(ROUTINE, "ticket add nightly", {"paris": holder.name})
+    lab.follow(ROUTINE, "ticket add nightly")
 
     def has_run(host: Host) -> bool:
         return not host.run("test", "-e", "/run/nightly", check=False).returncode

@@ -12,7 +12,8 @@ from lab.rig.text import replaced
 from lab.suites.application.databases import DATABASES
 from lab.suites.application.events import ROUTINE
 from lab.suites.application.wiki import PAGE, UPLOADS, Wiki
-from lab.suites.workloads import files
+from lab.suites.workloads.adoption import UNDONE, obstruction
+from lab.suites.workloads.prepared import reboot
 from lab.suites.workloads.tutorial import TUTORIAL
 
 MANUAL = Page(ROOT / "docs/application.md")
@@ -36,7 +37,10 @@ $wgShowExceptionDetails = true;
 BUILD_CACHE = "rebuildLocalisationCache --lang en --no-database --skip-message-purge"
 ADD_FILES = "for n in $(seq 100); do mkdir -p old/$n; head -c 2000000 /dev/urandom | split -a 3 -b 2000 - old/$n/; done"
 ROUND_TRIP_MS = 30
-COMMANDS_MAX = 5
+API = "http://127.0.0.1/mediawiki/api.php"
+EDIT = "action=edit&format=json&title=Adoption&token=%2B%5C&text="
+LEFT = """exec 2>/dev/null; grep -rl sitegate /etc/postgresql /etc/mysql /root/.ssh
+    ls /etc/mysql/sitegate* /etc/sitegate/*.key /etc/sitegate/*.password"""
 # The times at which the wiki has answered during the set-up.
 ANSWERS = "/root/answers"
 
@@ -64,46 +68,68 @@ def install(wiki: Wiki) -> None:
         wiki.shell(paris, f"cd {UPLOADS}; {ADD_FILES}; chown -R www-data: old")
 
 
-def prepare_by_hand(wiki: Wiki) -> None:
-    wiki.lab.prepare_replication()
-    wiki.lab.do("$", replaced("\n".join(command for _, command in files.MANUAL.commands("ssh-keygen")), "/srv/app", UPLOADS, 2))
+def expect_editable(wiki: Wiki) -> None:
+    """At paris, now and after a reboot."""
+    paris = wiki.lab.sites[0]
+
+    def is_editable() -> bool:
+        is_settled = not paris.is_active("sitegate-take-over")
+        return is_settled and "Success" in paris.out("curl", "-s", "--data", f"{EDIT}{time.time()}", API, check=False)
+
+    until("the wiki is editable", is_editable, PATIENCE_S)
+    reboot(paris)
+    until("the wiki is editable after a reboot", is_editable, PATIENCE_S)
+
+
+def fail_to_adopt(wiki: Wiki, create: str) -> None:
+    """Apache does not start under its ticket. Then the command is killed while the wiki is down, with and without that fault."""
+    lab, paris = wiki.lab, wiki.lab.sites[0]
+    obstruct, repair = obstruction(lab, "start apache2.service")
+    wiki.shell(paris, obstruct)
+    lab.do("$", create, 7, UNDONE)
+    expect_editable(wiki)
+    for before in ("true", repair):
+        wiki.shell(paris, before)
+        lab.desk.run("systemd-run", "--unit=create", "--collect", f"--working-directory={DESK}", "--setenv=HOME=/root", "sh", "-c", create)
+        until("the wiki is down", lambda: not paris.is_active("apache2"), PATIENCE_S)
+        lab.desk.run("systemctl", "kill", "--signal=KILL", "create")
+        expect_editable(wiki)
+    expect(lab.tiebreak.run("sitegate", "health", check=False).returncode, "`health` is not OK while lyon lacks its plans")
+
+
+def adopt(wiki: Wiki, create: str) -> None:
+    lab, paris = wiki.lab, wiki.lab.sites[0]
+    lab.do("$", f"{create} --dry-run", says="would stop apache2.service")
+    expect(wiki.answers_at(paris), "the wiki runs before sitegate takes it over, also after a dry run")
+    if lab.options.failed_adoptions:
+        fail_to_adopt(wiki, create)
+    watch = f"for n in $(seq 9000); do curl -fso /dev/null '{PAGE}' && date +%s.%N; sleep 0.5; done >{ANSWERS}"
+    paris.run("systemd-run", "--unit=watch-wiki", "sh", "-c", watch)
+    lab.do("$", create, says=MANUAL.block("console", "sitegate create").splitlines()[-1], within_s=2 * wiki.patience_s)
+    expect(wiki.answers_at(paris), "the wiki answers")
+    paris.run("systemctl", "stop", "watch-wiki")
+    answered = [*map(float, paris.out("cat", ANSWERS).split()), time.time()]
+    lab.say(f"protected with one command; down for {max(b - a for a, b in itertools.pairwise(answered)):.1f} s")
+    expect(" will " not in lab.do("$", create, says="Nothing was changed"), "a repeated `create` prepares nothing")
 
 
 def protect(wiki: Wiki) -> None:
-    lab, paris = wiki.lab, wiki.lab.sites[0]
-    expect(MANUAL.commands("sitegate create") == Page(ROOT / "README.md").commands("sitegate create"), "the README shows the same commands")
-    create, grant = (command for _, command in MANUAL.commands("sitegate create"))
+    lab = wiki.lab
+    expect(MANUAL.commands("sitegate create") == Page(ROOT / "README.md").commands("sitegate create"), "the README shows the same command")
+    [(_, create)] = MANUAL.commands("sitegate create")
     create = lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option))
+    for host in lab.sites:
+        host.run("systemctl", "enable", "--now", "apache2")
     if "upgrade" in lab.options.events:
-        # The last release has no `--prepare`.
-        prepare_by_hand(wiki)
-        lab.do("$", replaced(create, " --prepare", ""))
-        # It also needs minutes for a copy of 100 000 files, so its users have raised the limit.
-        for host in lab.sites if lab.options.real_size else ():
-            host.edit("/etc/sitegate/fenced.toml", 'max-lag = "30s"', 'max-lag = "5m"')
-            lab.do(f"root@{host.name}#", "sitegate reload")
+        # The last release has no `--adopt`, and leaves no record for the hand-back.
+        lab.do("$", replaced(create, "--adopt", "--ssh --prepare") + "; sitegate grant db files web --site paris")
     else:
-        for host in lab.sites:
-            host.run("systemctl", "enable", "--now", "apache2")
-        lab.do("$", f"{create} --dry-run", says="would stop apache2.service")
-        expect(wiki.answers_at(paris), "the wiki runs before sitegate takes it over, also after a dry run")
-        watch = f"for n in $(seq 9000); do curl -fso /dev/null '{PAGE}' && date +%s.%N; sleep 0.5; done >{ANSWERS}"
-        paris.run("systemd-run", "--unit=watch-wiki", "sh", "-c", watch)
-        lab.do("$", create)
-    lab.do("$", grant)
+        adopt(wiki, create)
     # On the clients' host, so that a reboot of the arbitrator does not take it down.
     balancer = replaced(replaced(TUTORIAL.block("haproxy", "httpchk"), ":8080", ":80", 2), "/tickets/app", "/tickets/web")
     (lab.shared / "desk/wiki.cfg").write_text(balancer)
     wiki.shell(lab.desk, f"cat {DESK}/wiki.cfg >>/etc/haproxy/haproxy.cfg; systemctl restart haproxy")
     wiki.restore_standby()
-    if "upgrade" not in lab.options.events:
-        commands = 2 + len(wiki.record.acts)
-        expect(commands <= COMMANDS_MAX, f"the set-up has needed only {COMMANDS_MAX} commands, and not also {wiki.record.acts}")
-        expect(" will " not in replaced(lab.do("$", create), "Nothing was changed", ""), "a repeated `create` prepares nothing")
-        until("the wiki answers", lambda: wiki.answers_at(paris), PATIENCE_S)
-        paris.run("systemctl", "stop", "watch-wiki")
-        answered = [*map(float, paris.out("cat", ANSWERS).split()), time.time()]
-        lab.say(f"protected with {commands} commands; down for {max(b - a for a, b in itertools.pairwise(answered)):.1f} s")
     if lab.options.real_size:
         # The relay that adds the delay would make the first copy slow.
         lab.network.delay(lab.hosts["lyon"].place, ROUND_TRIP_MS / 2, 0, lab.options.seed)
@@ -114,6 +140,8 @@ def leave(wiki: Wiki) -> None:
     lab, (holder, other) = wiki.lab, wiki.holder_and_standby()
     lab.follow(ROUTINE, "--hand-back")
     for host in (holder, other):
+        left = host.out("sh", "-c", LEFT, check=False)
+        expect(not left, f"no setting, key or password is left at {host.name}: {left}")
         said = host.out("dpkg", "--purge", "sitegate")
         expect("is left" not in said, f"nothing is left to do: {said}")
     for host in (holder, other):

@@ -156,7 +156,8 @@ def mariadb_layout(lab: MariadbLab) -> None:
     expect(paris.run(*write, check=False).returncode, "paris accepts none")
 
 
-SCENARIOS: dict[str, tuple[type[PostgresLab] | type[MariadbLab], Callable[[Any], None]]] = {
+Scenarios = dict[str, tuple[type[PostgresLab] | type[MariadbLab], Callable[[Any], None]]]
+SCENARIOS: Scenarios = {
     "prepared-standby": (PostgresLab, existing_standby),
     "prepared-rhel": (PostgresLab, partial(other_layout, layouts.RHEL, False)),
     "prepared-suse": (PostgresLab, partial(other_layout, layouts.SUSE, True)),
@@ -166,8 +167,8 @@ SCENARIOS: dict[str, tuple[type[PostgresLab] | type[MariadbLab], Callable[[Any],
 ON_REQUEST = list(SCENARIOS)
 
 
-def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
-    make, scenario = SCENARIOS[options.scenarios]
+def play(scenarios: Scenarios, options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
+    make, scenario = scenarios[options.scenarios]
     lab, why = make(options, ground, say), []
     try:
         lab.boot()
@@ -178,3 +179,6 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
         say(lab.tiebreak.out("sitegate", "status", check=False))
     lab.save_logs()
     return {"ok": not why, "why": why}
+
+
+inside = partial(play, SCENARIOS)

@@ -129,7 +129,14 @@ fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes)
         );
     }
     let names = Names::of(|name| standby.value(name)).unwrap_or(&Names::POSTGRES);
-    if !is_reachable(site) || standby.value(names.role) != Some(ServerRole::Standby.as_str()) {
+    let can_be_promoted = match standby.value(names.role).map(ServerRole::from) {
+        // Before the first grant, PostgreSQL stays as the set-up has stopped it.
+        Some(ServerRole::Stopped) => {
+            status.tickets.iter().flat_map(|it| &it.attributes).all(|it| it.name != names.system)
+        }
+        role => role == Some(ServerRole::Standby),
+    };
+    if !is_reachable(site) || !can_be_promoted {
         return refuse(
             format!("no standby runs at {site}"),
             format!("see `journalctl -u {}` at {site}", names.agent),

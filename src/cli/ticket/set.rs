@@ -24,7 +24,7 @@ pub(crate) struct SetTicketArgs {
 
 /// A plan has to fit the timers at every moment, so shorter plans come before them, and longer ones after.
 pub(crate) async fn run(SetTicketArgs { failover_within, change }: &SetTicketArgs) -> Result<(), Failure> {
-    let (wait, old) = change.begin().await?;
+    let (wait, old) = change.begin(false).await?;
     let status = client_of(wait.place.resolve()?).status(&StatusQuery::first(1)).await?;
     releases::require(&status.members, (0, 4), "`ticket set`")?;
     let mut sites = Sites::find(&old.formation, &wait.place, change.dry_run)?;

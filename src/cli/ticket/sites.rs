@@ -11,6 +11,7 @@ use sitegate_member::tls::Credentials;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
 use sitegate_setup::pki::{HELM_UPGRADE, SetupDirectory};
+use sitegate_setup::prepare::Preparation;
 use sitegate_setup::risk::Risk;
 use sitegate_setup::rollout::follow::{follow_host, record};
 use sitegate_setup::rollout::installed::Installed;
@@ -93,10 +94,10 @@ impl<'a> Sites<'a> {
         Ok(is_changed)
     }
 
-    /// Prepares the services of the ticket that `edit` adds. Call it after [`check`](Self::check).
-    pub(super) fn prepare(&self, edit: &SiteEdit, dry_run: bool) -> Result<(), Failure> {
+    /// The preparation for the ticket that `edit` adds. Call it after [`check`](Self::check).
+    pub(super) fn preparation(&self, edit: &SiteEdit) -> Result<Preparation<'_>, Failure> {
         let sites = Vec::from_iter(self.formation.sites().map(|site| (&site.name, &site.addresses[..])));
-        sitegate_setup::prepare::run(&self.hosts, &sites, |_| edit.resource(), dry_run)
+        Preparation::new(&self.hosts, &sites, |_| edit.resource())
     }
 
     pub(super) async fn edit(&self, edit: &SiteEdit) -> Result<(), Failure> {
@@ -107,6 +108,10 @@ impl<'a> Sites<'a> {
             let printed = host.run("ticket edit-site", &json(edit))?;
             host.tell(&printed.messages);
             host.tell(printed.out.lines().last().unwrap_or_default());
+        }
+        // The directory gets the files as they are once the plan is in force.
+        if edit.withholds {
+            return Ok(());
         }
         self.edit_locally(edit, false).await?;
         self.setup.iter().for_each(|setup| record(setup, &self.hosts));

@@ -71,6 +71,8 @@ pub struct Config {
     pub log: Log,
     /// The resources.
     pub resources: BTreeMap<Name, Resource>,
+    /// The resources that the file marks as `withheld`. They are not among `resources`.
+    pub withheld: std::collections::BTreeSet<Name>,
     /// The places of all levels in the file.
     pub level_spans: Vec<LevelSpans>,
     /// The text of the file.

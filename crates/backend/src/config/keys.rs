@@ -134,6 +134,13 @@ pub const RESOURCE: Table<()> = Table {
             "Must be `true` if the last level is neither `reboot` nor `watchdog`.",
             []
         ),
+        key!(
+            "withheld",
+            "`false`",
+            "Ignore this table: the site cannot get the ticket, and **does not fence** its service. Set only during an \
+            [adoption](adoption.md#the-steps).",
+            []
+        ),
     ],
 };
 

@@ -93,6 +93,8 @@ struct RawResource {
     fence: Spanned<Vec<Written>>,
     unfenced: Option<Spanned<bool>>,
     last_level_may_fail: Option<Spanned<bool>>,
+    #[serde(default)]
+    withheld: bool,
 }
 
 /// The hooks of one of the things that a resource starts.
@@ -151,9 +153,10 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
             Diagnostic::of_file(source.file(), "no resource is defined, so there is nothing to fence");
         check.diagnostics.add(nothing.hint("add a [resource.NAME] for each ticket that this site may hold"));
     }
-    let resources = raw.resource.into_iter().flatten();
+    let (withheld, resources): (Vec<_>, Vec<_>) =
+        raw.resource.into_iter().flatten().partition(|(_, raw)| raw.get_ref().withheld);
     let resources: BTreeMap<Name, Resource> =
-        resources.map(|(name, raw)| (name.clone(), check.resource(&name, raw))).collect();
+        resources.into_iter().map(|(name, raw)| (name.clone(), check.resource(&name, raw))).collect();
     check.tickets(&resources);
     let roster = raw.roster.map(|roster| check.roster(roster, &resources)).unwrap_or_default();
     let config = Config {
@@ -172,6 +175,7 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
         roster,
         log,
         resources,
+        withheld: withheld.into_iter().map(|(name, _)| name).collect(),
         level_spans: check.level_spans,
         text: source.text().to_owned(),
         backends: backends.clone(),

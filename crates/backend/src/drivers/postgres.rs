@@ -12,6 +12,7 @@ use sitegate_host::text::is_control;
 use tokio::sync::oneshot;
 
 use crate::drivers::command::checked;
+use crate::program::AdoptError;
 use crate::{
     Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
     Presence, Reported, Settings, found,
@@ -286,9 +287,13 @@ impl Backend for PostgresBackend {
                     return claiming.await.and(Err(BackendError::Cancelled));
                 }
             }
-            attempt.adopt(&hook.pid_file()).await?;
+            let verb = match attempt.adopt(&hook.pid_file()).await {
+                // Before its first grant, a primary stays stopped. `launch` refuses any other server.
+                Err(AdoptError::NotRunning(_)) => "launch",
+                adopted => adopted.map(|_| "promote")?,
+            };
             attempt.within = attempt.within.saturating_sub(began.elapsed());
-            hook.succeed("promote", attempt).await.map(drop)
+            hook.succeed(verb, attempt).await.map(drop)
         })
     }
 

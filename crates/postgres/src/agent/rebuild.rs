@@ -26,7 +26,7 @@ use crate::server::Server;
 use crate::sql::NAME;
 use crate::state::{Flag, RECOVERY_SIGNAL, STANDBY_SIGNAL};
 use crate::wal::split_name;
-use crate::{archive, bypass, processes};
+use crate::{archive, bypass, cluster, processes};
 
 /// Marks the programs that write into a data directory, so that the next agent can end them.
 const JOB_VARIABLE: &str = "SITEGATE_POSTGRES_JOB";
@@ -185,14 +185,23 @@ impl Rebuild<'_> {
             _ => server.owner.act(|| Outside::of(&directory)).map_err(unreadable())?,
         };
         if !is_empty && !is_partial && !server.instance.discard_diverged {
-            let aside =
-                if is_stale { kept::sibling(&directory, STALE_SUFFIX) } else { kept::new_path(&directory)? };
+            let is_unused = server.state.has(Flag::Original)
+                && server.owner.act(|| cluster::has_tables(&directory)).is_ok_and(|has_tables| !has_tables);
+            let aside = if is_stale {
+                kept::sibling(&directory, STALE_SUFFIX)
+            } else if is_unused {
+                kept::unused_path(&directory)
+            } else {
+                kept::new_path(&directory)?
+            };
             remove_tree(&aside).await?;
             // A mount point cannot be renamed.
             if outside != Outside::default() || rename(&directory, &aside).is_err() {
                 self.copy_to(&aside).await?;
             }
-            if !is_stale {
+            if is_unused {
+                info!("kept the cluster without tables as {}", aside.display());
+            } else if !is_stale {
                 warn!("the data directory has diverged from the primary; kept it as {}", aside.display());
             }
         }
@@ -208,6 +217,7 @@ impl Rebuild<'_> {
         self.store_outside(outside)?;
         server.state.set(Flag::Cloning, true)?;
         server.remove("global/pg_control")?;
+        server.state.set(Flag::Original, false)?;
         let doomed = server.owner.act(|| Ok([outside.contents()?, outside::entries(&directory)?].concat()));
         for paths in doomed.map_err(Error::file("read", &directory))?.chunks(PATHS_AT_ONCE) {
             let mut command = server.owner.command("/bin/rm".as_ref());

@@ -222,8 +222,10 @@ impl<'a> Standby<'a> {
             starts: self.memory.starts.attempts,
             is_start_due: self.memory.starts.is_due(),
             has_leftovers: is_down && !processes::remains(server.data_dir())?.is_empty(),
-            may_rest: is_down && is_revoked && is_marked && server.is_stopped_primary().await,
-            is_foreign: identity.is_some_and(Identity::is_foreign),
+            may_rest: is_down
+                && (is_revoked && is_marked && server.is_stopped_primary().await
+                    || server.is_original_primary().await),
+            is_foreign: identity.is_some_and(Identity::is_foreign) && !server.state.has(Flag::Original),
             is_restored: server.is_restored(),
             is_fresh_copy: server.has_file("backup_label"),
             has_wrong_limits: self.has_wrong_limits().await?,
@@ -450,6 +452,9 @@ impl<'a> Standby<'a> {
         self.memory.primary = Some(primary.system);
         if matches!(observed.local, Local::Empty) {
             return self.rebuild(Reason::NoData, &primary).await;
+        }
+        if server.state.has(Flag::Original) {
+            return self.rebuild(Reason::Superseded, &primary).await;
         }
         self.refuse_other_cluster(cluster::system(server)?, &primary, view)?;
         let step = observed.step(&self.compare(observed, &primary).await?);

@@ -20,6 +20,8 @@ use crate::state::{Flag, RECOVERY_SIGNAL};
 /// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only
 /// while it rebuilds the standby.
 const AGENT_WITHIN: Duration = Duration::from_secs(12);
+/// How long a process that was just spawned may not look like a postmaster.
+const EXEC_WITHIN: Duration = Duration::from_secs(1);
 /// A standby without a primary sleeps for `wal_retrieve_retry_interval` even after a promotion was requested.
 /// The agent restores the setting when this site is a standby again.
 const RETRY_AT_ONCE: &str = "10ms";
@@ -44,12 +46,19 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
         }
         server.state.fence().await?;
     }
+    let is_original = server.is_original_primary().await;
     // A standby that hangs must not disqualify the only site that works.
-    let (_lock, session) = lock_working_standby(&server).await?;
+    let (_lock, session) = if is_original {
+        refuse_unusable(&server)?;
+        (server.state.lock(AGENT_WITHIN).await?, None)
+    } else {
+        lock_working_standby(&server).await?
+    };
     let product = Postgres { server: &server, session: session.as_ref() };
     promotion::claim(&product, &server.instance.marks(), token).await?;
     server.state.set(Flag::Strayed, false)?;
     server.state.open_gate(token)?;
+    server.state.set(Flag::Original, is_original)?;
     Ok(format!("{} is the only site in sync", server.instance.pair.site))
 }
 
@@ -83,14 +92,41 @@ pub(super) fn refuse_target(server: &Server, receiving: Receiving) -> Result<()>
     }
 }
 
+async fn lock_open_gate(server: &Server, token: u64) -> Result<Locked> {
+    let lock = server.state.lock(AGENT_WITHIN).await?;
+    if server.state.gate()?.is_none_or(|gate| gate.token != token) {
+        return Err(Error::Blocked("the gate was closed before the promotion".to_owned()));
+    }
+    Ok(lock)
+}
+
+/// Starts the [original primary](Server::is_original_primary), which needs no promotion.
+pub(crate) async fn launch(data_dir: &Path, token: u64) -> Result<String> {
+    let server = Server::published(data_dir)?;
+    let _lock = lock_open_gate(&server, token).await?;
+    if !server.is_original_primary().await {
+        return Err(Error::NotRunning);
+    }
+    server.edit(&[], &[("synchronous_standby_names", if server.instance.is_strict { NAME } else { "" })])?;
+    promotion::finish(&server.instance.marks())?;
+    server.spawn(&[])?;
+    loop {
+        match server.connect_when_up(EXEC_WITHIN).await {
+            // Its pid file is not complete yet.
+            Err(Error::NotRunning) if server.postmaster()?.is_some() => sleep(POLL_EVERY).await,
+            Ok(_) | Err(Error::Full) => {
+                return server.state.set(Flag::Original, false).map(|()| "started".to_owned());
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
 /// Promotes the standby in place. Except in strict mode, its commits do not wait until the agent has found
 /// the other site following.
 pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Result<String> {
     let server = Server::published(data_dir)?;
-    let _lock = server.state.lock(AGENT_WITHIN).await?;
-    if server.state.gate()?.is_none_or(|gate| gate.token != token) {
-        return Err(Error::Blocked("the gate was closed before the promotion".to_owned()));
-    }
+    let _lock = lock_open_gate(&server, token).await?;
     let late = || Err(Error::Blocked("the promotion has taken too long".to_owned()));
     // The rest of the time is for the way back.
     let promoted = timeout(within * 9 / 10, end_recovery_in_time(&server)).await.unwrap_or_else(|_| late());

@@ -15,7 +15,7 @@ pub(super) fn find(name: &str) -> Option<(&'static str, &'static [&'static str])
         )),
         "mariadb" => Some((
             include_str!("../../../../conf/recipes/mariadb"),
-            &["key-file", "password-file", "port", "socket", "ssh-port", "unit"],
+            &["ca-file", "key-file", "password-file", "port", "socket", "ssh-port", "unit"],
         )),
         _ => None,
     }

@@ -12,11 +12,14 @@ use sitegate_host::diagnostic::Period;
 use sitegate_host::process;
 use tokio::time::timeout_at;
 
-use super::hooks;
 use super::server::{Instance, Server};
+use super::{hooks, mariadb};
 use crate::error::{Error, Result};
 use crate::processes::DirectoryId;
 use crate::program::{self, Answer};
+
+/// The command for which an ssh key's forced `send` only echoes this word.
+pub const PROBE: &str = "sitegate-probe";
 
 const AFTER_HELP: &str = "\
 The fence daemon also runs this program to promote, demote and fence the primary. See docs/recipes.md.
@@ -58,6 +61,9 @@ enum Arguments {
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
     },
+    /// Called by the recipe `mariadb`
+    #[command(hide = true, subcommand)]
+    Mariadb(mariadb::Helper),
     /// Called by the back end in `sitegate_backend::drivers::replica`
     #[command(hide = true)]
     Hook {
@@ -92,6 +98,10 @@ pub fn main(version: &'static str) -> ExitCode {
             Arguments::Agent { config } => program::agent::<Instance>(&config).await,
             Arguments::Ready { directory } => {
                 hooks::ready(&Instance::published(&directory)?).await.map(Answer::Yes)
+            }
+            Arguments::Mariadb(helper) => helper.run().map(|()| Answer::Yes(String::new())),
+            Arguments::Send { .. } if std::env::var("SSH_ORIGINAL_COMMAND").is_ok_and(|it| it == PROBE) => {
+                Ok(Answer::Yes(PROBE.to_owned()))
             }
             Arguments::Send { directory } => {
                 let server = Instance::published(&directory)?.server();

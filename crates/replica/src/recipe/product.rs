@@ -42,6 +42,7 @@ impl Product for Server {
     async fn drain(&self, is_forced: bool) -> Result<()> {
         self.recipe.run("drain", if is_forced { &["forced"] } else { &[] }, SLOW).await?;
         self.set(Flag::Rejoining, false)?;
+        self.set(Flag::Original, false)?;
         self.set(Flag::WasPrimary, true)
     }
 

@@ -58,6 +58,8 @@ pub(super) enum Flag {
     Rejoining,
     /// The old data has been kept, and the directory holds an unfinished copy.
     Copying,
+    /// See [`files::ORIGINAL`].
+    Original,
 }
 
 /// The server at this site.
@@ -165,8 +167,23 @@ impl Server {
     /// Makes the server an ordinary one if `is_holder`, or else keeps it from starting, and forgets it. No agent may
     /// tend it any more.
     pub async fn hand_back(&self, is_holder: bool) -> Result<()> {
+        self.forget(if is_holder { "holder" } else { "other" }).await
+    }
+
+    /// Forgets the server of a built-in recipe, and neither starts nor stops it.
+    pub async fn let_go(&self) -> Result<()> {
+        self.forget("undo").await
+    }
+
+    /// The file of [`files::ORIGINAL`].
+    #[must_use]
+    pub fn original_flag(&self) -> PathBuf {
+        self.flag_file(Flag::Original)
+    }
+
+    async fn forget(&self, how: &str) -> Result<()> {
         self.create()?;
-        self.recipe.run(HAND_BACK, &[if is_holder { "holder" } else { "other" }], SLOW).await?;
+        self.recipe.run(HAND_BACK, &[how], SLOW).await?;
         files::remove(&self.directory.join(IDENTIFIER))?;
         let remove = |path: &PathBuf| std::fs::remove_dir_all(path).map_err(Error::file("remove", path));
         [&self.runtime, &self.durable].into_iter().try_for_each(remove)
@@ -210,6 +227,7 @@ impl Server {
             Flag::WasPrimary => "was-primary",
             Flag::Rejoining => "rejoining",
             Flag::Copying => "copying",
+            Flag::Original => files::ORIGINAL,
         })
     }
 

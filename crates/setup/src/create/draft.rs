@@ -150,6 +150,11 @@ formation = "{}"
         self.gates.iter().any(|(kind, _)| kind.is_in_pods())
     }
 
+    /// Whether the members' own hosts run the services, so that there is something to prepare.
+    pub(super) fn gates_own_hosts(&self) -> bool {
+        !self.is_in_pods() && self.args.patroni.is_none() && !self.observes()
+    }
+
     /// The files of a site's nodes, if it has any, by their paths in the site's directory.
     pub(super) fn node_files(&self, site: &NewMember) -> Vec<(PathBuf, String)> {
         let resources =

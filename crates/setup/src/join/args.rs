@@ -40,6 +40,9 @@ pub struct JoinArgs {
     /// Set `crl` in member.toml if it is not set, so that the bundle's revocation list applies
     #[arg(long)]
     pub(super) use_crl: bool,
+    /// On a new host, withhold the plans, so that its services keep running
+    #[arg(long, hide = true)]
+    pub(super) withhold: bool,
     /// Do not reload daemons that are running
     #[arg(long)]
     pub(super) no_reload: bool,

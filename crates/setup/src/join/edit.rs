@@ -68,7 +68,9 @@ pub(crate) async fn edit_site(
         writes.iter().try_for_each(Write::carry_out).map_err(failed)?;
         DropIns::of(directory, &resources).install()?;
         // The new resource has no ticket yet: the formation gets it next.
-        let checked = workload::check_on_host(directory)?.without(sitegate_check::Topic::UnusedResource);
+        let checked = workload::check_on_host(directory)?
+            .without(sitegate_check::Topic::UnusedResource)
+            .without(sitegate_check::Topic::Withheld);
         if let Some(problem) = checked.problems.iter().find(|problem| !before.problems.contains(problem)) {
             return Err(
                 Failure::new(Exit::Configuration, format!("{problem}; nothing was changed")).hint(REPEAT)

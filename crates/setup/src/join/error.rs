@@ -18,7 +18,7 @@ pub(super) fn refused(cause: impl Display, hint: impl Into<String>) -> Failure {
 }
 
 /// A failure of this machine.
-pub(super) fn failed(error: impl Error + 'static) -> Failure {
+pub(crate) fn failed(error: impl Error + 'static) -> Failure {
     let mut causes = std::iter::successors(Some(&error as &dyn Error), |error| (*error).source());
     let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
     if causes.any(|cause| cause.downcast_ref().is_some_and(is_denied)) {

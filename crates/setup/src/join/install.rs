@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::{
     Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Member, Role, TlsFiles,
 };
@@ -21,6 +22,7 @@ use super::error::{failed, refused};
 use super::write::Write;
 use crate::bundle::{self, Bundle, Identity};
 use crate::drafts;
+use crate::fenced_file::{resources, withholding};
 use crate::pki::with_list;
 use sitegate_terminal::failure::Failure;
 
@@ -134,6 +136,15 @@ impl Installation {
             change(file.text()).map_err(|why| refused(why.cause(), why.advice().unwrap_or_default()))?;
         edit(file, text, &mut self.writes, &mut self.kept);
         Ok(())
+    }
+
+    /// Withholds all plans of a site that has never run, and returns them.
+    pub(super) fn withhold(&mut self) -> Result<Option<FenceConfig>, Failure> {
+        let is_new = !self.has_store();
+        let Some(file) = self.fenced_file.as_mut().filter(|_| is_new) else { return Ok(None) };
+        let text = withholding(file, true, |_| true)?.text().to_owned();
+        edit(file, text, &mut self.writes, &mut self.kept);
+        Ok(Some(resources(file, |_| true)?))
     }
 
     /// The files that [`write`](Self::write) creates or replaces.

@@ -81,7 +81,7 @@ pub(super) fn refuse_unless_ready(fenced: &FenceConfig, is_new: bool) -> Result<
     let mut obstacles = workload::obstacles(fenced, is_new);
     let can_prepare = ["systemd", "postgres", "replica"].iter().any(|driver| fenced.uses(driver));
     if can_prepare && !obstacles.is_empty() {
-        obstacles.push("with --ssh, add --prepare to have sitegate make such changes".to_owned());
+        obstacles.push("with --ssh, add --prepare to have sitegate make such changes; --adopt also starts the service again".to_owned());
     }
     let watchdog = fenced.watchdog.as_ref().and_then(|watchdog| describe(&watchdog.device).err());
     obstacles.extend(watchdog.map(|error| error.to_string()));

@@ -2,12 +2,14 @@
 
 use std::path::Path;
 
-use sitegate_config::Role;
+use sitegate_backend::config::{Config as FenceConfig, load};
+use sitegate_config::{FENCED_FILE, Role};
+use sitegate_fence::backends::registry;
 use sitegate_host::errln;
 
 use super::error::{failed, refused};
 use crate::systemctl::{UnitState, is_booted, last_log_lines, suffix, systemctl};
-use crate::workload::all_agents;
+use crate::workload::{agents, all_agents};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -59,6 +61,18 @@ pub fn stop_all(directory: &Path) -> Result<Vec<String>, Failure> {
         }
     }
     Ok(stopped)
+}
+
+/// Makes the agents let go of the `removed` resources at once, and disables an agent that has none left.
+pub(crate) fn refresh_agents(directory: &Path, removed: &FenceConfig) -> Result<(), Failure> {
+    let needed = agents(&load(&directory.join(FENCED_FILE), &registry())?);
+    for agent in agents(removed) {
+        let unit = format!("{agent}{}.service", suffix(directory).unwrap_or_default());
+        let verb: &[&str] =
+            if needed.contains(&agent) { &["try-restart"] } else { &["disable", "--quiet", "--now"] };
+        systemctl(&[verb, &[&unit]].concat()).map_err(failed)?;
+    }
+    Ok(())
 }
 
 /// Enables and starts `unit`, and waits until its daemon is ready.

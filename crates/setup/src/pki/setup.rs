@@ -107,6 +107,17 @@ impl SetupDirectory {
         self.0.join(format!("{member}.{}", if self.is_cluster(member) { "values.yaml" } else { "bundle" }))
     }
 
+    /// The entries that `create` would add to the directory for `members`.
+    pub(crate) fn lacking<'m>(&self, members: impl Iterator<Item = &'m MemberName>) -> Vec<PathBuf> {
+        let shared =
+            [FORMATION_FILE, IN_FORCE_FILE, SEEN_DIRECTORY, "hosts", "pki"].map(|name| self.0.join(name));
+        members
+            .map(|member| self.bundle_file(member))
+            .chain(shared)
+            .filter(|path| path.symlink_metadata().is_err())
+            .collect()
+    }
+
     /// The members and tickets of formation.toml.
     pub(crate) fn formation(&self) -> Result<Formation, PkiError> {
         Ok(Formation::parse_candidate(&Source::read(&self.formation_file())?)?)

@@ -43,12 +43,29 @@ pub(crate) fn with(text: &[u8], lines: &[String], place: Place) -> Vec<u8> {
     [before, format!("{BEGIN}\n{}\n{END}\n", lines.join("\n")).into_bytes(), after].concat()
 }
 
-/// `text` with the lines `NAME = VALUE` of `settings` at the end of its block, in place of earlier ones of those names.
-pub(super) fn with_settings(text: &[u8], settings: &[String]) -> Vec<u8> {
+/// `text` with only these `lines` in its block. The heading of a group stays if lines in or below the block need it.
+pub(super) fn shrunk(text: &[u8], mut lines: Vec<String>) -> Vec<u8> {
+    let (before, old, after) = split(text);
+    match old
+        .unwrap_or_default()
+        .into_iter()
+        .next()
+        .filter(|first| first.starts_with('[') && !lines.contains(first))
+    {
+        Some(heading) if !lines.is_empty() || !after.is_empty() => {
+            lines.insert(0, heading);
+            [before, (lines.join("\n") + "\n").into_bytes(), after].concat()
+        }
+        _ => with(text, &lines, Place::Bottom),
+    }
+}
+
+/// `lines`, followed by the `new` ones that it lacks. Those replace the lines with the same first word.
+pub(super) fn replacing(mut lines: Vec<String>, new: &[String]) -> Vec<String> {
     let name = |line: &String| line.split([' ', '=']).next().map(str::to_owned);
-    let mut all = lines(text);
-    all.retain(|line| settings.iter().all(|new| name(new) != name(line)));
-    with(text, &[&all, settings].concat(), Place::Bottom)
+    lines.retain(|line| new.contains(line) || new.iter().all(|new| name(new) != name(line)));
+    let lacking = Vec::from_iter(new.iter().filter(|line| !lines.contains(line)).cloned());
+    [lines, lacking].concat()
 }
 
 #[cfg(test)]
@@ -68,8 +85,7 @@ mod tests {
                 .ends_with(b"reject all\n# BEGIN sitegate\na\n# END sitegate\n")
         );
 
-        let settings = with_settings(&with_settings(b"", &["a = 1".into(), "b".into()]), &one("a = 2"));
-        assert_eq!(lines(&settings), ["b", "a = 2"]);
+        assert_eq!(replacing(vec!["a = 1".into(), "b".into()], &one("a = 2")), ["b", "a = 2"]);
         let torn = with(b"# BEGIN sitegate\nmine\n", &one("a"), Place::Bottom);
         assert_eq!(with(&torn, &[], Place::Bottom), b"# BEGIN sitegate\nmine\n");
     }

@@ -1,18 +1,29 @@
 //! The preparation of MariaDB (docs/mariadb.md, "Set up").
 
-use std::collections::BTreeMap;
-use std::os::unix::fs::{MetadataExt, chown};
-use std::path::Path;
-use std::process::Command;
-use std::{fs, io};
+use std::io;
+use std::path::{Path, PathBuf};
 
 use sitegate_backend::config::Config as FenceConfig;
-use sitegate_host::modes::PUBLIC_FILE;
-use sitegate_replica::recipe::levels;
+use sitegate_backend::drivers::replica::Options;
+use sitegate_host::few::few;
+use sitegate_host::modes::PRIVATE_FILE;
+use sitegate_replica::recipe::mariadb::OPTION_DIRECTORIES;
+use sitegate_replica::recipe::{Server, levels};
 
-use super::message::Stage;
-use super::plan::{Plan, SECRET, output, password, read, require, write};
-use super::{block, ssh_access};
+use super::change::Change;
+use super::host_file::HostFile;
+use super::message::{Contents, Data, MariadbFacts, Product};
+use super::plan::Plan;
+use super::programs::{password, require};
+use super::record::Phase;
+use super::{ssh_access, units};
+use crate::rollout::installed::public_part;
+use crate::systemctl::{systemctl, unit_of};
+
+mod server;
+pub(super) mod tls;
+
+use server::{Running, Values};
 
 /// The lines that a server needs, apart from those for the network. The recipe's `check` insists on most.
 const SETTINGS: [&str; 8] = [
@@ -25,168 +36,263 @@ const SETTINGS: [&str; 8] = [
     "sync_binlog = 1",
     "binlog_format = ROW",
 ];
-/// The file of settings and the directory for certificates, on Debian and then on RHEL and SUSE.
-const LAYOUTS: [(&str, &str); 2] = [
-    ("/etc/mysql/mariadb.conf.d/60-sitegate.cnf", "/etc/mysql"),
-    ("/etc/my.cnf.d/sitegate.cnf", "/etc/my.cnf.d"),
-];
-const VALID_DAYS: &str = "7300";
+/// With a binary log, only this lets an ordinary account create a trigger or a function.
+const TRUST_CREATORS: &str = "log_bin_trust_function_creators";
+/// For each of [`OPTION_DIRECTORIES`]: the file of settings, and the directory for certificates.
+const LAYOUTS: [(&str, &str); 2] = [("60-sitegate.cnf", "/etc/mysql"), ("sitegate.cnf", "/etc/my.cnf.d")];
+/// The file of settings if the user's files would override the usual one.
+const LAST_FILE: &str = "zz-sitegate.cnf";
+const UNIT: &str = "mariadb.service";
+const PORT: &str = "3306";
 
 pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
     for (directory, (_, options)) in
         levels(fenced).into_iter().filter(|(_, (_, options))| options.recipe == "mariadb")
     {
-        require(&[
-            ("mariadb", "mariadb-server"),
-            ("mariadb-backup", "mariadb-backup"),
-            ("openssl", "openssl"),
-        ])?;
-        let setting = |name, default| options.settings.get(name).map_or(default, String::as_str);
-        plan.secret(
-            "MariaDB's password",
-            setting("password-file", "/etc/sitegate/mariadb.password").as_ref(),
-            password,
-        )?;
-        ssh_access::admit(plan, (directory, options), "/etc/sitegate/mariadb.key".as_ref(), "ssh-port")?;
-        plan.note_port(setting("port", "3306"));
-        let has_directory = |(file, _): &(&str, _)| Path::new(file).parent().is_some_and(Path::is_dir);
-        let (file, certificates) = LAYOUTS
-            .into_iter()
-            .find(has_directory)
-            .ok_or_else(|| io::Error::other("MariaDB has no directory for settings"))?;
-        let configured = parse(&output(Command::new("my_print_defaults").arg("--mariadbd"))?);
-        let mut lacking = unmet(&configured);
-        lacking.extend(certify(plan, Path::new(certificates), &configured, directory)?);
-        if plan.is_in_use {
-            continue;
+        let version = server::installed_version()?;
+        require(&[("mariadb", "mariadb-client"), ("openssl", "openssl")])?;
+        require(&[("mariadb-backup", "mariadb-backup")]).unwrap_or_else(|why| plan.obstacle(why));
+        plan.secret("MariaDB's password", password_file(options), password)?;
+        ssh_access::admit(plan, directory, options).unwrap_or_else(|why| plan.obstacle(why));
+        let configured = server::configured()?;
+        for (name, why) in
+            configured.iter().filter_map(|(name, value)| Some((name, why_forbidden(name, value)?)))
+        {
+            plan.obstacle(format!("remove {name} from MariaDB's configuration, because {why}"));
         }
-        if !lacking.is_empty() {
-            let lines = [&["[mariadbd]".to_owned()], &lacking[..]].concat();
-            plan.step(Stage::Configure, format!("set {} in {file}", lacking.join(", ")), move || {
-                let text = read(file.as_ref())?;
-                let added = &lines[usize::from(!block::lines(&text).is_empty())..];
-                write(file.as_ref(), &block::with_settings(&text, added), PUBLIC_FILE)
-            });
+        let running = if plan.is_gated { None } else { ask(plan, directory, options, &configured)? };
+        let unit =
+            running.as_ref().and_then(|it| unit_of(it.pid)).or_else(|| options.settings.get("unit").cloned());
+        let unit = unit.unwrap_or_else(|| UNIT.to_owned());
+        let values = running.as_ref().map_or(&configured, |it| &it.variables);
+        plan.service().is_running = running.is_some();
+        plan.service().mariadb = Some(facts(directory, values, &configured));
+        let data = Data { version: Some(version), ..data(directory, running.as_ref(), &unit)? };
+        plan.found(&data, Server::new(directory, options).original_flag(), PRIVATE_FILE);
+        configure(plan, directory, &configured, running.as_ref())?;
+        if !plan.is_gated {
+            restart(plan, unit, running.is_some())?;
         }
-        let unit = setting("unit", "mariadb.service").to_owned();
-        plan.step(Stage::Stop, format!("restart {unit}, which is then read-only"), move || {
-            crate::systemctl::systemctl(&["restart", "--", &unit]).map(drop)
-        });
     }
     Ok(())
 }
 
-/// The options in the output of `my_print_defaults`, each with its last value.
-fn parse(printed: &str) -> BTreeMap<String, String> {
-    let options = printed
-        .lines()
-        .map(|line| line.trim_start_matches("--"))
-        .map(|line| line.split_once('=').unwrap_or((line, "")));
-    options.map(|(name, value)| (name.replace('-', "_"), value.to_owned())).collect()
+pub(super) fn password_file(options: &Options) -> &Path {
+    options.settings.get("password-file").map_or("/etc/sitegate/mariadb.password", String::as_str).as_ref()
+}
+
+/// The two files that may have sitegate's settings, and the directory for certificates.
+pub(super) fn layout() -> Option<([PathBuf; 2], &'static Path)> {
+    let (directory, (usual, certificates)) =
+        OPTION_DIRECTORIES.iter().map(Path::new).zip(LAYOUTS).find(|(it, _)| it.is_dir())?;
+    Some(([usual, LAST_FILE].map(|name| directory.join(name)), Path::new(certificates)))
+}
+
+/// Drops the accounts that the agent has created.
+pub(super) fn drop_accounts(options: &Options) -> io::Result<()> {
+    let statements = "SET sql_log_bin = 0; DROP USER IF EXISTS sitegate, sitegate_agent@localhost";
+    server::as_root(options.settings.get("socket").map(String::as_str), statements).map(drop)
+}
+
+/// Logs in to the server if it runs, and fails unless `directory` is its data directory.
+fn ask(
+    plan: &mut Plan<'_>,
+    directory: &Path,
+    options: &Options,
+    configured: &Values,
+) -> io::Result<Option<Running>> {
+    let socket = options.settings.get("socket").or(configured.get("socket"));
+    if let Some(socket) =
+        socket.filter(|_| server::of_client().is_ok_and(|client| client.get("socket") != socket))
+    {
+        plan.set_key("socket", socket);
+    }
+    let running = Running::ask(directory, socket.map(String::as_str))?;
+    let used = running
+        .as_ref()
+        .map_or(configured, |it| &it.variables)
+        .get("datadir")
+        .map_or("/var/lib/mysql", String::as_str);
+    if Path::new(used).canonicalize().ok() != directory.canonicalize().ok() {
+        return Err(io::Error::other(format!(
+            "MariaDB's data is in {used}: pass that directory to --mariadb, and use it at both sites"
+        )));
+    }
+    Ok(running)
+}
+
+fn facts(directory: &Path, values: &Values, configured: &Values) -> MariadbFacts {
+    let certificates =
+        |name| configured.get(name).map(|file| public_part(&directory.join(file))).unwrap_or_default();
+    MariadbFacts {
+        // With `skip_networking`, the server reports 0.
+        port: values
+            .get("port")
+            .filter(|port| *port != "0")
+            .or(configured.get("port"))
+            .map_or(PORT, String::as_str)
+            .to_owned(),
+        certificate: certificates("ssl_cert"),
+        authority: certificates("ssl_ca"),
+        allows_triggers: !is_on(values, "log_bin") || is_on(values, TRUST_CREATORS),
+    }
+}
+
+fn data(directory: &Path, running: Option<&Running>, unit: &str) -> io::Result<Data> {
+    if !directory.is_dir() {
+        return Err(io::Error::other(format!("{} is missing: start MariaDB once", directory.display())));
+    }
+    let contents = match running.map_or_else(|| server::has_table_files(directory), |it| Ok(it.has_tables))? {
+        false => Contents::Empty,
+        true if running.is_none() && units::is_masked(unit) => Contents::Retired,
+        true => Contents::Filled,
+    };
+    Ok(Data {
+        product: Product::Mariadb,
+        directory: directory.display().to_string(),
+        contents,
+        version: None,
+        identity: running.and_then(|it| it.variables.get("server_id").cloned()),
+        follows: running.and_then(|it| it.follows.clone()),
+    })
+}
+
+fn configure(
+    plan: &mut Plan<'_>,
+    directory: &Path,
+    configured: &Values,
+    running: Option<&Running>,
+) -> io::Result<()> {
+    let ([usual, last], certificates) =
+        layout().ok_or_else(|| io::Error::other("MariaDB has no directory for settings"))?;
+    let for_tls = tls::certify(plan, certificates, configured, directory)?;
+    if plan.is_gated {
+        return Ok(());
+    }
+    let here = &plan.request.site;
+    let servers = Vec::from_iter(
+        plan.sites()
+            .iter()
+            .filter_map(|site| Some((&site.name, site.facts.services.get(&plan.ticket)?.mariadb.as_ref()?))),
+    );
+    for (_, peer) in servers.iter().filter(|(site, _)| *site != here) {
+        plan.note_port(&peer.port);
+        if peer.port != PORT {
+            plan.set_key("port", &peer.port);
+        }
+    }
+    let is_source =
+        |site: &String| plan.request.sources.get(&plan.ticket).map_or(site != here, |it| it.site == *site);
+    let lacking =
+        [unmet(configured, servers.iter().any(|(site, it)| is_source(site) && it.allows_triggers)), for_tls]
+            .concat();
+    note_costs(plan, &lacking, running);
+    let origins = lacking.iter().filter_map(|line| running?.files.get(line.split(' ').next()?));
+    let is_overridden =
+        last.exists() || origins.into_iter().any(|file| file.parent() == usual.parent() && *file > usual);
+    plan.set(
+        Phase::Restrict,
+        HostFile::of_root(if is_overridden { last } else { usual }),
+        Some("[mariadbd]"),
+        lacking,
+    );
+    Ok(())
+}
+
+fn note_costs(plan: &mut Plan<'_>, lacking: &[String], running: Option<&Running>) {
+    let adds = |name| lacking.iter().any(|line| line.starts_with(name));
+    plan.note(
+        "MariaDB gets the accounts sitegate_agent@localhost, with all privileges, and sitegate@%, which can read all data over TLS. \
+         Their passwords are random, never expire, and are exempt from any password policy",
+    );
+    if adds(TRUST_CREATORS) {
+        plan.note(format!(
+            "{TRUST_CREATORS} lets accounts go on creating triggers and functions without SUPER"
+        ));
+    }
+    let accounts = few(running.iter().flat_map(|it| &it.remote_accounts));
+    if (adds("bind_address") || adds("skip_networking")) && !accounts.is_empty() {
+        plan.note(format!(
+            "MariaDB at {} begins to listen on the network, which makes these accounts reachable: {accounts}",
+            plan.request.site
+        ));
+    }
+}
+
+fn restart(plan: &mut Plan<'_>, unit: String, was_running: bool) -> io::Result<()> {
+    if !units::usable(plan, &unit)?.is_active && was_running {
+        plan.obstacle(format!("MariaDB was not started by {unit}: restart it through that unit"));
+    }
+    if unit != UNIT {
+        plan.set_key("unit", &unit);
+    }
+    plan.step(Phase::Stop, format!("restart {unit}, which is then read-only"), move |host| {
+        host.announce(Change::Mariadb { unit: unit.clone(), was_running })?;
+        systemctl(&["restart", "--job-mode=ignore-dependencies", "--", &unit]).map(drop)
+    });
+    Ok(())
+}
+
+fn is_on(values: &Values, name: &str) -> bool {
+    values.get(name).is_some_and(|value| !["0", "off", "false"].contains(&value.to_lowercase().as_str()))
 }
 
 /// The lines that `configured` lacks. A user's own names of logs and format stay.
-fn unmet(configured: &BTreeMap<String, String>) -> Vec<String> {
-    let is_met = |line: &&str| {
-        let (name, wanted) = line.split_once(" = ").unwrap_or((line, ""));
-        configured.get(name).is_some_and(|value| match name {
-            "sync_binlog" => value == wanted,
-            _ => !["0", "off", "false"].contains(&value.to_lowercase().as_str()),
-        })
+fn unmet(configured: &Values, allows_triggers: bool) -> Vec<String> {
+    let is_met = |line: &&str| match line.split_once(" = ").unwrap_or((line, "")) {
+        (name @ "sync_binlog", wanted) => configured.get(name).is_some_and(|value| value == wanted),
+        (name, _) => is_on(configured, name),
     };
-    let is_local = configured
-        .get("bind_address")
-        .is_some_and(|it| ["127.0.0.1", "::1", "localhost"].contains(&it.as_str()));
-    is_local
-        .then_some("bind_address = *")
-        .into_iter()
-        .chain(SETTINGS.into_iter().filter(|line| !is_met(line)))
-        .map(str::to_owned)
-        .collect()
+    let is_loopback = |address: &str| ["127.0.0.1", "::1", "localhost"].contains(&address.trim());
+    let is_local = configured.get("bind_address").is_some_and(|it| it.split(',').all(is_loopback));
+    let network = [
+        is_local.then_some("bind_address = *"),
+        is_on(configured, "skip_networking").then_some("skip_networking = 0"),
+    ];
+    let others =
+        SETTINGS.into_iter().chain(allows_triggers.then_some(TRUST_CREATORS)).filter(|line| !is_met(line));
+    network.into_iter().flatten().chain(others).map(str::to_owned).collect()
 }
 
-/// Gives the server a certificate for this site's addresses, unless it has one, and returns the settings for that.
-/// The sites share the CA, which is the manual's certificate if they were set up by hand.
-fn certify(
-    plan: &mut Plan<'_>,
-    directory: &Path,
-    configured: &BTreeMap<String, String>,
-    data_dir: &Path,
-) -> io::Result<Vec<String>> {
-    let [ca, ca_key, own] =
-        ["sitegate.pem", "sitegate.key", "sitegate-host.pem"].map(|name| directory.join(name));
-    let present = configured.get("ssl_ca").map(Path::new);
-    if present.is_some_and(|file| file != ca) {
-        return Ok(Vec::new());
-    }
-    let scratch = tempfile::tempdir()?;
-    let both = String::from_utf8_lossy(&[read(&ca_key)?, read(&ca)?].concat()).into_owned();
-    let request =
-        |subject| ["req", "-newkey", "rsa:2048", "-nodes", "-subj", subject, "-keyout", "key", "-out", "out"];
-    let make = || {
-        openssl(scratch.path(), &[&request("/CN=mariadb")[..], &["-x509", "-days", VALID_DAYS]].concat())?;
-        Ok(fs::read_to_string(scratch.path().join("key"))? + &fs::read_to_string(scratch.path().join("out"))?)
-    };
-    let both =
-        plan.shared("the CA of MariaDB", Some(both).filter(|_| ca.exists() && ca_key.exists()), make)?;
-    if present.is_some() {
-        return Ok(Vec::new());
-    }
-    let hosts = plan.sites().iter().filter(|site| plan.is_own(site)).flat_map(|site| &site.hosts);
-    let names = hosts.map(|host| {
-        if host.parse::<std::net::IpAddr>().is_ok() { format!("IP:{host}") } else { format!("DNS:{host}") }
-    });
-    let extension = format!("subjectAltName={}\n", Vec::from_iter(names).join(","));
-    let settings = [("ca", &ca), ("cert", &own), ("key", &own)]
-        .map(|(name, file)| format!("ssl_{name} = {}", file.display()));
-    let owner = data_dir.metadata()?.uid();
-    plan.step(
-        Stage::Configure,
-        format!("write a CA and a certificate to {}", directory.join("sitegate*").display()),
-        move || {
-            let (key, certificate) = both.split_at(both.find("-----BEGIN CERTIFICATE").unwrap_or_default());
-            write(&ca_key, key.as_bytes(), SECRET)?;
-            write(&ca, certificate.as_bytes(), PUBLIC_FILE)?;
-            let path = |name| scratch.path().join(name);
-            fs::write(path("extension"), extension)?;
-            fs::write(path("ca"), both)?;
-            openssl(scratch.path(), &request("/CN=mariadb server"))?;
-            let signing = [
-                "x509",
-                "-req",
-                "-in",
-                "out",
-                "-CA",
-                "ca",
-                "-CAkey",
-                "ca",
-                "-CAcreateserial",
-                "-days",
-                VALID_DAYS,
-                "-extfile",
-                "extension",
-            ];
-            let signed = openssl(scratch.path(), &signing)?;
-            write(&own, (signed + &fs::read_to_string(path("key"))?).as_bytes(), SECRET)?;
-            chown(&own, Some(owner), None)
-        },
+/// Why the recipe's `check` would refuse an option. That verb can run only after the changes.
+fn why_forbidden(name: &str, value: &str) -> Option<&'static str> {
+    let plain = name.trim_start_matches("loose_");
+    let is_filter = matches!(
+        Vec::from_iter(plain.split('_'))[..],
+        ["binlog" | "replicate", .., "do" | "ignore" | "rewrite", "db" | "table"]
     );
-    Ok(settings.into())
-}
-
-fn openssl(directory: &Path, arguments: &[&str]) -> io::Result<String> {
-    output(Command::new("openssl").args(arguments).current_dir(directory))
+    let skips_errors = plain == "slave_skip_errors" && !value.eq_ignore_ascii_case("off");
+    match name {
+        "innodb_flush_log_at_trx_commit" if ["0", "2"].contains(&value) => {
+            Some("a crash would lose acknowledged commits")
+        }
+        _ if name.starts_with("rpl_semi_sync") || name == "init_rpl_role" => Some("the agent has to set it"),
+        _ if (is_filter || skips_errors) && !value.is_empty() => Some("the standby would miss commits"),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::server::parse;
     use super::*;
 
     #[test]
     fn only_lacking_settings_are_added() {
         let printed = "--bind-address=0.0.0.0\n--log-bin=mine\n--relay_log=own\n--read-only\n--read_only=OFF\n--sync_binlog=100\n\
                        --binlog_format=MIXED\n--gtid-strict-mode=1\n--log_slave_updates\n--skip-slave-start\n";
-        assert_eq!(unmet(&parse(printed)), ["read_only", "sync_binlog = 1"]);
+        assert_eq!(unmet(&parse(printed), false), ["read_only", "sync_binlog = 1"]);
+    }
+
+    #[test]
+    fn every_setting_that_the_recipe_refuses_is_listed() {
+        let printed = "--innodb-flush-log-at-trx-commit=2\n--loose-replicate-wild-do-table=a.%\n--rpl_semi_sync_master_enabled\n\
+                       --binlog-do-db=\n--slave-skip-errors=OFF\n--binlog-format=ROW\n";
+        assert_eq!(
+            Vec::from_iter(parse(printed).iter().filter_map(|(name, value)| why_forbidden(name, value)))
+                .len(),
+            3
+        );
     }
 
     #[test]
@@ -196,7 +302,7 @@ mod tests {
             .lines()
             .take_while(|line| !line.starts_with("ssl_"))
             .map(|line| line.split('#').next().unwrap().trim());
-        assert_eq!(Vec::from_iter(shown), unmet(&parse("--bind-address=127.0.0.1")));
+        assert_eq!(Vec::from_iter(shown), unmet(&parse("--bind-address=127.0.0.1"), true));
 
         let recipe = include_str!("../../../../conf/recipes/mariadb").split("for wanted in ").nth(1).unwrap();
         for wanted in recipe.split(" ssl-ca;").next().unwrap().split(' ') {

@@ -1,36 +1,36 @@
 //! The steps that a site still lacks, and the means to work them out.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::io;
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::{fs, io};
 
-use ring::rand::{SecureRandom, SystemRandom};
-use sitegate_host::causes::with_causes;
-use sitegate_host::durable;
-use sitegate_host::modes::{PRIVATE_DIRECTORY, ensure_directory};
+use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 
-use super::message::{Reply, Request, Site, Stage};
-use crate::systemctl::systemctl;
+use super::block::{self, Place};
+use super::choice;
+use super::host_file::HostFile;
+use super::message::{Contents, Data, FirstGrant, Product, Reply, Request, Service, Site};
+use super::record::{Phase, Recorder};
 
-/// The mode of a file with a secret.
-pub(super) const SECRET: u32 = 0o600;
+type Work = Box<dyn FnOnce(&mut Recorder<'_>) -> io::Result<()>>;
 
 pub(super) struct Step {
-    pub(super) stage: Stage,
-    /// What it does, after "will".
+    pub(super) ticket: String,
+    pub(super) phase: Phase,
+    /// What it does, after "will"; empty for sitegate's own state.
     pub(super) text: String,
-    pub(super) work: Box<dyn FnOnce() -> io::Result<()>>,
+    pub(super) work: Work,
 }
 
 /// The steps of one site, while they are worked out.
 pub(super) struct Plan<'r> {
     pub(super) request: &'r Request,
-    /// Whether sitegate runs the resource at hand already. Nothing of it is stopped then.
-    pub(super) is_in_use: bool,
-    /// The resources whose present settings do not count, because they leave with the data that is moved aside.
-    pub(super) replaced: BTreeSet<String>,
+    /// The ticket at hand.
+    pub(super) ticket: String,
+    /// Whether its plan is in force here already. Nothing of it is stopped then.
+    pub(super) is_gated: bool,
     pub(super) reply: Reply,
     pub(super) steps: Vec<Step>,
 }
@@ -38,35 +38,140 @@ pub(super) struct Plan<'r> {
 impl<'r> Plan<'r> {
     pub(super) fn step(
         &mut self,
-        stage: Stage,
+        phase: Phase,
         text: String,
-        work: impl FnOnce() -> io::Result<()> + 'static,
+        work: impl FnOnce(&mut Recorder<'_>) -> io::Result<()> + 'static,
     ) {
-        self.steps.push(Step { stage, text, work: Box::new(work) });
+        self.steps.push(Step { ticket: self.ticket.clone(), phase, text, work: Box::new(work) });
     }
 
-    pub(super) fn systemctl(&mut self, stage: Stage, verb: &'static str, unit: &str) {
-        let unit = unit.to_owned();
-        self.step(stage, format!("{verb} {unit}"), move || systemctl(&[verb, "--", &unit]).map(drop));
-    }
-
-    /// Changes a file of root's as `edit` says, unless it is so already. `what` precedes the path in the list.
-    pub(super) fn edit(
+    /// Gives `file` these contents, unless it has them. `what` precedes the path in the list.
+    pub(super) fn write(
         &mut self,
+        phase: Phase,
         what: &str,
-        file: &Path,
+        file: HostFile,
+        text: String,
         mode: u32,
-        edit: impl Fn(&[u8]) -> Vec<u8> + 'static,
     ) -> io::Result<()> {
-        let before = read(file)?;
-        if edit(&before) != before {
-            let file = file.to_owned();
-            // An earlier step may change the file too.
-            self.step(Stage::Configure, format!("{what} {}", file.display()), move || {
-                write(&file, &edit(&read(&file)?), mode)
+        if file.text()? != text {
+            self.step(phase, format!("{what} {}", file.path.display()), move |host| {
+                host.write(&file, text.as_bytes(), mode)
             });
         }
         Ok(())
+    }
+
+    /// Like [`write`](Self::write), for the lines of sitegate's block at the end of `file`.
+    pub(super) fn edit(
+        &mut self,
+        phase: Phase,
+        what: &str,
+        file: HostFile,
+        mode: u32,
+        edit: impl Fn(Vec<String>) -> Vec<String> + 'static,
+    ) -> io::Result<()> {
+        let before = block::lines(file.text()?.as_bytes());
+        if edit(before.clone()) != before {
+            self.step(phase, format!("{what} {}", file.path.display()), move |host| {
+                host.edit_block(&file, Place::Bottom, mode, edit)
+            });
+        }
+        Ok(())
+    }
+
+    /// Adds the `settings` that a server lacks to `file`, below the heading of their `group`.
+    pub(super) fn set(&mut self, phase: Phase, file: HostFile, group: Option<&str>, settings: Vec<String>) {
+        if !settings.is_empty() {
+            let text = format!("set {} in {}", settings.join(", "), file.path.display());
+            let lines = Vec::from_iter(group.map(str::to_owned).into_iter().chain(settings));
+            self.step(phase, text, move |host| {
+                host.edit_block(&file, Place::Bottom, PUBLIC_FILE, |old| block::replacing(old, &lines))
+            });
+        }
+    }
+
+    /// Adds a key to the ticket's level in fenced.toml.
+    pub(super) fn set_key(&mut self, name: &str, value: &impl ToString) {
+        if !self.is_gated {
+            self.reply
+                .keys
+                .entry(self.ticket.clone())
+                .or_default()
+                .insert(name.to_owned(), value.to_string());
+        }
+    }
+
+    /// Names something that the user has to do first, with its cure.
+    pub(super) fn obstacle(&mut self, text: impl Display) {
+        self.reply.obstacles.push(format!("ticket {}: {text}", self.ticket));
+    }
+
+    /// Names a cost of the changes.
+    pub(super) fn note(&mut self, text: impl Into<String>) {
+        if !self.is_gated {
+            self.reply.notes.insert(text.into());
+        }
+    }
+
+    pub(super) fn service(&mut self) -> &mut Service {
+        self.reply.facts.services.entry(self.ticket.clone()).or_default()
+    }
+
+    /// Reports the ticket's data at this site, compares it with the other sites', and marks it with the agent's `flag`.
+    pub(super) fn found(&mut self, own: &Data, flag: PathBuf, mode: u32) {
+        self.service().data = Some(own.clone());
+        if self.is_gated {
+            return;
+        }
+        let Request { site: here, sources, adopts, .. } = self.request;
+        let others =
+            Vec::from_iter(choice::data(&self.ticket, self.sites()).filter(|(site, _)| site != here));
+        let source = sources.get(&self.ticket);
+        let is_source = source.is_some_and(|it| it.site == *here);
+        let directory = &own.directory;
+        for (site, other) in others.iter().filter(|_| !is_source) {
+            if let Some((ours, theirs)) =
+                own.version.as_ref().zip(other.version.as_ref()).filter(|(a, b)| a != b)
+            {
+                let text = format!(
+                    "the server has version {ours} at {here}, and {theirs} at {site}: a standby needs its primary's version"
+                );
+                if own.product == Product::Postgres || *adopts {
+                    self.obstacle(text);
+                } else {
+                    self.note(text);
+                }
+            }
+        }
+        match own.contents {
+            Contents::Missing if is_source && own.product != Product::Files && *adopts => {
+                self.obstacle(format!("{directory} holds no database: check the path"));
+            }
+            Contents::Missing if others.iter().all(|(_, it)| it.contents == Contents::Missing) => {
+                self.note(format!(
+                    "{directory} exists at neither site, so it has nothing to protect: check the path"
+                ));
+            }
+            _ => {}
+        }
+        let keeps_following = own.product == Product::Postgres
+            && own.follows.is_some()
+            && others.iter().all(|(_, other)| other.identity == own.follows);
+        // The agent's own state knows better, on a host that only joins again.
+        let is_known = source.is_none() && flag.parent().is_some_and(Path::exists);
+        if keeps_following || is_known || own.contents == Contents::Missing {
+            return;
+        }
+        let is_replaced = !is_source && source.is_none_or(|it| it.grant != FirstGrant::Decides);
+        let text = match own.product {
+            _ if !is_replaced || own.contents == Contents::Empty => String::new(),
+            Product::Files => {
+                format!("replace the files in {directory} by a copy, and keep those that differ aside")
+            }
+            _ => format!("replace the data in {directory} by a copy, and keep it aside"),
+        };
+        self.step(Phase::Stop, text, move |host| host.write(&HostFile::of_root(flag), b"", mode));
     }
 
     /// The secret that all sites share under `name`. This site has it in `file`, or gets it there. `make` makes one
@@ -77,11 +182,11 @@ impl<'r> Plan<'r> {
         file: &Path,
         make: impl FnOnce() -> io::Result<String>,
     ) -> io::Result<String> {
-        let own = Some(String::from_utf8_lossy(&read(file)?).into_owned()).filter(|text| !text.is_empty());
+        let file = HostFile::of_root(file);
+        let own = Some(file.text()?).filter(|text| !text.is_empty());
         let secret = self.shared(name, own.clone(), make)?;
         if own.is_none() {
-            let text = secret.clone();
-            self.edit(&format!("write {name} to"), file, SECRET, move |_| text.clone().into_bytes())?;
+            self.write(Phase::Configure, &format!("write {name} to"), file, secret.clone(), PRIVATE_FILE)?;
         }
         Ok(secret)
     }
@@ -107,14 +212,14 @@ impl<'r> Plan<'r> {
         &self.request.sites
     }
 
-    pub(super) fn is_own(&self, site: &Site) -> bool {
-        site.name == self.request.site
+    /// The other sites.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &'r Site> + use<'r> {
+        let request = self.request;
+        request.sites.iter().filter(|site| site.name != request.site)
     }
 
     pub(super) fn note_port(&mut self, port: &str) {
-        self.reply
-            .notes
-            .insert(format!("the firewall has to let the sites reach each other's TCP port {port}"));
+        self.note(format!("the firewall has to let the sites reach each other's TCP port {port}"));
     }
 
     /// The addresses from which any site may connect: those of its names, and those that it sends from.
@@ -122,7 +227,7 @@ impl<'r> Plan<'r> {
         let resolve = |site: &Site| {
             Vec::from_iter(site.hosts.iter().flat_map(|host| (host.as_str(), 1).to_socket_addrs()).flatten())
         };
-        for peer in self.sites().iter().filter(|site| site.name != self.request.site).flat_map(resolve) {
+        for peer in self.peers().flat_map(resolve) {
             // This sends nothing.
             let socket = UdpSocket::bind(if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" });
             let source = socket.and_then(|socket| socket.connect(peer).and_then(|()| socket.local_addr()));
@@ -132,47 +237,4 @@ impl<'r> Plan<'r> {
         let sources = self.sites().iter().flat_map(|site| site.facts.source_addresses.iter().copied());
         named.chain(sources).filter(|address| !address.is_loopback()).collect()
     }
-}
-
-/// The contents of `file`; empty if it is missing.
-pub(crate) fn read(file: &Path) -> io::Result<Vec<u8>> {
-    Ok(durable::read(file).map_err(|error| io::Error::other(with_causes(&error)))?.unwrap_or_default())
-}
-
-/// Replaces `file`, or creates it with `mode`.
-pub(crate) fn write(file: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    ensure_directory(file.parent().unwrap_or(file), PRIVATE_DIRECTORY)?;
-    let written = fs::canonicalize(file)
-        .map_or_else(|_| durable::write_with_mode(file, bytes, mode), |real| durable::rewrite(&real, bytes));
-    written.map_err(|error| io::Error::other(with_causes(&error)))
-}
-
-pub(super) fn password() -> io::Result<String> {
-    let mut bytes = [0; 16];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("the system has no random numbers"))?;
-    Ok(format!("{:032x}\n", u128::from_be_bytes(bytes)))
-}
-
-/// Fails unless all `programs` are installed. Each has the name of its package on Debian.
-pub(super) fn require(programs: &[(&str, &str)]) -> io::Result<()> {
-    let directories = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/bin"].map(PathBuf::from);
-    let missing =
-        programs.iter().filter(|(program, _)| !directories.iter().any(|it| it.join(program).exists()));
-    let missing =
-        Vec::from_iter(missing.map(|(program, package)| format!("{program} (on Debian: {package})")));
-    if missing.is_empty() { Ok(()) } else { Err(io::Error::other(format!("install {}", missing.join(", ")))) }
-}
-
-/// The output of a program that has to succeed.
-pub(super) fn output(command: &mut Command) -> io::Result<String> {
-    let output = command.stdin(Stdio::null()).output()?;
-    if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        return Err(io::Error::other(format!(
-            "{} failed: {}",
-            command.get_program().to_string_lossy(),
-            why.trim()
-        )));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

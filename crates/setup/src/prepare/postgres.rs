@@ -1,207 +1,240 @@
 //! The preparation of PostgreSQL (docs/postgresql.md, "Prepare PostgreSQL").
 
-use std::os::unix::fs::MetadataExt;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use sitegate_backend::config::Config as FenceConfig;
-use sitegate_host::modes::PUBLIC_FILE;
-use sitegate_postgres::installation::{Cluster, Installation};
+use sitegate_fence::backends::systemd::drop_in::UNITS;
+use sitegate_host::few::few;
+use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
+use sitegate_postgres::installation::{Installation, Running};
 
 use super::block::{self, Place};
-use super::message::Stage;
-use super::plan::{Plan, SECRET, password};
-use crate::systemctl::systemctl;
+use super::change::Change;
+use super::host_file::HostFile;
+use super::message::{Contents, Data, Product};
+use super::plan::Plan;
+use super::programs::password;
+use super::record::Phase;
+use super::units;
+use crate::systemctl::{UnitState, show, systemctl, unit_of};
+
+/// The files that are added beside postgresql.conf.
+pub(super) const SETTINGS_FILE: &str = "conf.d/sitegate.conf";
+pub(super) const CERTIFICATE_FILE: &str = "sitegate.pem";
+/// Unlike a mask, a condition that fails still satisfies `Requires=`. `packaging/services` knows the first words.
+const DROP_IN: &str = "# Written by sitegate: it runs this server itself, so a start of the unit does nothing.\n\
+                       [Unit]\nConditionPathExists=!/\n";
 
 pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
-    for server in Installation::all(fenced)? {
-        let file = &server.options.password_file;
+    let servers = if plan.is_gated {
+        Installation::all(fenced)?.into_iter().map(|server| (server, None)).collect()
+    } else {
+        Installation::ask_all(fenced)?
+    };
+    for (server, running) in servers {
+        let options = &server.options;
+        let file = &options.password_file;
         plan.secret(
             &format!("the password {}", file.file_name().unwrap_or_default().display()),
             file,
             password,
         )?;
+        for (name, path) in [("bin-dir", &options.bin_dir), ("config-file", &options.config_file)] {
+            path.iter().for_each(|path| plan.set_key(name, &path.display()));
+        }
+        let data = data(&server)?;
+        plan.service().is_running = running.is_some();
+        plan.found(&data, server.original_flag(), PUBLIC_FILE);
         let addresses = plan.addresses();
-        let is_moved = must_move(plan, &server)? && !plan.is_in_use;
-        // A configuration in the data directory comes with the base backup.
-        if is_moved && server.config_file().starts_with(server.data_dir()) {
-            plan.replaced.extend(fenced.resources.keys().map(ToString::to_string));
-        } else if server.config_file().exists() {
-            plan.note_port(&server.setting("port")?);
-            let has_tls = configure(plan, &server)?;
-            let line = |address: &std::net::IpAddr| {
-                let (kind, bits) =
-                    (if has_tls { "hostssl" } else { "host" }, if address.is_ipv4() { 32 } else { 128 });
-                format!("{kind} replication,postgres sitegate {address}/{bits} scram-sha-256")
-            };
-            admit(plan, &server, &Vec::from_iter(addresses.iter().map(line)))?;
+        if server.config_file().exists() {
+            plan.note_port(
+                &running.as_ref().map_or_else(|| server.setting("port"), |it| Ok(it.port.clone()))?,
+            );
+            if !plan.is_gated {
+                configure(plan, &server, &running.clone().unwrap_or_default())?;
+            }
+            admit(plan, &server, &Vec::from_iter(addresses))?;
+        } else if data.contents != Contents::Missing {
+            plan.obstacle(format!(
+                "{} is missing: start the server, so that it can name its files",
+                server.config_file().display()
+            ));
+        } else if !server.data_dir().parent().is_some_and(Path::exists) {
+            plan.note(format!(
+                "{} gets no copy until the parent of {} exists there",
+                plan.request.site, data.directory
+            ));
         }
-        take_from_unit(plan, &server);
-        if is_moved {
-            move_aside(plan, server.data_dir())?;
+        if !plan.is_gated {
+            take_from_unit(plan, server, running.as_ref(), &data)?;
         }
     }
     Ok(())
 }
 
-/// The index of the cluster whose data counts. Each has whether sitegate runs it already.
-fn keeper(clusters: &[(Cluster, bool)]) -> Option<usize> {
-    let rank = |index: &usize| {
-        let (cluster, is_in_use) = clusters[*index];
-        (!is_in_use, !cluster.has_tables, cluster.is_standby)
-    };
-    (0..clusters.len()).min_by_key(rank)
+pub(super) fn file(server: &Installation, path: impl Into<PathBuf>) -> HostFile {
+    HostFile::of(&server.options.owner, path)
 }
 
-/// Whether this site has an empty cluster that is not the one whose data counts.
-fn must_move(plan: &mut Plan<'_>, server: &Installation) -> io::Result<bool> {
-    let directory = server.data_dir().display().to_string();
-    let own = server.cluster()?;
-    plan.reply.facts.clusters.extend(own.map(|cluster| (directory.clone(), (cluster, plan.is_in_use))));
-    let found =
-        plan.sites().iter().filter_map(|site| Some((&site.name, *site.facts.clusters.get(&directory)?)));
-    let (sites, clusters): (Vec<_>, Vec<_>) = found.unzip();
-    let Some(index) = keeper(&clusters) else { return Ok(false) };
-    let (site, (kept, is_in_use)) = (sites[index], clusters[index]);
-    if !is_in_use {
-        plan.reply
-            .notes
-            .insert(format!("the data in {directory} at {site} counts, so grant its ticket to {site}"));
-    }
-    match own.filter(|own| own.system != kept.system) {
-        Some(own) if own.has_tables && !plan.is_in_use => Err(io::Error::other(format!(
-            "{directory} has tables both here and at {site}: stop one of the servers, and move its directory away"
-        ))),
-        other => Ok(other.is_some()),
-    }
+fn data(server: &Installation) -> io::Result<Data> {
+    let cluster = server.cluster()?;
+    Ok(Data {
+        product: Product::Postgres,
+        directory: server.data_dir().display().to_string(),
+        contents: cluster
+            .map_or(Contents::Missing, |it| if it.has_tables { Contents::Filled } else { Contents::Empty }),
+        // Without a cluster, the programs are chosen again after the base backup.
+        version: cluster.and(Some(server.version()?.to_string())),
+        identity: cluster.map(|it| it.system.to_string()),
+        follows: cluster.filter(|it| it.is_standby).map(|it| it.system.to_string()),
+    })
 }
 
-fn move_aside(plan: &mut Plan<'_>, data_dir: &Path) -> io::Result<()> {
-    if data_dir.symlink_metadata()?.is_symlink()
-        || data_dir.metadata()?.dev() != data_dir.join("..").metadata()?.dev()
-    {
-        return Err(io::Error::other(format!(
-            "{} is a link or a mount point: stop its server, and empty it",
-            data_dir.display()
-        )));
-    }
-    let named = |number| PathBuf::from(format!("{}.unused-{number}", data_dir.display()));
-    let to = (1..=u32::MAX).map(named).find(|path| !path.exists()).unwrap_or_default();
-    let from = data_dir.to_owned();
-    plan.step(
-        Stage::Stop,
-        format!("move {}, which has no tables, to {}", from.display(), to.display()),
-        move || fs::rename(from, to),
-    );
-    Ok(())
-}
-
-/// Adds the settings that the server lacks. Returns whether it is going to offer TLS.
-fn configure(plan: &mut Plan<'_>, server: &Installation) -> io::Result<bool> {
-    let has_tls = server.setting("ssl")? == "on";
-    if plan.is_in_use {
-        return Ok(has_tls);
-    }
-    let mut settings = Vec::new();
-    for unmet in server.unmet()? {
-        let wanted = unmet.wanted.ok_or_else(|| io::Error::other(unmet.text))?;
-        settings.push(format!("{} = '{wanted}'", unmet.name));
-    }
+/// Adds the settings that the server lacks.
+fn configure(plan: &mut Plan<'_>, server: &Installation, running: &Running) -> io::Result<()> {
     let main = server.config_file();
-    if !has_tls {
-        let (file, writer) = (main.with_file_name("sitegate.pem"), server.clone());
-        let quoted = file.to_string_lossy().replace('\'', "''");
-        settings.extend([
-            "ssl = 'on'".to_owned(),
-            format!("ssl_cert_file = '{quoted}'"),
-            format!("ssl_key_file = '{quoted}'"),
-        ]);
-        plan.step(
-            Stage::Configure,
-            format!("write a certificate and its key to {}", file.display()),
-            move || {
-                let made =
-                    rcgen::generate_simple_self_signed(["postgres".to_owned()]).map_err(io::Error::other)?;
-                writer.write(&file, (made.cert.pem() + &made.signing_key.serialize_pem()).as_bytes(), SECRET)
-            },
-        );
+    let mut settings = BTreeMap::new();
+    for unmet in server.unmet()? {
+        let is_altered = running.files.get(unmet.name).is_some_and(|it| it.ends_with("postgresql.auto.conf"));
+        match unmet.wanted {
+            Some(wanted) if is_altered => {
+                plan.obstacle(format!(
+                    "ALTER SYSTEM overrides the configuration: run `ALTER SYSTEM SET {} = '{wanted}'`",
+                    unmet.name
+                ));
+            }
+            Some(wanted) => drop(settings.insert(unmet.name, wanted)),
+            None => plan.obstacle(unmet.text),
+        }
     }
+    if server.setting("ssl")? != "on" && !running.from_start.contains_key("ssl") {
+        let certificate = file(server, main.with_file_name(CERTIFICATE_FILE));
+        let path = certificate.path.display().to_string();
+        plan.step(Phase::Configure, format!("write a certificate and its key to {path}"), move |host| {
+            let made =
+                rcgen::generate_simple_self_signed(["postgres".to_owned()]).map_err(io::Error::other)?;
+            host.write(
+                &certificate,
+                (made.cert.pem() + &made.signing_key.serialize_pem()).as_bytes(),
+                PRIVATE_FILE,
+            )
+        });
+        settings.extend([("ssl", "on".to_owned()), ("ssl_cert_file", path.clone()), ("ssl_key_file", path)]);
+    }
+    for (name, value) in &running.from_start {
+        if server.setting(name)? != *value && !Installation::has_rule_for(name) {
+            settings.insert(name, value.clone());
+        }
+    }
+    note_costs(plan, server, running, settings.contains_key("listen_addresses"));
+
     let reads_directory = |line: &str| {
         line.split('#').next().unwrap_or_default().replace([' ', '\t', '='], "") == "include_dir'conf.d'"
     };
-    let has_directory = String::from_utf8_lossy(&server.read(main)?).lines().any(reads_directory);
-    let file = if has_directory { main.with_file_name("conf.d/sitegate.conf") } else { main.to_owned() };
-    if !settings.is_empty() {
-        let server = server.clone();
-        plan.step(
-            Stage::Configure,
-            format!("set {} in {}", settings.join(", "), file.display()),
-            move || server.write(&file, &block::with_settings(&server.read(&file)?, &settings), PUBLIC_FILE),
-        );
-    }
-    Ok(true)
+    // The end of the main file overrides every other file.
+    let has_own_file = settings.keys().all(|name| !running.files.contains_key(*name))
+        && file(server, main).text()?.lines().any(reads_directory);
+    let target =
+        file(server, if has_own_file { main.with_file_name(SETTINGS_FILE) } else { main.to_owned() });
+    let line = |(name, value): (&str, String)| {
+        format!("{name} = '{}'", value.replace('\\', "\\\\").replace('\'', "''"))
+    };
+    let lines = Vec::from_iter(settings.into_iter().map(line));
+    plan.set(Phase::Configure, target, None, lines);
+    Ok(())
 }
 
-fn admit(plan: &mut Plan<'_>, server: &Installation, lines: &[String]) -> io::Result<()> {
-    let file = PathBuf::from(server.setting("hba_file")?);
-    let before = server.read(&file)?;
-    let after = block::with(&before, lines, Place::Top);
-    if after != before {
-        let (server, is_in_use) = (server.clone(), plan.is_in_use);
-        let addresses = Vec::from_iter(lines.iter().filter_map(|line| line.split(' ').nth(3))).join(", ");
-        plan.step(
-            Stage::Configure,
-            format!("admit the role sitegate from {addresses} in {}", file.display()),
-            move || {
-                server.write(&file, &after, SECRET)?;
-                if is_in_use { server.reload() } else { Ok(()) }
-            },
-        );
+fn note_costs(plan: &mut Plan<'_>, server: &Installation, running: &Running, opens_port: bool) {
+    let site = &plan.request.site;
+    plan.note("PostgreSQL gets the role sitegate, with which the other site can replicate, and read all of the server's files");
+    if opens_port && !running.remote_users.is_empty() {
+        let users = few(running.remote_users.iter());
+        plan.note(format!(
+            "PostgreSQL at {site} begins to listen on the network, where pg_hba.conf admits {users}"
+        ));
+    }
+    let unlogged = server.unlogged_tables(running);
+    if !unlogged.is_empty() {
+        plan.note(format!("every move or failover empties the unlogged tables: {}", few(unlogged.iter())));
+    }
+}
+
+fn admit(plan: &mut Plan<'_>, server: &Installation, addresses: &[IpAddr]) -> io::Result<()> {
+    let kind = if !plan.is_gated || server.setting("ssl")? == "on" { "hostssl" } else { "host" };
+    let networks =
+        Vec::from_iter(addresses.iter().map(|it| format!("{it}/{}", if it.is_ipv4() { 32 } else { 128 })));
+    let lines = Vec::from_iter(
+        networks.iter().map(|it| format!("{kind} replication,postgres sitegate {it} scram-sha-256")),
+    );
+    let rules = file(server, server.setting("hba_file")?);
+    if block::lines(rules.text()?.as_bytes()) != lines {
+        let (server, is_gated) = (server.clone(), plan.is_gated);
+        let text =
+            format!("admit the role sitegate from {} in {}", networks.join(", "), rules.path.display());
+        plan.step(Phase::Configure, text, move |host| {
+            host.edit_block(&rules, Place::Top, PRIVATE_FILE, |_| lines.clone())?;
+            if is_gated { server.reload() } else { Ok(()) }
+        });
     }
     Ok(())
 }
 
-/// Removes the lines of [`admit`].
-pub(crate) fn shut_out(server: &Installation) -> io::Result<()> {
-    let file = PathBuf::from(server.setting("hba_file")?);
-    server.write(&file, &block::with(&server.read(&file)?, &[], Place::Top), SECRET)
-}
-
-/// Keeps the distribution's unit from starting the server, and stops it.
-fn take_from_unit(plan: &mut Plan<'_>, server: &Installation) {
-    let unit = server.unit();
-    if let Some(unit) = unit.clone().filter(|unit| unit.why_competing().is_some()) {
-        let server = server.clone();
-        plan.step(Stage::Configure, format!("disable {}", unit.name), move || {
-            unit.start_conf.iter().try_for_each(|file| server.write(file, b"disabled\n", PUBLIC_FILE))?;
-            systemctl(&["disable", "--", &unit.name]).and_then(|_| systemctl(&["daemon-reload"])).map(drop)
-        });
+/// Keeps the server's unit from starting it, and stops it.
+fn take_from_unit(
+    plan: &mut Plan<'_>,
+    server: Installation,
+    running: Option<&Running>,
+    data: &Data,
+) -> io::Result<()> {
+    let packaged = server.unit();
+    if let Some(path) =
+        packaged.as_ref().filter(|it| it.why_competing().is_some()).and_then(|it| it.start_conf.as_ref())
+    {
+        plan.write(
+            Phase::Disable,
+            "disable the cluster in",
+            file(&server, path),
+            "disabled\n".to_owned(),
+            PUBLIC_FILE,
+        )?;
     }
-    if !plan.is_in_use && server.is_running() {
-        let server = server.clone();
-        plan.step(Stage::Stop, format!("stop PostgreSQL in {}", server.data_dir().display()), move || {
-            // The unit may not be what has started the server.
-            drop(unit.map(|unit| systemctl(&["stop", "--", &unit.name])));
-            server.stop()
-        });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn data_counts_where_sitegate_runs_it_or_else_where_the_tables_are() {
-        let cluster = |has_tables, is_standby| (Cluster { system: 1, has_tables, is_standby }, false);
-        let (empty, primary, standby) = (cluster(false, false), cluster(true, false), cluster(true, true));
-        for (clusters, expected) in [
-            ([empty, empty], 0),
-            ([empty, primary], 1),
-            ([standby, primary], 1),
-            ([primary, (empty.0, true)], 1),
-        ] {
-            assert_eq!(keeper(&clusters), Some(expected), "{clusters:?}");
+    let unit = running.and_then(|it| unit_of(it.pid)).or(packaged.map(|it| it.name));
+    if let Some(unit) = &unit {
+        if units::is_masked(unit) {
+            units::usable(plan, unit)?;
+        }
+        units::disable(plan, unit, &UnitState::of(unit)?);
+        let drop_in = HostFile::of_root(format!("{UNITS}/{unit}.d/sitegate-postgres.conf"));
+        plan.write(
+            Phase::Restrict,
+            &format!("keep {unit} from starting the server, with"),
+            drop_in,
+            DROP_IN.to_owned(),
+            PUBLIC_FILE,
+        )?;
+        for other in show(unit, "BoundBy,RequisiteOf")? {
+            plan.obstacle(format!(
+                "{other} runs only while {unit} is active: replace its BindsTo= or Requisite= by Requires="
+            ));
         }
     }
+    let (was_running, was_primary) = (running.is_some(), data.identity.is_some() && data.follows.is_none());
+    let text = if was_running { format!("stop PostgreSQL in {}", data.directory) } else { String::new() };
+    plan.step(Phase::Stop, text, move |host| {
+        host.announce(Change::Postgres {
+            unit: unit.clone(),
+            was_running,
+            was_primary,
+            settings: server.replaced_settings()?,
+        })?;
+        // Nothing would start the units again that require this one, and have no ticket.
+        if let Some(unit) = unit.filter(|unit| UnitState::of(unit).is_ok_and(|it| it.is_active)) {
+            systemctl(&["stop", "--job-mode=ignore-dependencies", "--", &unit])?;
+        }
+        server.stop()
+    });
+    Ok(())
 }

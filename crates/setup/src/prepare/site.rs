@@ -1,19 +1,19 @@
-//! A site's part of `--prepare`.
+//! A site's part of each stage.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::Path;
 
-use sitegate_backend::config::{Config as FenceConfig, parse};
 use sitegate_config::FENCED_FILE;
-use sitegate_fence::backends::registry;
-use sitegate_host::diagnostic::Source;
+use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 
-use super::message::{Reply, Request, Stage};
-use super::plan::{Plan, Step};
-use super::{mariadb, postgres, ssh_access};
-use crate::systemctl::UnitState;
-use crate::workload;
+use super::change::Change;
+use super::message::{Reply, Request, Stage, VERSION};
+use super::quorum::{Tickets, site_with_data};
+use super::record::{Phase, Record};
+use super::steps::{carry_out, refuse, stop_and_gate, work_out};
+use super::take_over;
+use super::undo::{Others, undo};
+use crate::join::failed;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -21,78 +21,85 @@ use sitegate_terminal::failure::Failure;
 ///
 /// # Errors
 /// A step fails, or has no effect.
-pub fn on_host(directory: &Path, request: &Request) -> Result<Reply, Failure> {
-    let path = directory.join(FENCED_FILE);
-    let present = Source::read(&path).and_then(|file| parse(&file, &registry()));
-    let in_use = present
-        .as_ref()
-        .ok()
-        .filter(|it| it.socket.exists())
-        .map(|it| BTreeSet::from_iter(it.resources.keys().cloned()));
-    let fenced =
-        request.fenced.as_ref().map_or(present, |text| parse(&Source::new(&path, &**text), &registry()))?;
-    let empty = FenceConfig { resources: std::collections::BTreeMap::new(), ..fenced.clone() };
-    let make = || {
-        let mut plan = Plan {
-            request,
-            is_in_use: false,
-            replaced: BTreeSet::new(),
-            reply: Reply::default(),
-            steps: Vec::new(),
-        };
-        // Services stop before the databases that they use.
-        for part in [units, others, ssh_access::files, mariadb::plan, postgres::plan] {
-            for (name, resource) in &fenced.resources {
-                plan.is_in_use = in_use.as_ref().is_some_and(|names| names.contains(name));
-                let one =
-                    FenceConfig { resources: [(name.clone(), resource.clone())].into(), ..empty.clone() };
-                let failure = part(&mut plan, &one).err();
-                plan.reply.needs.extend(failure.map(|error| format!("ticket {name}: {error}")));
-            }
+pub async fn on_host(directory: &Path, request: serde_json::Value) -> Result<Reply, Failure> {
+    let request = serde_json::from_value(request).ok().filter(|it: &Request| it.version == VERSION);
+    let request = &request.ok_or_else(|| {
+        Failure::new(
+            Exit::Refused,
+            "--prepare needs the same release of sitegate here and on the workstation",
+        )
+    })?;
+    match request.stage {
+        Stage::Configure => ensure_directory(directory, PUBLIC_DIRECTORY).map_err(failed)?,
+        Stage::Commit | Stage::Undo => take_over::acknowledge()?,
+        _ => {}
+    }
+    let mut record = Record::open(directory).map_err(failed)?;
+    take_over::refuse_unfinished()?;
+    let tickets = request.tickets.clone().unwrap_or_default();
+    let is_new = |ticket: &str| request.sources.get(ticket).is_some_and(|it| it.is_new);
+    match request.stage {
+        Stage::Survey => return survey(directory, request, &record).await,
+        Stage::Configure => {
+            // An interrupted run has made some of the changes already. Those from before a removal have served, and stay.
+            let served = gated(&record);
+            record
+                .reassign(&request.attempt, |it| is_new(&it.ticket) && !served.contains(&it.ticket))
+                .map_err(failed)?;
+            carry_out(&mut work_out(directory, request)?.0, &mut record, &[Phase::Configure])?;
         }
-        plan
-    };
-    let mut plan = make();
-    if request.stage == Stage::Plan {
-        plan.reply.steps = plan.steps.into_iter().map(|step| step.text).collect();
-        return Ok(plan.reply);
-    }
-    let refuse = |causes: Vec<String>| {
-        if causes.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Refused, causes.join("\n"))) }
-    };
-    refuse(plan.reply.needs)?;
-    for Step { text, work, .. } in plan.steps.into_iter().filter(|step| step.stage == request.stage) {
-        work().map_err(|error| Failure::machine(text, &error))?;
-    }
-    if request.stage == Stage::Configure {
-        let left = make().steps.into_iter().filter(|step| step.stage == Stage::Configure);
-        let left = left.map(|step| format!("another file overrides the step to {}", step.text));
-        let mut staying = fenced.clone();
-        staying.resources.retain(|name, _| !plan.replaced.contains(name.as_str()));
-        refuse(left.chain(workload::obstacles(&staying, false)).collect())?;
+        Stage::TryKeys => refuse(&work_out(directory, request)?.0.reply.obstacles)?,
+        Stage::TakeOver => take_over::launch(request, record).await?,
+        Stage::Commit if tickets.is_subset(&in_force(directory)) => {}
+        Stage::Commit => {
+            return Err(Failure::new(Exit::Failed, "the take-over has waited too long for the workstation"));
+        }
+        Stage::Follow => drop(stop_and_gate(directory, request, &mut record).await?),
+        Stage::Grant => Tickets::new(directory, tickets)?.start().await?,
+        Stage::Undo => {
+            // The other tickets have served at their source, so their copies here must not start again.
+            if record.entries.iter().any(|it| it.attempt == request.attempt && !request.covers(&it.ticket)) {
+                record
+                    .reassign("", |it| it.attempt == request.attempt && !request.covers(&it.ticket))
+                    .map_err(failed)?;
+            }
+            undo(directory, &mut record, &request.attempt, Others::Unknown).await?;
+            return Ok(Reply {
+                kept: in_force(directory).into_iter().filter(|it| is_new(it)).collect(),
+                ..Reply::default()
+            });
+        }
     }
     Ok(Reply::default())
 }
 
-fn units(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
-    for unit in workload::unit::names(fenced) {
-        let state = UnitState::of(&unit)?;
-        if !state.is_loaded {
-            return Err(io::Error::other(format!("{unit} is missing or masked: install it")));
-        }
-        if state.is_enabled {
-            plan.systemctl(Stage::Configure, "disable", &unit);
-        }
-        if state.is_active && !plan.is_in_use {
-            plan.systemctl(Stage::Stop, "stop", &unit);
-        }
-    }
-    Ok(())
+/// The tickets whose plans a set-up command has put in force.
+fn gated(record: &Record) -> BTreeSet<String> {
+    record.entries.iter().filter(|it| it.change == Change::Plan).map(|it| it.ticket.clone()).collect()
 }
 
-/// The kinds of workload that the user has to prepare.
-fn others(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
-    let kinds = workload::KINDS.iter().filter(|kind| kind.flag != "unit" && !kind.replicates);
-    let obstacles = Vec::from_iter(kinds.flat_map(|kind| (kind.obstacles)(fenced, !plan.is_in_use)));
-    if obstacles.is_empty() { Ok(()) } else { Err(io::Error::other(obstacles.join("; "))) }
+fn in_force(directory: &Path) -> BTreeSet<String> {
+    let fenced =
+        sitegate_backend::config::load(&directory.join(FENCED_FILE), &sitegate_fence::backends::registry());
+    fenced.iter().flat_map(|it| it.resources.keys()).map(ToString::to_string).collect()
+}
+
+async fn survey(directory: &Path, request: &Request, record: &Record) -> Result<Reply, Failure> {
+    let (plan, _) = work_out(directory, request)?;
+    let mut reply = plan.reply;
+    let keys = reply.keys.iter().flat_map(|(ticket, keys)| {
+        keys.iter().map(move |(name, value)| format!("set {name} = {value:?} for {ticket} in {FENCED_FILE}"))
+    });
+    reply.steps =
+        keys.chain(plan.steps.into_iter().map(|step| step.text).filter(|text| !text.is_empty())).collect();
+    let services = &mut reply.facts.services;
+    let recorded = gated(record);
+    let status = async { Tickets::new(directory, services.keys().cloned().collect())?.status().await };
+    // A new host has no member yet.
+    for ticket in status.await.unwrap_or_default().0 {
+        if let Some(gated) = services.get_mut(&ticket.ticket).and_then(|it| it.gated.as_mut()) {
+            (gated.site, gated.is_recorded) = (site_with_data(&ticket), recorded.contains(&ticket.ticket));
+        }
+    }
+    Ok(reply)
 }

@@ -22,6 +22,8 @@ pub enum Purpose {
     Join,
     /// Only for a dry run: like `Join`, on a host whose services are prepared afterwards.
     Unprepared,
+    /// Like `Join`, but a new site's plans are withheld.
+    Withheld,
     /// Also replace the host's configuration files.
     Overwrite,
     /// Only replace the host's certificate.
@@ -35,6 +37,8 @@ pub enum Purpose {
 pub struct Preview {
     changed: bool,
     written: Vec<PathBuf>,
+    #[serde(default)]
+    kept: Vec<PathBuf>,
     #[serde(default)]
     reset_risks: Vec<Risk>,
 }
@@ -74,6 +78,8 @@ impl Host {
         }
         match (purpose, self.is_further) {
             (Purpose::Join, false) => join!("--no-wait"),
+            (Purpose::Withheld, false) => join!("--no-wait --withhold"),
+            (Purpose::Withheld, true) => join!("--files-only --withhold"),
             (Purpose::Unprepared, _) => join!("--no-start"),
             (Purpose::Overwrite, false) => join!("--no-wait --overwrite"),
             (Purpose::Overwrite, true) => join!("--files-only --overwrite"),
@@ -91,6 +97,8 @@ pub(crate) struct Rehearsal {
     /// Whether the hosts are those of all members.
     is_whole: bool,
     pub(crate) risks: Vec<Risk>,
+    /// For each host that has no configuration yet, the files that it will get.
+    fresh: Vec<Vec<PathBuf>>,
 }
 
 impl Rehearsal {
@@ -107,6 +115,7 @@ impl Rehearsal {
         let mut reached = std::mem::take(&mut survey.reached);
         let mut is_changed = false;
         let mut risks = Vec::new();
+        let mut fresh = Vec::new();
         reached.on_each(|host| {
             let bundle = read(directory, host)?;
             let preview = host.try_bundle(&bundle, purpose)?;
@@ -115,31 +124,51 @@ impl Rehearsal {
             }
             is_changed |= preview.changed;
             risks.extend(preview.reset_risks);
+            let gets = |name| preview.written.iter().any(|path| path.ends_with(name));
+            let is_fresh = preview.kept.is_empty() && gets(sitegate_config::MEMBER_FILE) && gets("ca.pem");
+            fresh.extend(is_fresh.then_some(preview.written));
             Ok(())
         });
         let peers = peers(&survey.members, &reached.hosts);
         let is_whole = peers.len() == survey.members.len();
-        let probing = reached.hosts.iter().filter(|_| matches!(purpose, Purpose::Join | Purpose::Unprepared));
+        let probing = reached.hosts.iter().filter(|_| matches!(purpose, Purpose::Join | Purpose::Withheld));
         let unreached =
             probing.filter_map(|host| Some((host.member.clone(), probe::check(host, &peers).err()?)));
         reached.failures.extend(unreached);
-        Ok(Self { hosts: reached.ready()?, purpose, is_changed, is_whole, risks })
+        Ok(Self { hosts: reached.ready()?, purpose, is_changed, is_whole, risks, fresh })
     }
 
     /// # Errors
     /// A host fails. The later ones are left alone.
-    pub(crate) fn install(self, directory: &SetupDirectory) -> Result<(), Failure> {
+    pub(crate) fn install(&self, directory: &SetupDirectory) -> Result<(), Failure> {
         let installed =
             self.hosts.iter().try_for_each(|host| host.install_bundle(&read(directory, host)?, self.purpose));
-        record(directory, &self.hosts);
+        // The directory keeps the files as they are once the plans are in force.
+        if self.purpose != Purpose::Withheld {
+            record(directory, &self.hosts);
+        }
         installed?;
         // Voting begins once all members have connected.
-        let is_new = self.purpose == Purpose::Join && self.is_whole;
+        let is_new = matches!(self.purpose, Purpose::Join | Purpose::Withheld) && self.is_whole;
         for host in self.hosts.iter().filter(|host| is_new && !host.is_further) {
-            host.run("join - --timeout 1m", &read(directory, host)?)?;
+            let words = if self.purpose == Purpose::Join {
+                "join - --timeout 1m"
+            } else {
+                "join - --timeout 1m --withhold"
+            };
+            host.run(words, &read(directory, host)?)?;
             host.tell("votes");
         }
         Ok(())
+    }
+
+    /// Removes the formation from its hosts, unless one of them had a configuration before. Returns whether it has.
+    pub(crate) fn uninstall(&self) -> Result<bool, Failure> {
+        let is_new = self.fresh.len() == self.hosts.len();
+        for (host, files) in self.hosts.iter().zip(&self.fresh).filter(|_| is_new) {
+            host.run("on-host undo-join", &serde_json::to_vec(files).expect("the paths came as JSON"))?;
+        }
+        Ok(is_new)
     }
 }
 

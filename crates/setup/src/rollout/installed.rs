@@ -79,7 +79,7 @@ impl Installed {
 }
 
 /// The certificates and revocation lists in a PEM file, without any key that it holds.
-fn public_part(file: &Path) -> String {
+pub(crate) fn public_part(file: &Path) -> String {
     let text = String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
     let blocks = text
         .split("-----BEGIN ")

@@ -28,6 +28,11 @@ impl SshArgs {
         self.ssh.is_some()
     }
 
+    /// Acts as if the command line had `--ssh`, if another option implies that.
+    pub fn imply(&mut self, is_implied: bool) {
+        self.ssh = self.ssh.take().or(is_implied.then(String::new));
+    }
+
     /// Whether the option is given, or an earlier command has logged in at `destination`.
     pub fn may_log_in(&self, destination: &str) -> bool {
         self.user(destination).is_some()

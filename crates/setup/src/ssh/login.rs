@@ -53,6 +53,11 @@ impl Login {
         name.filter(|name| !name.eq_ignore_ascii_case(&self.destination))
     }
 
+    /// The port of the host's sshd.
+    pub(crate) fn port(&self) -> Option<u16> {
+        self.settings.lines().find_map(|line| line.strip_prefix("port ")?.parse().ok())
+    }
+
     /// The command that runs the shell `line` on the host, with pipes for its input and output. `line` has no
     /// single quote.
     pub(super) fn command(&self, line: &str) -> io::Result<(Command, Messages)> {

@@ -8,9 +8,10 @@ use sitegate_config::{FENCED_FILE, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 use toml_edit::{Array, Decor, DocumentMut, Item, Key, value};
 
-use super::hand_back::HandBack;
+use super::hand_back::{HandBack, LastLease, forget_withheld};
 use super::limits::Limits;
 use crate::drafts::editable;
+use crate::fenced_file::{WITHHELD, withholding};
 use crate::gate::tables::{HEALTH_LISTEN, header};
 use crate::join::{EditMode, Write, edit_site};
 use crate::pki::NODES_DIRECTORY;
@@ -27,6 +28,12 @@ pub struct SiteEdit {
     /// Whether the services are prepared after the dry run, which then does not check them.
     #[serde(default)]
     pub is_unprepared: bool,
+    /// Whether a host that lacks the tables gets them with the plan withheld.
+    #[serde(default)]
+    pub withholds: bool,
+    /// With a hand-back: the token of the last lease.
+    #[serde(default)]
+    pub token: u64,
     /// With a removal: the site at which the service runs on.
     #[serde(default)]
     pub hand_back: Option<String>,
@@ -61,7 +68,19 @@ impl SiteEdit {
         directory: &Path,
         dry_run: bool,
     ) -> Result<(bool, Vec<crate::risk::Risk>), Failure> {
-        let [member, fenced] = self.own_files(directory)?.map(|(file, text)| Source::new(file.file(), text));
+        let [member, mut fenced] =
+            self.own_files(directory)?.map(|(file, text)| Source::new(file.file(), text));
+        let before = editable(&Source::read(fenced.file())?)?;
+        let present = table(&before, "resource", &self.ticket);
+        if self.withholds && present.is_none() && !dry_run {
+            fenced = withholding(&fenced, true, |ticket| ticket == self.ticket)?;
+        }
+        if self.tables.is_none()
+            && present.is_some_and(|it| it.get(WITHHELD).and_then(Item::as_bool) == Some(true))
+            && !dry_run
+        {
+            forget_withheld(directory, &self.ticket)?;
+        }
         let mode = match (dry_run, self.is_unprepared) {
             (false, _) => EditMode::Edit,
             (true, false) => EditMode::Check,
@@ -72,8 +91,9 @@ impl SiteEdit {
         service.as_ref().filter(|_| !dry_run).map(HandBack::remember).transpose()?;
         let (is_changed, risks) = edit_site(directory, &member, &fenced, mode).await?;
         if let Some(service) = service.as_ref().filter(|_| !dry_run) {
-            service
-                .carry_out(self.hand_back.as_deref() == Some(Local::parse(&member, None)?.name.as_str()))?;
+            let site = Local::parse(&member, None)?.name;
+            let heir = self.hand_back.as_deref().filter(|heir| *heir == site.as_str());
+            service.carry_out(heir.map(|site| LastLease { site, token: self.token }))?;
         }
         Ok((is_changed || service.is_some(), risks))
     }

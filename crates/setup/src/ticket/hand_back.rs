@@ -6,16 +6,23 @@ use std::{fs, io};
 
 use sitegate_backend::config::{Config as FenceConfig, Resource, parse};
 use sitegate_config::FENCED_FILE;
+use sitegate_fence::backends::systemd::drop_in::UNITS;
 use sitegate_fence::backends::{compose, registry};
 use sitegate_host::diagnostic::Source;
-use sitegate_host::modes::PUBLIC_FILE;
+use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 use sitegate_host::{durable, errln};
 use sitegate_postgres::installation::Installation;
 use sitegate_replica::recipe::levels;
 
-use crate::prepare::{postgres, ssh_access};
-use crate::systemctl::{suffix, systemctl};
-use crate::workload::{agents, replica, unit};
+use crate::fenced_file::{each, resources};
+use crate::join::{failed, refresh_agents};
+use crate::prepare::change::Change;
+use crate::prepare::host_file::HostFile;
+use crate::prepare::leftovers;
+use crate::prepare::record::{Entry, Phase, Record};
+use crate::prepare::undo::start_unit;
+use crate::systemctl::{show, systemctl};
+use crate::workload::{replica, unit};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -26,11 +33,19 @@ const KNOWN: [&str; 8] =
 /// The service of a ticket that is being removed.
 pub(super) struct HandBack {
     directory: PathBuf,
+    ticket: String,
     /// fenced.toml with the ticket. A copy is kept until the end, so that an interrupted command can be repeated.
     file: Source,
     copy: PathBuf,
     /// Its configuration, with only that ticket.
     fenced: FenceConfig,
+}
+
+/// The lease whose variables a unit keeps at the site where it runs on.
+#[derive(Clone, Copy)]
+pub(super) struct LastLease<'a> {
+    pub(super) site: &'a str,
+    pub(super) token: u64,
 }
 
 impl HandBack {
@@ -50,7 +65,8 @@ impl HandBack {
         );
         let servers =
             Installation::all(&fenced).map_err(|error| Failure::machine("find PostgreSQL", &error))?;
-        let without_unit = servers.iter().filter(|server| server.unit().is_none());
+        let recorded = postgres_unit(&Record::open(directory).map_err(failed)?, ticket);
+        let without_unit = servers.iter().filter(|server| recorded.is_none() && server.unit().is_none());
         obstacles
             .extend(without_unit.map(|server| format!("no unit starts {}", server.data_dir().display())));
         obstacles.extend(replica::of_each(&fenced, async |server| {
@@ -63,7 +79,13 @@ impl HandBack {
                 Failure::new(Exit::Refused, format!("{ticket} cannot be handed back: {why}")).hint(hint)
             );
         }
-        Ok((!fenced.resources.is_empty()).then(|| Self { directory: directory.into(), file, copy, fenced }))
+        Ok((!fenced.resources.is_empty()).then(|| Self {
+            directory: directory.into(),
+            ticket: ticket.to_owned(),
+            file,
+            copy,
+            fenced,
+        }))
     }
 
     /// Call it before the ticket leaves fenced.toml.
@@ -72,39 +94,147 @@ impl HandBack {
         written.map_err(|error| Failure::machine("keep the ticket's settings", &io::Error::other(error)))
     }
 
-    /// Call it once the fence daemon has let go of the ticket.
-    pub(super) fn carry_out(&self, is_holder: bool) -> Result<(), Failure> {
-        let done = self.work(is_holder).and_then(|()| fs::remove_file(&self.copy));
+    /// Call it once the fence daemon has let go of the ticket. Only the site at which the service runs on has a `lease`.
+    pub(super) fn carry_out(&self, lease: Option<LastLease<'_>>) -> Result<(), Failure> {
+        refresh_agents(&self.directory, &self.fenced)?;
+        let done = self.work(lease).and_then(|()| fs::remove_file(&self.copy));
         done.map_err(|error| Failure::machine("hand the service back", &error))
     }
 
-    fn work(&self, is_holder: bool) -> io::Result<()> {
-        // An agent may not have noticed the edit yet.
-        for agent in agents(&self.fenced) {
-            systemctl(&[
-                "try-restart",
-                &format!("{agent}{}.service", suffix(&self.directory).unwrap_or_default()),
-            ])?;
-        }
+    fn work(&self, lease: Option<LastLease<'_>>) -> io::Result<()> {
+        let is_holder = lease.is_some();
+        let mut record = Record::open(&self.directory)?;
+        let is_recorded =
+            record.entries.iter().any(|it| it.ticket == self.ticket && it.change == Change::Plan);
+        let mut credentials = leftovers::credentials(&self.fenced)?;
+        let shared = pass_on_shared(&self.directory, &mut record, &self.ticket)?;
+        credentials.retain(|path| !shared.contains(path));
+        let mut servers = Vec::new();
         for server in Installation::all(&self.fenced)? {
-            hand_back_postgres(&server, is_holder)?;
+            server.let_go()?;
+            servers.push((is_holder && server.make_ordinary_offline().is_err(), server));
         }
+
+        let is_own = |entry: &Entry| entry.ticket == self.ticket;
+        let is_due = |entry: &Entry| match &entry.change {
+            // A mask, and a directory that has become the application's.
+            Change::Link { target, .. } if target == Path::new("/dev/null") => false,
+            Change::Directory(path) if levels(&self.fenced).contains_key(&**path) => false,
+            _ => is_own(entry) && (is_holder || entry.phase != Phase::Disable),
+        };
+        // The recipe still needs its password. The service starts even if a file cannot be restored.
+        let mut restored = record
+            .undo_files(|it| is_due(it) && !credentials.iter().any(|path| it.change.path() == Some(path)));
+        if !is_recorded || servers.iter().any(|(_, it)| it.config_file().starts_with(it.data_dir())) {
+            restored = restored.and(leftovers::remove_settings(&self.fenced));
+        }
+        systemctl(&["daemon-reload"])?;
+        for (is_left, server) in &servers {
+            hand_back_postgres(server, postgres_unit(&record, &self.ticket), is_holder)?;
+            is_left.then(|| server.make_ordinary()).transpose()?;
+        }
+        self.start_others(lease)?;
+        restored.and(record.undo_files(is_due))?;
+        for path in credentials.iter().filter(|_| !is_recorded) {
+            leftovers::remove_credential(path, &self.directory)?;
+        }
+        record.entries.retain(|it| !is_own(it));
+        record.save()
+    }
+
+    /// Hands the recipes' servers, the units and the containers back.
+    fn start_others(&self, lease: Option<LastLease<'_>>) -> io::Result<()> {
         let failures = replica::of_each(&self.fenced, async |server| {
-            Vec::from_iter(server.hand_back(is_holder).await.err().map(|it| it.to_string()))
+            Vec::from_iter(server.hand_back(lease.is_some()).await.err().map(|it| it.to_string()))
         });
         failures.into_iter().try_for_each(|why| Err(io::Error::other(why)))?;
-        levels(&self.fenced)
-            .into_iter()
-            .try_for_each(|(directory, (_, options))| ssh_access::shut_out(directory, options))?;
-        unit::names(&self.fenced).iter().try_for_each(|unit| hand_back_unit(unit, is_holder))?;
+        for unit in unit::names(&self.fenced) {
+            if let Some(lease) = lease {
+                let members = show(&unit, "ConsistsOf,BoundBy,Triggers")?;
+                members
+                    .iter()
+                    .chain([&unit])
+                    .try_for_each(|unit| keep_environment(unit, &self.ticket, lease))?;
+            }
+            hand_back_unit(&unit, lease.is_some())?;
+        }
         // The other sites' containers keep the mount that cannot be satisfied.
-        if is_holder { compose::host::start(&self.fenced) } else { Ok(()) }
+        if lease.is_some() { compose::host::start(&self.fenced) } else { Ok(()) }
     }
+}
+
+/// Undoes what an interrupted command has configured for a ticket whose plan is withheld. It starts nothing.
+pub(super) fn forget_withheld(directory: &Path, ticket: &str) -> Result<(), Failure> {
+    let mut record = Record::open(directory).map_err(failed)?;
+    pass_on_shared(directory, &mut record, ticket).map_err(failed)?;
+    if record.entries.iter().any(|it| it.ticket == ticket && it.phase > Phase::Configure) {
+        errln!(
+            "warning: the service of {ticket} stays disabled here; the file {}/prepared lists the changes",
+            directory.display()
+        );
+        return Ok(());
+    }
+    record.undo_files(|it| it.ticket == ticket).and_then(|()| record.save()).map_err(failed)
+}
+
+/// Leaves the credentials that other tickets use too to one of those, and returns them all.
+fn pass_on_shared(directory: &Path, record: &mut Record, ticket: &str) -> io::Result<Vec<PathBuf>> {
+    let staying =
+        Source::read(&directory.join(FENCED_FILE)).and_then(|file| resources(&file, |name| name != ticket));
+    let mut shared = Vec::new();
+    for (other, fenced) in each(&staying.map_err(|error| io::Error::other(error.to_string()))?) {
+        for path in leftovers::credentials(&fenced)? {
+            let entries =
+                record.entries.iter_mut().filter(|it| it.ticket == ticket && it.change.path() == Some(&path));
+            entries.for_each(|entry| other.clone_into(&mut entry.ticket));
+            shared.push(path);
+        }
+    }
+    Ok(shared)
+}
+
+/// The unit that ran PostgreSQL before sitegate.
+fn postgres_unit(record: &Record, ticket: &str) -> Option<String> {
+    record.entries.iter().filter(|it| it.ticket == ticket).find_map(|it| match &it.change {
+        Change::Postgres { unit, .. } => unit.clone(),
+        _ => None,
+    })
+}
+
+/// Gives a unit that reads the ticket's environment file the last values. The file overrides them if the ticket returns.
+fn keep_environment(unit: &str, ticket: &str, LastLease { site, token }: LastLease<'_>) -> io::Result<()> {
+    let own = format!("/run/sitegate/tickets/{}.env", ticket.replace('/', ":"));
+    let listed = systemctl(&["show", "--value", "--property=EnvironmentFiles", "--", unit])?;
+    let files = Vec::from_iter(listed.lines().filter_map(|line| line.rsplit_once(" (ignore_errors=")));
+    if files.iter().all(|(path, _)| *path != own) {
+        return Ok(());
+    }
+    let mut text = format!(
+        "# The unit reads the environment of a ticket that sitegate has handed back.\n[Service]\n\
+         Environment=SITEGATE_TICKET={ticket} SITEGATE_TOKEN={token} SITEGATE_SITE={site}\nEnvironmentFile=\n"
+    );
+    for (path, is_optional) in files {
+        text += &format!(
+            "EnvironmentFile={}{}\n",
+            if path == own || is_optional == "yes)" { "-" } else { "" },
+            path.replace('%', "%%")
+        );
+    }
+    // It sorts after the drop-ins whose list it replaces.
+    let file = PathBuf::from(format!("{UNITS}/{unit}.d/zz-handed-back.conf"));
+    ensure_directory(&file.with_file_name(""), PUBLIC_DIRECTORY)?;
+    errln!("{unit} now gets the ticket's variables from {}", file.display());
+    HostFile::of_root(file).write(text.as_bytes(), PUBLIC_FILE)
 }
 
 fn hand_back_unit(unit: &str, is_holder: bool) -> io::Result<()> {
     if is_holder {
-        systemctl(&["enable", "--now", "--", unit])?;
+        systemctl(&["enable", "--", unit])?;
+        // Without an [Install] section, nothing would start it at boot.
+        if show(unit, "UnitFileState,WantedBy,RequiredBy,TriggeredBy")? == ["static"] {
+            systemctl(&["add-wants", "multi-user.target", "--", unit])?;
+        }
+        start_unit("start", unit)?;
         errln!("enabled and started {unit}");
     } else if systemctl(&["mask", "--", unit]).is_ok() {
         errln!("masked {unit}");
@@ -114,22 +244,23 @@ fn hand_back_unit(unit: &str, is_holder: bool) -> io::Result<()> {
     Ok(())
 }
 
-fn hand_back_postgres(server: &Installation, is_holder: bool) -> io::Result<()> {
-    server.let_go()?;
-    if server.config_file().exists() {
-        postgres::shut_out(server)?;
-    }
-    let Some(unit) = server.unit() else { return Ok(()) };
-    match &unit.start_conf {
+fn hand_back_postgres(server: &Installation, recorded: Option<String>, is_holder: bool) -> io::Result<()> {
+    let packaged = server.unit().filter(|it| recorded.as_ref().is_none_or(|unit| *unit == it.name));
+    match packaged.as_ref().and_then(|unit| Some((unit, unit.start_conf.as_ref()?))) {
         // start.conf stays `disabled`.
-        Some(_) if !is_holder => return Ok(()),
-        Some(file) => {
-            server.write(file, b"auto\n", PUBLIC_FILE)?;
+        Some(_) if !is_holder => {}
+        Some((unit, file)) => {
+            if unit.why_competing().is_none() {
+                HostFile::of(&server.options.owner, file).write(b"auto\n", PUBLIC_FILE)?;
+            }
             systemctl(&["enable", "postgresql.service"])?;
-            systemctl(&["restart", "--", &unit.name])?;
+            start_unit("restart", &unit.name)?;
             errln!("enabled and started {}", unit.name);
         }
-        None => hand_back_unit(&unit.name, is_holder)?,
+        None => recorded
+            .or(packaged.map(|it| it.name))
+            .iter()
+            .try_for_each(|unit| hand_back_unit(unit, is_holder))?,
     }
-    if is_holder { server.make_ordinary() } else { Ok(()) }
+    Ok(())
 }

@@ -46,7 +46,7 @@ pub struct Kind {
     /// The effect of network outages that the lease outlasts, as in "change nothing".
     pub(crate) short_outages: &'static str,
     /// Whether sitegate replicates the service's data to the other site.
-    pub(crate) replicates: bool,
+    pub replicates: bool,
     /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.
     pub(crate) terms: fn() -> String,
     /// The keys `start`, `stop` and `status` of `[resource.TICKET]` in fenced.toml, with comments.

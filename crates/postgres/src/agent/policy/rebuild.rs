@@ -8,6 +8,7 @@ use sitegate_api::postgres::InSync;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     NoData,
+    Superseded,
     Forked,
     RewindFailed,
     MarkedDiverged,
@@ -43,6 +44,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NoData => "it has no complete copy of the data",
+            Self::Superseded => "the other site's data was chosen",
             Self::Forked => "it has WAL that the primary lacks",
             Self::RewindFailed => "a rewind has not made it follow the primary",
             Self::MarkedDiverged => "the other site was forced or restored",

@@ -72,9 +72,11 @@ impl Standby {
         let pair = &context.instance.pair;
         let marked = view.and_then(|view| view.peer_system.or(view.own_system));
         let token = view.map(|view| view.ticket.token);
+        // A clone of a host may have the identifier too.
+        let is_superseded = server.has(Flag::Original) && view.is_some_and(|view| view.own_system.is_none());
         let observed = Observed {
             role,
-            has_data: marked.is_none() || server.data_set()? == marked,
+            has_data: marked.is_none() || (server.data_set()? == marked && !is_superseded),
             was_primary: server.has(Flag::WasPrimary),
             has_rejoined: self.rejoined_under == token,
             own: view.and_then(|view| view.own.clone()),
@@ -120,6 +122,7 @@ impl Standby {
             Step::Copy
                 if !observed.has_data
                     && !server.has(Flag::Copying)
+                    && !is_superseded
                     && !server.recipe.can("empty", QUICK).await? =>
             {
                 let directory = server.directory.display();
@@ -218,6 +221,7 @@ impl Standby {
             server.recipe.run("keep", &[&path], SLOW).await?;
         }
         server.set(Flag::Copying, true)?;
+        server.set(Flag::Original, false)?;
         let copied = recipe.run("copy", &[], SLOW).await;
         self.copied_at = Some(Instant::now());
         self.rejoined_under = None;

@@ -1,0 +1,148 @@
+//! Works out a site's steps, and carries them out.
+
+use std::io;
+use std::path::Path;
+
+use sitegate_backend::config::{Config as FenceConfig, parse};
+use sitegate_config::{FENCED_FILE, Local, MEMBER_FILE};
+use sitegate_fence::backends::registry;
+use sitegate_host::diagnostic::Source;
+use sitegate_member::store;
+
+use super::change::Change;
+use super::host_file::plain;
+use super::message::{Gated, Reply, Request};
+use super::plan::{Plan, Step};
+use super::record::{Phase, Record, Recorder};
+use super::{files, mariadb, postgres, units};
+use crate::fenced_file::{self, each, resources, withholding};
+use crate::join::{EditMode, Write, edit_site, refresh_agents};
+use crate::systemctl::systemctl;
+use crate::workload;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+
+/// The steps that the host with the configuration in `directory` lacks, and the resources that it does not gate yet.
+pub(super) fn work_out<'r>(
+    directory: &Path,
+    request: &'r Request,
+) -> Result<(Plan<'r>, FenceConfig), Failure> {
+    let path = directory.join(FENCED_FILE);
+    let offered = request
+        .fenced
+        .as_ref()
+        .map_or_else(|| Source::read(&path), |text| Ok(Source::new(&path, &**text)))?;
+    let mut fenced = resources(&offered, |ticket| request.covers(ticket))?;
+    let mut gated = [].into();
+    if let Ok(own) = Source::read(&path) {
+        // The user may have edited the host's own tables.
+        let mut edited = resources(&own, |_| true)?.resources;
+        edited.retain(|name, _| fenced.resources.contains_key(name));
+        fenced.resources.append(&mut edited);
+        let in_force = parse(&own, &registry())?;
+        if in_force.socket.exists()
+            || local(directory).is_ok_and(|it| it.state_dir.join(store::FILE).exists())
+        {
+            gated = in_force.resources;
+        }
+    }
+    let mut plan =
+        Plan { request, ticket: String::new(), is_gated: false, reply: Reply::default(), steps: Vec::new() };
+    // Services stop before the databases that they use.
+    for part in [units::plan, others, files::plan, mariadb::plan, postgres::plan] {
+        for (ticket, one) in each(&fenced) {
+            plan.ticket = ticket.to_owned();
+            plan.is_gated = one.resources.keys().any(|name| gated.contains_key(name));
+            plan.service().gated = plan.is_gated.then(Gated::default);
+            part(&mut plan, &one).unwrap_or_else(|error| plan.obstacle(error));
+        }
+    }
+    plan.steps.sort_by_key(|step| step.phase);
+    fenced.resources.retain(|name, _| !gated.contains_key(name));
+    Ok((plan, fenced))
+}
+
+/// The kinds of workload that the user has to prepare.
+fn others(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
+    let kinds = workload::KINDS.iter().filter(|kind| kind.flag != "unit" && !kind.replicates);
+    let obstacles = Vec::from_iter(kinds.flat_map(|kind| (kind.obstacles)(fenced, !plan.is_gated)));
+    if obstacles.is_empty() { Ok(()) } else { Err(io::Error::other(obstacles.join("; "))) }
+}
+
+pub(super) fn local(directory: &Path) -> Result<Local, Failure> {
+    Ok(Local::parse(&Source::read(&directory.join(MEMBER_FILE))?, None)?)
+}
+
+pub(super) fn refuse(obstacles: &[String]) -> Result<(), Failure> {
+    if obstacles.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Refused, obstacles.join("\n"))) }
+}
+
+/// Carries out the steps of these `phases`.
+pub(super) fn carry_out(plan: &mut Plan<'_>, record: &mut Record, phases: &[Phase]) -> Result<(), Failure> {
+    refuse(&plan.reply.obstacles)?;
+    for Step { ticket, phase, text, work } in plan.steps.extract_if(.., |step| phases.contains(&step.phase)) {
+        work(&mut Recorder { record, ticket: &ticket, attempt: &plan.request.attempt, phase }).map_err(
+            |error| {
+                Failure::machine(if text.is_empty() { format!("prepare {ticket}") } else { text }, &error)
+            },
+        )?;
+    }
+    Ok(())
+}
+
+/// Takes the services from their own units, and puts their plans in force. Nothing stops before all checks have passed.
+/// Returns their resources.
+pub(super) async fn stop_and_gate(
+    directory: &Path,
+    request: &Request,
+    record: &mut Record,
+) -> Result<FenceConfig, Failure> {
+    let (mut plan, new) = work_out(directory, request)?;
+    if plan.steps.is_empty() && new.resources.is_empty() {
+        return Ok(new);
+    }
+    // A new member's host has no files yet, and gets the keys with its bundle.
+    let path = directory.join(FENCED_FILE);
+    let has_files = path.exists();
+    let before = if has_files { Source::read(&path)? } else { Source::new(&path, &*new.text) };
+    let file = fenced_file::with_keys(&before, &plan.reply.keys)?;
+    if has_files && file.text() != before.text() {
+        let written = Write::over(&before, file.text().to_owned()).carry_out();
+        written.map_err(|error| Failure::machine("complete the plans", &plain(error)))?;
+    }
+    let tickets = std::collections::BTreeSet::from_iter(new.resources.keys().map(ToString::to_string));
+    let new = resources(&file, |ticket| tickets.contains(ticket))?;
+
+    carry_out(&mut plan, record, &[Phase::Restrict, Phase::Disable])?;
+    systemctl(&["daemon-reload"]).map_err(|error| Failure::machine("reload systemd", &error))?;
+    let (mut plan, _) = work_out(directory, request)?;
+    let left = plan.steps.iter().filter(|step| step.phase != Phase::Stop);
+    let left = left.map(|step| format!("another file overrides the step to {}", step.text));
+    refuse(&Vec::from_iter(left.chain(workload::obstacles(&new, false))))?;
+
+    carry_out(&mut plan, record, &[Phase::Stop])?;
+    if parse(&file, &registry())?.withheld.is_empty() {
+        return Ok(new);
+    }
+    for ticket in &tickets {
+        let mut host = Recorder { record, ticket, attempt: &request.attempt, phase: Phase::Stop };
+        host.announce(Change::Plan).map_err(|error| Failure::machine("record a change", &error))?;
+    }
+    set_withheld(directory, &new, false).await.map(|()| new)
+}
+
+/// Withholds the plans of `fenced` from the daemons and agents, or puts them in force.
+pub(super) async fn set_withheld(
+    directory: &Path,
+    fenced: &FenceConfig,
+    is_withheld: bool,
+) -> Result<(), Failure> {
+    let tickets = std::collections::BTreeSet::from_iter(
+        fenced.resources.keys().map(sitegate_protocol::TicketName::as_str),
+    );
+    let file = withholding(&Source::read(&directory.join(FENCED_FILE))?, is_withheld, |ticket| {
+        tickets.contains(ticket)
+    })?;
+    edit_site(directory, &Source::read(&directory.join(MEMBER_FILE))?, &file, EditMode::Edit).await?;
+    if is_withheld { refresh_agents(directory, fenced) } else { Ok(()) }
+}

@@ -1,0 +1,171 @@
+//! Undoes the changes of a set-up command that has failed, from the host's record.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_config::FENCED_FILE;
+use sitegate_host::diagnostic::Source;
+use sitegate_host::errln;
+use sitegate_postgres::installation::Installation;
+use sitegate_replica::recipe::levels;
+
+use super::change::Change;
+use super::mariadb;
+use super::quorum::{Tickets, retry};
+use super::record::{Entry, Phase, Record};
+use super::steps::set_withheld;
+use crate::fenced_file::resources;
+use crate::join::failed;
+use crate::systemctl::systemctl;
+use crate::workload::replica;
+use sitegate_terminal::failure::Failure;
+
+/// How long a site may keep acquiring a ticket again, if the quorum returns during the undo.
+const WITHHELD_WITHIN: Duration = Duration::from_secs(20);
+
+/// What is known of the other sites' plans.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Others {
+    /// They have never been in force, so no other site can have been given the tickets.
+    Withheld,
+    /// Only the quorum can tell that no other site runs the services.
+    Unknown,
+}
+
+/// Undoes the changes of `attempt`. After an error it can be repeated.
+pub(super) async fn undo(
+    directory: &Path,
+    record: &mut Record,
+    attempt: &str,
+    others: Others,
+) -> Result<(), Failure> {
+    let is_meant = |entry: &Entry| entry.attempt == attempt;
+    let entries = Vec::from_iter(record.entries.iter().filter(|it| is_meant(it)).rev().cloned());
+    let file = || Source::read(&directory.join(FENCED_FILE));
+    let gated = BTreeSet::from_iter(
+        entries.iter().filter(|it| it.change == Change::Plan).map(|it| it.ticket.clone()),
+    );
+    let mut errors = Vec::new();
+    if !gated.is_empty() {
+        let fenced = resources(&file()?, |ticket| gated.contains(ticket))?;
+        withdraw(directory, &fenced, &Tickets::new(directory, gated.clone())?, others).await?;
+        errors = replica::of_each(&fenced, async |server| {
+            Vec::from_iter(server.let_go().await.err().map(|it| it.to_string()))
+        });
+    }
+    // Each part goes on after a failure of another, since the service may start all the same.
+    let mut note = |result: io::Result<()>| result.map_err(|error| errors.push(error.to_string())).is_ok();
+    let mut services = Vec::new();
+    for entry in entries.iter().filter(|it| it.change.path().is_none() && it.change != Change::Plan) {
+        let is_server = !matches!(entry.change, Change::Stopped(_));
+        let fenced = is_server.then(|| resources(&file()?, |ticket| ticket == entry.ticket)).transpose()?;
+        let mut service = Service { entry, fenced, has_accounts: gated.contains(&entry.ticket) };
+        note(service.let_go());
+        services.push(service);
+    }
+    note(record.undo_files(is_meant));
+    if entries.iter().any(|it| it.phase > Phase::Configure) {
+        note(systemctl(&["daemon-reload"]).map(drop));
+    }
+    services.retain(|service| !note(service.start()));
+    record.entries.retain(|it| {
+        !is_meant(it) || it.change.path().is_some() || services.iter().any(|left| left.entry == it)
+    });
+    if !entries.is_empty() {
+        note(record.save());
+    }
+    // A server that sitegate runs already has reloaded the rules that are now undone.
+    let in_force =
+        sitegate_backend::config::load(&directory.join(FENCED_FILE), &sitegate_fence::backends::registry());
+    for mut fenced in in_force.into_iter().filter(|_| !entries.is_empty()) {
+        fenced.resources.retain(|name, _| entries.iter().any(|it| it.ticket == name.as_str()));
+        note(
+            Installation::all(&fenced).and_then(|servers| servers.iter().try_for_each(Installation::reload)),
+        );
+    }
+    if errors.is_empty() { Ok(()) } else { Err(failed(io::Error::other(errors.join("; ")))) }
+}
+
+/// Ends the tickets' leases, and withholds their plans again.
+async fn withdraw(
+    directory: &Path,
+    fenced: &FenceConfig,
+    tickets: &Tickets,
+    others: Others,
+) -> Result<(), Failure> {
+    let revoked = tickets.revoke().await;
+    match &revoked {
+        Err(failure) if others == Others::Withheld => {
+            errln!("cannot revoke the tickets, so they are only fenced here: {}", failure.text());
+        }
+        revoked => revoked.clone()?,
+    }
+    retry(WITHHELD_WITHIN, async || {
+        if revoked.is_err() {
+            tickets.fence_here().await?;
+        }
+        set_withheld(directory, fenced, true).await
+    })
+    .await
+}
+
+/// A service that was stopped.
+struct Service<'a> {
+    entry: &'a Entry,
+    /// The resource of a database.
+    fenced: Option<FenceConfig>,
+    /// Whether an agent may have added accounts to it.
+    has_accounts: bool,
+}
+
+impl Service<'_> {
+    fn postgres(&self) -> io::Result<Option<Installation>> {
+        Ok(self.fenced.as_ref().map(Installation::all).transpose()?.unwrap_or_default().pop())
+    }
+
+    /// Removes what PostgreSQL's agent has added, while the server still has sitegate's settings.
+    fn let_go(&mut self) -> io::Result<()> {
+        let (Change::Postgres { was_primary, settings, .. }, Some(server), true) =
+            (&self.entry.change, self.postgres()?, self.has_accounts)
+        else {
+            return Ok(());
+        };
+        server.let_go()?;
+        self.has_accounts = *was_primary && server.make_ordinary_offline().is_err();
+        server.restore_settings(settings)
+    }
+
+    fn start(&self) -> io::Result<()> {
+        match (&self.entry.change, self.postgres()?) {
+            (Change::Stopped(units), _) => units.iter().try_for_each(|unit| start_unit("start", unit)),
+            (Change::Postgres { unit, was_running: true, .. }, Some(server)) => {
+                if !server.is_running() {
+                    unit.as_ref().map_or_else(|| server.start(""), |unit| start_unit("restart", unit))?;
+                }
+                if self.has_accounts { server.make_ordinary() } else { Ok(()) }
+            }
+            (Change::Mariadb { unit, was_running }, _) => {
+                let mut servers = self.fenced.iter().flat_map(levels).filter(|_| self.has_accounts);
+                was_running.then(|| start_unit("restart", unit)).transpose()?;
+                if let Err(error) = servers.try_for_each(|(_, (_, options))| mariadb::drop_accounts(options))
+                {
+                    errln!(
+                        "warning: MariaDB may still have the accounts sitegate and sitegate_agent: {error}"
+                    );
+                }
+                if *was_running { Ok(()) } else { systemctl(&["stop", "--", unit]).map(drop) }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Starts or restarts a unit, even if its failed starts have reached systemd's limit.
+pub(crate) fn start_unit(verb: &str, unit: &str) -> io::Result<()> {
+    // This fails for a unit that is not loaded, and so has not failed.
+    let _ = systemctl(&["reset-failed", "--", unit]);
+    systemctl(&[verb, "--", unit]).map(drop)
+}
