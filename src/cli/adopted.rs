@@ -49,7 +49,9 @@ async fn follow(place: &PlaceArgs, replicas: &[String], json: bool) -> Result<()
     loop {
         let status = client.status(&StatusQuery::first(1)).await?;
         let is_copied = |it: &&Database| {
-            it.servers.iter().filter(|server| server.in_sync == Some(InSync::Yes)).count() > 1
+            let is_in_sync =
+                |role| it.servers.iter().any(|it| it.role == role && it.in_sync == Some(InSync::Yes));
+            is_in_sync(Some(ServerRole::Primary)) && is_in_sync(Some(ServerRole::Standby))
         };
         let (copied, waiting): (Vec<_>, Vec<_>) =
             status.databases.iter().filter(|it| replicas.contains(&it.ticket)).partition(is_copied);

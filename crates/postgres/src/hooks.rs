@@ -132,7 +132,6 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     let until = Instant::now() + READY_WITHIN;
     let marks = server.instance.marks();
     let view = marks.view().await?;
-    marks.refuse_first_grant(&view)?;
     start::refuse_unusable(&server)?;
     // After a revoke, the agent starts the server only when the grant is recorded.
     let is_resting = view.ticket.wanted == Wanted::Revoked && server.is_stopped_primary().await;

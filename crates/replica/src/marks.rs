@@ -39,19 +39,6 @@ impl Marks {
         self.store.view().await
     }
 
-    /// Fails if the set-up has found the data at the other site, and no site has been primary since.
-    pub fn refuse_first_grant(&self, view: &View) -> Result<()> {
-        let Self { site, peer, names, .. } = self;
-        let is_first = view.own_system.or(view.peer_system).is_none() && view.ticket.holder.is_none();
-        if !is_first || (&view.own, &view.peer) != (&Some(InSync::No), &Some(InSync::Yes)) {
-            return Ok(());
-        }
-        let (command, ticket) = (names.agent.replace('-', " "), &view.ticket.ticket);
-        Err(Error::Blocked(format!(
-            "the data is at {peer}; to insist, run `{command} force {ticket} --to {site}`"
-        )))
-    }
-
     /// Sets or deletes an attribute of this site on which safety does not depend.
     pub async fn report(&self, name: &str, value: Option<String>) -> Result<()> {
         self.store.report(name, value).await

@@ -248,7 +248,7 @@ impl<'a> Join<'a> {
         let is_waiting = self.last_step == Step::Wait;
         if is_waiting || self.member.is_listening().await {
             let timeout = if is_waiting { args.timeout.get() } else { Duration::ZERO };
-            report.waiting_for = wait::until_voting(&self.member, timeout).await?;
+            report.waiting_for = wait::until_voting(&self.member, timeout, args.withhold).await?;
             report.voting = report.waiting_for.is_empty();
         }
         let Summary { member, formation, .. } = &*report;

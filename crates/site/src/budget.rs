@@ -26,7 +26,8 @@ pub fn check(directory: &Path, configuration: &Configuration) -> Result<Vec<Stri
         sitegate_check::check_loaded(directory, configuration, true).map_err(ConfigError::without_text)?;
     let mut diagnostics = Diagnostics::new();
     checked.problems.iter().for_each(|problem| diagnostics.add(Diagnostic::of_file(directory, problem)));
-    diagnostics.finish(Some(checked.warnings))
+    // A withheld plan is normal while a ticket is being added. If it stays, the site raises `cannot-acquire`.
+    diagnostics.finish(Some(checked.without(sitegate_check::Topic::Withheld).warnings))
 }
 
 fn unreadable(directory: &Path) -> Option<String> {

@@ -77,7 +77,8 @@ def expect_serving(lab: Lab, host: Host) -> None:
 def drop_in(unit: str, text: str) -> tuple[str, str]:
     """The scripts that add and remove it."""
     folder, reload = f"{UNITS}/{unit}.d", "systemctl daemon-reload"
-    return f"mkdir -p {folder}; printf {shlex.quote(text)} >{folder}/lab.conf; {reload}", f"rm {folder}/lab.conf; {reload}"
+    add = f"mkdir -p {folder}; printf {shlex.quote(text)} >{folder}/lab.conf; {reload}"
+    return add, f"rm {folder}/lab.conf; rmdir --ignore-fail-on-non-empty {folder}; {reload}"
 
 
 def obstruction(lab: Lab, step: str) -> tuple[str, str]:

@@ -62,12 +62,14 @@ pub(crate) async fn run(args: &ForceArgs) -> Result<(), Failure> {
     let all = client.attributes(ticket, &AttributesQuery { site: None }).await?;
     let status = client.status(&StatusQuery::matching(&[ticket.to_owned()])).await?;
     let has_server = |found: &&SiteAttributes| Names::of(|name| found.value(name)).is_some();
-    let standby = all.at(site).filter(has_server).ok_or_else(|| {
+    let primary = all.sites.iter().filter(has_server).find(|other| other.site != site);
+    // A site that has just been prepared has its mark before its agent reports.
+    let is_marked = |found: &SiteAttributes| primary.is_some() && found.value(IN_SYNC).is_some();
+    let standby = all.at(site).filter(|found| has_server(found) || is_marked(found)).ok_or_else(|| {
         Failure::new(Exit::Refused, format!("{site} has no standby under {ticket}"))
             .hint("`sitegate status` lists the databases")
     })?;
     refuse_unless_needed(&status, ticket, standby)?;
-    let primary = all.sites.iter().filter(has_server).find(|other| other.site != site);
     confirm(loss(standby, primary), args)?;
 
     mark_forced(&client, standby, args).await?;
@@ -131,8 +133,9 @@ fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes)
     let names = Names::of(|name| standby.value(name)).unwrap_or(&Names::POSTGRES);
     let can_be_promoted = match standby.value(names.role).map(ServerRole::from) {
         // Before the first grant, PostgreSQL stays as the set-up has stopped it.
-        Some(ServerRole::Stopped) => {
-            status.tickets.iter().flat_map(|it| &it.attributes).all(|it| it.name != names.system)
+        Some(ServerRole::Stopped) | None => {
+            let systems = [Names::POSTGRES.system, Names::RECIPE.system];
+            status.tickets.iter().flat_map(|it| &it.attributes).all(|it| !systems.contains(&&*it.name))
         }
         role => role == Some(ServerRole::Standby),
     };

@@ -34,6 +34,7 @@ use crate::reload::outdated;
 use crate::state::settings::Names;
 
 mod conditional;
+mod first_grant;
 mod many;
 mod messages;
 mod other;

@@ -164,7 +164,6 @@ pub(super) async fn ready(instance: &Instance) -> Result<String> {
     let began = Instant::now();
     loop {
         let view = marks.view().await?;
-        marks.refuse_first_grant(&view)?;
         let fit = match claimed(view.own.as_ref(), view.peer.is_none()) {
             Some(mark) => {
                 let marked = view.own_system.or(view.peer_system);

@@ -19,7 +19,11 @@ const QUIET_FOR: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// The member was removed, so waiting is pointless.
-pub(super) async fn until_voting(member: &Client, timeout: Duration) -> Result<Vec<String>, Failure> {
+pub(super) async fn until_voting(
+    member: &Client,
+    timeout: Duration,
+    is_quiet: bool,
+) -> Result<Vec<String>, Failure> {
     let began = Instant::now();
     let mut seen_since = BTreeMap::new();
     let mut shown = BTreeSet::new();
@@ -41,7 +45,7 @@ pub(super) async fn until_voting(member: &Client, timeout: Duration) -> Result<V
         }
         let keys: BTreeSet<String> = obstacles.iter().map(key).collect();
         seen_since.retain(|seen: &String, _: &mut Instant| keys.contains(seen));
-        for obstacle in &obstacles {
+        for obstacle in obstacles.iter().filter(|_| !is_quiet) {
             if seen_since.entry(key(obstacle)).or_insert_with(Instant::now).elapsed() < QUIET_FOR {
                 continue;
             }

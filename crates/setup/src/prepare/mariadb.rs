@@ -187,9 +187,9 @@ fn configure(
         [unmet(configured, servers.iter().any(|(site, it)| is_source(site) && it.allows_triggers)), for_tls]
             .concat();
     note_costs(plan, &lacking, running);
-    let origins = lacking.iter().filter_map(|line| running?.files.get(line.split(' ').next()?));
-    let is_overridden =
-        last.exists() || origins.into_iter().any(|file| file.parent() == usual.parent() && *file > usual);
+    let later = server::configured_after(&usual)?;
+    let is_overridden = last.exists()
+        || lacking.iter().filter_map(|line| line.split(' ').next()).any(|name| later.contains_key(name));
     plan.set(
         Phase::Restrict,
         HostFile::of_root(if is_overridden { last } else { usual }),

@@ -27,6 +27,9 @@ pub(super) async fn judge(
     if asked.unmanaged {
         return super::unmanaged::warnings(api, asked, commands).await.map(Ok);
     }
+    if let Command::Grant(_, site) = *commands[0] {
+        return Ok(super::first_grant::refusal(api, site, commands).await?.map_or(Ok(Vec::new()), Err));
+    }
     if !matches!(
         commands[0],
         Command::Move(..)

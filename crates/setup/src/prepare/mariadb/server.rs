@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use sitegate_host::process;
@@ -23,8 +23,6 @@ pub(super) type Values = BTreeMap<String, String>;
 pub(super) struct Running {
     pub(super) pid: i32,
     pub(super) variables: Values,
-    /// For each configured variable, the file that has set it.
-    pub(super) files: BTreeMap<String, PathBuf>,
     pub(super) has_tables: bool,
     /// The id of the server that this one replicates from.
     pub(super) follows: Option<String>,
@@ -48,8 +46,7 @@ impl Running {
         let answers = as_root(
             socket,
             &format!(
-            "SELECT 'variable', lower(variable_name), ifnull(global_value, ''), ifnull(global_value_path, '')
-                FROM information_schema.system_variables;
+            "SELECT 'variable', lower(variable_name), ifnull(global_value, '') FROM information_schema.system_variables;
              SELECT 'table' FROM information_schema.tables WHERE table_schema NOT IN ('{}') LIMIT 1;
              SELECT 'account', concat(user, '@', host) FROM mysql.global_priv
                 WHERE host NOT IN ('', 'localhost', '127.0.0.1', '::1') AND user != 'sitegate';
@@ -61,9 +58,8 @@ impl Running {
         let is_replicating = answers.contains("Slave_SQL_Running: Yes");
         for line in answers.lines() {
             match Vec::from_iter(line.split('\t'))[..] {
-                ["variable", name, value, file] => {
+                ["variable", name, value] => {
                     running.variables.insert(name.to_owned(), value.to_owned());
-                    running.files.extend((!file.is_empty()).then(|| (name.to_owned(), file.into())));
                 }
                 ["table"] => running.has_tables = true,
                 ["account", name] if !name.starts_with("concat(") => {
@@ -119,6 +115,17 @@ fn supported(printed: &str) -> io::Result<String> {
 /// The options with which the server would start next.
 pub(super) fn configured() -> io::Result<Values> {
     options(&["--mariadbd"])
+}
+
+/// The options in the files of the same directory that the server reads after `file`.
+pub(super) fn configured_after(file: &Path) -> io::Result<Values> {
+    let mut values = Values::new();
+    for other in file.with_file_name("").read_dir()?.flatten().map(|it| it.path()) {
+        if *other > *file && other.is_file() && other.extension().is_some_and(|it| it == "cnf") {
+            values.extend(options(&[&format!("--defaults-file={}", other.display()), "--mariadbd"])?);
+        }
+    }
+    Ok(values)
 }
 
 pub(super) fn of_client() -> io::Result<Values> {
