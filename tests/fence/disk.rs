@@ -3,14 +3,15 @@
 use std::fs;
 use std::time::Instant;
 
+use rustix::process::{Pid, Resource, getrlimit, prlimit};
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::{FencePhase, ResourceState};
 use sitegate_fence_client::wire::{Incarnation, Notice, Token};
 
-use crate::site::{FAR_MS, SOON, Site, ahead, db, extend, is_alive, name, next, revoked};
+use crate::site::{FAR_MS, SOON, Site, ahead, db, extend, is_alive, name, next, receipt, revoked};
 
 #[tokio::test]
-async fn a_disk_that_is_full_stops_arming_and_receipts_but_not_fencing() {
+async fn full_disk_allows_only_fencing_until_it_is_freed() {
     let mut site = Site::new();
     site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");
     let text = site.text("fenced.toml") + "[resource.other]\nfence = []\nunfenced = true\n";
@@ -18,6 +19,8 @@ async fn a_disk_that_is_full_stops_arming_and_receipts_but_not_fencing() {
     let (client, mut events) = site.up_with_small_files(4096).await;
     client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     client.start(db(), Token(1)).await.unwrap().unwrap();
+    // A compacted journal would fit.
+    fs::create_dir(site.path("state/journal.new")).unwrap();
     let mut token = Token(0);
     let why = loop {
         token.0 += 1;
@@ -52,9 +55,12 @@ async fn a_disk_that_is_full_stops_arming_and_receipts_but_not_fencing() {
     }
     assert!(!is_alive(site.pid("pid").unwrap()));
     crate::findings::Findings::of(&site).await.are(&[Kind::ReceiptNotStored]).await;
-    // Space is freed, and the daemon is restarted.
-    assert!(site.terminate().success());
+    prlimit(Pid::from_raw(site.daemon_pid()), Resource::Fsize, getrlimit(Resource::Fsize)).unwrap();
+    fs::remove_dir(site.path("state/journal.new")).unwrap();
+    while receipt(&mut events).await.resource != db() {}
+    client.arm(db(), Token(2), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+    site.crash();
     let (client, _events) = site.up().await;
-    assert_eq!(client.fence(db(), Token(1), revoked()).await.unwrap().reason.as_str(), "not-receipted");
+    assert_eq!(client.status().await.unwrap().resources[0].receipt.as_ref().unwrap().token, Token(1));
     assert_eq!(client.fence(name("other"), token, revoked()).await.unwrap().token, token);
 }

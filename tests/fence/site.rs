@@ -136,7 +136,7 @@ impl Site {
     pub(crate) async fn up_with_small_files(&mut self, bytes: u64) -> (Client, Events) {
         let mut command = Command::new("/bin/sh");
         // POSIX counts blocks of 512 bytes. Ignored signals stay so across exec.
-        let script = format!("trap '' XFSZ; ulimit -f {}; exec \"$0\" \"$@\"", bytes / 512);
+        let script = format!("trap '' XFSZ; ulimit -S -f {}; exec \"$0\" \"$@\"", bytes / 512);
         command.args(["-c", &script, env!("CARGO_BIN_EXE_sitegate-fenced"), "--config"]);
         command
             .arg(self.path("fenced.toml"))

@@ -190,9 +190,9 @@ impl Deadman {
         }
     }
 
-    /// Handles a record that could not be written, which is final. An arming that waited for the record is
+    /// Handles a record that could not be written. An arming that waited for the record is
     /// dropped; if the record did reach the disk, the next start fences the resource. A receipt that waited
-    /// for it is never issued.
+    /// for it is issued only if the record is [saved](Self::saved) later.
     pub fn not_saved(&mut self, unsaved: &Unsaved) {
         let Some(resource) = self.touch(&unsaved.resource) else { return };
         if matches!(resource.tenure, Tenure::Arming { save, .. } if save == unsaved.seq) {

@@ -32,11 +32,13 @@ const REWRITE_BYTES: u64 = 1024 * 1024;
 /// How many receipts are kept beyond the last one of each resource, for `history`.
 pub const RECEIPTS_KEPT: usize = 200;
 
-/// The open journal. After one failed write it cannot be used, because the state on disk is unknown.
+/// The open journal.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
-    file: File,
+    /// `None` while the state on disk is unknown. A repeated sync could report a false success, so the next write replaces
+    /// the file.
+    file: Option<File>,
     length: u64,
     rewritten_length: u64,
     records: Table<Name, Record>,
@@ -109,6 +111,12 @@ impl Journal {
     /// # Errors
     /// If it cannot be written.
     pub fn begin(dir: &Path, loaded: &Loaded, boot: &str) -> Result<Self, DurableError> {
+        let mut journal = Self::unwritten(dir, loaded, boot);
+        journal.rewrite().map(|()| journal)
+    }
+
+    /// Like [`begin`](Self::begin), but leaves the replacement to the first [`append`](Self::append).
+    pub(crate) fn unwritten(dir: &Path, loaded: &Loaded, boot: &str) -> Self {
         let records: Table<_, _> =
             loaded.records.iter().map(|(name, record)| (name.clone(), record.clone())).collect();
         let receipts = loaded.receipts.clone();
@@ -118,18 +126,19 @@ impl Journal {
             note_boot(&mut boots, resource, record, &boot);
         }
         let path = dir.join(FILE_NAME);
-        let text = whole(&boot, &records, &receipts, &boots);
-        durable::write_with_mode(&path, &text, PRIVATE_FILE)?;
-        let file = append_to(&path)?;
-        let length = text.len() as u64;
-        Ok(Self { path, file, length, rewritten_length: length, records, receipts, boot, boots })
+        Self { path, file: None, length: 0, rewritten_length: 0, records, receipts, boot, boots }
     }
 
-    /// A journal on a disk that is always full.
+    /// Whether the file has all records.
+    pub(crate) const fn is_written(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// A journal whose next write finds the disk full.
     #[cfg(test)]
     pub(crate) fn on_full_disk(dir: &Path) -> Self {
         let mut journal = Self::begin(dir, &Loaded::empty(), "this boot").unwrap();
-        journal.file = append_to(Path::new("/dev/full")).unwrap();
+        journal.file = append_to(Path::new("/dev/full")).ok();
         journal
     }
 
@@ -142,14 +151,14 @@ impl Journal {
         rustix::io::ioctl_fionbio(&file, true).unwrap();
         while file.write(&[0; 4096]).is_ok() {}
         rustix::io::ioctl_fionbio(&file, false).unwrap();
-        journal.file = file;
+        journal.file = Some(file);
         (journal, read)
     }
 
     /// Adds a batch. On success all of it would survive a power failure.
     ///
     /// # Errors
-    /// If writing or syncing fails, which is final.
+    /// If writing or syncing fails. The batch may be on disk all the same, or get there with a later one.
     pub fn append<'a>(
         &mut self,
         records: impl Iterator<Item = (&'a Name, &'a Record)> + Clone,
@@ -159,10 +168,12 @@ impl Journal {
         }
         let mut line = Vec::new();
         add_batch(&mut line, records.clone(), &self.boots);
-        self.file.write_all(&line).map_err(DurableError::on("write", &self.path))?;
-        self.file.sync_data().map_err(DurableError::on("sync", &self.path))?;
-        self.length += line.len() as u64;
         records.for_each(|(resource, record)| self.remember(resource, record));
+        let Some(mut file) = self.file.take() else { return self.rewrite() };
+        file.write_all(&line).map_err(DurableError::on("write", &self.path))?;
+        file.sync_data().map_err(DurableError::on("sync", &self.path))?;
+        self.file = Some(file);
+        self.length += line.len() as u64;
         if self.length > REWRITE_BYTES && self.length > 2 * self.rewritten_length {
             self.rewrite()?;
         }
@@ -180,8 +191,9 @@ impl Journal {
 
     fn rewrite(&mut self) -> Result<(), DurableError> {
         let text = whole(&self.boot, &self.records, &self.receipts, &self.boots);
+        self.file = None;
         durable::write_with_mode(&self.path, &text, PRIVATE_FILE)?;
-        self.file = append_to(&self.path)?;
+        self.file = Some(append_to(&self.path)?);
         self.length = text.len() as u64;
         self.rewritten_length = self.length;
         Ok(())

@@ -13,7 +13,7 @@ use tracing::error;
 pub(crate) struct Records {
     /// For each resource, the sequence number of its last record that was handed to the store.
     handed_over: BTreeMap<Name, u64>,
-    /// The sequence number up to which records have an outcome; the maximum once no more will be written.
+    /// The sequence number up to which records have an outcome; the maximum while the store fails.
     settled: watch::Sender<u64>,
 }
 
@@ -35,7 +35,7 @@ impl Records {
         });
     }
 
-    /// Records that the store has failed, and will write nothing more.
+    /// Records that the store has failed, so that nothing waits for it.
     pub(crate) fn failed(&self) {
         self.settled.send_replace(u64::MAX);
     }

@@ -37,13 +37,14 @@ type Unwritten = Arc<Mutex<Option<Definition>>>;
 /// How long the last records may delay the daemon's exit. Meanwhile no other daemon can start, and nothing is
 /// fenced.
 const FINISH_WITHIN: Duration = Duration::from_millis(500);
+const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 /// The outcome of a batch.
 #[derive(Debug)]
 pub enum Outcome {
-    /// The batch is durable.
+    /// The batch is durable. After a failure, it includes the records that had failed.
     Saved(Vec<Saved>),
-    /// The write failed, and all later ones will fail too.
+    /// The write failed. It is repeated until the disk works again.
     Failed {
         /// The cause, with the file's name.
         why: String,
@@ -65,7 +66,7 @@ impl Unwritable {
 }
 
 impl Store {
-    /// Starts the thread. `journal` is the open journal, or why it cannot be written.
+    /// Starts the thread. `journal` is the open journal, or why it must not be replaced.
     ///
     /// # Errors
     /// If no thread can be started.
@@ -116,9 +117,15 @@ fn serve(
     tell: &UnboundedSender<Outcome>,
 ) {
     let mut definition = None;
-    while let Ok(mut saves) = queue.recv() {
+    // Nothing is armed meanwhile, so these records are as few as those that wait for a hung disk.
+    let mut failed = journal.as_ref().is_ok_and(|it| !it.is_written()).then(Vec::new);
+    loop {
+        let mut new = match queue.recv_timeout(if failed.is_some() { RETRY_EVERY } else { Duration::MAX }) {
+            Err(RecvTimeoutError::Disconnected) => return,
+            received => received.unwrap_or_default(),
+        };
         // All saves that have arrived meanwhile share one sync.
-        saves.extend(queue.try_iter().flatten());
+        new.extend(queue.try_iter().flatten());
         definition = unwritten.lock().unwrap_or_else(PoisonError::into_inner).take().or(definition);
         let defined = definition
             .as_ref()
@@ -127,26 +134,28 @@ fn serve(
             .map_err(|error| Unwritable::because(&error));
         match &defined {
             Ok(()) => definition = None,
-            Err(why) => warn!("cannot store the fence plans in force: {why}"),
+            Err(why) if failed.is_none() => warn!("cannot store the fence plans in force: {why}"),
+            Err(_) => {}
         }
-        if saves.is_empty() {
+        if new.is_empty() && failed.is_none() {
             continue;
         }
-        let written = Save::write_all(saves, |saves| match &mut journal {
+        let mut saves = failed.take().unwrap_or_default();
+        let reported = saves.len();
+        saves.append(&mut new);
+        let written = Save::write_all(saves, |saves| {
+            let journal = journal.as_mut().map_err(|why| why.clone())?;
             // A receipt does not depend on the definition.
-            Ok(_) if defined.is_err() && saves.iter().any(|save| save.record().open.is_some()) => defined,
-            Ok(journal) => journal
-                .append(saves.iter().map(|save| (save.resource(), save.record())))
-                .map_err(|error| Unwritable::because(&error)),
-            Err(why) => Err(why.clone()),
+            let needed = if saves.iter().any(|save| save.record().open.is_some()) { defined } else { Ok(()) };
+            let records = saves.iter().map(|save| (save.resource(), save.record()));
+            needed
+                .and_then(|()| journal.append(records).map_err(|error| Unwritable::because(&error)))
+                .inspect_err(|_| failed = Some(saves.to_vec()))
         });
         let outcome = match written {
             Ok(saved) => Outcome::Saved(saved),
-            Err((why, unsaved)) => {
-                // After a failed sync the state on disk is unknown, and a retry could report a false success.
-                journal = Err(why.clone());
-                Outcome::Failed { why: why.0, unsaved }
-            }
+            Err((_, unsaved)) if unsaved.len() == reported => continue,
+            Err((why, mut unsaved)) => Outcome::Failed { why: why.0, unsaved: unsaved.split_off(reported) },
         };
         if tell.send(outcome).is_err() {
             return;
@@ -200,14 +209,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failure_is_final() {
+    async fn failed_records_are_written_to_a_new_file_once_the_disk_works() {
         let dir = tempfile::tempdir().unwrap();
         let mut store = Store::start(Ok(Journal::on_full_disk(dir.path())), dir.path().into()).unwrap();
-        for _ in 0..2 {
-            store.write(save(Token(1)));
+        let obstacle = dir.path().join("journal.new");
+        std::fs::create_dir(&obstacle).unwrap();
+        for (token, cause) in [(1, "No space left"), (2, "journal.new")] {
+            store.write(save(Token(token)));
             let Some(Outcome::Failed { why, unsaved }) = store.outcomes.recv().await else { panic!() };
-            assert!(why.contains("cannot write") && why.contains("No space left"), "{why}");
+            assert!(why.contains(cause), "{why}");
             assert_eq!(unsaved.len(), 1);
         }
+        std::fs::remove_dir(obstacle).unwrap();
+        assert!(matches!(store.outcomes.recv().await, Some(Outcome::Saved(saved)) if saved.len() == 2));
+        assert_eq!(load(dir.path()).unwrap().records[&Name::new("db").unwrap()].open, Some(Token(2)));
     }
 }

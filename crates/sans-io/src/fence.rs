@@ -258,11 +258,14 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// Reports the result of a write. A failure is final: from then on nothing is armed, and no receipt is
-    /// issued.
+    /// Reports the result of a write. After a failure nothing is armed, and no receipt is issued, until a write
+    /// succeeds. That write has to begin with the records that have failed.
     pub fn written(&mut self, now: Now, result: Result<Vec<Saved>, (String, Vec<Unsaved>)>) {
         match result {
-            Ok(saved) => saved.into_iter().for_each(|saved| self.deadman.saved(now, saved)),
+            Ok(saved) => {
+                self.store_failed = None;
+                saved.into_iter().for_each(|saved| self.deadman.saved(now, saved));
+            }
             Err((why, unsaved)) => {
                 unsaved.iter().for_each(|unsaved| self.deadman.not_saved(unsaved));
                 self.fail_store(why);
@@ -270,7 +273,7 @@ impl<A: Asker> FencePump<A> {
         }
     }
 
-    /// Marks the store as unwritable for good, and fails the requests that need it.
+    /// Marks the store as unwritable, and fails the requests that need it.
     pub fn fail_store(&mut self, why: String) {
         let refused = FenceReply::Refused(Refusal::StoreFailed { cause: why.clone() });
         self.fail_all(Awaited::Arm, &refused);

@@ -238,7 +238,7 @@ impl SiteLoop {
             self.errors.update(errors);
         }
         if let Some(link) = &self.link {
-            return self.compare(link, done);
+            return self.compare(link, Duration::ZERO, done);
         }
         self.findings_changed();
         self.renew_settings();
@@ -301,7 +301,7 @@ impl SiteLoop {
             () = self.nodes.deputies.plans_changed() => {
                 // Without a link the plans are compared at the next one.
                 if let Some(link) = &self.link {
-                    self.compare(link, oneshot::channel().0);
+                    self.compare(link, Duration::ZERO, oneshot::channel().0);
                 }
             }
         }
@@ -404,6 +404,7 @@ impl SiteLoop {
         // The protocol must know which tickets this site can run before it acts on the other events.
         self.renew_settings();
         self.pump.linked(line, reports(&status));
+        self.await_store();
     }
 
     /// Handles a reload of the fence daemon, which may change the tickets that this site can run.
@@ -417,17 +418,19 @@ impl SiteLoop {
         }
         let text = "the fence daemon has reloaded fenced.toml".into();
         self.note(None, text, Content::FenceReloaded(Nothing {}));
+        self.await_store();
         self.renew_settings();
     }
 
-    /// Requests the fence daemon's status, to compare it with a new configuration of this daemon. If there is
+    /// Requests the fence daemon's status `after` a pause, to compare it with what this daemon knows. If there is
     /// no answer, the next connection brings the status.
-    fn compare(&self, link: &Link, done: oneshot::Sender<()>) {
+    fn compare(&self, link: &Link, after: Duration, done: oneshot::Sender<()>) {
         let line = link.line;
         let reloads = self.fenced_reloads;
         let client = link.client.clone();
         let compared = self.compared.0.clone();
         tokio::spawn(async move {
+            tokio::time::sleep(after).await;
             if let Ok(status) = client.status().await {
                 // The receiver is dropped only when the process ends.
                 let _ = compared.send((line, reloads, status, done)).await;
@@ -440,6 +443,14 @@ impl SiteLoop {
         if self.link.as_ref().is_some_and(|link| link.line == line) && reloads == self.fenced_reloads {
             self.learn(status);
             self.renew_settings();
+            self.await_store();
+        }
+    }
+
+    /// Keeps asking a fence daemon that cannot write, because no event tells of its recovery.
+    fn await_store(&self) {
+        if let Some(link) = self.link.as_ref().filter(|_| self.is_store_failed) {
+            self.compare(link, Duration::from_secs(2), oneshot::channel().0);
         }
     }
 
@@ -537,7 +548,7 @@ impl SiteLoop {
         if let Some(link) =
             self.link.as_ref().filter(|_| self.blocked != self.findings.tickets_with(Kind::ResetHost))
         {
-            self.compare(link, oneshot::channel().0);
+            self.compare(link, Duration::ZERO, oneshot::channel().0);
         }
         for ticket in self.findings.tickets_with(Kind::WasReset) {
             self.note_reset(&ticket);

@@ -186,13 +186,16 @@ impl Core {
     pub(super) fn written(&mut self, outcome: store::Outcome) {
         match outcome {
             store::Outcome::Saved(saved) => {
+                if self.pump.store_failed().is_some() {
+                    info!("the state can be written again");
+                }
                 self.records.saved(&saved);
                 self.pump.written(leases::now(), Ok(saved));
             }
             store::Outcome::Failed { why, unsaved } => {
                 if self.pump.store_failed().is_none() {
                     error!(
-                        "THE STATE CANNOT BE WRITTEN: this site can neither arm tickets nor write receipts; fix the disk and restart sitegate-fenced: {why}"
+                        "THE STATE CANNOT BE WRITTEN: this site can neither arm tickets nor write receipts; free or repair the disk: {why}"
                     );
                 }
                 self.records.failed();

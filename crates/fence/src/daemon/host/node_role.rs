@@ -68,6 +68,11 @@ impl NodeRole {
         }
     }
 
+    /// Whether [`amended`](Self::amended) has anything to store.
+    pub(crate) fn has_changed(&self) -> bool {
+        self.is_seat == self.state_dir.join(DEPUTY_FILE).exists()
+    }
+
     /// After a reboot, a cluster node has nothing to fence: nothing runs here, and the lease may continue on
     /// other nodes. Once the seat answers, the node is armed again under the same token. If the lease is
     /// over, the seat orders a fence, which needs no second reboot.

@@ -76,13 +76,12 @@ pub(crate) fn set_up(
         error!("fencing all armed tickets, because the leases cannot be read: {}", with_causes(&error));
         Leases::new()
     });
-    let Opened { lock, loaded, journal } = open_state(&config, &leases, &boot_id, &mut role)?;
+    let Opened { lock, loaded, journal, store_failed } = open_state(&config, &leases, &boot_id, &mut role)?;
     let open = loaded.records.iter().filter(|(_, record)| record.open.is_some());
     let open: BTreeSet<Name> = open.map(|(name, _)| name.clone()).collect();
     let containment = contain(&config, !open.is_empty())?;
     info!(containment = containment.name(), resources = config.resources.len(), "starting");
 
-    let store_failed = journal.as_ref().err().cloned();
     let mut restarted = restarted(&loaded.boots, &boot_id);
     restarted.append(&mut role.restarted);
     let armed_in = open.iter().filter_map(|name| Some(loaded.boots.get(name)?.1.to_string())).collect();
@@ -198,8 +197,9 @@ pub(crate) struct Locks {
 struct Opened {
     lock: Option<LockFile>,
     loaded: Loaded,
-    /// The journal, or why it cannot be written.
+    /// The journal, or why it must not be replaced.
     journal: Result<Journal, Unwritable>,
+    store_failed: Option<Unwritable>,
 }
 
 /// Opens the stored state. An unusable disk ends the start, unless a resource is armed or being fenced:
@@ -229,24 +229,27 @@ fn open_state(
         role.rejoin(&mut loaded, leases, boot_id);
     }
     role.amend(&mut loaded);
+    let may_retry = trouble.is_none() && !role.has_changed();
     let journal = match trouble {
         None => Journal::begin(&config.state_dir, &loaded, boot_id)
             .and_then(|journal| role.amended().map(|()| journal))
             .map_err(DaemonError::from),
         Some(error) => Err(error),
     };
-    let journal = match journal {
-        Ok(journal) => Ok(journal),
+    let (journal, store_failed) = match journal {
+        Ok(journal) => (Ok(journal), None),
         Err(error) if loaded.records.values().all(|record| record.open.is_none()) => return Err(error),
         Err(error) => {
             let why = Unwritable::because(&error);
+            let restart = if may_retry { "" } else { " and restart sitegate-fenced" };
             error!(
-                "THE STATE CANNOT BE WRITTEN: armed tickets are still renewed and fenced, but this site can neither arm tickets nor write receipts; fix the disk and restart sitegate-fenced: {why}"
+                "THE STATE CANNOT BE WRITTEN: armed tickets are still renewed and fenced, but this site can neither arm tickets nor write receipts; fix the disk{restart}: {why}"
             );
-            Err(why)
+            let journal = may_retry.then(|| Journal::unwritten(&config.state_dir, &loaded, boot_id));
+            (journal.ok_or_else(|| why.clone()), Some(why))
         }
     };
-    Ok(Opened { lock, loaded, journal })
+    Ok(Opened { lock, loaded, journal, store_failed })
 }
 
 /// Sets up containment. If control groups are required and unusable, the start ends, unless a resource is
@@ -412,9 +415,9 @@ mod tests {
         fs::create_dir(path.with_extension("new")).unwrap();
         for (boot, has_restarted) in [("the first boot", false), ("the second", true), ("the third", true)] {
             let mut role = NodeRole::read(dir.path(), dir.path(), &config.roster).unwrap();
-            let Opened { loaded, journal, .. } =
+            let Opened { loaded, store_failed, .. } =
                 open_state(&config, &Leases::new(), boot, &mut role).unwrap();
-            assert!(journal.is_err() && loaded.corrupt.is_some());
+            assert!(store_failed.is_some() && loaded.corrupt.is_some());
             assert!(loaded.records.values().all(|record| record.open.is_some()));
             let restarted = restarted(&loaded.boots, boot);
             assert_eq!(restarted.len(), if has_restarted { 2 } else { 0 }, "{boot}: {restarted:?}");
