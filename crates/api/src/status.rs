@@ -392,6 +392,9 @@ pub struct LocalStatus {
     /// Whether this site is running a drill of the ticket.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drill: bool,
+    /// Whether this site is stopping the service because it or its group has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stops_after_failure: bool,
 }
 
 /// A round of votes.

@@ -424,6 +424,7 @@ mod tests {
         assert_eq!((counts.not_running, counts.failing), (0, 0));
 
         let local = LocalView {
+            stops_after_failure: false,
             renews_itself: false,
             drill: false,
             state: LocalState::Arming,

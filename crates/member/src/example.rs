@@ -43,6 +43,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         fence_failing: false,
         unfenced: false,
         drill: false,
+        stops_after_failure: false,
     };
     TicketStatus {
         ticket: name.into(),

@@ -65,6 +65,7 @@ mutants! {
         PausedHandedOver = "paused-handed-over": "a holder gives a paused ticket up for a site that may not take it";
         RestartedUnchecked = "restarted-unchecked": "a service restarts in place although its repeated check before acquiring still fails";
         StaleConfigurationAcquires = "stale-configuration-acquires": "A site acquires although a promise reports a newer configuration than its own.";
+        NewestDataReleased = "newest-data-released": "a holder that has crashed releases replicated data to the preferred site";
         LapseOverlooked = "lapse-overlooked": "a site that has only lacked quorum releases its ticket, and waits for better ranks";
         OutageMovesTicket = "outage-moves-ticket": "a site that regains quorum races the last holder";
         BlipCountsAsTakeover = "blip-counts-as-takeover": "taking a ticket back after a lack of quorum counts towards takeover-limit";

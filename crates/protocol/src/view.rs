@@ -169,6 +169,8 @@ pub struct LocalView {
     pub starting: bool,
     /// Whether the service is stopped, and waits for another ticket or for the `before-acquire` check.
     pub stalled: bool,
+    /// Whether the site stops the service because it or a leader has failed, rather than by plan.
+    pub stops_after_failure: bool,
     /// Whether the site renews the lease without a quorum.
     pub renews_itself: bool,
     /// Whether a drill is running.

@@ -22,6 +22,7 @@ mod lives;
 mod manual;
 mod members;
 mod memory;
+mod newest_data;
 mod publication;
 mod purge;
 mod rest;

@@ -187,6 +187,7 @@ mod tests {
             let resting = false;
             let check = CheckState::None;
             let local = LocalView {
+                stops_after_failure: false,
                 renews_itself: false,
                 drill: false,
                 state,

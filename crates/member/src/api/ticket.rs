@@ -89,6 +89,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             fence_failing: ticket.failing,
             unfenced: context.unfenced.contains(name),
             drill: local.drill,
+            stops_after_failure: local.stops_after_failure,
         }),
         attributes: attributes(view, names),
         with: needs.with.as_ref().map(ToString::to_string),

@@ -17,6 +17,7 @@ use super::standing::Standing;
 use crate::attributes::Attributes;
 use crate::ids::{MemberId, TicketName};
 use crate::key::Key;
+use crate::note::GiveUp;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::value::Claim;
@@ -103,6 +104,13 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
     };
     let cohort = local.state.tenure().and_then(|tenure| tenure.cohort);
     let own = local.state.tenure().filter(|_| cohort.is_none());
+    let mut group = cx.settings.dependencies.leaders(ticket).filter_map(|it| tickets.get(it)).chain([local]);
+    let has_failed = |it: &Local| match &it.state {
+        State::Leaving(_, why, _) => *why == GiveUp::Unhealthy,
+        State::Held(tenure) => matches!(tenure.progress, Progress::Draining | Progress::Restarting),
+        _ => false,
+    };
+    let is_stopping = matches!(local.state, State::Leaving(..)) || has_failed(local);
     LocalView {
         state,
         token,
@@ -111,6 +119,7 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
             .state
             .tenure()
             .is_some_and(|tenure| matches!(tenure.progress, Progress::Waiting | Progress::Unfit(_))),
+        stops_after_failure: is_stopping && group.any(has_failed),
         renews_itself: local.state.tenure().is_some_and(|tenure| tenure.renews_itself),
         drill: local.drill.is_some(),
         deadline: own.and_then(|tenure| tenure.countdown.acknowledged()),

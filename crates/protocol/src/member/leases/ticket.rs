@@ -43,6 +43,8 @@ pub(crate) struct Local {
     /// Whether the service was running when the site lost the lease for lack of quorum or in a drill, and the
     /// register still names this site.
     pub(crate) lapsed: bool,
+    /// Until when a failed `before-acquire` check does not make the site release a lease from before its crash.
+    pub(crate) excused_until: Option<Boot>,
     /// The token of the lease under drill, and the latest time at which this site takes the ticket back.
     pub(crate) drill: Option<(Token, Boot)>,
     /// The token of the lease whose drill has shown that the plan does not stop the service.

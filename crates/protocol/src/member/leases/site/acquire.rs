@@ -17,7 +17,7 @@ use crate::member::lost_hosts;
 use crate::message::Body;
 use crate::note::Suspension;
 use crate::order::{FenceReason, Order};
-use crate::ownership::{FreeReason, Ownership, Takeover};
+use crate::ownership::{FreeReason, Ownership, Takeover, Tenancy};
 use crate::refusal::TicketRefusal;
 use crate::rules::SiteState;
 use crate::timer::Soonest;
@@ -54,6 +54,8 @@ impl Site<'_> {
             return State::Idle; // the fence daemon will report
         }
         local.lapsed &= self.own_tenure(ticket).is_some();
+        let inherited = self.cx.ownership(ticket).held().filter(|_| self.has_newest_data(ticket));
+        local.excused_until = inherited.map(|it| local.excused_until.unwrap_or(now.boot.plus(it.lease())));
         if let Some(token) =
             self.unreleased_tenure(ticket, local).filter(|_| !self.takes_back(now, ticket, local))
         {
@@ -97,15 +99,35 @@ impl Site<'_> {
     /// Whether this site acquires the ticket again without releasing it first, which would only let other
     /// sites in.
     pub(super) fn takes_back(&self, now: Now, ticket: &TicketName, local: &Local) -> bool {
-        let is_fit = local.resting.is_none() && !matches!(local.readiness, Readiness::Failed(_));
+        let has_failed_check = matches!(local.readiness, Readiness::Failed(_));
+        // Its database may still be starting. Other sites wait no longer for that than for a dead holder.
+        let is_excused = || local.excused_until.is_none_or(|until| now.boot < until);
         let is_vacated =
             || self.cx.intent(ticket).is_some_and(|intent| intent.vacate >= self.own_tenure(ticket));
-        local.lapsed
-            && is_fit
+        let has_claim = if local.lapsed {
+            !has_failed_check
+        } else {
+            self.has_newest_data(ticket) && (!has_failed_check || is_excused())
+        };
+        has_claim
+            && local.resting.is_none()
             && self.trusts_receipt(ticket, local)
             && self.related.followers_stopped
             && !is_vacated()
             && self.would_hold(now, ticket, local).is_some()
+    }
+
+    /// Whether this site has lost its lease in a crash, is able again, and may have data that the others lack.
+    /// Replicated data has prerequisites.
+    fn has_newest_data(&self, ticket: &TicketName) -> bool {
+        let is_inherited =
+            |it: &Tenancy| it.site == self.cx.me() && it.incarnation != self.cx.life.incarnation;
+        let settings = &self.cx.settings;
+        let is_able = |state: SiteState| !state.is_unready && !state.has_failed_start;
+        self.cx.ownership(ticket).held().is_some_and(is_inherited)
+            && settings.dependencies.with_followers(ticket).any(|it| !settings.prerequisites(it).is_empty())
+            && is_able(self.cx.own_state(ticket, self.fence_up))
+            && !planted!(NewestDataReleased)
     }
 
     /// Whether the ending lease ends only for lack of a quorum.
@@ -184,7 +206,7 @@ impl Site<'_> {
         soonest: &mut Soonest,
     ) {
         // A follower has no other candidate than the site of its leader.
-        let rank = if self.related.leader.is_some() || local.lapsed {
+        let rank = if self.related.leader.is_some() || local.lapsed || self.has_newest_data(ticket) {
             0
         } else {
             let state_for = |name: &TicketName| self.cx.own_state(name, self.fence_up);
