@@ -18,6 +18,11 @@ def write(site, **files):
         path.write_text(text)
 
 
+def reboot(site):
+    shutil.rmtree(site.variables["SITEGATE_RUN"])
+    os.mkdir(site.variables["SITEGATE_RUN"])
+
+
 def contents(directory):
     paths = (path for path in directory.rglob("*") if path.is_file())
     named = {str(path.relative_to(directory)).replace("/", "__"): path for path in paths}
@@ -164,9 +169,40 @@ class FilesRecipe(unittest.TestCase):
         self.primary.promote()
         with self.assertRaises(OSError):
             write(self.primary, upload="x" * 2**20)
-        self.assert_fails(self.primary, "position", "No space left")
-        write(self.primary, upload="")
         self.assertEqual(self.primary.run("position"), "2")
+        write(self.primary, upload="")
+        self.assertEqual(self.primary.run("position"), "3")
+
+    def test_a_primary_that_has_crashed_destroys_no_file(self):
+        write(self.primary, old="")
+        reboot(self.primary)
+        # The standby fails to reach the directory once, and then finds it before its promotion.
+        self.primary.own.rename(self.home / "away")
+        self.assert_fails(self.standby, "follow", "is not mounted")
+        (self.home / "away").rename(self.primary.own)
+        self.standby.run("follow")
+        self.primary.promote()
+        self.assertEqual([self.standby.attempt(verb).returncode for verb in ("follow", "rejoin")], [3, 3])
+        self.assertEqual(contents(self.copy()), {"old": "old"})
+        self.standby.run("rejoin")
+
+    def test_a_fence_or_a_clean_reboot_is_no_crash(self):
+        self.primary.run("kill")
+        self.primary.promote()
+        self.primary.run("demote")
+        reboot(self.primary)
+        self.primary.promote()
+        self.assertEqual(self.standby.attempt("rejoin").returncode, 0)
+
+    def test_a_standby_that_has_crashed_in_a_pass_returns_to_its_synced_files(self):
+        write(self.standby, old="", **{".sitegate__removed__last__old": "old"})
+        reboot(self.standby)
+        self.standby.run("drain")
+        self.assertEqual(contents(self.standby.data), {"old": "old"})
+
+    def test_volumes_below_the_directory_are_listed(self):
+        self.mount(volume := self.primary.data / "box 1")
+        self.assertEqual(self.primary.run("directories"), str(volume))
 
     def test_a_number_that_means_another_account_fails_the_check(self):
         for site, accounts in ((self.primary, {"forge": 901}), (self.standby, {"other": 901, "forge": 902})):

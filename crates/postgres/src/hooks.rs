@@ -8,6 +8,7 @@ use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, size};
 use sitegate_protocol::UNREADY;
 use sitegate_replica::backlog::{APPLY_WITHIN, MEASURE_FOR, time_for};
+use sitegate_replica::disk::Trouble;
 use sitegate_replica::failure::{Failure, has_successor};
 use sitegate_replica::program::Answer;
 use sitegate_replica::rules::may_take_over;
@@ -58,7 +59,12 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
         let session = server.connect().await?;
         Ok((session.is_in_recovery().await?, session))
     };
+    let trouble = server.disks().trouble().await;
     let (failure, why) = match timeout(within / 2, ask).await.unwrap_or(Err(Error::Silent("PostgreSQL"))) {
+        Ok((false, _)) | Err(Error::Silent(_)) if let Some(stuck @ Trouble::Stuck(_)) = &trouble => {
+            (Failure::Stuck, stuck.to_string())
+        }
+        Ok((false, _)) if let Some(full) = &trouble => (Failure::Full, full.to_string()),
         Ok((false, session)) if commits::are_stalled(&server, &session, within / 3).await? => (
             Failure::Stuck,
             "no commit succeeds, because PostgreSQL's disk does not complete writes".to_owned(),
@@ -76,6 +82,8 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
             _ if server.state.has(Flag::Maintenance) => return Err(in_maintenance(&down)),
             _ => return Ok(Answer::NotRunning(down.to_string())),
         },
+        // A server that cannot write may refuse new sessions.
+        Err(_) if let Some(trouble) = &trouble => (trouble.into(), trouble.to_string()),
         Err(error) => return Err(error),
     };
     if server.state.has(Flag::Maintenance) {

@@ -9,10 +9,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use sitegate_api::postgres::size;
 use sitegate_host::durable;
 use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_host::process::{self, Process};
+use sitegate_replica::disk::Disks;
 use tokio::time::{Instant, sleep};
 
 use crate::control::{Control, INHERITED_LIMITS, RECOVERY_TARGETS};
@@ -34,8 +34,6 @@ pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
 const SHUTDOWN_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// How long the archiver may take for a segment before it counts as stuck.
 pub(crate) const ARCHIVE_WITHIN: Duration = Duration::from_secs(30);
-/// The least free space for a promotion: four WAL segments of the usual size.
-const FREE_BYTES_MIN: u64 = 64 << 20;
 /// How long a standby in recovery must refuse sessions before it is promoted without one.
 const CLOSED_AFTER: Duration = Duration::from_secs(2);
 
@@ -164,18 +162,19 @@ impl Server {
         command.is_some_and(|command| processes::age(command) >= ARCHIVE_WITHIN)
     }
 
-    /// Why a disk is too full for a promotion.
+    pub(crate) fn disks(&self) -> Disks {
+        Disks::new(self.state.runtime_file(""), self.instance.standby_timeout)
+    }
+
+    /// Why a disk is too full for a promotion. This also updates the list of directories, because tablespaces come and go.
     pub(crate) fn full_disk(&self) -> Option<String> {
-        let is_full = |name: &&str| {
-            let found = self.with_file("look at", name, |path| Ok(rustix::fs::statvfs(path)?));
-            found.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN)
-        };
-        let path = self.data_dir().join(["", "pg_wal"].into_iter().find(is_full)?);
-        Some(format!(
-            "the disk of {} has less than {} left; free some space",
-            path.display(),
-            size(FREE_BYTES_MIN)
-        ))
+        let mut directories = vec![self.data_dir().to_owned(), self.data_dir().join("pg_wal")];
+        let list = |path: &Path| Ok(Vec::from_iter(fs::read_dir(path)?.flatten().map(|it| it.path())));
+        directories.extend(self.with_file("read", "pg_tblspc", list).unwrap_or_default());
+        let disks = self.disks();
+        // After an error, the last list stays.
+        let _ = disks.watch(&directories);
+        disks.lack_of_room()
     }
 
     /// The server's lineage. `replayed` is the position of a running standby.

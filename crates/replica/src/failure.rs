@@ -2,6 +2,7 @@
 
 use sitegate_protocol::UNREADY;
 
+use crate::disk::Trouble;
 use crate::error::{Error, Result};
 use crate::marks::Marks;
 use crate::program::Answer;
@@ -17,6 +18,17 @@ pub enum Failure {
     Recovering,
     /// Its disk completes no write. Such a server cannot be killed, so stopping it may reset the host.
     Stuck,
+    /// Its disk is full. It may still answer queries.
+    Full,
+}
+
+impl From<&Trouble> for Failure {
+    fn from(trouble: &Trouble) -> Self {
+        match trouble {
+            Trouble::Stuck(_) => Self::Stuck,
+            Trouble::Full(_) => Self::Full,
+        }
+    }
 }
 
 impl Failure {
@@ -28,9 +40,26 @@ impl Failure {
             Self::Recovering if has_successor => Answer::Ended(why),
             // Only a failover is worth a reset.
             Self::Stuck if !has_successor => return Err(Error::Blocked(why)),
-            Self::Recovering | Self::Stuck => Answer::NotRunning(why),
+            // A restart would free nothing, and might fail.
+            Self::Full if !has_successor => Answer::Yes(why),
+            Self::Recovering | Self::Stuck | Self::Full => Answer::NotRunning(why),
         })
     }
+}
+
+/// The end of a catch-up at a primary that cannot write. An asynchronous one might not hand its last writes over, so
+/// the move is refused.
+pub fn skip_catch_up(trouble: &Trouble, is_asynchronous: bool) -> Result<String> {
+    if is_asynchronous {
+        Err(Error::Blocked(trouble.to_string()))
+    } else {
+        Ok(format!("no catch-up, because {trouble}"))
+    }
+}
+
+/// Whether the site stops the ticket because it or its group has failed. In doubt, the stop is a planned one.
+pub async fn is_failing_over(marks: &Marks) -> bool {
+    marks.view().await.is_ok_and(|view| view.ticket.local.is_some_and(|it| it.stops_after_failure))
 }
 
 /// Whether the standby is in sync and ready.

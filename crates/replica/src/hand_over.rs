@@ -3,6 +3,8 @@
 //! A standby that commits do not wait for is only nearly in sync: good enough if the primary has failed, but
 //! not for a move. So it loses its `yes` before the stop, and gets it back once it has the last write. A hook
 //! that ends in between leaves it at `no`, and the ticket comes back.
+//!
+//! After a failure, the ticket must not come back. The stop then tries the same hand-over, but takes no `yes` away.
 
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ pub struct PlannedStop {
     pub is_synchronous: bool,
     /// Whether the standby follows, so that it is worth waiting for.
     pub is_followed: bool,
+    /// The result of [`is_failing_over`](crate::failure::is_failing_over).
+    pub is_failover: bool,
     /// How long to try to store `no`.
     pub quorum_within: Duration,
 }
@@ -39,7 +43,8 @@ impl PlannedStop {
     ) -> Result<String, P::Error> {
         let peer = &marks.peer;
         let is_exact = self.is_synchronous && product.terms().max_lag.is_none();
-        let is_marked_truly = is_exact || self.disqualify(marks).await.is_ok();
+        let is_within_promise = self.is_failover && product.terms().max_lag.is_some();
+        let is_marked_truly = is_exact || is_within_promise || self.disqualify(marks).await.is_ok();
         demote.await?;
         // If the local view is wrong, the other site refuses to start, which is safe.
         if is_exact

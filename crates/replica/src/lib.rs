@@ -17,6 +17,7 @@
 
 pub mod backlog;
 pub mod catch_up;
+pub mod disk;
 pub mod error;
 pub mod failure;
 pub mod files;

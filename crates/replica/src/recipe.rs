@@ -5,7 +5,6 @@
 mod agent;
 mod built_in;
 pub mod command_line;
-mod disk;
 mod hooks;
 mod kept;
 pub mod mariadb;

@@ -35,6 +35,7 @@ const VIEW_EVERY: Duration = Duration::from_secs(1);
 /// How long the other site may fail to confirm that it is the one that streams, before the switch starts
 /// again.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
+const PROBE_DISKS_EVERY: Duration = Duration::from_secs(3);
 
 pub(super) struct Primary<'a> {
     server: &'a Server,
@@ -49,6 +50,7 @@ pub(super) struct Primary<'a> {
     switching: JoinSet<Result<Lsn>>,
     /// When the marks were last read.
     viewed_at: Option<Instant>,
+    probed_at: Instant,
     /// Whether the standby was asked to clone itself again.
     is_reinit: bool,
     progress: Progress,
@@ -70,6 +72,7 @@ impl<'a> Primary<'a> {
             steps: primary::Primary::new(gate.token),
             switching: JoinSet::new(),
             viewed_at: None,
+            probed_at: Instant::now(),
             is_reinit: false,
             progress: Progress::new(Instant::now()),
             address: None,
@@ -78,6 +81,12 @@ impl<'a> Primary<'a> {
     }
 
     pub(super) async fn pass(&mut self) -> Pass {
+        if self.probed_at.elapsed() >= PROBE_DISKS_EVERY {
+            self.probed_at = Instant::now();
+            if let Err(error) = self.server.disks().probe().await {
+                error!("cannot probe the disks: {error}");
+            }
+        }
         let session = match self.session.take() {
             Some(session) => session,
             None => match self.connect().await {

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use sitegate_replica::catch_up::{Limits, SHORT, while_gaining};
+use sitegate_replica::failure::skip_catch_up;
 
 use crate::commits;
 use crate::error::Result;
@@ -19,6 +20,9 @@ const CHECKPOINT_WITHIN: Duration = Duration::from_secs(30);
 /// Repeats checkpoints until one is short. A primary that does not work is left to the stop.
 pub(crate) async fn catch_up(data_dir: &Path) -> Result<String> {
     let server = Server::published(data_dir)?;
+    if let Some(trouble) = server.disks().trouble().await {
+        return Ok(skip_catch_up(&trouble, server.instance.max_lag.is_some())?);
+    }
     let session = match server.connect().await {
         Ok(session) if !commits::have_hung(&session).await => session,
         _ => return Ok("the primary does not work, so there is nothing to catch up".to_owned()),

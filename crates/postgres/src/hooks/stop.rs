@@ -7,6 +7,8 @@ use rustix::process::Signal;
 use sitegate_api::Wanted;
 use sitegate_host::outln;
 use sitegate_host::process::{self, Process};
+use sitegate_replica::disk::Trouble;
+use sitegate_replica::failure::is_failing_over;
 use sitegate_replica::hand_over::PlannedStop;
 use sitegate_replica::marks::Marks;
 use tokio::time::{Instant, sleep, timeout};
@@ -39,6 +41,13 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     };
     let server = Server::published(data_dir)?;
     let marks = server.instance.marks();
+    let is_failover = is_failing_over(&marks).await;
+    // On a full disk, a checkpoint panics. Only the planned stop of an asynchronous primary has to try all the same.
+    let trouble = server.disks().trouble().await;
+    let may_kill = is_failover || server.instance.max_lag.is_none();
+    if trouble.as_ref().is_some_and(|it| may_kill || matches!(it, Trouble::Stuck(_))) {
+        return kill(&state, "could not write").await;
+    }
     let session = match primary_session(&server).await {
         Ok(session) if commits::have_hung(&session).await => return kill(&state, "could not write").await,
         Ok(session) => Some(session),
@@ -57,7 +66,7 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         Err(_) => None,
     };
     // The clients keep working meanwhile, and the agent still notices a standby that fails.
-    if let Some(session) = &session {
+    if let Some(session) = session.as_ref().filter(|_| trouble.is_none()) {
         let prepare = async {
             match timeout(ARCHIVE_WITHIN, complete_archive(&server, session, &marks)).await {
                 Ok(Ok(())) => {}
@@ -80,6 +89,7 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         token: gate.token,
         is_synchronous: sending.is_none_or(|it| it.is_synchronous),
         is_followed: sending.is_none_or(|it| it.standby.is_some()),
+        is_failover,
         quorum_within: within / 6,
     };
     let shutdown = async {

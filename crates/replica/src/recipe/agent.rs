@@ -10,7 +10,7 @@ use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::Configuration;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::info_span;
+use tracing::{info_span, warn};
 
 use super::hooks::AWAITED;
 use super::product::PAUSE;
@@ -124,6 +124,9 @@ impl Context {
     /// Runs the recipe's `check` and `upkeep` regularly.
     async fn keep_reviewing(&self) {
         loop {
+            if let Err(error) = self.server.watch_disks().await {
+                warn!("cannot watch the server's disks: {error}");
+            }
             sleep(if self.review().await { PAUSE } else { CHECK_EVERY }).await;
         }
     }

@@ -7,14 +7,14 @@ use sitegate_api::postgres::{IN_SYNC, InSync, Names};
 use sitegate_host::clock::length;
 use tokio::time::{Instant, sleep};
 
-use super::disk;
 use super::product::POLL_EVERY;
 use super::server::{Instance, QUICK, SLOW, Server};
 use super::verbs::Role;
 use crate::backlog::APPLY_WITHIN;
 use crate::catch_up::{Limits, SHORT, while_gaining};
+use crate::disk::Trouble;
 use crate::error::{Error, Result};
-use crate::failure::{Failure, has_successor};
+use crate::failure::{Failure, has_successor, is_failing_over, skip_catch_up};
 use crate::hand_over::{PlannedStop, await_position};
 use crate::product::Product;
 use crate::program::Answer;
@@ -62,7 +62,10 @@ pub(super) async fn catch_up(instance: &Instance) -> Result<String> {
     let server = instance.server();
     let marks = instance.marks();
     let is_in_sync = async || marks.view().await.is_ok_and(|view| may_take_over(view.peer.as_ref()));
-    if !is_in_sync().await || disk::is_stuck(&server).await || server.last_position().await.is_err() {
+    if let Some(trouble) = server.disks().trouble().await {
+        return skip_catch_up(&trouble, server.options.max_lag.is_some());
+    }
+    if !is_in_sync().await || server.last_position().await.is_err() {
         return Ok("there is no working pair to catch up".to_owned());
     }
     let limits = Limits { short: SHORT, tolerable: server.terms().hand_over_within };
@@ -88,7 +91,10 @@ pub(super) async fn stop(instance: &Instance, within: Duration) -> Result<String
     let server = instance.server();
     let marks = instance.marks();
     let Some(token) = server.gate()? else { return Ok("the server is not primary".to_owned()) };
-    if disk::is_stuck(&server).await {
+    let is_synchronous = server.options.max_lag.is_none();
+    // A demotion would wait for the writes in progress. With a full disk, an asynchronous pair may still save some.
+    let trouble = server.disks().trouble().await;
+    if trouble.as_ref().is_some_and(|it| is_synchronous || matches!(it, Trouble::Stuck(_))) {
         return server.kill(QUICK).await.map(|()| "killed the server, which could not write".to_owned());
     }
     let works = match server.recipe.role(QUICK).await {
@@ -97,13 +103,14 @@ pub(super) async fn stop(instance: &Instance, within: Duration) -> Result<String
         role => role.ok().is_none_or(|role| role == Role::Primary),
     };
     // Synchronous writes may be waiting for a lost standby. Only the agent can end that, and it needs the lock.
-    let is_synchronous = server.options.max_lag.is_none();
     let lock = if is_synchronous { None } else { Some(server.lock(within / 2).await?) };
     let mut outcome = "the server is not primary".to_owned();
     if works {
         let is_followed = marks.view().await.is_ok_and(|view| may_take_over(view.peer.as_ref()));
-        let stop = PlannedStop { token, is_synchronous, is_followed, quorum_within: within / 6 };
-        let demote = async { server.recipe.run("demote", &[], SLOW).await.map(drop) };
+        let is_failover = is_failing_over(&marks).await;
+        let stop = PlannedStop { token, is_synchronous, is_followed, is_failover, quorum_within: within / 6 };
+        let demote_within = if trouble.is_some() { QUICK } else { SLOW };
+        let demote = async { server.recipe.run("demote", &[], demote_within).await.map(drop) };
         outcome = format!("the server is demoted; {}", stop.run(&server, &marks, demote).await?);
     }
     let _lock = if let Some(lock) = lock { lock } else { server.lock(QUICK).await? };
@@ -125,12 +132,16 @@ pub(super) async fn status(server: &Server) -> Result<Answer> {
 /// Whether the primary works.
 pub(super) async fn monitor(server: &Server, within: Duration) -> Result<Answer> {
     let is_asynchronous = server.options.max_lag.is_some();
-    if disk::is_stuck(server).await {
-        let why = format!("the disk of {} does not complete writes", server.directory.display());
+    let blame = async |trouble: &Trouble| {
         let has_successor = has_successor(&Instance::published(&server.directory)?.marks()).await;
-        return Failure::Stuck.answer(why, is_asynchronous, has_successor);
+        Failure::from(trouble).answer(trouble.to_string(), is_asynchronous, has_successor)
+    };
+    let trouble = server.disks().trouble().await;
+    if let Some(stuck @ Trouble::Stuck(_)) = &trouble {
+        return blame(stuck).await;
     }
     let why = match server.recipe.role(within / 2).await {
+        Ok(Role::Primary) if let Some(full) = &trouble => return blame(full).await,
         Ok(Role::Primary) => return Ok(Answer::Yes("the server is primary".to_owned())),
         Ok(Role::Stopped | Role::Held) => "the server does not run",
         Ok(Role::Standby | Role::Detached) => "the server has become read-only",

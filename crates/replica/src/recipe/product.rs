@@ -76,7 +76,8 @@ impl Product for Server {
     }
 
     fn surroundings(&self) -> Surroundings {
-        Surroundings { kept: self.kept().first().map(|path| kept::describe(path)), ..Surroundings::default() }
+        let kept = self.kept().first().map(|path| kept::describe(path));
+        Surroundings { grave: self.disks().lack_of_room(), lasting: None, kept }
     }
 
     fn attributes(&self, _view: &View) -> Result<Vec<(&'static str, String)>> {

@@ -19,6 +19,7 @@ use sitegate_host::text::one_line;
 
 use super::verbs::{Recipe, Role};
 use super::{built_in, kept};
+use crate::disk::Disks;
 use crate::error::{Error, Result};
 use crate::files;
 use crate::marks::Marks;
@@ -33,7 +34,7 @@ const HAND_BACK: &str = "hand-back";
 /// The file in which the agent publishes its [`Instance`] for the hooks.
 const INSTANCE: &str = "instance.json";
 /// The file in the data's directory that identifies the data set.
-pub(super) const IDENTIFIER: &str = ".sitegate-id";
+const IDENTIFIER: &str = ".sitegate-id";
 /// The time limit of a verb that only asks or switches something.
 pub(super) const QUICK: Duration = Duration::from_secs(10);
 /// The time limit of a verb that moves data.
@@ -71,7 +72,8 @@ pub struct Server {
     pub runtime: PathBuf,
     pub(super) directory: PathBuf,
     pub(super) options: Options,
-    durable: PathBuf,
+    /// The directory that survives a reboot.
+    pub durable: PathBuf,
 }
 
 /// The `replica` levels of fenced.toml by their directories, each with its ticket.
@@ -193,6 +195,17 @@ impl Server {
     #[must_use]
     pub fn kept(&self) -> Vec<PathBuf> {
         kept::list(&self.directory)
+    }
+
+    pub(super) fn disks(&self) -> Disks {
+        Disks::new(self.runtime.clone(), self.options.standby_timeout)
+    }
+
+    /// Asks the recipe where the server writes. The data's directory counts whatever it answers.
+    pub(super) async fn watch_disks(&self) -> Result<()> {
+        let listed = self.recipe.optional("directories", QUICK).await.ok().flatten().unwrap_or_default();
+        let further = listed.lines().map(|line| self.directory.join(line));
+        self.disks().watch(&Vec::from_iter(std::iter::once(self.directory.clone()).chain(further)))
     }
 
     pub(super) fn gate(&self) -> Result<Option<u64>> {

@@ -272,7 +272,13 @@ impl Site<'_> {
     /// A planned stop, whose hook may fail in the middle. With a quorum, it loses nothing in any mode.
     async fn stop(self, fails: bool) -> Verdict {
         let World { token, is_synchronous, lacks_quorum, max_lag, .. } = *self.world();
-        let stop = PlannedStop { token, is_synchronous, is_followed: true, quorum_within: Duration::ZERO };
+        let stop = PlannedStop {
+            token,
+            is_synchronous,
+            is_followed: true,
+            is_failover: false,
+            quorum_within: Duration::ZERO,
+        };
         let demote = async { if fails { Err(Error::Blocked(String::new())) } else { Ok(()) } };
         drop(stop.run(&self, &self.marks(), demote).await);
         let world = self.world();

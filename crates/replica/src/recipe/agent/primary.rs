@@ -12,7 +12,6 @@ use super::context::Context;
 use crate::error::{Error, Result};
 use crate::primary::{self, Observation};
 use crate::product::Product;
-use crate::recipe::disk;
 use crate::recipe::policy::Lag;
 use crate::recipe::product::millis;
 use crate::recipe::server::QUICK;
@@ -51,7 +50,8 @@ impl Primary {
         let recipe = &server.recipe;
         let options = &server.options;
         let began = Instant::now();
-        let probed = disk::probe(server).await;
+        let disks = server.disks();
+        let probed = disks.probe().await;
         let has_observe = recipe.has("observe", QUICK).await?;
         let (position, is_guarded, is_disconnected) = if has_observe {
             match recipe.observe(QUICK).await {
@@ -84,7 +84,9 @@ impl Primary {
         // A server that cannot be asked may still accept writes. Only synchronous ones are safe then.
         let is_guarded = if options.max_lag.is_some() { is_guarded } else { Ok(is_guarded?) };
         self.lag.observe(began, position.as_ref().ok().copied(), standby.as_ref().ok().copied());
-        if disk::waited(server).await > options.standby_timeout / 4 {
+        // A standby that answers is not to blame for writes that this site cannot finish.
+        let is_own_fault = standby.is_ok() && disks.trouble().await.is_some();
+        if is_own_fault || disks.waited().await > options.standby_timeout / 4 {
             self.lag.excuse(Instant::now());
         }
         if let Some(view) = view {

@@ -176,6 +176,9 @@ impl Standby {
         data_set: Option<u64>,
         token: Option<u64>,
     ) -> Result<()> {
+        if let Some(trouble) = context.server.disks().trouble().await {
+            return Err(Error::Blocked(trouble.to_string()));
+        }
         self.failed.take_if(|failed| failed.token != token);
         if let Some(failed) = self.failed.as_ref().filter(|failed| failed.at.elapsed() < failed.pause) {
             return Err(Error::Blocked(failed.why.clone()));
