@@ -16,6 +16,7 @@ use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
 
 mod clients;
+mod disk;
 mod pair;
 mod sandbox;
 mod stories;

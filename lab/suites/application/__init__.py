@@ -3,8 +3,14 @@
 from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, in_parts, option, path, switch
 from lab.suites.application import databases, events, main
 
-ORDINARY = (name for name in events.EVENTS if name != "upgrade")
-PARTS = ("", "--failed-adoptions --scenarios move", *in_parts(ORDINARY, 2, "--real-size"), "--real-size --scenarios upgrade")
+ORDINARY = [name for name in events.EVENTS if name != "upgrade" and name not in events.BLACKOUTS]
+PARTS = (
+    *in_parts(events.EVENTS, 3),
+    "--failed-adoptions --scenarios move",
+    *in_parts(ORDINARY, 3, "--real-size"),
+    "--real-size --scenarios upgrade",
+)
+IN_CI = "--database mariadb --scenarios move,reboot-holder,reset-holder"
 
 SUITE = Suite(
     main.run,
@@ -20,6 +26,6 @@ SUITE = Suite(
         switch("--real-size", "1 GB in the database, 100 000 files, and a round trip of 30 ms between the sites"),
     ],
     HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap"},
-    [Ci("application", "application", "--scenarios move,reboot-holder,power-cut --package {package} --host-root {scratch}/debian")],
+    [Ci("application", "application", IN_CI + " --package {package} --host-root {scratch}/debian")],
     whole=[f"--host-root {{debian}} --database {name} {part}" for part in PARTS for name in databases.DATABASES],
 )

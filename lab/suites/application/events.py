@@ -1,10 +1,12 @@
 """What happens to an application in an ordinary year, and how much of it the clients may notice."""
 
 import contextlib
+import itertools
 import math
 import shutil
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import NamedTuple
 
 from lab import ROOT
@@ -28,6 +30,12 @@ MISTAKE = "/etc/apache2/conf-enabled/mistake.conf"
 PLANNED = Figures(longest_wait_s=START_S)
 # No member can know of a fault before some heartbeats or a status check have failed.
 UNPLANNED = Figures(failed_requests=math.inf, longest_wait_s=FAILOVER_S + START_S, health_wrong_s=10)
+# Files are copied asynchronously, so the last uploads may be lost: three clients make 45 in the 30 s of `max-lag`.
+# The site that has them keeps them for an operator.
+CRASH = UNPLANNED._replace(lost_uploads=45, operator_acts=1)
+# Until all three hosts are back, and a failover after that.
+BLACKOUT_S = 3 * BOOT_S + UNPLANNED.longest_wait_s
+ROLES = ("holder", "standby", "arbitrator")
 
 
 class Event(NamedTuple):
@@ -72,6 +80,37 @@ def cut_power(wiki: Wiki, holder: Host, _: Host) -> None:
         wiki.expect_served(PAGED_AFTER_S)
 
 
+def reset_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """It boots again within its lease. It has the newest data, and no upload that the standby had may be destroyed."""
+
+    def uploads(host: Host) -> set[str]:
+        return set(host.out("find", UPLOADS, "-name", "*-[0-9]*.txt", "-size", "+0", "-printf", r"%f\n", check=False).split())
+
+    until("the standby has uploads", lambda: uploads(standby), PATIENCE_S)
+    with wiki.off(holder, is_orderly=False):
+        copied = uploads(standby)
+    wiki.restore_service()
+    expect(wiki.holder_and_standby()[0] is holder, "the holder has taken its tickets back")
+    until("the pair is in sync", lambda: "2 of 2 standbys" in wiki.lab.tiebreak.out("sitegate", "health", check=False), wiki.patience_s)
+    expect(copied <= uploads(standby), "the standby still has the uploads that it had copied")
+
+
+def black_out(order: tuple[str, ...], is_orderly: bool, wiki: Wiki, *sites: Host) -> None:
+    hosts = dict(zip(ROLES, (*sites, wiki.lab.tiebreak), strict=True))
+    wiki.switch_off(*wiki.members, is_orderly=is_orderly)
+    for role in order:
+        time.sleep(BOOT_S / 2)
+        wiki.switch_on(hosts[role])
+
+
+def fill_disk(role: str, wiki: Wiki, *sites: Host) -> None:
+    """The wiki has to work while the disk is still full."""
+    with wiki.disks[(*sites, wiki.lab.tiebreak)[ROLES.index(role)]].full():
+        time.sleep(FAILOVER_S)
+        wiki.expect_served(PAGED_AFTER_S)
+        wiki.lab.do("$", "sitegate status", says="disk")
+
+
 def cut_briefly(wiki: Wiki, holder: Host, _: Host) -> None:
     wiki.lab.network.drop("cut", Network.cut_in(holder.place) + Network.cut_out(holder.place))
     time.sleep(CUT_S)
@@ -80,8 +119,6 @@ def cut_briefly(wiki: Wiki, holder: Host, _: Host) -> None:
 
 @contextlib.contextmanager
 def broken_web_servers(wiki: Wiki, holder: Host, *others: Host) -> Iterator[None]:
-    # A command stands in for the ten minutes after which a group may move again.
-    wiki.lab.do("$", "sitegate resume db")
     for host in (*others, holder):
         wiki.shell(host, f"echo NoSuchDirective >{MISTAKE}")
     wiki.shell(holder, "! systemctl restart apache2")
@@ -212,6 +249,12 @@ def upgrade(wiki: Wiki, holder: Host, standby: Host) -> None:
     lab.do("$", "dpkg --install /srv/lab/new/sitegate_*.deb")
 
 
+# All hosts go off. The name has the first two that return.
+BLACKOUTS = {
+    f"{kind}-{order[0]}-{order[1]}": Event(partial(black_out, order, kind == "shutdown"), limits._replace(longest_wait_s=BLACKOUT_S))
+    for kind, limits in (("blackout", CRASH), ("shutdown", UNPLANNED))
+    for order in itertools.permutations(ROLES)
+}
 EVENTS = {
     "move": Event(move, PLANNED),
     "move-large-upload": Event(move_with_large_upload, PLANNED),
@@ -220,9 +263,11 @@ EVENTS = {
     "reboot-standby": Event(lambda wiki, _, standby: reboot(wiki, standby), PLANNED),
     "reboot-arbitrator": Event(lambda wiki, *_: reboot(wiki, wiki.lab.tiebreak), PLANNED),
     "reboot-both": Event(reboot_both, PLANNED),
-    # Files are copied asynchronously, so the last uploads may be lost: three clients make 45 in the 30 s of `max-lag`.
-    # The former primary keeps those for an operator.
-    "power-cut": Event(cut_power, UNPLANNED._replace(lost_uploads=45, operator_acts=1)),
+    "power-cut": Event(cut_power, CRASH),
+    "reset-holder": Event(reset_holder, CRASH),
+    "full-holder": Event(partial(fill_disk, "holder"), CRASH),
+    "full-standby": Event(partial(fill_disk, "standby"), UNPLANNED._replace(longest_wait_s=START_S)),
+    "full-arbitrator": Event(partial(fill_disk, "arbitrator"), PLANNED),
     "short-cut": Event(cut_briefly, UNPLANNED._replace(longest_wait_s=CUT_S + START_S)),
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED),
@@ -234,5 +279,6 @@ EVENTS = {
     "database-reload": Event(reload_database, PLANNED),
     "failover-time": Event(change_failover_time, PLANNED),
     "replace-standby": Event(replace_standby, PLANNED),
+    **BLACKOUTS,
     "upgrade": Event(upgrade, PLANNED),
 }

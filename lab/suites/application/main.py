@@ -21,6 +21,8 @@ HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", 
 
 
 def play(wiki: Wiki, name: str, kept: Path) -> Figures:
+    # In real life, events are so far apart that the count of failovers has lapsed, and a group may move again.
+    wiki.lab.do("$", "sitegate resume db files web")
     with wiki.recording() as record:
         EVENTS[name].happen(wiki, *wiki.holder_and_standby())
         wiki.restore_service()

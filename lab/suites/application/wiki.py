@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from lab import GUEST
+from lab.rig.disks import Disk, cut_power
 from lab.rig.hosts import PATIENCE_S, Host, Say
 from lab.rig.machine import until
 from lab.rig.ready import is_ready
@@ -35,6 +36,7 @@ class Wiki:
         self.database = DATABASES[options.database]
         self.lab = self.database.lab(options, ground, say)
         self.members = [*self.lab.sites, self.lab.tiebreak]
+        self.disks = {host: Disk(host, 8) for host in self.members}
         # For anything that copies the data.
         self.patience_s = PATIENCE_S * (6 if options.real_size else 2)
         # How much longer the clients have to wait at this size.
@@ -63,6 +65,9 @@ class Wiki:
         return lost
 
     def start_clients(self) -> None:
+        # A real installation is older than the kernel's cache.
+        for disk in self.disks.values():
+            disk.sync()
         shutil.copy(GUEST / "wiki_client.py", self.lab.shared)
         (self.lab.shared / "requests.jsonl").touch()
         for user in USERS:
@@ -102,6 +107,8 @@ class Wiki:
         """Once a second, at the arbitrator unless that is off."""
         while not is_over.wait(1 - time.monotonic() % 1):
             host = self.lab.sites[0] if self.lab.tiebreak in self.switched_off else self.lab.tiebreak
+            if host in self.switched_off:
+                continue
             # The host may go off during the call.
             with contextlib.suppress(RuntimeError, subprocess.TimeoutExpired):
                 asked, done = time.monotonic(), host.run("sitegate", "health", check=False)
@@ -117,19 +124,28 @@ class Wiki:
                     host.end()
                     host.boot()
 
-    @contextlib.contextmanager
-    def off(self, host: Host, is_orderly: bool) -> Iterator[None]:
+    def switch_off(self, *hosts: Host, is_orderly: bool) -> None:
         """An orderly reboot is a power-off and a boot, since only then does the exit code tell it from a reset."""
-        self.switched_off.add(host)
-        if is_orderly:
-            host.shut_down()
-            until(f"{host.name} is off", lambda: not host.is_running(), self.patience_s)
+        self.switched_off.update(hosts)
+        if not is_orderly:
+            cut_power([self.disks[host] for host in hosts])
+            return
+        self.lab.on_each(list(hosts), Host.shut_down)
+        until("the hosts are off", lambda: not any(map(Host.is_running, hosts)), self.patience_s)
+        for host in hosts:
             if host.outer.returncode == -signal.SIGHUP:
                 self.record.resets.append(host.name)
-        host.end()
-        yield
+            host.end()
+
+    def switch_on(self, host: Host) -> None:
         host.boot()
         self.switched_off.remove(host)
+
+    @contextlib.contextmanager
+    def off(self, host: Host, is_orderly: bool) -> Iterator[None]:
+        self.switch_off(host, is_orderly=is_orderly)
+        yield
+        self.switch_on(host)
 
     # The operator.
 

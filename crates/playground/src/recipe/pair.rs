@@ -9,11 +9,13 @@ use rustix::process::Signal;
 use sitegate_api::Status;
 use sitegate_api::postgres::{InSync, ServerRole};
 use sitegate_backend::drivers::replica::{Options, PROGRAM};
+use sitegate_host::errln;
 use sitegate_replica::recipe::Server;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use super::clients::{Clients, Write, missing};
+use super::disk::Disk;
 use crate::daemon::Program;
 use crate::directory::{Hooks, MEMBERS, RootDirectory, SITES, add, host_of};
 use crate::harness::{Harness, ScenarioError, ScenarioResult};
@@ -40,6 +42,8 @@ pub(super) struct Pair {
     pub(super) lost: BTreeSet<u64>,
     pub(super) primary: usize,
     pub(super) servers: Vec<Server>,
+    /// A site has none if this machine offers no loop device.
+    disks: Vec<Disk>,
     harness: Harness,
 }
 
@@ -64,6 +68,7 @@ impl Pair {
             lost: BTreeSet::new(),
             primary: 0,
             servers,
+            disks: Vec::new(),
             harness,
         };
         pair.begin().await.map_err(failed)?;
@@ -71,9 +76,23 @@ impl Pair {
     }
 
     async fn begin(&mut self) -> ScenarioResult {
+        for (site, server) in SITES.into_iter().zip(&self.servers) {
+            match Disk::make(self.harness.root.of(site), &server.durable).await {
+                Ok(disk) => self.disks.push(disk),
+                Err(ScenarioError(why)) => {
+                    errln!(
+                        "skipped: power cuts keep unsynced writes, because there is no loop device with ext4: {why}"
+                    );
+                    break;
+                }
+            }
+        }
         for site in 0..SITES.len() {
             self.verb(site, "test-setup").await?;
             self.verb(site, "check").await?;
+        }
+        for disk in &self.disks {
+            disk.sync().await?;
         }
         self.harness.begin().await?;
         for (site, server) in self.servers.iter().enumerate() {
@@ -123,8 +142,11 @@ impl Pair {
     pub(super) async fn power_off(&mut self, site: usize) -> ScenarioResult {
         kill_all(|| in_network_of(SITES[site]))?;
         self.harness.kill_members(&[SITES[site]]).await?;
-        self.harness.root.forget_boot(SITES[site])?;
-        Ok(fs::remove_dir_all(&self.servers[site].runtime)?)
+        fs::remove_dir_all(&self.servers[site].runtime)?;
+        if let Some(disk) = self.disks.get(site) {
+            disk.cut_power().await?;
+        }
+        Ok(self.harness.root.forget_boot(SITES[site])?)
     }
 
     pub(super) fn power_on(&mut self, site: usize) -> ScenarioResult {

@@ -70,7 +70,7 @@ pub(super) async fn run_again(keep: bool) -> Result<(), Failure> {
         _ = interrupted() => child.kill().await.map(|()| None).map_err(failed)?,
     };
     if keep {
-        errln!("the data and the logs are in {}", scratch.path().display());
+        errln!("the logs, and the sites' data or disk images, are in {}", scratch.path().display());
     }
     let exit = match code {
         Some(0) => return Ok(()),
