@@ -221,7 +221,7 @@ mod tests {
                 &runtime.path().join(PROBE),
                 &Probe { directory: "/wal".into(), began: 0, progressed },
             )
-            .unwrap()
+            .unwrap();
         };
         note(0);
         assert_eq!(disks.trouble().await, None);

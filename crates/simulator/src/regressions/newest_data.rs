@@ -17,7 +17,7 @@ fn after_power_cut(takeover: Takeover) -> Stage {
     };
     let conditions = Arc::new(Conditions { never: Vec::new(), prerequisites: vec![in_sync] });
     let mut s = Stage::held_with(with_ticket(|db| {
-        (db.conditions, db.takeover) = (Some(Arc::clone(&conditions)), takeover)
+        (db.conditions, db.takeover) = (Some(Arc::clone(&conditions)), takeover);
     }));
     for site in [PARIS, LYON] {
         let change =
