@@ -103,7 +103,7 @@ fn a_kill_that_is_all_there_is_does_not_wait_for_the_runtime_directory() {
 }
 
 /// The fence daemon cannot write. It keeps its armed leases and still kills on time, but issues no receipt.
-/// The site cannot release a ticket until an operator has freed space and restarted that daemon.
+/// The site cannot release a ticket until that daemon can write again. Here it is restarted meanwhile.
 #[test]
 fn a_fence_daemon_with_a_full_disk_fences_and_proves_nothing() {
     let mut s = Stage::held();
