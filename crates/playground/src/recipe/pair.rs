@@ -140,10 +140,15 @@ impl Pair {
     }
 
     pub(super) async fn power_off(&mut self, site: usize) -> ScenarioResult {
+        self.end_site(site, true).await
+    }
+
+    /// Kills the site's processes. If it `forgets`, its disk also loses the writes that were not synced.
+    pub(super) async fn end_site(&mut self, site: usize, forgets: bool) -> ScenarioResult {
         kill_all(|| in_network_of(SITES[site]))?;
         self.harness.kill_members(&[SITES[site]]).await?;
         fs::remove_dir_all(&self.servers[site].runtime)?;
-        if let Some(disk) = self.disks.get(site) {
+        if let Some(disk) = self.disks.get(site).filter(|_| forgets) {
             disk.cut_power().await?;
         }
         Ok(self.harness.root.forget_boot(SITES[site])?)

@@ -143,7 +143,8 @@ impl Story {
                     return Err(ScenarioError("the move was not refused".to_owned()));
                 }
                 if matches!(self, Self::HolderDiesAlone | Self::StandbyForced) {
-                    pair.power_off(old).await?;
+                    // Every write must survive here, but an asynchronous product need not sync each one.
+                    pair.end_site(old, pair.options.max_lag.is_none()).await?;
                     // The standby has time to take over, but must not.
                     sleep(LEASE + WRITE_FOR).await;
                 }
