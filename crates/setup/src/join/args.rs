@@ -41,7 +41,7 @@ pub struct JoinArgs {
     #[arg(long)]
     pub(super) use_crl: bool,
     /// On a new host, withhold the plans, so that its services keep running
-    #[arg(long, hide = true)]
+    #[arg(long)]
     pub(super) withhold: bool,
     /// Do not reload daemons that are running
     #[arg(long)]
