@@ -31,23 +31,31 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 #[derive(Debug, Subcommand)]
 pub(crate) enum OnHostCommand {
     /// Print this host's configuration files and certificates, without keys
+    #[command(hide = true)]
     Show,
     /// Try the ports of other members
+    #[command(hide = true)]
     Probe,
     /// Relay standard input and output to this host's member
+    #[command(hide = true)]
     Connect,
     /// Run a confirmed drill, and cancel it when standard input ends
+    #[command(hide = true)]
     Drill,
     /// Prepare this host's services for their tickets
+    #[command(hide = true)]
     Prepare,
     /// Take this host's services over, or undo the attempt; the program of sitegate-take-over.service
+    #[command(hide = true)]
     TakeOver {
         /// The attempt in the host's record
         attempt: String,
     },
     /// Remove the member of a formation whose creation has failed
+    #[command(hide = true)]
     UndoJoin,
     /// Stop and disable the daemons of a removed member
+    #[command(hide = true)]
     Retire,
 }
 
