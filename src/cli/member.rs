@@ -231,7 +231,11 @@ impl HostArgs {
             );
             let is_new = |host: &Host| hosts.iter().any(|new| std::ptr::eq(new, host));
             let all = others.reached.hosts.iter().chain(&hosts);
-            let mut preparation = Preparation::new(all, &sites, |host| is_new(host).then(|| fenced.clone()))?;
+            let mut preparation =
+                Preparation::new(all.clone(), &sites, |host| is_new(host).then(|| fenced.clone()))?;
+            if AdoptArgs::default().meets_old_release(all)? {
+                return preparation.run_unversioned(self.member.dry_run).map(|()| hosts);
+            }
             preparation.plan(&[], &AdoptArgs::default(), self.member.dry_run)?;
             if !self.member.dry_run {
                 preparation.for_new_member(directory)?;

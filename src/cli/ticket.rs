@@ -150,7 +150,8 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let mut site = known
         .clone()
         .or((!workload.kind.replicates && leader.is_none()).then(|| new.tickets[name].order[0].to_string()));
-    if prepares {
+    let takes_over = prepares && !args.preparation.meets_old_release(&sites.hosts)?;
+    if takes_over {
         let mut preparation = sites.preparation(&edit)?;
         let group = Group { tickets: vec![name.to_string()], site: known.filter(|_| leader.is_some()) };
         preparation.plan(&[group], &args.preparation, change.dry_run)?;
@@ -159,6 +160,8 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         if !change.dry_run {
             change.take_over(&mut preparation, &sites, &edit, &old, &draft.formation).await?;
         }
+    } else if prepares {
+        sites.preparation(&edit)?.run_unversioned(change.dry_run)?;
     }
     if change.dry_run {
         let result = if is_changed { "would be added" } else { "is set up already" };
@@ -170,7 +173,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     lacking.retain(|(site, has)| *has != Some(true) && !new.tickets[name].never.contains(&site.name));
     let names = names(&lacking);
     let again = "repeat this command there as root, or here with --ssh";
-    if is_new && !prepares && lacking.iter().any(|(_, has)| has.is_some()) {
+    if is_new && !takes_over && lacking.iter().any(|(_, has)| has.is_some()) {
         return finish(
             &wait,
             &format!("{name} is added once it is set up at {names} too: {again}"),
@@ -178,7 +181,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
             &lacking,
         );
     }
-    if is_new && !prepares {
+    if is_new && !takes_over {
         change.apply(&wait, &old, draft.formation, "add").await?;
     }
     if !lacking.is_empty() {

@@ -46,7 +46,7 @@ pub struct Installation {
 }
 
 /// The cluster in a data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Cluster {
     /// The system identifier, which all its copies share.
     pub system: u64,

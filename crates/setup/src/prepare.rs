@@ -28,10 +28,12 @@ pub(crate) mod record;
 mod sequence;
 mod site;
 mod ssh_access;
+mod sshd;
 mod steps;
 pub mod take_over;
 pub(crate) mod undo;
 mod units;
+mod unversioned;
 
 pub use args::{AdoptArgs, PrepareArgs};
 pub use choice::Group;

@@ -8,6 +8,7 @@ import shlex
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
+from lab.rig import packages
 from lab.rig.bare_hosts import DESK
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
@@ -24,7 +25,7 @@ UNITS = "/etc/systemd/system"
 UNDONE = "all changes are undone"
 SHOP = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target shop.target\n"
 ACCOUNT = "CREATE DATABASE app; CREATE USER app@localhost; GRANT ALL ON app.* TO app@localhost"
-STATE = r"""cd /; places="etc/systemd etc/sitegate etc/postgresql etc/mysql root/.ssh srv/files"
+STATE = r"""cd /; places="etc/systemd etc/sitegate etc/postgresql etc/mysql etc/ssh root/.ssh srv/files"
     find $places -printf '%p %y %m %u %g %l\n'; find $places var/lib/sitegate* -type f -exec md5sum {} +
     systemctl list-units --plain --no-legend --state=active,failed 'sitegate*.service' 'postgresql*' 'mariadb*' 'shop*' | tr -s ' '
     ss -Htln | awk '{ print $4 }'
@@ -150,15 +151,18 @@ def interruptions(lab: Lab) -> None:
 
 
 def customised_postgres(lab: PostgresLab) -> None:
-    """The data is at the second site, on a volume. Paths have special characters, and sshd another port and file of keys."""
+    """The data is at the second site, on a volume. Paths have special characters. sshd has another port, and refuses root."""
     paris, lyon = lab.sites
     data, files = "/srv/volume", shlex.quote("/srv/files/it's 100%d")
+    sshd_files = {paris: "/etc/ssh/sshd_config.d/own.conf", lyon: "/etc/ssh/sshd_config"}
+    shell(lyon, "sed -i /^Include/d /etc/ssh/sshd_config")
     for host in lab.sites:
         shell(host, f"pg_dropcluster --stop {lab.version} main; mkdir -p {data} {files}; mount -t tmpfs -o mode=700 none {data}")
         shell(host, f"pg_createcluster {lab.version} main --locale=C.UTF-8 -d {data} -o wal_level=minimal -o max_wal_senders=0 --start")
-        shell(host, r"printf 'Port 2222\nAuthorizedKeysFile .ssh/keys\n' >/etc/ssh/sshd_config.d/own.conf")
-        shell(host, f"mv /root/.ssh/authorized_keys /root/.ssh/keys; systemctl restart ssh; hostname >{files}/upload")
-    shell(lab.desk, r"printf 'Host paris* lyon*\nPort 2222\n' >>/root/.ssh/config")
+        shell(host, r"printf 'Port 2222\nAuthorizedKeysFile .ssh/keys\nPermitRootLogin no\nAllowUsers ann\n' >>" + sshd_files[host])
+        shell(host, "useradd -m -p '*' ann; mkdir ~ann/.ssh; echo 'ann ALL=NOPASSWD: ALL' >/etc/sudoers.d/ann")
+        shell(host, f"mv /root/.ssh/authorized_keys ~ann/.ssh/keys; systemctl restart ssh; hostname >{files}/upload")
+    shell(lab.desk, r"sed -i '1i Host paris* lyon*\nPort 2222\nUser ann\nHost *' /root/.ssh/config")
     install_shop(lab, lyon)
     ask(lab, lyon, "CREATE UNLOGGED TABLE carts AS SELECT 7")
     before = state(lyon)
@@ -205,6 +209,9 @@ def customised_mariadb(lab: MariadbLab) -> None:
     shell(lyon, "systemctl start sitegate-replica")
     lab.do("$", "for ticket in web db; do sitegate ticket remove $ticket --hand-back --ssh; done")
     expect_state(before, paris, but=OF_FORMATION)
+    shell(lyon, "systemctl unmask mariadb; systemctl start mariadb")
+    expect("sitegate" not in lyon.out("mariadb", "-e", "SELECT user FROM mysql.user; SHOW SLAVE STATUS"), "lyon has none of our accounts")
+    shell(lyon, "systemctl mask --now mariadb")
 
     obstruct, repair = obstruction(lab, "start shop.service")
     lab.do("$", "sitegate ticket add db --mariadb --adopt", says="paris primary, lyon standby (in sync)")
@@ -240,6 +247,21 @@ def clone(lab: PostgresLab) -> None:
     expect_serving(lab, lyon)
 
 
+def mixed_releases(old: tuple[str, ...], lab: Lab) -> None:
+    """The `old` hosts have the last release."""
+    paris, lyon = lab.sites
+    package = packages.of_last_release(lab.shared / "last")
+    for name in old:
+        lab.hosts[name].run("dpkg", "--install", f"/srv/lab/last/{package.name}")
+    shell(paris, "mkdir /srv/files; touch /srv/files/upload")
+    lab.do("$", f"{CREATE} {install_shop(lab, paris)} {WEB} --prepare; sitegate grant db web --site paris")
+    lab.do("$", "sitegate ticket add files --files /srv/files --with db --ssh --prepare; sitegate grant files --site paris")
+    until("both are in sync", lambda: "2 of 2 standbys" in lab.tiebreak.out("sitegate", "health", check=False), PATIENCE_S)
+    lab.do("$", "sitegate move db --to lyon")
+    expect_serving(lab, lyon)
+    shell(lyon, "test -e /srv/files/upload")
+
+
 SCENARIOS: prepared.Scenarios = {
     "adoption-failures-postgres": (PostgresLab, failing_steps),
     "adoption-failures-mariadb": (MariadbLab, failing_steps),
@@ -248,6 +270,9 @@ SCENARIOS: prepared.Scenarios = {
     "adoption-customised-postgres": (PostgresLab, customised_postgres),
     "adoption-customised-mariadb": (MariadbLab, customised_mariadb),
     "adoption-clone": (PostgresLab, clone),
+    "adoption-old-workstation": (PostgresLab, partial(mixed_releases, ("desk", "lyon"))),
+    "adoption-old-holder": (PostgresLab, partial(mixed_releases, ("paris",))),
+    "adoption-old-mariadb": (MariadbLab, partial(mixed_releases, ("desk", "paris"))),
 }
 ON_REQUEST = list(SCENARIOS)
 inside = partial(prepared.play, SCENARIOS)

@@ -29,7 +29,8 @@ pub(super) struct Sites<'a> {
     here: Option<PathBuf>,
     setup: Option<SetupDirectory>,
     reached: Reached,
-    hosts: Vec<Host>,
+    /// The hosts that have passed [`check`](Self::check).
+    pub(super) hosts: Vec<Host>,
     /// The risks that checking an edit has found.
     pub(super) risks: Vec<Risk>,
 }

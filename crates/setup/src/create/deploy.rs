@@ -41,12 +41,21 @@ pub(super) fn run(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Resu
         let tried = if is_complete { directory.clone() } else { SetupDirectory::new(scratch.path()) };
         let mut is_changed = !is_complete && write(&tried, draft, formation)?.0;
         if args.ssh.is_on() {
-            let mut rehearsal =
-                try_hosts(args, &tried, if prepares { Purpose::Withheld } else { Purpose::Join })?;
+            let survey = Survey::of_listed(&args.ssh, &tried)?;
+            let purpose = match prepares {
+                true if args.preparation.meets_old_release(&survey.reached.hosts)? => Purpose::Unprepared,
+                true => Purpose::Withheld,
+                false => Purpose::Join,
+            };
+            let mut rehearsal = Rehearsal::new(survey, &tried, purpose)?;
             args.reset.settle(std::mem::take(&mut rehearsal.risks))?;
             rehearsal.is_changed |= is_changed;
-            if prepares {
-                return prepare(args, draft, formation, &tried, &rehearsal);
+            match purpose {
+                Purpose::Withheld => return prepare(args, draft, formation, &tried, &rehearsal),
+                Purpose::Unprepared => {
+                    preparation(args, &tried, &rehearsal)?.run_unversioned(args.dry_run)?
+                }
+                _ => {}
             }
             is_changed = rehearsal.is_changed;
         }
@@ -57,7 +66,7 @@ pub(super) fn run(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Resu
     let (mut is_changed, bundles) = write(&directory, draft, formation)?;
     remember(args, &directory);
     if args.ssh.is_on() {
-        let rehearsal = try_hosts(args, &directory, Purpose::Join)?;
+        let rehearsal = Rehearsal::new(Survey::of_listed(&args.ssh, &directory)?, &directory, Purpose::Join)?;
         is_changed |= rehearsal.is_changed;
         rehearsal.install(&directory)?;
     }
@@ -72,13 +81,12 @@ fn prepare(
     tried: &SetupDirectory,
     rehearsal: &Rehearsal,
 ) -> Result<Deployed, Failure> {
-    let sites = Vec::from_iter(args.sites.iter().map(|site| (&site.name, &site.addresses[..])));
     let dependencies = tried.formation()?.dependencies;
     let mut groups: BTreeMap<_, Group> = BTreeMap::new();
     for ticket in &args.tickets {
         groups.entry(dependencies.head(ticket)).or_default().tickets.push(ticket.to_string());
     }
-    let mut preparation = Preparation::new(&rehearsal.hosts, &sites, |host| tried.fenced_text(&host.member))?;
+    let mut preparation = preparation(args, tried, rehearsal)?;
     preparation.plan(&Vec::from_iter(groups.into_values()), &args.preparation, args.dry_run)?;
     let deployed = Deployed {
         is_changed: rehearsal.is_changed || preparation.has_work(),
@@ -125,8 +133,13 @@ fn remember(args: &CreateArgs, directory: &SetupDirectory) {
     }
 }
 
-fn try_hosts(args: &CreateArgs, directory: &SetupDirectory, purpose: Purpose) -> Result<Rehearsal, Failure> {
-    Rehearsal::new(Survey::of_listed(&args.ssh, directory)?, directory, purpose)
+fn preparation<'h>(
+    args: &CreateArgs,
+    tried: &SetupDirectory,
+    rehearsal: &'h Rehearsal,
+) -> Result<Preparation<'h>, Failure> {
+    let sites = Vec::from_iter(args.sites.iter().map(|site| (&site.name, &site.addresses[..])));
+    Preparation::new(&rehearsal.hosts, &sites, |host| tried.fenced_text(&host.member))
 }
 
 fn write(

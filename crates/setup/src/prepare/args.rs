@@ -2,6 +2,11 @@
 
 use clap::{ArgGroup, Args};
 use sitegate_config::MemberName;
+use sitegate_host::errln;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+
+use crate::ssh::Host;
 
 /// The option `--prepare`.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -22,12 +27,39 @@ pub struct AdoptArgs {
     pub adopt: bool,
     #[command(flatten)]
     preparation: PrepareArgs,
-    /// With --adopt or --prepare: the site whose data counts; the other site's is kept aside
+    /// With --adopt or --prepare: the site whose data counts; the data at the other site is moved aside
     #[arg(long, value_name = "SITE", requires = "preparing")]
     pub(super) data_from: Option<MemberName>,
 }
 
 impl AdoptArgs {
+    /// Whether one of `hosts` has a release that cannot withhold a plan or undo a step. It warns of that.
+    ///
+    /// # Errors
+    /// The options need a newer release.
+    pub fn meets_old_release<'h>(&self, hosts: impl IntoIterator<Item = &'h Host>) -> Result<bool, Failure> {
+        for host in hosts {
+            let printed = host.run("--version", &[])?.out;
+            let release = printed.split_whitespace().nth(1).unwrap_or_default();
+            if !matches!(release.get(..4), Some("0.1." | "0.2." | "0.3." | "0.4.")) {
+                continue;
+            }
+            if self.adopt || self.data_from.is_some() {
+                let text = format!(
+                    "--adopt and --data-from need sitegate 0.5.0, but {} has {release}; nothing was changed",
+                    host.member
+                );
+                return Err(Failure::new(Exit::Refused, text).hint("upgrade all members first"));
+            }
+            errln!(
+                "warning: {} has sitegate {release}, so a failure is not undone, and can leave the services stopped",
+                host.member
+            );
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
     /// Whether the hosts are to be prepared.
     #[must_use]
     pub const fn prepares(&self) -> bool {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use sitegate_host::durable;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, ensure_directory};
 
-use super::block;
 use super::host_file::{HostFile, plain};
+use super::{block, sshd};
 
 /// A change is recorded before it is made, so its undo must also work if it never happened, or has been undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,8 +56,10 @@ impl Change {
             Self::Lines { file, added, removed, existed, last_byte } => {
                 let Some(now) = file.read()? else { return Ok(()) };
                 let mut lines = block::lines(&now);
+                let place = lines.iter().position(|line| added.contains(line)).unwrap_or(lines.len());
                 lines.retain(|line| !added.contains(line));
-                lines.extend(Vec::from_iter(removed.iter().filter(|line| !lines.contains(line)).cloned()));
+                let lacking = Vec::from_iter(removed.iter().filter(|line| !lines.contains(line)).cloned());
+                lines.splice(place..place, lacking);
                 if lines == block::lines(&now) {
                     return Ok(());
                 }
@@ -67,7 +69,8 @@ impl Change {
                 {
                     text.pop();
                 }
-                if text.is_empty() && !existed { file.remove() } else { file.write(&text, PRIVATE_FILE) }
+                if text.is_empty() && !existed { file.remove() } else { file.write(&text, PRIVATE_FILE) }?;
+                sshd::reload_for(&file.path)
             }
             Self::Link { path, target } if path.symlink_metadata().is_err() => link(path, target),
             _ => Ok(()),

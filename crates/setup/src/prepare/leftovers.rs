@@ -11,7 +11,8 @@ use sitegate_replica::recipe::levels;
 
 use super::block;
 use super::host_file::HostFile;
-use super::ssh_access::{KNOWN_HOSTS, Sshd, key_file, restriction};
+use super::ssh_access::{KNOWN_HOSTS, key_file, restriction};
+use super::sshd::{self, Sshd};
 use super::{mariadb, postgres};
 
 /// Removes the settings, certificates and access rules for the servers of `fenced`.
@@ -41,7 +42,7 @@ pub(crate) fn remove_settings(fenced: &FenceConfig) -> io::Result<()> {
 pub(crate) fn credentials(fenced: &FenceConfig) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::from_iter(Installation::all(fenced)?.into_iter().map(|it| it.options.password_file));
     for (directory, (_, options)) in levels(fenced) {
-        files.extend([KNOWN_HOSTS.into(), key_file(directory, options).0]);
+        files.extend([KNOWN_HOSTS.into(), sshd::file().path, key_file(directory, options).0]);
         files.extend((options.recipe == "mariadb").then(|| mariadb::password_file(options).into()));
     }
     Ok(files)

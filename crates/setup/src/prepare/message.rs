@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use sitegate_postgres::installation::Cluster;
 
 use crate::fenced_file::LevelKeys;
 
-/// The version of these messages. Those of 0.4.0 have none.
+/// The version of these messages. Those of 0.4.0 have none, and only some of the fields; see `unversioned`.
 pub(super) const VERSION: u32 = 2;
 
 /// What a site is asked to do.
@@ -15,6 +16,7 @@ pub(super) const VERSION: u32 = 2;
 pub(super) enum Stage {
     /// Change nothing.
     #[default]
+    #[serde(rename = "Plan")]
     Survey,
     /// Make the changes that affect neither the running service nor the next boot.
     Configure,
@@ -30,10 +32,13 @@ pub(super) enum Stage {
     Grant,
     /// Undo the changes of this attempt.
     Undo,
+    /// Only without a version: stop the services. Their plans arrive later.
+    Stop,
 }
 
 /// The input of `sitegate on-host prepare`.
 #[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Request {
     pub(super) version: u32,
     pub(super) stage: Stage,
@@ -90,6 +95,7 @@ pub(super) struct Site {
 
 /// What a site knows that the others need.
 #[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Facts {
     /// The addresses from which it reaches the other sites.
     pub(super) source_addresses: BTreeSet<IpAddr>,
@@ -98,6 +104,8 @@ pub(super) struct Facts {
     pub(super) ssh_ports: Vec<u16>,
     /// Its services, by ticket.
     pub(super) services: BTreeMap<String, Service>,
+    /// For 0.4.0: its PostgreSQL clusters by data directory, each with whether sitegate runs it already.
+    pub(super) clusters: BTreeMap<String, (Cluster, bool)>,
 }
 
 /// One ticket's service at one site.
@@ -132,6 +140,19 @@ pub(super) struct Data {
 }
 
 impl Data {
+    pub(super) fn of_postgres(directory: String, cluster: Option<Cluster>) -> Self {
+        Self {
+            product: Product::Postgres,
+            directory,
+            contents: cluster.map_or(Contents::Missing, |it| {
+                if it.has_tables { Contents::Filled } else { Contents::Empty }
+            }),
+            version: None,
+            identity: cluster.map(|it| it.system.to_string()),
+            follows: cluster.filter(|it| it.is_standby).map(|it| it.system.to_string()),
+        }
+    }
+
     pub(super) fn is_standby_of(&self, other: &Self) -> bool {
         self.follows.is_some() && self.follows == other.identity && other.follows != self.identity
     }
@@ -169,6 +190,7 @@ pub(super) struct MariadbFacts {
 
 /// The output of `sitegate on-host prepare`.
 #[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Reply {
     pub(super) facts: Facts,
     /// The secrets that the site has.
@@ -178,6 +200,7 @@ pub struct Reply {
     pub(super) steps: Vec<String>,
     pub(super) keys: LevelKeys,
     /// What the user has to do first.
+    #[serde(rename = "needs")]
     pub(super) obstacles: Vec<String>,
     pub(super) notes: BTreeSet<String>,
     /// After an undo: the new tickets that have served, and so stay with sitegate.

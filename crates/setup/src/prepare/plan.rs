@@ -6,6 +6,7 @@ use std::io;
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
+use sitegate_config::FENCED_FILE;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 
 use super::block::{self, Place};
@@ -43,6 +44,18 @@ impl<'r> Plan<'r> {
         work: impl FnOnce(&mut Recorder<'_>) -> io::Result<()> + 'static,
     ) {
         self.steps.push(Step { ticket: self.ticket.clone(), phase, text, work: Box::new(work) });
+    }
+
+    /// The reply, with the list of changes.
+    pub(super) fn listed(self) -> Reply {
+        let keys = self.reply.keys.iter().flat_map(|(ticket, keys)| {
+            keys.iter()
+                .map(move |(name, value)| format!("set {name} = {value:?} for {ticket} in {FENCED_FILE}"))
+        });
+        let steps = keys
+            .chain(self.steps.into_iter().map(|step| step.text).filter(|text| !text.is_empty()))
+            .collect();
+        Reply { steps, ..self.reply }
     }
 
     /// Gives `file` these contents, unless it has them. `what` precedes the path in the list.
@@ -148,7 +161,9 @@ impl<'r> Plan<'r> {
             Contents::Missing if is_source && own.product != Product::Files && *adopts => {
                 self.obstacle(format!("{directory} holds no database: check the path"));
             }
-            Contents::Missing if others.iter().all(|(_, it)| it.contents == Contents::Missing) => {
+            Contents::Missing
+                if !others.is_empty() && others.iter().all(|(_, it)| it.contents == Contents::Missing) =>
+            {
                 self.note(format!(
                     "{directory} exists at neither site, so it has nothing to protect: check the path"
                 ));

@@ -14,7 +14,7 @@ use sitegate_postgres::installation::{Installation, Running};
 use super::block::{self, Place};
 use super::change::Change;
 use super::host_file::HostFile;
-use super::message::{Contents, Data, Product};
+use super::message::{Contents, Data};
 use super::plan::Plan;
 use super::programs::password;
 use super::record::Phase;
@@ -45,7 +45,7 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
         for (name, path) in [("bin-dir", &options.bin_dir), ("config-file", &options.config_file)] {
             path.iter().for_each(|path| plan.set_key(name, &path.display()));
         }
-        let data = data(&server)?;
+        let data = data(plan, &server)?;
         plan.service().is_running = running.is_some();
         plan.found(&data, server.original_flag(), PUBLIC_FILE);
         let addresses = plan.addresses();
@@ -79,17 +79,13 @@ pub(super) fn file(server: &Installation, path: impl Into<PathBuf>) -> HostFile 
     HostFile::of(&server.options.owner, path)
 }
 
-fn data(server: &Installation) -> io::Result<Data> {
-    let cluster = server.cluster()?;
+fn data(plan: &mut Plan<'_>, server: &Installation) -> io::Result<Data> {
+    let (directory, cluster) = (server.data_dir().display().to_string(), server.cluster()?);
+    plan.reply.facts.clusters.extend(cluster.map(|it| (directory.clone(), (it, plan.is_gated))));
+    // Without a cluster, the programs are chosen again after the base backup.
     Ok(Data {
-        product: Product::Postgres,
-        directory: server.data_dir().display().to_string(),
-        contents: cluster
-            .map_or(Contents::Missing, |it| if it.has_tables { Contents::Filled } else { Contents::Empty }),
-        // Without a cluster, the programs are chosen again after the base backup.
         version: cluster.and(Some(server.version()?.to_string())),
-        identity: cluster.map(|it| it.system.to_string()),
-        follows: cluster.filter(|it| it.is_standby).map(|it| it.system.to_string()),
+        ..Data::of_postgres(directory, cluster)
     })
 }
 

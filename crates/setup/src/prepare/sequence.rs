@@ -135,6 +135,19 @@ impl<'h> Preparation<'h> {
         self.confirm(dry_run)
     }
 
+    /// The whole run if [a host has 0.4.0](AdoptArgs::meets_old_release). Afterwards, install the plans as usual.
+    ///
+    /// # Errors
+    /// As for [`plan`](Self::plan), or a step fails.
+    pub fn run_unversioned(&mut self, dry_run: bool) -> Result<(), Failure> {
+        self.request.version = 0;
+        self.plan(&[], &AdoptArgs::default(), dry_run)?;
+        for stage in [Stage::Configure, Stage::Stop].into_iter().filter(|_| !dry_run) {
+            (0..self.hosts.len()).try_for_each(|index| self.ask(index, stage, None).map(drop))?;
+        }
+        Ok(())
+    }
+
     /// Sets the source of the group's tickets, or returns the obstacle.
     fn choose(
         &mut self,
@@ -168,11 +181,11 @@ impl<'h> Preparation<'h> {
                 // A script for 0.4.0 chooses with its grant, which has never worked for PostgreSQL.
                 if *adopts || group.has(Product::Postgres, sites) {
                     return Ok(Some(format!(
-                        "{doubt}: name the site whose data counts with --data-from SITE; the other's is kept aside"
+                        "{doubt}: name the site whose data counts with --data-from SITE. The data at the other site is then moved aside"
                     )));
                 }
                 errln!(
-                    "warning: {doubt}. The first grant decides whose data counts, and the other site's is kept aside"
+                    "warning: {doubt}. The first grant decides whose data counts. The data at the other site is then moved aside"
                 );
                 (rivals[0].clone(), false)
             }
@@ -195,7 +208,7 @@ impl<'h> Preparation<'h> {
         for (site, tickets) in self.by_source(|it| it.is_new && it.grant == FirstGrant::OnlySource) {
             errln!("note: the data at {site} counts for {}", few(tickets.iter()));
         }
-        if dry_run && self.has_work() {
+        if dry_run && self.has_work() && self.request.version == VERSION {
             errln!(
                 "note: only the real run can try the members' vote and the ssh keys; it does so before it stops anything"
             );
@@ -356,9 +369,7 @@ impl<'h> Preparation<'h> {
         (request.fenced, request.tickets) = (fenced.clone(), tickets.cloned());
         let line = serde_json::to_string(request).expect("its keys are strings") + "\n";
         let output = host.run("on-host prepare", line.as_bytes()).map_err(|failure| match failure.exit {
-            Exit::Usage => {
-                host.failure(Exit::Refused, "--prepare and --adopt need sitegate 0.5.0 or newer there")
-            }
+            Exit::Usage => host.failure(Exit::Refused, "--prepare needs sitegate 0.4.0 or newer there"),
             _ => failure,
         })?;
         host.tell(&output.messages);

@@ -11,8 +11,8 @@ use super::message::{Reply, Request, Stage, VERSION};
 use super::quorum::{Tickets, site_with_data};
 use super::record::{Phase, Record};
 use super::steps::{carry_out, refuse, stop_and_gate, work_out};
-use super::take_over;
 use super::undo::{Others, undo};
+use super::{take_over, unversioned};
 use crate::join::failed;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -22,13 +22,9 @@ use sitegate_terminal::failure::Failure;
 /// # Errors
 /// A step fails, or has no effect.
 pub async fn on_host(directory: &Path, request: serde_json::Value) -> Result<Reply, Failure> {
-    let request = serde_json::from_value(request).ok().filter(|it: &Request| it.version == VERSION);
-    let request = &request.ok_or_else(|| {
-        Failure::new(
-            Exit::Refused,
-            "--prepare needs the same release of sitegate here and on the workstation",
-        )
-    })?;
+    let request = serde_json::from_value(request).ok().filter(|it: &Request| it.version <= VERSION);
+    let mut request = request
+        .ok_or_else(|| Failure::new(Exit::Refused, "upgrade sitegate here to the workstation's release"))?;
     match request.stage {
         Stage::Configure => ensure_directory(directory, PUBLIC_DIRECTORY).map_err(failed)?,
         Stage::Commit | Stage::Undo => take_over::acknowledge()?,
@@ -36,6 +32,10 @@ pub async fn on_host(directory: &Path, request: serde_json::Value) -> Result<Rep
     }
     let mut record = Record::open(directory).map_err(failed)?;
     take_over::refuse_unfinished()?;
+    if request.version != VERSION {
+        return unversioned::on_host(directory, &mut request, &mut record);
+    }
+    let request = &request;
     let tickets = request.tickets.clone().unwrap_or_default();
     let is_new = |ticket: &str| request.sources.get(ticket).is_some_and(|it| it.is_new);
     match request.stage {
@@ -54,7 +54,7 @@ pub async fn on_host(directory: &Path, request: serde_json::Value) -> Result<Rep
         Stage::Commit => {
             return Err(Failure::new(Exit::Failed, "the take-over has waited too long for the workstation"));
         }
-        Stage::Follow => drop(stop_and_gate(directory, request, &mut record).await?),
+        Stage::Follow | Stage::Stop => drop(stop_and_gate(directory, request, &mut record).await?),
         Stage::Grant => Tickets::new(directory, tickets)?.start().await?,
         Stage::Undo => {
             // The other tickets have served at their source, so their copies here must not start again.
@@ -85,13 +85,7 @@ fn in_force(directory: &Path) -> BTreeSet<String> {
 }
 
 async fn survey(directory: &Path, request: &Request, record: &Record) -> Result<Reply, Failure> {
-    let (plan, _) = work_out(directory, request)?;
-    let mut reply = plan.reply;
-    let keys = reply.keys.iter().flat_map(|(ticket, keys)| {
-        keys.iter().map(move |(name, value)| format!("set {name} = {value:?} for {ticket} in {FENCED_FILE}"))
-    });
-    reply.steps =
-        keys.chain(plan.steps.into_iter().map(|step| step.text).filter(|text| !text.is_empty())).collect();
+    let mut reply = work_out(directory, request)?.0.listed();
     let services = &mut reply.facts.services;
     let recorded = gated(record);
     let status = async { Tickets::new(directory, services.keys().cloned().collect())?.status().await };

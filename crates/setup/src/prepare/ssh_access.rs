@@ -8,59 +8,22 @@ use std::time::Duration;
 use std::{fs, io};
 
 use sitegate_backend::drivers::replica::{Options, PROGRAM};
-use sitegate_host::modes::PRIVATE_FILE;
+use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 use sitegate_replica::recipe::command_line::PROBE;
 
-use super::block;
+use super::block::{self, Place};
 use super::change::digest;
 use super::host_file::HostFile;
 use super::message::{Site, Stage};
 use super::plan::Plan;
 use super::programs::{output, require};
 use super::record::Phase;
+use super::sshd::{self, Sshd, public_key};
 
 pub(super) const KNOWN_HOSTS: &str = "/root/.ssh/known_hosts";
 const USUAL_KEY: &str = "/etc/sitegate/files.key";
-const USUAL_PORT: u16 = 22;
+pub(super) const USUAL_PORT: u16 = 22;
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-
-/// The settings of this host's sshd for a login as root.
-pub(super) struct Sshd(String);
-
-impl Sshd {
-    /// `client` selects the `Match` blocks. If sshd does not tell, the defaults are tried.
-    pub(super) fn ask(client: Option<&Site>) -> Self {
-        let address = client
-            .and_then(|site| site.facts.source_addresses.first())
-            .map_or("0.0.0.0".to_owned(), ToString::to_string);
-        let connection = format!("user=root,host={address},addr={address}");
-        Self(output(Command::new("/usr/sbin/sshd").args(["-T", "-C", &connection])).unwrap_or_default())
-    }
-
-    fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.lines().filter_map(move |line| line.strip_prefix(name)?.strip_prefix(' '))
-    }
-
-    pub(super) fn authorized_keys(&self) -> HostFile {
-        // A file that all users share would admit the key for each of them.
-        let is_roots = |it: &&str| *it != "none" && (!it.starts_with('/') || it.contains('%'));
-        let pattern = self
-            .values("authorizedkeysfile")
-            .flat_map(str::split_whitespace)
-            .find(is_roots)
-            .unwrap_or(".ssh/authorized_keys");
-        HostFile::of_root(
-            Path::new("/root").join(pattern.replace("%h", "/root").replace("%u", "root").replace("%U", "0")),
-        )
-    }
-
-    fn host_keys(&self) -> Vec<String> {
-        let usual = ["ed25519", "ecdsa", "rsa"].map(|kind| format!("/etc/ssh/ssh_host_{kind}_key"));
-        let files =
-            self.values("hostkey").chain(usual.iter().map(String::as_str).filter(|_| self.0.is_empty()));
-        files.flat_map(|file| public_key(file.as_ref())).collect()
-    }
-}
 
 /// The key of a level, and whether the recipe finds it without a setting.
 pub(super) fn key_file(directory: &Path, options: &Options) -> (PathBuf, bool) {
@@ -103,11 +66,8 @@ pub(super) fn restriction(directory: &Path, options: &Options) -> String {
 /// Lets the other sites copy a level's directory, and this one theirs.
 pub(super) fn admit(plan: &mut Plan<'_>, directory: &Path, options: &Options) -> io::Result<()> {
     require(&[("ssh", "openssh-client"), ("ssh-keygen", "openssh-client"), ("sshd", "openssh-server")])?;
-    plan.addresses();
     let sshd = Sshd::ask(plan.peers().next());
-    if sshd.values("permitrootlogin").any(|value| value == "no") {
-        plan.obstacle("sshd refuses root, whose key the other site needs to copy: set `PermitRootLogin forced-commands-only`");
-    }
+    admit_root(plan, &sshd)?;
     plan.reply.facts.host_keys = sshd.host_keys();
     plan.reply.facts.ssh_ports =
         sshd.values("listenaddress").filter_map(|it| it.rsplit(':').next()?.parse().ok()).collect();
@@ -169,6 +129,27 @@ pub(super) fn admit(plan: &mut Plan<'_>, directory: &Path, options: &Options) ->
     Ok(())
 }
 
+/// Makes an exception for the sites' keys if sshd refuses root, and keeps its addresses up to date.
+fn admit_root(plan: &mut Plan<'_>, sshd: &Sshd) -> io::Result<()> {
+    let addresses = Vec::from_iter(plan.addresses().iter().map(ToString::to_string)).join(",");
+    let (file, lines) = (sshd::file(), sshd::exception(&addresses));
+    let present = block::lines(file.text()?.as_bytes());
+    let text = format!(
+        "let sshd admit root from {addresses}, only for a key's fixed command, in {}",
+        file.path.display()
+    );
+    if present != lines
+        && (sshd.refuses_root() || !present.is_empty())
+        && plan.steps.iter().all(|it| it.text != text)
+    {
+        plan.step(Phase::Configure, text, move |host| {
+            host.edit_block(&file, Place::Bottom, PUBLIC_FILE, |_| lines.clone())?;
+            sshd::reload_for(&file.path)
+        });
+    }
+    Ok(())
+}
+
 /// The port of the peer's sshd. Behind NAT, the workstation and this site may need different ones.
 fn find_port(peer: &Site) -> u16 {
     let mut ports = Vec::from_iter(peer.ssh_port.iter().chain(&peer.facts.ssh_ports).copied());
@@ -210,10 +191,4 @@ fn try_key(key: &Path, host: &str, port: u16, options: &Options) -> io::Result<S
         &shell,
         &source,
     ]))
-}
-
-fn public_key(private: &Path) -> io::Result<String> {
-    let derive = |_| output(Command::new("ssh-keygen").args(["-y", "-P", "", "-f"]).arg(private));
-    let line = fs::read_to_string(private.with_added_extension("pub")).or_else(derive)?;
-    Ok(Vec::from_iter(line.split_whitespace().take(2)).join(" "))
 }

@@ -90,6 +90,21 @@ pub(super) fn carry_out(plan: &mut Plan<'_>, record: &mut Record, phases: &[Phas
     Ok(())
 }
 
+/// Makes the last changes before the stop of the `new` resources, checks their effect, and returns the remaining steps.
+pub(super) fn restrict<'r>(
+    directory: &Path,
+    mut plan: Plan<'r>,
+    record: &mut Record,
+    new: &FenceConfig,
+) -> Result<Plan<'r>, Failure> {
+    carry_out(&mut plan, record, &[Phase::Restrict, Phase::Disable])?;
+    systemctl(&["daemon-reload"]).map_err(|error| Failure::machine("reload systemd", &error))?;
+    let (plan, _) = work_out(directory, plan.request)?;
+    let left = plan.steps.iter().filter(|step| step.phase != Phase::Stop);
+    let left = left.map(|step| format!("another file overrides the step to {}", step.text));
+    refuse(&Vec::from_iter(left.chain(workload::obstacles(new, false)))).map(|()| plan)
+}
+
 /// Takes the services from their own units, and puts their plans in force. Nothing stops before all checks have passed.
 /// Returns their resources.
 pub(super) async fn stop_and_gate(
@@ -97,7 +112,7 @@ pub(super) async fn stop_and_gate(
     request: &Request,
     record: &mut Record,
 ) -> Result<FenceConfig, Failure> {
-    let (mut plan, new) = work_out(directory, request)?;
+    let (plan, new) = work_out(directory, request)?;
     if plan.steps.is_empty() && new.resources.is_empty() {
         return Ok(new);
     }
@@ -113,14 +128,7 @@ pub(super) async fn stop_and_gate(
     let tickets = std::collections::BTreeSet::from_iter(new.resources.keys().map(ToString::to_string));
     let new = resources(&file, |ticket| tickets.contains(ticket))?;
 
-    carry_out(&mut plan, record, &[Phase::Restrict, Phase::Disable])?;
-    systemctl(&["daemon-reload"]).map_err(|error| Failure::machine("reload systemd", &error))?;
-    let (mut plan, _) = work_out(directory, request)?;
-    let left = plan.steps.iter().filter(|step| step.phase != Phase::Stop);
-    let left = left.map(|step| format!("another file overrides the step to {}", step.text));
-    refuse(&Vec::from_iter(left.chain(workload::obstacles(&new, false))))?;
-
-    carry_out(&mut plan, record, &[Phase::Stop])?;
+    carry_out(&mut restrict(directory, plan, record, &new)?, record, &[Phase::Stop])?;
     if parse(&file, &registry())?.withheld.is_empty() {
         return Ok(new);
     }

@@ -131,7 +131,10 @@ impl Rehearsal {
         });
         let peers = peers(&survey.members, &reached.hosts);
         let is_whole = peers.len() == survey.members.len();
-        let probing = reached.hosts.iter().filter(|_| matches!(purpose, Purpose::Join | Purpose::Withheld));
+        let probing = reached
+            .hosts
+            .iter()
+            .filter(|_| matches!(purpose, Purpose::Join | Purpose::Withheld | Purpose::Unprepared));
         let unreached =
             probing.filter_map(|host| Some((host.member.clone(), probe::check(host, &peers).err()?)));
         reached.failures.extend(unreached);
