@@ -4,6 +4,7 @@ import contextlib
 import os
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 
 from lab.rig.hosts import PATIENCE_S, Host
@@ -11,6 +12,8 @@ from lab.rig.machine import until
 from lab.rig.network import run
 
 BLOCK_BYTES = 4096
+STRAINED_FREE_BYTES = 100 << 20
+STALL_S = 2
 
 
 class Disk:
@@ -34,6 +37,19 @@ class Disk:
         run(["umount", str(self.host.disk)])
         until("the disk is free", lambda: not subprocess.check_output(["losetup", "--associated", self.image]), PATIENCE_S)
         self.mount()
+
+    def strain(self, seconds: int) -> None:
+        """For so long, the disk is nearly full, and writes stall for most of the time."""
+        disk = self.host.disk
+        run(["fallocate", "--length", str(os.statvfs(disk).f_bavail * BLOCK_BYTES - STRAINED_FREE_BYTES), str(disk / "filler")])
+        for _ in range(seconds // STALL_S):
+            run(["fsfreeze", "--freeze", str(disk)])
+            try:
+                time.sleep(STALL_S)
+            finally:
+                run(["fsfreeze", "--unfreeze", str(disk)])
+            time.sleep(STALL_S / 10)
+        (disk / "filler").unlink()
 
     @contextlib.contextmanager
     def full(self) -> Iterator[None]:

@@ -32,7 +32,7 @@ PLANNED = Figures(longest_wait_s=START_S)
 UNPLANNED = Figures(failed_requests=math.inf, longest_wait_s=FAILOVER_S + START_S, health_wrong_s=10)
 # Files are copied asynchronously, so the last uploads may be lost: three clients make 45 in the 30 s of `max-lag`.
 # The site that has them keeps them for an operator.
-CRASH = UNPLANNED._replace(lost_uploads=45, operator_acts=1)
+CRASH = UNPLANNED._replace(lost_uploads=45, kept_copies=1)
 # Until all three hosts are back, and a failover after that.
 BLACKOUT_S = 3 * BOOT_S + UNPLANNED.longest_wait_s
 ROLES = ("holder", "standby", "arbitrator")
@@ -109,6 +109,19 @@ def fill_disk(role: str, wiki: Wiki, *sites: Host) -> None:
         time.sleep(FAILOVER_S)
         wiki.expect_served(PAGED_AFTER_S)
         wiki.lab.do("$", "sitegate status", says="disk")
+
+
+def fill_both_disks(wiki: Wiki, holder: Host, standby: Host) -> None:
+    with wiki.disks[standby].full(), wiki.disks[holder].full():
+        for _ in range(2 * FAILOVER_S):
+            expect(wiki.lab.tiebreak.ticket("db")["holder"] != standby.name, "the ticket does not go to a full disk")
+            time.sleep(1)
+
+
+def strain_disk(wiki: Wiki, holder: Host, _: Host) -> None:
+    token = wiki.lab.tiebreak.ticket("db")["token"]
+    wiki.disks[holder].strain(FAILOVER_S + START_S)
+    expect(wiki.lab.tiebreak.ticket("db")["token"] == token, "a slow and nearly full disk moves nothing")
 
 
 def cut_briefly(wiki: Wiki, holder: Host, _: Host) -> None:
@@ -268,6 +281,9 @@ EVENTS = {
     "full-holder": Event(partial(fill_disk, "holder"), CRASH),
     "full-standby": Event(partial(fill_disk, "standby"), UNPLANNED._replace(longest_wait_s=START_S)),
     "full-arbitrator": Event(partial(fill_disk, "arbitrator"), PLANNED),
+    "full-sites": Event(fill_both_disks, CRASH._replace(longest_wait_s=math.inf)),
+    # The wiki is slow rather than down.
+    "slow-holder": Event(strain_disk, UNPLANNED._replace(health_wrong_s=math.inf)),
     "short-cut": Event(cut_briefly, UNPLANNED._replace(longest_wait_s=CUT_S + START_S)),
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED),

@@ -35,6 +35,8 @@ class Record:
     lost: set[str] = field(default_factory=set)
     resets: list[str] = field(default_factory=list)
     acts: list[str] = field(default_factory=list)
+    # The diverged data that is left once the pair is whole again.
+    kept: list[str] = field(default_factory=list)
 
 
 class Figures(NamedTuple):
@@ -47,6 +49,7 @@ class Figures(NamedTuple):
     resets: float = 0
     operator_acts: float = 0
     health_wrong_s: float = 0
+    kept_copies: float = 0
 
 
 def is_served(requests: Sequence[Request], users: Collection[str], since: float) -> bool:
@@ -77,6 +80,7 @@ def measure(record: Record) -> Figures:
         resets=len(record.resets),
         operator_acts=len(record.acts),
         health_wrong_s=sum(map(is_wrong, record.health)),
+        kept_copies=len(record.kept),
     )
 
 

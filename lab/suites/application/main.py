@@ -17,7 +17,7 @@ from lab.suites.application.events import EVENTS
 from lab.suites.application.judge import Figures, excesses, measure
 from lab.suites.application.wiki import Wiki
 
-HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s")
+HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s", "Kept")
 
 
 def play(wiki: Wiki, name: str, kept: Path) -> Figures:

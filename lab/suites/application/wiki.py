@@ -164,22 +164,23 @@ class Wiki:
 
     def restore_standby(self) -> None:
         """Waits until `health` is OK and both replicas are in sync, and does what the problems ask for meanwhile."""
-        done: set[tuple[str, str]] = set()
+        done: set[str] = set()
 
         def is_whole() -> bool:
             time.sleep(1)
             status = self.lab.tiebreak.status()
             problems = status.get("problems", [])
-            for act in {act for problem in problems if problem["member"] for act in remedies(problem)} - done:
-                done.add(act)
-                self.intervene(*act)
             servers = [(it["role"], it["in_sync"]) for pair in status.get("databases", []) for it in pair["servers"]]
-            return is_ready(status) and servers.count(("standby", "yes")) == 2 and not problems
+            is_in_sync = servers.count(("standby", "yes")) == 2
+            for member, text in ((it["member"], it["text"]) for it in problems if it["member"]):
+                for command in set(re.findall(r"`(sitegate \w+ reinit [^`]*)`", text)) - done:
+                    done.add(command)
+                    self.intervene("$", command)
+                # The pair has to heal without this.
+                for path in set(re.findall(r"/\S+[./]diverged[-\w]*", text)) - done if is_in_sync else ():
+                    done.add(path)
+                    self.record.kept.append(path)
+                    self.lab.do(f"root@{member}#", f"rm -r {path}")
+            return is_ready(status) and is_in_sync and not problems
 
         until("the standby is ready, and no problem is left", is_whole, self.patience_s)
-
-
-def remedies(problem: dict[str, str]) -> list[tuple[str, str]]:
-    """The prompts and commands that a problem's text asks for."""
-    copies = [("$", command) for command in re.findall(r"`(sitegate \w+ reinit [^`]*)`", problem["text"])]
-    return copies + [(f"root@{problem['member']}#", f"rm -r {path}") for path in re.findall(r"/\S+[./]diverged[-\w]*", problem["text"])]

@@ -269,18 +269,28 @@ impl Site<'_> {
         }
     }
 
-    /// A planned stop, whose hook may fail in the middle. With a quorum, it loses nothing in any mode.
-    async fn stop(self, fails: bool) -> Verdict {
+    /// A planned stop, whose hook may fail in the middle. With a quorum, it loses nothing in any mode. After a failure,
+    /// it leaves an asynchronous standby its mark instead.
+    async fn stop(self, fails: bool, is_failover: bool) -> Verdict {
         let World { token, is_synchronous, lacks_quorum, max_lag, .. } = *self.world();
         let stop = PlannedStop {
             token,
             is_synchronous,
             is_followed: true,
-            is_failover: false,
+            is_failover,
             quorum_within: Duration::ZERO,
         };
         let demote = async { if fails { Err(Error::Blocked(String::new())) } else { Ok(()) } };
+        let may_succeed = || may_take_over(self.world().hosts[1 - self.1].stored.mark.as_ref());
+        let had_successor = may_succeed();
         drop(stop.run(&self, &self.marks(), demote).await);
+        if is_failover && max_lag.is_some() {
+            return if had_successor && !may_succeed() {
+                Err("a failover is left without a successor")
+            } else {
+                Ok(())
+            };
+        }
         let world = self.world();
         let is_lossy =
             max_lag.is_some() && !lacks_quorum && world.lacks(1 - self.1, world.hosts[self.1].wal.last());
@@ -352,7 +362,8 @@ async fn step(world: &RefCell<World>, primary: &mut Option<Primary>, has_faults:
         (13, _) if is_odd => *primary = None,
         (14, Some(_)) if is_odd => {
             *primary = None;
-            holder.stop(second == 0).await?;
+            let is_failover = holder.world().token.is_multiple_of(3);
+            holder.stop(second == 0, is_failover).await?;
         }
         _ => {}
     }
