@@ -72,8 +72,8 @@ pub(super) async fn catch_up(instance: &Instance) -> Result<String> {
     let round = async || {
         let position = server.last_position().await?;
         // Without a quorum, the round waits for the standby's regular pass.
-        let _ = marks.store.report(AWAITED, Some(position.to_string())).await;
-        await_position(&server, position, None, 2 * POLL_EVERY).await
+        let report = marks.store.report(AWAITED, Some(position.to_string()));
+        tokio::join!(report, await_position(&server, position, None, 2 * POLL_EVERY)).1
     };
     let outcome = limits.converge(round).await?;
     let backlog_ms = async || {
