@@ -27,6 +27,7 @@ mod give;
 mod groups;
 mod health;
 mod history;
+mod holds;
 mod host;
 mod init;
 mod look;
@@ -79,6 +80,7 @@ pub fn main(version: &'static str) -> ExitCode {
 async fn begin(command: &Command) -> Result<ExitCode, Failure> {
     match command {
         Command::Run(args) => run::run(args).await,
+        Command::Holds(args) => holds::run(args),
         Command::Health(args) => Ok(health::run(args).await),
         command => carry_out(command).await.map(|()| Exit::Done.into()),
     }
@@ -86,7 +88,7 @@ async fn begin(command: &Command) -> Result<ExitCode, Failure> {
 
 async fn carry_out(command: &Command) -> Result<(), Failure> {
     match command {
-        Command::Run(_) | Command::Health(_) => {
+        Command::Run(_) | Command::Holds(_) | Command::Health(_) => {
             unreachable!("`begin` runs the commands with exit codes of their own")
         }
         Command::RunJoined(args) => run::join(args).await,

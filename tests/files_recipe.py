@@ -231,6 +231,14 @@ class FilesRecipe(unittest.TestCase):
         sqlite3.connect(self.primary.data / "app.db").execute("CREATE TABLE t (n)").connection.close()
         self.assertIn("app.db belongs to a live database", self.primary.run("advise"))
 
+    def test_repositories_and_maildirs_are_named_once(self):
+        for folder in ("a.git/objects", "a.git/refs", "b/.git/objects", "b/.git/refs", "mail/cur", "mail/new", "mail/tmp", "icons/cur"):
+            (self.primary.data / folder).mkdir(parents=True)
+        for folder in ("a.git", "b/.git", "icons"):
+            (self.primary.data / folder / "HEAD").touch()
+        advice = self.primary.run("advise")
+        self.assertEqual([advice.count(it) for it in ("git repository", "mail/cur/ belongs to a Maildir", "icons")], [1, 1, 0])
+
 
 if __name__ == "__main__":
     enter_namespaces()

@@ -76,6 +76,9 @@ pub(crate) enum Command {
     /// Print one line and exit with 0 to 3, as a monitoring plugin
     #[command(after_long_help = text::HEALTH)]
     Health(HealthArgs),
+    /// Exit with 0 if this site runs a ticket, and silently with 1 if not; a guard for cron jobs
+    #[command(after_long_help = text::HOLDS)]
+    Holds(super::holds::HoldsArgs),
     /// Show why a ticket is where it is, and what happens next
     #[command(after_long_help = text::EXPLAIN)]
     Explain(ExplainArgs),
@@ -325,8 +328,10 @@ pub(crate) enum TicketCommand {
     Add(AddTicketArgs),
     /// Remove a revoked ticket from the formation and the sites
     Remove(RemoveTicketArgs),
-    /// Change the time within which a ticket fails over
-    #[command(after_long_help = "Example:\n  sitegate ticket set db --failover-within 20s --ssh")]
+    /// Change the time within which a ticket fails over, or its HTTP check
+    #[command(
+        after_long_help = "Examples:\n  sitegate ticket set db --failover-within 20s --ssh\n  sitegate ticket set web --http-check http://localhost/ --ssh"
+    )]
     Set(super::ticket::set::SetTicketArgs),
     /// Internal to --ssh: edits this site's files as standard input says
     #[command(hide = true)]

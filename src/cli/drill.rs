@@ -199,7 +199,12 @@ impl<'a> Drill<'a> {
         if let Some(leader) = ticket.with {
             return Err(refusal(format!("{name} fails over only with {leader}"), "drill that ticket"));
         }
-        if let Some(problem) = FormationHealth::of(&status).problems.first() {
+        let (differences, problems): (Vec<_>, Vec<_>) = FormationHealth::of(&status)
+            .problems
+            .into_iter()
+            .partition(|it| it.id == sitegate_api::ProblemId::SitesDiffer);
+        differences.iter().for_each(|it| errln!("warning: {}", one_line(&it.text)));
+        if let Some(problem) = problems.first() {
             return Err(refusal(
                 format!("the formation is not healthy: {}", problem.text),
                 "see `sitegate status`",

@@ -8,8 +8,8 @@ const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Ticket commands",
         &[
-            "grant", "move", "revoke", "pause", "resume", "drill", "attr", "run", "ticket", "postgres",
-            "replica",
+            "grant", "move", "revoke", "pause", "resume", "drill", "attr", "run", "holds", "ticket",
+            "postgres", "replica",
         ],
     ),
     ("Site commands", &["standby", "online", "attest-dead", "fence", "site"]),

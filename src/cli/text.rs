@@ -54,6 +54,13 @@ expect of a plugin.
 Exit codes: 0 OK, 1 WARNING (redundancy is reduced), 2 CRITICAL (a service is down or at risk), 3 UNKNOWN (no answer, or an \
 invalid command line).";
 
+pub(crate) const HOLDS: &str = "\
+Examples:
+  sitegate holds web
+
+In a crontab, put `/usr/sbin/sitegate holds web &&` before the job. Any user may run this. It does not stop a job that is \
+running when the ticket moves; a gated timer or `sitegate run` does.";
+
 pub(crate) const EXPLAIN: &str = "\
 Example:
   sitegate explain db
@@ -164,7 +171,7 @@ sets all sites up. Otherwise run it as root at each site: it names those that ar
 
 pub(crate) const ADD_TICKET: &str = "\
 Examples:
-  sitegate ticket add web --unit nginx.service --ssh
+  sitegate ticket add web --unit nginx.service --http-check http://localhost/ --ssh
   sitegate ticket add jobs --command '/usr/bin/worker' --failover-within 20s";
 
 pub(crate) const FORGET_ABOUT: &str = "\

@@ -299,6 +299,13 @@ impl Client {
         self.call(Request::get("/v1/fence/status"))
     }
 
+    /// `GET /v1/site/facts`, which a standby sends the holder.
+    #[cfg(feature = "fence")]
+    #[doc(hidden)]
+    pub fn facts(&self, ticket: &str) -> Call<'_, sitegate_fence_client::facts::Report> {
+        self.call(Request::get("/v1/site/facts").query(&[("ticket", ticket)]).within(SLOW_REPLY_WITHIN))
+    }
+
     /// `GET /v1/fence/history`.
     #[cfg(feature = "fence")]
     pub fn fence_history(&self, query: &HistoryQuery) -> Call<'_, crate::site::FenceHistory> {

@@ -159,6 +159,8 @@ open_enum! {
         FenceUnproven = "fence-unproven",
         /// A crash of a gated unit could end in a reset of its host.
         CrashMayReset = "crash-may-reset",
+        /// A standby differs from the holder in something on which a failover depends.
+        SitesDiffer = "sites-differ",
     }
 }
 

@@ -50,6 +50,8 @@ pub struct OwnProblem {
     pub ticket: Option<TicketName>,
     /// One sentence that names the site, because other members show it too.
     pub text: String,
+    /// See [`Symptom::detail`].
+    pub detail: String,
     /// See [`Symptom::handover_after_ms`].
     pub handover_after_ms: Option<u64>,
 }
@@ -57,7 +59,7 @@ pub struct OwnProblem {
 impl OwnProblem {
     /// A finding without a hand-over.
     pub const fn new(id: ProblemId, ticket: Option<TicketName>, text: String) -> Self {
-        Self { id, ticket, text, handover_after_ms: None }
+        Self { id, ticket, text, detail: String::new(), handover_after_ms: None }
     }
 }
 

@@ -4,6 +4,7 @@ use std::future::ready;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use sitegate_fence_client::facts::Facts;
 use sitegate_fence_client::status::Found;
 pub use sitegate_types::Health;
 
@@ -37,6 +38,12 @@ pub trait Backend: Send + Sync + 'static {
     /// never runs in the daemon's loop.
     fn why_unready(&self, _hook: &Self::Settings) -> Option<String> {
         None
+    }
+
+    /// The facts by which the standby is compared with the holder. It changes nothing. `hook` is the `start` hook.
+    /// Called only with [`Descriptor::has_facts`](crate::Descriptor).
+    fn facts(&self, _hook: &Self::Settings, _attempt: Attempt) -> Outcome<Facts> {
+        Box::pin(ready(Ok(Facts::new())))
     }
 
     /// Does the slow part of a hand-over while the resource still serves its clients, and fails if that does not
@@ -179,4 +186,14 @@ pub fn tested(ended: Result<Exited, BackendError>) -> Found {
 /// The result of a test, from what a fence would do or why it would fail.
 pub fn found(tested: Result<String, impl std::fmt::Display>) -> Found {
     tested.map_or_else(|why| Found::Failed { why: why.to_string() }, |what| Found::Ready { what })
+}
+
+/// The facts that a back end's own helper prints as its last line.
+pub fn printed_facts(
+    output: impl Future<Output = Result<String, BackendError>> + Send + 'static,
+) -> Outcome<Facts> {
+    let unreadable = |_| BackendError::other("there are too many, or they are garbled");
+    Box::pin(async move {
+        serde_json::from_str(output.await?.lines().last().unwrap_or_default()).map_err(unreadable)
+    })
 }

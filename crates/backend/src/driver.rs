@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_fence_client::facts::Facts;
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::Name;
 
@@ -77,6 +78,7 @@ pub trait AnyDriver: Send + Sync {
     fn start(&self, attempt: Attempt) -> Outcome<()>;
     fn why_unready(&self) -> Option<String>;
     fn pid_file(&self) -> Option<PathBuf>;
+    fn facts(&self, attempt: Attempt) -> Outcome<Facts>;
     fn catch_up(&self, attempt: Attempt) -> Outcome<()>;
     fn stop(&self, attempt: Attempt) -> Outcome<()>;
     fn status(&self, attempt: Attempt) -> Outcome<Presence>;
@@ -141,6 +143,10 @@ impl<B: Backend> AnyDriver for Bound<B> {
 
     fn pid_file(&self) -> Option<PathBuf> {
         self.backend.pid_file(&self.settings)
+    }
+
+    fn facts(&self, attempt: Attempt) -> Outcome<Facts> {
+        self.backend.facts(&self.settings, attempt)
     }
 
     fn catch_up(&self, attempt: Attempt) -> Outcome<()> {

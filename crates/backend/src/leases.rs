@@ -20,7 +20,7 @@
 use std::path::Path;
 
 use sitegate_deadman::{Lease, Leases};
-use sitegate_fence_client::wire::{Boot, CohortId, Name, Now, Raw, Token};
+use sitegate_fence_client::wire::{Activity, Boot, CohortId, Name, Now, Raw, Token};
 use sitegate_host::clock::{boot_id, boot_ns, raw_ns};
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::format::LaterFormat;
@@ -96,10 +96,23 @@ pub enum NotLeased {
 /// # Errors
 /// [`NotLeased`].
 pub fn may_exec(path: &Path, resource: &Name, token: Token) -> Result<(), NotLeased> {
-    let boot_id = boot_id().map_err(NotLeased::BootId)?;
-    let lease = read_one(path, &boot_id, resource).map_err(NotLeased::Unreadable)?;
-    let leases = lease.into_iter().collect();
+    let leases = own_lease(path, resource)?;
     sitegate_deadman::may_exec(&leases, resource, token, now()).map_err(NotLeased::Refused)
+}
+
+/// Whether `resource` has started under a lease that is still valid.
+///
+/// # Errors
+/// The leases cannot be read.
+pub fn is_started(path: &Path, resource: &Name) -> Result<bool, NotLeased> {
+    let leases = own_lease(path, resource)?;
+    let is_valid = |token| sitegate_deadman::may_exec(&leases, resource, token, now()).is_ok();
+    Ok(leases.values().any(|lease| lease.activity == Activity::Started && is_valid(lease.token)))
+}
+
+fn own_lease(path: &Path, resource: &Name) -> Result<Leases, NotLeased> {
+    let boot_id = boot_id().map_err(NotLeased::BootId)?;
+    Ok(read_one(path, &boot_id, resource).map_err(NotLeased::Unreadable)?.into_iter().collect())
 }
 
 fn read_one(path: &Path, boot_id: &str, resource: &Name) -> Result<Option<(Name, Lease)>, LeaseError> {

@@ -30,7 +30,7 @@ mod value;
 mod verb;
 
 pub use attempt::Attempt;
-pub use backend::{Backend, Health, Outcome, Presence, Review, found, tested};
+pub use backend::{Backend, Health, Outcome, Presence, Review, found, printed_facts, tested};
 pub use check::{CheckContext, Findings, LevelSpans, Usage};
 pub use cluster::{Cluster, Roster};
 pub use driver::{AnyDriver, Driver, Entry};
@@ -41,6 +41,7 @@ pub use program::BoxFuture;
 pub use registry::Registry;
 pub use sequence::{NoMachine, STEPS_MAX, Step};
 pub use settings::{Descriptor, Effect, HookSyntax, Reach, Settings};
+pub use sitegate_fence_client::facts::{Fact, Facts};
 pub use thread::{off_loop, on_thread};
 pub use value::Table;
 pub use verb::{CHANGING, CRASHED, ENDED, FRAGILE, NOT_RUNNING, UNPROVEN, Verb, report_by};

@@ -78,6 +78,8 @@ pub struct Descriptor {
     pub is_tested_regularly: bool,
     /// Whether the back end has [`catch_up`](crate::Backend::catch_up), so that planned stops wait for it.
     pub catches_up: bool,
+    /// Whether the back end has [`facts`](crate::Backend::facts).
+    pub has_facts: bool,
     /// Where the resource runs.
     pub reach: Reach,
     /// The effect of a level.
@@ -96,6 +98,7 @@ impl Descriptor {
             public_keys: "",
             is_tested_regularly: false,
             catches_up: false,
+            has_facts: false,
             reach: Reach::Host,
             effect: Effect::StopsResource,
         }

@@ -177,15 +177,21 @@ impl Subscription {
     /// # Errors
     /// [`ClientError`]; the subscription is over then.
     pub async fn next(&mut self) -> Result<Option<Vec<Change>>, ClientError> {
-        let mut line = Vec::new();
-        let read = (&mut self.0).take(REPLY_BYTES_MAX as u64).read_until(b'\n', &mut line).await;
-        if read.is_err() || line.last() != Some(&b'\n') {
-            return Err(ClientError::Closed);
-        }
-        match serde_json::from_slice(&line).map_err(|_| ClientError::Unexpected)? {
+        match read_line(&mut self.0).await? {
             Line::Findings { changes } => Ok(Some(changes)),
             Line::Error { why } if why.contains("unknown variant") => Ok(None),
             Line::Error { why } | Line::Refused { why } => Err(ClientError::Failed(why)),
         }
     }
+}
+
+pub(crate) async fn read_line<T: serde::de::DeserializeOwned>(
+    from: &mut BufReader<UnixStream>,
+) -> Result<T, ClientError> {
+    let mut line = Vec::new();
+    let read = from.take(REPLY_BYTES_MAX as u64).read_until(b'\n', &mut line).await;
+    if read.is_err() || line.last() != Some(&b'\n') {
+        return Err(ClientError::Closed);
+    }
+    serde_json::from_slice(&line).map_err(|_| ClientError::Unexpected)
 }

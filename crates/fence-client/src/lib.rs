@@ -7,6 +7,8 @@
 //! see [`request`].
 
 pub mod client;
+#[doc(hidden)]
+pub mod facts;
 pub mod findings;
 pub mod gate;
 pub mod request;

@@ -7,7 +7,7 @@ use crate::client::{Client, ClientError};
 use crate::request::Reply;
 use crate::wire::{Name, Reason, Token};
 
-/// A request. Each is answered with [`Reply::Stopped`] once its programs have ended, and with why they have
+/// A request. Most are answered with [`Reply::Stopped`] once their programs have ended, and with why they have
 /// failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
@@ -39,6 +39,15 @@ pub enum Request {
         token: Token,
         /// The time limit in milliseconds.
         within_ms: u64,
+    },
+    /// Asks which resources have facts. The answer is an array of their names.
+    ListFacts,
+    /// Collects the facts by which the sites are compared. The answer is an object with those.
+    Facts {
+        /// The resource.
+        resource: Name,
+        /// The TCP ports on which the service listens at the holder.
+        ports: std::collections::BTreeSet<u16>,
     },
     /// Names the previous holder for the `start` hooks under this token.
     SetPredecessor {

@@ -7,6 +7,7 @@ use sitegate_backend::config::Config;
 pub mod agent;
 pub mod cluster_node;
 pub mod compose;
+mod crash_loop;
 pub mod dns;
 pub mod engine;
 pub mod nodes;

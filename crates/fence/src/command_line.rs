@@ -19,7 +19,7 @@ use sitegate_pacemaker::commands::prove;
 use sitegate_pacemaker::while_armed;
 
 use crate::backends::{self, cluster_node, compose, dns, process, systemd};
-use crate::{accepted, daemon, guard, helper, keeper};
+use crate::{accepted, daemon, facts, guard, helper, keeper};
 
 const AFTER_HELP: &str = "\
 SIGTERM stops the daemon and fences nothing: armed tickets stay armed, and their resources keep running. The next start resumes \
@@ -75,6 +75,7 @@ pub fn main(version: &'static str) -> ExitCode {
         Some(process::SUBCOMMAND) => return process::run(words),
         Some(cluster_node::SUBCOMMAND) => return cluster_node::run(words),
         Some(compose::SUBCOMMAND) => return compose::run(words),
+        Some(facts::SUBCOMMAND) => return facts::run(words, systemd::facts_of),
         Some(while_armed::SUBCOMMAND) => return while_armed::run(words),
         _ => {}
     }

@@ -18,6 +18,7 @@ pub mod command_line;
 pub mod containment;
 pub mod daemon;
 mod definition;
+mod facts;
 pub mod guard;
 mod helper;
 pub mod journal;

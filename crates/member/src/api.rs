@@ -35,7 +35,6 @@ mod http;
 mod limits;
 mod members;
 mod metrics;
-mod peer;
 mod permits;
 mod problems;
 mod query;

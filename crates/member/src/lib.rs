@@ -13,6 +13,7 @@ mod example;
 pub mod journal;
 pub mod net;
 pub mod notify;
+mod peer_clients;
 pub mod peers;
 pub mod problems;
 pub mod reload;

@@ -16,6 +16,7 @@ use crate::state::shared::Shared;
 
 pub(crate) mod facts;
 
+pub use crate::peer_clients::PeerClients;
 pub use facts::{NoReceipt, SiteFacts, SiteNodes};
 pub use sitegate_assess::OwnProblem;
 
@@ -85,6 +86,8 @@ pub struct SitePort {
     pub reload: SiteReload,
     /// The directory with the configuration.
     pub directory: PathBuf,
+    /// The way to the other members' APIs.
+    pub clients: PeerClients,
 }
 
 /// Answers a site's questions about the formation.

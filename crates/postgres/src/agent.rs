@@ -20,7 +20,7 @@ use crate::instance::{self, Instance, read_password};
 use crate::peer::Peer;
 use crate::product::Postgres;
 use crate::server::Server;
-use crate::settings::Settings;
+use crate::settings::{Settings, rejected};
 use crate::startup;
 
 mod backoff;
@@ -101,14 +101,25 @@ pub(crate) async fn stop_standbys(directory: &Path) -> Result<()> {
 /// Has every server of this host read its configuration files again.
 pub(crate) async fn reload_servers(directory: &Path) -> Result<()> {
     let databases = Loaded::<Database>::read(directory).await.servers;
-    databases.into_iter().try_for_each(|database| Server::new(database.instance)?.reload())
+    for database in databases {
+        let server = Server::new(database.instance)?;
+        match reload(&server).await {
+            // A failure would keep the unit from reloading the agent.
+            Err(Error::Blocked(why)) => sitegate_host::errln!("warning: {why}"),
+            // A reload may be the cure for a server that gives no session.
+            done => done.or_else(|_| server.reload())?,
+        }
+    }
+    Ok(())
 }
 
-/// Reloads a server, and fails if it ignores that.
+/// Reloads a server, and fails if it rejects any of its files or settings.
 async fn reload(server: &Server) -> Result<()> {
+    let session = server.connect().await?;
     let mut settings = Settings::default();
-    settings.refresh(&server.connect().await?).await?;
-    settings.mistake.map_or_else(|| server.reload(), |why| Err(Error::Blocked(why)))
+    settings.refresh(&session).await?;
+    server.reload()?;
+    settings.mistake.or(rejected(server, &session).await?).map_or(Ok(()), |why| Err(Error::Blocked(why)))
 }
 
 enum Duty<'a> {

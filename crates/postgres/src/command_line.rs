@@ -74,6 +74,8 @@ enum Hook {
     Fence(Call),
     #[command(hide = true)]
     Test(Call),
+    #[command(hide = true)]
+    Facts(Call),
 }
 
 #[derive(Debug, Args)]
@@ -118,6 +120,7 @@ impl Hook {
         | Self::Status(call)
         | Self::Monitor(call)
         | Self::Fence(call)
+        | Self::Facts(call)
         | Self::Test(call)) = self;
         let data_dir = &call.data_dir;
         let token = call.token;
@@ -131,6 +134,7 @@ impl Hook {
                 Self::Stop(_) => hooks::stop(data_dir, within).await?,
                 Self::Status(_) => return hooks::status(data_dir),
                 Self::Monitor(_) => return hooks::monitor(data_dir, within).await,
+                Self::Facts(_) => return crate::facts::of(data_dir).await.map(Answer::Facts),
                 Self::Fence(_) => hooks::fence(data_dir).await?,
                 Self::Test(_) => hooks::test(data_dir)?,
             }))

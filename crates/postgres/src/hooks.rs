@@ -127,7 +127,7 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
         Answer::Yes(_) => {
             format!("would kill the {count} processes of the primary in {}", data_dir.display())
         }
-        Answer::NotRunning(_) | Answer::Ended(_) | Answer::Crashed(_) => {
+        _ => {
             format!("no primary runs in {}, so nothing would be killed", data_dir.display())
         }
     })

@@ -93,6 +93,12 @@ impl Installation {
         plain(levels(fenced).into_iter().map(ask).collect())
     }
 
+    /// The server's answers, if it gives any.
+    #[must_use]
+    pub fn ask(&self) -> Option<Running> {
+        blocking(async || Running::ask(self.data_dir(), &self.owner).await).ok().flatten()
+    }
+
     /// The major version of the server's programs.
     ///
     /// # Errors
@@ -162,6 +168,28 @@ impl Installation {
     /// The files have a mistake.
     pub fn setting(&self, name: &str) -> io::Result<String> {
         plain(blocking(async || self.layout.setting(&self.owner, name).await))
+    }
+
+    /// What [`setting`](Self::setting) would return with this `value`; `None` if the server could not start with it.
+    #[must_use]
+    pub fn setting_with(&self, name: &str, value: &str) -> Option<String> {
+        if name.ends_with("_libraries") || name.ends_with("_library") {
+            let directory = || Some(PathBuf::from(self.run("pg_config", &["--pkglibdir"]).ok()?.trim()));
+            let mut libraries = value
+                .split([',', ' ', '"'])
+                .filter(|it| !it.is_empty())
+                .map(|it| it.trim_start_matches("$libdir/").trim_end_matches(".so"));
+            libraries
+                .all(|name| directory().is_some_and(|it| it.join(format!("{name}.so")).exists()))
+                .then_some(())?;
+        }
+        // A command line is public, and any text will do for these.
+        if name.ends_with("_command") || name.contains('.') {
+            return Some(value.to_owned());
+        }
+        let mut command = self.layout.postgres(&self.owner);
+        command.args(["-c", &format!("{name}={value}"), "-C", name]);
+        Some(blocking(async || self.owner.output("postgres", command, WITHIN).await).ok()?.trim().to_owned())
     }
 
     /// The settings to change, whatever cluster this site is going to have.

@@ -14,6 +14,7 @@ pub mod command_line;
 mod commits;
 mod control;
 mod error;
+mod facts;
 mod hooks;
 pub mod installation;
 mod instance;

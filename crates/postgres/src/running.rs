@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use crate::check::supported;
 use crate::error::{Error, Result};
+use crate::facts::IS_SHARED;
 use crate::owner::Owner;
 use crate::processes;
 use crate::sql::Session;
@@ -21,6 +22,8 @@ const QUERY: &str = "
         'from_start', (SELECT json_object_agg(name, setting) FROM pg_settings
             WHERE source IN ('command line', 'environment variable') AND name <> 'max_stack_depth'),
         'files', (SELECT json_object_agg(lower(name), sourcefile ORDER BY seqno) FROM pg_file_settings WHERE name IS NOT NULL),
+        'shared', (SELECT json_object_agg(lower(name), setting ORDER BY seqno) FROM pg_file_settings
+            WHERE IS_SHARED OR name ~ '\\.' AND lower(name) NOT IN (SELECT lower(name) FROM pg_settings)),
         'remote_users', ARRAY(SELECT DISTINCT array_to_string(user_name, ',') || ' from ' || address FROM pg_hba_file_rules
             WHERE auth_method <> 'reject' AND address !~ '^(127\\.|::1$|localhost$|samehost$)' AND user_name <> '{sitegate}'),
         'databases', ARRAY(SELECT datname FROM pg_database WHERE datallowconn
@@ -43,6 +46,8 @@ pub struct Running {
     pub from_start: BTreeMap<String, String>,
     /// For each configured setting, the last file that has it.
     pub files: BTreeMap<String, PathBuf>,
+    /// The configured settings that clients or backups depend on.
+    pub shared: BTreeMap<String, String>,
     /// The users that pg_hba.conf admits from other hosts.
     pub remote_users: Vec<String>,
     /// Up to 100 databases that may have unlogged tables.
@@ -67,9 +72,7 @@ impl Running {
         if let Some(mistake) = session.run(FATAL_AT_START).await?.get(0) {
             return Err(Error::WouldNotStart(mistake));
         }
-        let text: String = session.run(QUERY).await?.require(0)?;
-        let answers = serde_json::from_str(&text)
-            .map_err(|_| Error::Unexpected { what: "PostgreSQL's answer", text })?;
+        let answers = session.json(&QUERY.replace("IS_SHARED", IS_SHARED)).await?;
         let pid = pid_file.lines().next().and_then(|line| line.trim().parse().ok()).unwrap_or_default();
         Ok(Some(Self { pid, ..answers }))
     }

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::server::Server;
 use crate::sql::Session;
+use crate::startup;
 
 const READ_EVERY: Duration = Duration::from_secs(2);
 /// The query for the settings. A setting that waits for a restart "could not be applied" too, and the agent's
@@ -19,6 +21,16 @@ const QUERY: &str = "
         (SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')
             AND current_setting('archive_mode') <> 'off' AND NOT pg_is_in_recovery()),
         (SELECT string_agg(name, ', ' ORDER BY name) FROM pg_settings WHERE pending_restart)";
+
+/// The first mistake that a reload only logs. `pg_file_settings` cannot tell a wrong value from one that waits for a restart.
+pub(crate) async fn rejected(server: &Server, session: &Session) -> Result<Option<String>> {
+    let in_maps = "SELECT format('%s:%s: %s', current_setting('ident_file'), line_number, error) FROM pg_ident_file_mappings WHERE error <> ''";
+    let mistake = match startup::test(server, Some(session), "reload").await {
+        Err(Error::WouldNotStart(mistake)) => Some(mistake),
+        _ => session.run(in_maps).await?.get(0),
+    };
+    Ok(mistake.map(|it| format!("PostgreSQL has rejected its configuration: {it}")))
+}
 
 /// The faults that the last reading of the settings has found.
 #[derive(Debug, Default)]

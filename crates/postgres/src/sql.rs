@@ -38,6 +38,10 @@ pub(crate) struct Row(Vec<Option<String>>);
 impl Session {
     /// Connects to the socket that the text of the pid file names. PostgreSQL's `pidfile.h` lists that file's lines.
     pub(crate) async fn local(owner: &Owner, pid_file: &str) -> Result<Self> {
+        Self::in_database(owner, pid_file, "postgres").await
+    }
+
+    pub(crate) async fn in_database(owner: &Owner, pid_file: &str, database: &str) -> Result<Self> {
         let [_, _, _, port, directory, _, _, _, ..] = pid_file.lines().collect::<Vec<_>>()[..] else {
             return Err(Error::NotRunning);
         };
@@ -54,7 +58,7 @@ impl Session {
             Ok(UnixStream::from(socket))
         });
         match connected.and_then(tokio::net::UnixStream::from_std) {
-            Ok(socket) => Self::open(socket, &owner.0.name).await,
+            Ok(socket) => Self::open(socket, &owner.0.name, database).await,
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
                 Err(Error::NotRunning)
             }
@@ -66,9 +70,10 @@ impl Session {
     pub(crate) async fn open(
         socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         user: &str,
+        database: &str,
     ) -> Result<Self> {
         let mut config = Config::new();
-        config.user(user).dbname("postgres").application_name("sitegate-postgres").options(OPTIONS);
+        config.user(user).dbname(database).application_name("sitegate-postgres").options(OPTIONS);
         match timeout(ANSWER_WITHIN, config.connect_raw(socket, NoTls)).await {
             Ok(Ok((client, connection))) => {
                 tokio::spawn(connection);
@@ -95,6 +100,14 @@ impl Session {
             _ => None,
         });
         Ok(first.unwrap_or_default())
+    }
+
+    /// Runs a query whose one value is JSON.
+    pub(crate) async fn json<T: serde::de::DeserializeOwned>(&self, sql: &str) -> Result<T> {
+        let text: String = self.run(sql).await?.require(0)?;
+        // The text may hold secrets.
+        serde_json::from_str(&text)
+            .map_err(|_| Error::Blocked("cannot understand PostgreSQL's answer".to_owned()))
     }
 
     /// Runs a checkpoint, without a time limit.

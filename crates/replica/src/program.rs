@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 use std::process::ExitCode;
 
-use sitegate_backend::{CRASHED, ENDED, NOT_RUNNING};
+use sitegate_backend::{CRASHED, ENDED, Facts, NOT_RUNNING};
 use sitegate_config::directory_of;
 use sitegate_host::log::{self, Log, LogFormat};
 use sitegate_host::text::one_line;
@@ -18,6 +18,8 @@ use crate::service::{self, Tended};
 pub enum Answer {
     /// The hook has succeeded.
     Yes(String),
+    /// The facts for the comparison of the sites.
+    Facts(Facts),
     /// No primary runs.
     NotRunning(String),
     /// The primary has no process left.
@@ -40,6 +42,10 @@ pub fn answer<E: Display>(program: &str, work: impl Future<Output = Result<Answe
     };
     let (text, code) = match answer {
         Ok(Answer::Yes(text)) => (text, 0),
+        Ok(Answer::Facts(facts)) => {
+            outln!("{}", serde_json::json!(facts));
+            return ExitCode::SUCCESS;
+        }
         Ok(Answer::NotRunning(text)) => (text, NOT_RUNNING),
         Ok(Answer::Ended(text)) => (text, ENDED),
         Ok(Answer::Crashed(text)) => (text, CRASHED),

@@ -6,5 +6,5 @@ pub mod tables;
 mod timers;
 
 pub use args::{TimingArgs, Workloads};
-pub use options::{BalancerArgs, PerTicket};
+pub use options::{BalancerArgs, PerTicket, parse_url};
 pub(crate) use timers::{ACQUIRE_AFTER_MAX, Timers, fitted, fitted_for, invalid};

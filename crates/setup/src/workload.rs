@@ -14,6 +14,7 @@ use crate::drop_ins::DropIns;
 
 mod command;
 mod compose;
+mod jobs;
 mod kind;
 pub(crate) mod kubernetes;
 pub(crate) mod node;
@@ -90,6 +91,11 @@ pub(crate) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
     KINDS.iter().flat_map(|kind| (kind.obstacles)(fenced, is_new)).collect()
 }
 
+/// What could go wrong with the services of `fenced` at two sites, although they work at one.
+pub(crate) fn advice(fenced: &FenceConfig) -> Vec<String> {
+    [replica::advice(fenced), jobs::ungated(fenced)].concat()
+}
+
 /// Lists the data of the `added` resources that stays behind in a failover.
 pub(crate) fn note_unreplicated(added: &FenceConfig, all: &FenceConfig) {
     for note in sitegate_fence::backends::compose::host::unreplicated(added, all) {
@@ -114,7 +120,7 @@ pub fn check_on_host(path: &Path) -> Result<Checked, ConfigError> {
         checked.problems.extend(found.problems);
         checked.warnings.extend(found.warnings);
         checked.warnings.extend(replica::obstacles(fenced, false));
-        checked.warnings.extend(replica::advice(fenced));
+        checked.warnings.extend(advice(fenced));
         checked.warnings.extend(sitegate_fence::backends::command_warnings(fenced));
         let directory = if path.is_dir() { path } else { path.parent().unwrap_or(path) };
         checked.warnings.extend(DropIns::of(directory, fenced).warnings());

@@ -16,6 +16,7 @@ mod attributes;
 mod budget;
 mod catch_up;
 mod checks;
+mod comparison;
 mod convert;
 pub mod departure;
 pub mod deputy;
@@ -60,6 +61,7 @@ pub fn attach(port: SitePort) -> Router {
     let listeners = health_check::Listeners::start(&shared, &port.handle, &started);
     let routes = reload::router(&port)
         .merge(departure::router(port.handle.clone()))
+        .merge(comparison::router(Arc::clone(&shared)))
         .merge(roll::router(Arc::clone(&shared)));
     match Runner::new(&mark(&configuration.local.state_dir)) {
         Ok(runner) => {

@@ -106,6 +106,8 @@ pub(super) struct SiteLoop {
     /// The tickets whose stop has reset this host, as of the last status.
     blocked: Vec<TicketName>,
     findings: FenceFindings,
+    /// How this site differs from the holders of other tickets.
+    differences: watch::Receiver<Vec<OwnProblem>>,
     /// The fences whose receipt has not been counted. The fence daemon repeats a receipt on every request.
     fencing: BTreeSet<TicketName>,
     predecessors: Predecessors,
@@ -148,6 +150,7 @@ impl SiteLoop {
         let (client, fenced) = watch::channel(None);
         Self {
             lookout: Lookout::new(&port),
+            differences: super::comparison::start(&port),
             nodes,
             trials,
             pump: SitePump::new(),
@@ -297,6 +300,7 @@ impl SiteLoop {
                 self.planned.take_due(Instant::now()).into_iter().for_each(|stop| self.pass_on(stop));
             }
             () = self.findings.changed() => self.findings_changed(),
+            Ok(()) = self.differences.changed() => self.findings_changed(),
             () = self.unmanaged.due() => self.findings_changed(),
             () = self.nodes.deputies.plans_changed() => {
                 // Without a link the plans are compared at the next one.
@@ -524,6 +528,7 @@ impl SiteLoop {
         causes.retain(
             |cause| !matches!(cause, SiteFault::FailoverDue(ticket, _) | SiteFault::RestartDue(ticket, _) if self.unmanaged.contains(ticket)),
         );
+        causes.extend(super::comparison::unready(&self.differences.borrow()).map(SiteFault::NotReady));
         self.pump.found(causes.into_iter().chain(own));
     }
 
@@ -533,6 +538,7 @@ impl SiteLoop {
         findings.iter_mut().for_each(|finding| self.unmanaged.reword(finding, &site));
         findings.extend(self.errors.problems(&site));
         findings.extend_from_slice(&self.obstacles);
+        findings.extend_from_slice(&self.differences.borrow());
         findings
     }
 

@@ -8,22 +8,61 @@ use sitegate_host::errln;
 use super::sites::Sites;
 use super::{ChangeArgs, finish, releases};
 use crate::api::client::client_of;
+use sitegate_setup::gate::parse_url;
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::SiteEdit;
+use sitegate_setup::ticket::http_check::HttpCheck;
+use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
 /// `sitegate ticket set`.
 #[derive(Debug, Args)]
 pub(crate) struct SetTicketArgs {
     /// The longest failover, from which the timers follow; a follower shares them with its leader
-    #[arg(long, value_name = "TIME", requires = "ssh")]
-    failover_within: Period,
+    #[arg(long, value_name = "TIME", requires = "ssh", required_unless_present = "http_check")]
+    failover_within: Option<Period>,
+    /// Count the service as down when this URL fails at the holder; it has to answer there now
+    #[arg(long, value_name = "URL", requires = "ssh", value_parser = parse_url, conflicts_with = "failover_within")]
+    http_check: Option<String>,
     #[command(flatten)]
     change: ChangeArgs,
 }
 
+pub(crate) async fn run(
+    SetTicketArgs { failover_within, http_check, change }: &SetTicketArgs,
+) -> Result<(), Failure> {
+    match failover_within {
+        Some(time) => retime(*time, change).await,
+        None => set_check(http_check.clone().unwrap_or_default(), change).await,
+    }
+}
+
+async fn set_check(url: String, change: &ChangeArgs) -> Result<(), Failure> {
+    let ((wait, old), ticket) = (change.begin(false).await?, change.ticket.clone());
+    if !old.formation.tickets.contains_key(&ticket) {
+        return Err(Failure::new(Exit::Usage, format!("there is no ticket {ticket}"))
+            .hint("`sitegate status` lists the tickets"));
+    }
+    let status = client_of(wait.place.resolve()?).status(&StatusQuery::first(1)).await?;
+    releases::require(&status.members, (0, 5), "`ticket set --http-check`")?;
+    let mut sites = Sites::find(&old.formation, &wait.place, change.dry_run)?;
+    let summary = format!("{ticket} is checked at {url}");
+    let edit = SiteEdit { http_check: Some(HttpCheck { ticket, url }), ..SiteEdit::default() };
+    let is_changed = sites.check(&edit).await?;
+    if change.dry_run || !is_changed {
+        return finish(&wait, &unchanged(&summary, change), is_changed, &[]);
+    }
+    sites.edit(&edit).await?;
+    sites.write_bundles(old.file.text());
+    finish(&wait, &summary, true, &[])
+}
+
+fn unchanged(summary: &str, change: &ChangeArgs) -> String {
+    format!("{}{summary}; nothing was changed", if change.dry_run { "dry run: " } else { "" })
+}
+
 /// A plan has to fit the timers at every moment, so shorter plans come before them, and longer ones after.
-pub(crate) async fn run(SetTicketArgs { failover_within, change }: &SetTicketArgs) -> Result<(), Failure> {
+async fn retime(failover_within: Period, change: &ChangeArgs) -> Result<(), Failure> {
     let (wait, old) = change.begin(false).await?;
     let status = client_of(wait.place.resolve()?).status(&StatusQuery::first(1)).await?;
     releases::require(&status.members, (0, 4), "`ticket set`")?;
@@ -34,7 +73,7 @@ pub(crate) async fn run(SetTicketArgs { failover_within, change }: &SetTicketArg
         fenced: sites.any_fenced()?,
         may_run_alone: false,
     };
-    let new = base.retime(&change.ticket, *failover_within)?;
+    let new = base.retime(&change.ticket, failover_within)?;
     let is_tight = new.limits.is_tight;
     let edit = SiteEdit { limits: Some(new.limits), ..SiteEdit::default() };
     let has_new_timers = new.formation != old.file.text();
@@ -43,9 +82,7 @@ pub(crate) async fn run(SetTicketArgs { failover_within, change }: &SetTicketArg
         errln!("warning: so short a failover leaves fencing no time to spare: a slow stop resets the host");
     }
     if change.dry_run || !is_changed {
-        let text =
-            format!("{}{}; nothing was changed", if change.dry_run { "dry run: " } else { "" }, new.summary);
-        return finish(&wait, &text, is_changed, &[]);
+        return finish(&wait, &unchanged(&new.summary, change), is_changed, &[]);
     }
     if is_tight {
         sites.edit(&edit).await?;

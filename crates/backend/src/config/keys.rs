@@ -135,6 +135,18 @@ pub const RESOURCE: Table<()> = Table {
             []
         ),
         key!(
+            "same-files",
+            "none",
+            "Files and directories that [must be equal](standby.md#compare-your-own-files) at all sites.",
+            []
+        ),
+        key!(
+            "accept",
+            "none",
+            "The names of [findings](standby.md#accept-a-finding) that are intended, and so raise no problem.",
+            []
+        ),
+        key!(
             "withheld",
             "`false`",
             "Ignore this table: the site cannot get the ticket, and **does not fence** its service. Set only during an \

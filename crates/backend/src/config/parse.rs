@@ -95,6 +95,10 @@ struct RawResource {
     last_level_may_fail: Option<Spanned<bool>>,
     #[serde(default)]
     withheld: bool,
+    #[serde(default)]
+    same_files: Vec<Spanned<String>>,
+    #[serde(default)]
+    accept: Box<[String]>,
 }
 
 /// The hooks of one of the things that a resource starts.
@@ -360,7 +364,26 @@ impl Check<'_> {
         // Boxed, since thousands of resources may have none.
         let [start, stop, status] =
             [starts, stops, statuses].map(|hooks| Hook::sequence(hooks).map(Box::new));
-        Resource { start, announcements, stop, status, failover_after, join, plan }
+        let same_files = raw.same_files.iter().map(|path| self.same_file(path)).collect();
+        Resource {
+            start,
+            announcements,
+            stop,
+            status,
+            failover_after,
+            join,
+            plan,
+            same_files,
+            accepted: raw.accept,
+        }
+    }
+
+    fn same_file(&mut self, written: &Spanned<String>) -> PathBuf {
+        if !written.get_ref().starts_with('/') || written.get_ref().contains(['\0', '*']) {
+            let hint = "name a file or a whole directory, as in same-files = [\"/etc/nginx\"]";
+            self.problem(written.span(), "`same-files` takes absolute paths without patterns", hint);
+        }
+        Path::new(written.get_ref()).components().collect()
     }
 
     /// The resource's own hooks, then those of each `then`.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use sitegate_fence_client::wire::Name;
@@ -34,6 +35,10 @@ pub struct Resource {
     pub join: Option<Join>,
     /// The plan that makes certain that the resource no longer runs.
     pub plan: Plan,
+    /// The files and directories that must be equal at all sites.
+    pub same_files: Box<[PathBuf]>,
+    /// The names of the findings that the user has accepted.
+    pub accepted: Box<[String]>,
 }
 
 /// The users who may join a resource, so that a process of theirs is fenced with it.
@@ -59,7 +64,17 @@ impl Resource {
     /// Whether the resource has the same hooks and plan as `other`.
     #[must_use]
     pub fn has_steps_of(&self, other: &Self) -> bool {
-        let Self { start, announcements, stop, status, plan, failover_after: _, join: _ } = other;
+        let Self {
+            start,
+            announcements,
+            stop,
+            status,
+            plan,
+            failover_after: _,
+            join: _,
+            same_files: _,
+            accepted: _,
+        } = other;
         (&self.start, &self.announcements, &self.stop, &self.status, &self.plan)
             == (start, announcements, stop, status, plan)
     }
@@ -70,6 +85,8 @@ impl Resource {
         mem::swap(self, other);
         mem::swap(&mut self.failover_after, &mut other.failover_after);
         mem::swap(&mut self.join, &mut other.join);
+        mem::swap(&mut self.same_files, &mut other.same_files);
+        mem::swap(&mut self.accepted, &mut other.accepted);
     }
 
     /// A driver that may have started something that `new` does not know: a step that is gone or starts
@@ -109,7 +126,7 @@ impl Resource {
     }
 
     /// The drivers that start something.
-    fn steps(&self) -> impl Iterator<Item = &Driver> {
+    pub fn steps(&self) -> impl Iterator<Item = &Driver> {
         let steps = self.start.iter().flat_map(|start| start.parts());
         steps.filter(|step| !step.is_announcement()).map(|step| &step.driver)
     }

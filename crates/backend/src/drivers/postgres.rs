@@ -14,8 +14,8 @@ use tokio::sync::oneshot;
 use crate::drivers::command::checked;
 use crate::program::AdoptError;
 use crate::{
-    Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
-    Presence, Reported, Settings, found,
+    Attempt, Backend, BackendError, BoxFuture, Descriptor, Facts, Health, HookSyntax, Keys, Machine, Outcome,
+    Presence, Reported, Settings, found, printed_facts,
 };
 
 /// The program with the hooks and the agent. It is installed beside the daemons.
@@ -74,6 +74,7 @@ impl Settings for Postgres {
         public_keys: "postgres data-dir password-file mode max-lag standby-timeout discard-diverged max-rate owner \
             bin-dir config-file",
         catches_up: true,
+        has_facts: true,
         ..Descriptor::new(
             "postgres",
             &[
@@ -295,6 +296,10 @@ impl Backend for PostgresBackend {
             attempt.within = attempt.within.saturating_sub(began.elapsed());
             hook.succeed(verb, attempt).await.map(drop)
         })
+    }
+
+    fn facts(&self, hook: &Postgres, attempt: Attempt) -> Outcome<Facts> {
+        printed_facts(hook.succeed("facts", attempt))
     }
 
     fn catch_up(&self, hook: &Postgres, attempt: Attempt) -> Outcome<()> {

@@ -20,6 +20,7 @@ impl Settings for Process {
         hook_keys: &["user"],
         public_keys: "user",
         reach: Reach::Contained,
+        has_facts: true,
         ..Descriptor::new("process", &[])
     };
 

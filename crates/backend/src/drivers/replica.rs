@@ -13,8 +13,8 @@ use sitegate_host::diagnostic::{Period, Spanned};
 use super::postgres::{beside_daemon, data_dir};
 use crate::program::Exited;
 use crate::{
-    Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
-    Presence, Reported, Settings, found,
+    Attempt, Backend, BackendError, BoxFuture, Descriptor, Facts, Health, HookSyntax, Keys, Machine, Outcome,
+    Presence, Reported, Settings, found, printed_facts,
 };
 
 /// The program with the hooks and the agent. It is installed beside the daemons.
@@ -57,6 +57,7 @@ impl Settings for Replica {
         hook: Some(HookSyntax { key: "replica", example: "\"/var/lib/mysql\"" }),
         public_keys: "replica directory recipe max-lag standby-timeout",
         catches_up: true,
+        has_facts: true,
         ..Descriptor::new("replica", &["directory", "recipe", "max-lag", "standby-timeout", "settings"])
     };
 
@@ -167,6 +168,10 @@ impl Backend for ReplicaBackend {
     fn start(&self, hook: &Replica, attempt: Attempt) -> Outcome<()> {
         let done = hook.succeed("start", attempt);
         Box::pin(async { done.await.map(drop) })
+    }
+
+    fn facts(&self, hook: &Replica, attempt: Attempt) -> Outcome<Facts> {
+        printed_facts(hook.succeed("facts", attempt))
     }
 
     fn catch_up(&self, hook: &Replica, attempt: Attempt) -> Outcome<()> {

@@ -24,6 +24,7 @@ impl Settings for Systemd {
         hook: Some(HookSyntax { key: "unit", example: "\"….service\"" }),
         public_keys: "unit kill-is-enough",
         is_tested_regularly: true,
+        has_facts: true,
         ..Descriptor::new("systemd", &["unit", "kill-is-enough"])
     };
 

@@ -55,6 +55,8 @@ pub enum Role {
 impl Role {
     /// The regular tests of a plan. They share one control group, and their output is not logged.
     pub const REGULAR_TEST: Self = Self::Trial { run: 0, part: 1 };
+    /// The programs that print facts. They run one at a time.
+    pub const FACTS: Self = Self::Trial { run: 0, part: 2 };
 
     /// [`Role::Part`].
     pub fn part(run: u64, part: u32) -> Self {
@@ -95,7 +97,7 @@ impl Role {
 
     /// Whether the program runs at intervals beside a started resource, where no fence waits for it.
     pub fn is_routine(self) -> bool {
-        matches!(self, Self::Monitor | Self::Announce | Self::REGULAR_TEST)
+        matches!(self, Self::Monitor | Self::Announce | Self::REGULAR_TEST | Self::FACTS)
     }
 
     /// Whether the role belongs to a plan that is being carried out.

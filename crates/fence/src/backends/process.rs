@@ -16,13 +16,16 @@ use rustix::process::Signal;
 use sitegate_backend::config::Resource;
 use sitegate_backend::drivers::process::Process as Settings;
 use sitegate_backend::program::OWN_PROGRAM;
-use sitegate_backend::{Attempt, Backend, BackendError, BoxFuture, Health, Machine, Outcome, Presence};
+use sitegate_backend::{
+    Attempt, Backend, BackendError, BoxFuture, Facts, Health, Machine, Outcome, Presence,
+};
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::process::{self, Process, Stat};
 use tokio::time::{sleep, timeout};
 
 use super::engine::Containers;
+use crate::facts::Question;
 use crate::helper;
 
 /// The hidden subcommand.
@@ -35,6 +38,8 @@ const EXITED: &str = "fenced-exit-";
 const WATCH: &str = "watch";
 /// A command that ends sooner has failed to start.
 const SETTLES_WITHIN: Duration = Duration::from_secs(1);
+/// How many of a command's processes are searched for listening sockets.
+const PIDS_MAX: usize = 1000;
 const POLL: Duration = Duration::from_millis(20);
 
 /// Remembers each resource's watcher, because a search reads all of /proc.
@@ -66,6 +71,14 @@ impl Backend for ProcessBackend {
         let command = [OWN_PROGRAM, SUBCOMMAND, &hook.command].map(str::to_owned).to_vec();
         let run = Attempt { user: hook.user.clone(), ..attempt }.succeed(command, "process".to_owned());
         Box::pin(async { run.await.map(drop) })
+    }
+
+    fn facts(&self, hook: &Settings, attempt: Attempt) -> Outcome<Facts> {
+        let command = hook.command.clone();
+        Box::pin(async move {
+            let pids = processes(&attempt).await?.iter().map(|it| it.process.pid).take(PIDS_MAX).collect();
+            Question::Command { command, pids }.ask(attempt).await
+        })
     }
 
     /// The keeper adopts every process that the command has started, and ends with the last of them.

@@ -13,9 +13,11 @@ use std::process::ExitCode;
 
 mod call;
 mod check;
+mod crashes;
 mod defects;
 pub mod drop_in;
 mod error;
+mod facts;
 mod groups;
 mod health;
 mod inspect;
@@ -36,15 +38,17 @@ mod version;
 use call::Call;
 pub use call::SUBCOMMAND;
 pub(super) use check::{members as members_of, risks};
+pub(crate) use facts::of as facts_of;
 use sitegate_backend::drivers::systemd::Systemd;
 use sitegate_backend::program::Exited;
 use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, CHANGING, CheckContext, ENDED, FRAGILE, Health, Machine,
-    NOT_RUNNING, Outcome, Presence, Review, UNPROVEN, Usage, Verb, report_by, tested,
+    Attempt, Backend, BackendError, BoxFuture, CHANGING, CheckContext, ENDED, FRAGILE, Facts, Health,
+    Machine, NOT_RUNNING, Outcome, Presence, Review, UNPROVEN, Usage, Verb, report_by, tested,
 };
 use sitegate_fence_client::status::Found;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, correct_directory};
 
+use crate::facts::Question;
 use crate::helper::exit_with;
 
 pub(super) struct SystemdBackend;
@@ -55,6 +59,10 @@ impl Backend for SystemdBackend {
     fn start(&self, hook: &Systemd, attempt: Attempt) -> Outcome<()> {
         let done = succeed(Verb::Start, hook, attempt);
         Box::pin(async { done.await.map(drop) })
+    }
+
+    fn facts(&self, hook: &Systemd, attempt: Attempt) -> Outcome<Facts> {
+        Question::Unit { resource: attempt.resource.clone(), unit: hook.unit.to_string() }.ask(attempt)
     }
 
     fn stop(&self, hook: &Systemd, attempt: Attempt) -> Outcome<()> {

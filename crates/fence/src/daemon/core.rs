@@ -47,6 +47,7 @@ use super::socket::requester::Requester;
 use super::socket::status::StatusSource;
 use super::supervision::announcer::Announcer;
 use super::supervision::catch_up::CatchUps;
+use super::supervision::facts;
 use super::supervision::failed_starts::FailedStarts;
 use super::supervision::failed_tests::FailedTests;
 use super::supervision::monitor::{Monitor, span};
@@ -80,6 +81,7 @@ pub(super) struct Core {
     pub(super) site_checks: SiteChecks,
     pub(super) plan_tries: PlanTries,
     pub(super) catch_ups: CatchUps,
+    pub(super) facts: facts::Collector,
     pub(super) monitor: Monitor,
     pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
@@ -160,6 +162,7 @@ impl Core {
                 self.reply(requester, &reply);
             }
             Completion::CaughtUp(requester, failed) => self.reply(requester, &Reply::Stopped { failed }),
+            Completion::Facts(requester, line) => self.send(requester.client, line),
             Completion::Tried(requester, tried) => {
                 self.plan_tries.end(&tried, &mut self.findings);
                 self.reply(requester, &Reply::Stopped { failed: tried.failure });
@@ -691,6 +694,13 @@ impl Core {
                     }
                     _ => Some(Reply::refused(Refusal::NotArmed)),
                 }
+            }
+            site::Request::ListFacts if rights == Rights::Everything => {
+                self.send(client, facts::list(&self.plans.config));
+                None
+            }
+            site::Request::Facts { resource, ports } if rights == Rights::Everything => {
+                self.facts.begin(requester, (resource, ports), &self.plans.config, launcher, &self.runs.done)
             }
             site::Request::TryPlan { resource, token, why } if rights == Rights::Everything => {
                 match self.pump.view(&resource).map(|view| view.state) {

@@ -83,6 +83,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         status_checks: StatusChecks::new(),
         site_checks: super::supervision::site_checks::SiteChecks::new(&dir.join("fenced.toml")),
         plan_tries: super::supervision::plan_try::PlanTries::default(),
+        facts: crate::daemon::supervision::facts::Collector::default(),
         catch_ups: super::supervision::catch_up::CatchUps::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),

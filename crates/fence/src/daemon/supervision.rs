@@ -2,6 +2,7 @@
 
 pub(super) mod announcer;
 pub(super) mod catch_up;
+pub(super) mod facts;
 pub(super) mod failed_starts;
 pub(super) mod failed_tests;
 pub(super) mod monitor;

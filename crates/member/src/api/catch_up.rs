@@ -76,7 +76,7 @@ pub(super) async fn before_move(
                 show(lines, Some(request), line)
             };
             refusal = here(api, &asked, show_own).await;
-        } else if let Some(peer) = api.peer(holder)
+        } else if let Some(peer) = api.clients().of(holder)
             && let Ok(mut theirs) = peer.catch_up(&asked).await
         {
             while let Ok(Some(line)) = theirs.next().await {

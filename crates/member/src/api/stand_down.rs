@@ -55,7 +55,7 @@ pub(super) async fn before_attestation(
     site: MemberId,
 ) -> Result<Result<Vec<Progress>, Progress>, ApiError> {
     let is_stuck = api.outlook(&api.look().await?).is_ok_and(|it| it.prospects.cannot_commit(site));
-    let Some(peer) = api.peer(site).filter(|_| is_stuck && site != api.shared.names.me()) else {
+    let Some(peer) = api.clients().of(site).filter(|_| is_stuck && site != api.shared.names.me()) else {
         return Ok(Ok(Vec::new()));
     };
     let name = api.shared.names.name(site);

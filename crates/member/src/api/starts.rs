@@ -51,7 +51,7 @@ async fn at_site(
     }
     // A request is forwarded only once, so that members with different configurations cannot pass it in a
     // circle.
-    let peer = api.peer(site).filter(|_| !who.is_member()).ok_or_else(unknown)?;
+    let peer = api.clients().of(site).filter(|_| !who.is_member()).ok_or_else(unknown)?;
     let answer = if with_followers { peer.group_starts(query) } else { peer.starts(query) };
     answer.await.map(Json).map_err(|error| {
         let text = format!("cannot ask {} whether its services have started: {error}", query.site);

@@ -15,6 +15,7 @@ use super::error::ApiError;
 use super::limits::Limits;
 use crate::event_loop::{Handle, now};
 use crate::journal::Journal;
+use crate::peer_clients::PeerClients;
 use crate::peers::Peers;
 use crate::problems::Monitor;
 use crate::state::shared::Shared;
@@ -97,6 +98,10 @@ impl Api {
     /// The version of the configuration that this member runs with.
     pub(super) fn config_version(&self) -> u64 {
         self.shared.following.version()
+    }
+
+    pub(super) fn clients(&self) -> PeerClients {
+        PeerClients { shared: Arc::clone(&self.shared), resolver: self.peers.resolver().clone() }
     }
 
     pub(super) fn next_command(&self) -> CommandId {

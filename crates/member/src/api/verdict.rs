@@ -43,7 +43,7 @@ pub(super) async fn verdict_of(
     if site == api.shared.names.me() {
         return verdict(api, asked).await.map_err(|_| NoVerdict::ShuttingDown);
     }
-    let peer = api.peer(site).ok_or(NoVerdict::NoAddress)?;
+    let peer = api.clients().of(site).ok_or(NoVerdict::NoAddress)?;
     peer.check_command(asked).await.map_err(|error| match error {
         // An older member answers every POST of another member with 403.
         sitegate_api::Error::Refused { status, .. } if status == 403 => NoVerdict::OlderRelease,

@@ -38,7 +38,7 @@ use crate::peers::{Inbox, Peers};
 use crate::problems::{DiskProbe, Monitor};
 use crate::reload::follow;
 use crate::reload::member_list::{self, AdmitError};
-use crate::site::{SitePort, SiteWires};
+use crate::site::{PeerClients, SitePort, SiteWires};
 use crate::state::shared::{HostFiles, Shared};
 use crate::store::older::{heed_mark, mark_copy};
 use crate::store::{CommitProof, Loaded, OpenError, open_once_free};
@@ -250,12 +250,18 @@ fn assemble(
     let mut site_reload = None;
     let more = to_attach.map(|(attach, work, events, reload)| {
         site_reload = Some(reload.clone());
-        let handle = handle.clone();
-        let directory = setup.arguments.directory.clone();
-        let incarnation = driver.life().incarnation;
-        let shared = Arc::clone(&shared);
-        let journal = journal.clone();
-        attach(SitePort { work, events, shared, journal, incarnation, identity, handle, reload, directory })
+        attach(SitePort {
+            work,
+            events,
+            identity,
+            reload,
+            shared: Arc::clone(&shared),
+            journal: journal.clone(),
+            incarnation: driver.life().incarnation,
+            handle: handle.clone(),
+            directory: setup.arguments.directory.clone(),
+            clients: PeerClients { shared: Arc::clone(&shared), resolver: peers.resolver().clone() },
+        })
     });
     let (reloads, queue) = mpsc::channel(RELOADS_WAITING_MAX);
     let api = Arc::new(Api {

@@ -301,7 +301,7 @@ pub(super) fn fence_daemon_down(me: &Seen<'_>, here: &TicketSample) -> Symptom {
 /// The findings of the site `me`, a few of each kind.
 pub(super) fn of_findings(findings: &[OwnProblem], me: MemberId) -> Vec<Symptom> {
     let mut kinds: BTreeMap<&str, Folded> = BTreeMap::new();
-    for OwnProblem { id, ticket, text, handover_after_ms } in findings {
+    for OwnProblem { id, ticket, text, detail, handover_after_ms } in findings {
         kinds.entry(id.as_str()).or_default().add(|| {
             let symptom = Symptom {
                 ticket: ticket.clone(),
@@ -309,7 +309,7 @@ pub(super) fn of_findings(findings: &[OwnProblem], me: MemberId) -> Vec<Symptom>
                 ..Symptom::new(id.clone(), text.clone()).of_member(me)
             };
             // A site can have several findings of one kind without a ticket, such as one for each node.
-            let symptom = if ticket.is_none() { symptom.with_detail(text) } else { symptom };
+            let symptom = symptom.with_detail(if ticket.is_none() { text } else { detail });
             symptom.after(if *id == ProblemId::CannotAcquire { DAEMON_GRACE } else { Duration::ZERO })
         });
     }

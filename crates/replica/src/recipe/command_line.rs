@@ -86,6 +86,7 @@ enum Hook {
     Monitor,
     Fence,
     Test,
+    Facts,
 }
 
 /// Runs the program. `version` is for `--version`.
@@ -145,6 +146,7 @@ impl Hook {
             Self::Stop => hooks::stop(&Instance::published(&directory)?, within.get()).await?,
             Self::Status => return hooks::status(&server).await,
             Self::Monitor => return hooks::monitor(&server, within.get()).await,
+            Self::Facts => return hooks::facts(&server).await.map(Answer::Facts),
             Self::Fence => hooks::fence(&server, within.get()).await?,
             Self::Test => hooks::test(&server).await?,
         }))

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use sitegate_api::postgres::{IN_SYNC, InSync, Names};
+use sitegate_backend::{Fact, Facts};
 use sitegate_host::clock::length;
 use tokio::time::{Instant, sleep};
 
@@ -166,6 +167,24 @@ pub(super) async fn test(server: &Server) -> Result<String> {
     server.check(false).await?;
     let effect = if matches!(status(server).await?, Answer::Yes(_)) { "would end the" } else { "finds no" };
     Ok(format!("the recipe {} {effect} primary in {}", server.recipe.name(), server.directory.display()))
+}
+
+/// The recipe's facts. A server that is down or has no copy yet has its own problem.
+pub(super) async fn facts(server: &Server) -> Result<Facts> {
+    let recipe = &server.recipe;
+    if !recipe.has("facts", QUICK).await? || server.data_set()?.is_none() {
+        return Ok(Facts::new());
+    }
+    let printed = match recipe.run("facts", &[], QUICK).await {
+        Err(_) if matches!(recipe.role(QUICK).await, Ok(Role::Stopped | Role::Held)) => {
+            return Ok(Facts::new());
+        }
+        printed => printed?,
+    };
+    let pairs = printed.lines().filter_map(|line| line.split_once('='));
+    let values = pairs.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).collect();
+    let cure = "configure both servers alike".to_owned();
+    Ok([(format!("settings of {}", server.directory.display()), Fact::Values { values, cure })].into())
 }
 
 /// Whether this site could be promoted. Refusing here costs the clients no pause.

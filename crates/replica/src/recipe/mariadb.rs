@@ -13,12 +13,24 @@ pub const OPTION_DIRECTORIES: [&str; 2] = ["/etc/mysql/mariadb.conf.d", "/etc/my
 /// The name sorts last, because the last value of an option counts.
 const OPTION_FILE: &str = "zz-sitegate-replica.cnf";
 
+/// The settings that clients or backups depend on, and whose values suit any host.
+pub const SHARED_SETTINGS: &str = "autocommit auto_increment_increment binlog_expire_logs_seconds binlog_format character_set_collations \
+    character_set_server collation_server default_storage_engine div_precision_increment explicit_defaults_for_timestamp \
+    ft_min_word_len group_concat_max_len innodb_default_row_format innodb_ft_min_token_size innodb_lock_wait_timeout \
+    innodb_snapshot_isolation innodb_strict_mode interactive_timeout lc_time_names local_infile log_bin_trust_function_creators \
+    lower_case_table_names max_allowed_packet max_connections max_statement_time max_user_connections old_mode \
+    require_secure_transport skip_name_resolve sql_mode wait_timeout";
+/// Further variables that must be equal.
+const COMPARED: &str = "port secure_file_priv socket tx_isolation";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum Helper {
     /// Print the statements that give an account the password on standard input
     Account { user: String, host: String },
     /// Write the options of every start, and the further ones of a rejoin, to an option file
     Options { usual: String, rejoin: String },
+    /// Print the queries for the verb `facts`, given the configured `event_scheduler`
+    Facts { events: String },
 }
 
 impl Helper {
@@ -29,6 +41,7 @@ impl Helper {
                     io::read_to_string(io::stdin()).map_err(Error::file("read", "/dev/stdin".as_ref()))?;
                 outln!("{}", account(user, host, password.trim()));
             }
+            Self::Facts { events } => outln!("{}", facts(events)),
             Self::Options { usual, rejoin } => {
                 for directory in OPTION_DIRECTORIES.iter().map(Path::new).filter(|it| it.is_dir()) {
                     durable::write(&directory.join(OPTION_FILE), option_groups(usual, rejoin).as_bytes())?;
@@ -37,6 +50,25 @@ impl Helper {
         }
         Ok(())
     }
+}
+
+/// A standby runs no events, so the configured value counts for those. It is empty, or begins with `=`.
+fn facts(events: &str) -> String {
+    let events =
+        if ["=", "=1", "=on", "=true"].contains(&events.to_lowercase().as_str()) { "ON" } else { "OFF" };
+    let names = format!("{SHARED_SETTINGS} {COMPARED}").replace(' ', "', '");
+    format!(
+        "SELECT concat(lower(variable_name), '=', ifnull(variable_value, '')) FROM information_schema.global_variables
+            WHERE variable_name IN ('{names}');
+        SELECT 'event_scheduler={events}';
+        SELECT concat('version=', substring_index(version(), '-', 1));
+        SELECT concat('time_zone=', if(@@global.time_zone != 'SYSTEM', @@global.time_zone,
+            concat('SYSTEM ', timediff(from_unixtime(946684800), '2000-01-01 00:00:00'))));
+        SELECT concat('plugin ', plugin_name, '=active') FROM information_schema.plugins
+            WHERE plugin_library IS NOT NULL AND plugin_status = 'ACTIVE';
+        SELECT concat('account ', user, '@', host, '=', if(json_value(priv, '$.account_locked') IN ('true', '1'), 'locked', 'open'))
+            FROM mysql.global_priv WHERE user NOT IN ('sitegate', 'sitegate_agent') AND host != '' ORDER BY user, host LIMIT 1000"
+    )
 }
 
 /// Both sites derive the password from a random secret, in the same way in every release, so it cannot adapt to a

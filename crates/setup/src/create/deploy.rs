@@ -53,7 +53,7 @@ pub(super) fn run(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Resu
             match purpose {
                 Purpose::Withheld => return prepare(args, draft, formation, &tried, &rehearsal),
                 Purpose::Unprepared => {
-                    preparation(args, &tried, &rehearsal)?.run_unversioned(args.dry_run)?
+                    preparation(args, &tried, &rehearsal)?.run_unversioned(args.dry_run)?;
                 }
                 _ => {}
             }

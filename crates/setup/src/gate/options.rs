@@ -176,7 +176,8 @@ impl FromArgMatches for PerTicket {
     }
 }
 
-fn parse_url(text: &str) -> Result<String, Rejected> {
+/// The value of `--http-check`.
+pub fn parse_url(text: &str) -> Result<String, Rejected> {
     let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
     if rest.is_none_or(|rest| rest.is_empty() || rest.contains(|c: char| c.is_whitespace() || is_control(c)))
     {

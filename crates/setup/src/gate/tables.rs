@@ -51,16 +51,19 @@ pub(crate) fn dependencies(TicketOptions { with, is_critical, after, .. }: &Tick
     text
 }
 
-/// The keys of `[ticket.TICKET]` in a site's member.toml; may be empty.
-pub(crate) fn checks(kind: &Kind, gate: &Gate<'_>) -> String {
-    let http = gate.options.http_check.as_deref().map(|url| {
-        format!(
-            "# The check fails on a status of 400 or more, or without an answer. Raise `failures` for a service that starts slowly.\n\
+/// The key `check` that `--http-check` writes.
+pub(crate) fn http_check(url: &str) -> String {
+    format!(
+        "# The check fails on a status of 400 or more, or without an answer. Raise `failures` for a service that starts slowly.\n\
              check = {{ command = [\"{CURL}\", \"-qfsSg\", \"--noproxy\", \"*\", \"-o\", \"/dev/null\", {}], \
              user = \"nobody\", every = \"10s\", within = \"5s\", failures = 3 }}\n",
-            quoted(url)
-        )
-    });
+        quoted(url)
+    )
+}
+
+/// The keys of `[ticket.TICKET]` in a site's member.toml; may be empty.
+pub(crate) fn checks(kind: &Kind, gate: &Gate<'_>) -> String {
+    let http = gate.options.http_check.as_deref().map(http_check);
     let delay = "# Before a planned stop, load balancers get this long to notice it.\nstop-delay = \"2s\"\n";
     (kind.checks)(gate) + &http.unwrap_or_default() + if gate.options.has_stop_delay { delay } else { "" }
 }

@@ -149,7 +149,7 @@ mod tests {
                 gated: Some(gated).filter(|_| ["held", "by-hand"].contains(&word)),
                 data: Some(Data { product, contents, identity, follows, ..Data::default() })
                     .filter(|_| !word.ends_with("unit")),
-                mariadb: None,
+                ..Service::default()
             };
             site.facts.services.insert(index.to_string(), service);
         }

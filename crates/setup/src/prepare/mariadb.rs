@@ -7,7 +7,7 @@ use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::replica::Options;
 use sitegate_host::few::few;
 use sitegate_host::modes::PRIVATE_FILE;
-use sitegate_replica::recipe::mariadb::OPTION_DIRECTORIES;
+use sitegate_replica::recipe::mariadb::{OPTION_DIRECTORIES, SHARED_SETTINGS};
 use sitegate_replica::recipe::{Server, levels};
 
 use super::change::Change;
@@ -67,6 +67,8 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
         let values = running.as_ref().map_or(&configured, |it| &it.variables);
         plan.service().is_running = running.is_some();
         plan.service().mariadb = Some(facts(directory, values, &configured));
+        plan.service().template.settings =
+            configured.clone().into_iter().filter(|(name, value)| is_shared(name, value)).collect();
         let data = Data { version: Some(version), ..data(directory, running.as_ref(), &unit)? };
         plan.found(&data, Server::new(directory, options).original_flag(), PRIVATE_FILE);
         configure(plan, directory, &configured, running.as_ref())?;
@@ -183,9 +185,11 @@ fn configure(
     }
     let is_source =
         |site: &String| plan.request.sources.get(&plan.ticket).map_or(site != here, |it| it.site == *site);
-    let lacking =
-        [unmet(configured, servers.iter().any(|(site, it)| is_source(site) && it.allows_triggers)), for_tls]
-            .concat();
+    let mut inherited = plan.template().map(|(_, it)| it.settings.clone()).unwrap_or_default();
+    let wanted = Values::from_iter(configured.clone().into_iter().chain(inherited.clone()));
+    inherited.retain(|name, value| configured.get(name) != Some(value));
+    let allows_triggers = servers.iter().any(|(site, it)| is_source(site) && it.allows_triggers);
+    let lacking = [inherited.iter().map(line).collect(), unmet(&wanted, allows_triggers), for_tls].concat();
     note_costs(plan, &lacking, running);
     let later = server::configured_after(&usual)?;
     let is_overridden = last.exists()
@@ -231,6 +235,20 @@ fn restart(plan: &mut Plan<'_>, unit: String, was_running: bool) -> io::Result<(
         systemctl(&["restart", "--job-mode=ignore-dependencies", "--", &unit]).map(drop)
     });
     Ok(())
+}
+
+/// Whether an option is part of the template. A named time zone needs tables that a fresh server lacks.
+fn is_shared(name: &str, value: &str) -> bool {
+    let mut shared =
+        SHARED_SETTINGS.split(' ').chain(["event_scheduler", "expire_logs_days", "transaction_isolation"]);
+    name != TRUST_CREATORS && shared.any(|it| it == name)
+        || name == "default_time_zone" && value.starts_with(['+', '-'])
+}
+
+/// A line of an option file. Without a value, an option is a switch or an empty list.
+fn line((name, value): (&String, &String)) -> String {
+    let is_list = ["sql_mode", "old_mode", "character_set_collations"].contains(&name.as_str());
+    if value.is_empty() && !is_list { name.clone() } else { format!("{name} = \"{value}\"") }
 }
 
 fn is_on(values: &Values, name: &str) -> bool {

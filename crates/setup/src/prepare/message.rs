@@ -117,6 +117,17 @@ pub(super) struct Service {
     /// `None` unless sitegate replicates the service.
     pub(super) data: Option<Data>,
     pub(super) mariadb: Option<MariadbFacts>,
+    #[serde(default)]
+    pub(super) template: Template,
+}
+
+/// The configuration of a database that `--adopt` gives a fresh standby.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Template {
+    /// The settings that clients or backups depend on.
+    pub(super) settings: BTreeMap<String, String>,
+    /// The texts of the files with access rules, by the settings that name them.
+    pub(super) rules: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 use super::block::{self, Place};
 use super::choice;
 use super::host_file::HostFile;
-use super::message::{Contents, Data, FirstGrant, Product, Reply, Request, Service, Site};
+use super::message::{Contents, Data, FirstGrant, Product, Reply, Request, Service, Site, Template};
 use super::record::{Phase, Recorder};
 
 type Work = Box<dyn FnOnce(&mut Recorder<'_>) -> io::Result<()>>;
@@ -221,6 +221,19 @@ impl<'r> Plan<'r> {
             (None, Some(own)) => Ok(self.reply.present.entry(name.to_owned()).or_insert(own).clone()),
             (None, None) => Ok(self.reply.offered.entry(name.to_owned()).or_insert(make()?).clone()),
         }
+    }
+
+    /// The source and its configuration, if `--adopt` makes this site's empty database the standby.
+    pub(super) fn template(&self) -> Option<(&'r str, &'r Template)> {
+        let Request { site: here, sources, adopts, .. } = self.request;
+        let service =
+            |name: &String| self.sites().iter().find(|it| it.name == *name)?.facts.services.get(&self.ticket);
+        let is_fresh = service(here)?.data.as_ref()?.contents <= Contents::Empty;
+        let source = &sources
+            .get(&self.ticket)
+            .filter(|it| *adopts && is_fresh && !self.is_gated && it.site != *here)?
+            .site;
+        Some((source, &service(source)?.template))
     }
 
     pub(super) fn sites(&self) -> &'r [Site] {

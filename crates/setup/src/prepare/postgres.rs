@@ -21,6 +21,8 @@ use super::record::Phase;
 use super::units;
 use crate::systemctl::{UnitState, show, systemctl, unit_of};
 
+mod template;
+
 /// The files that are added beside postgresql.conf.
 pub(super) const SETTINGS_FILE: &str = "conf.d/sitegate.conf";
 pub(super) const CERTIFICATE_FILE: &str = "sitegate.pem";
@@ -53,6 +55,8 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
             plan.note_port(
                 &running.as_ref().map_or_else(|| server.setting("port"), |it| Ok(it.port.clone()))?,
             );
+            template::offer(plan, &server, running.as_ref())?;
+            template::take_rules(plan, &server)?;
             if !plan.is_gated {
                 configure(plan, &server, &running.clone().unwrap_or_default())?;
             }
@@ -127,11 +131,13 @@ fn configure(plan: &mut Plan<'_>, server: &Installation, running: &Running) -> i
     }
     note_costs(plan, server, running, settings.contains_key("listen_addresses"));
 
+    let inherited = template::lacking_settings(plan, server);
+    settings.retain(|name, _| !inherited.contains_key(name));
     let reads_directory = |line: &str| {
         line.split('#').next().unwrap_or_default().replace([' ', '\t', '='], "") == "include_dir'conf.d'"
     };
     // The end of the main file overrides every other file.
-    let has_own_file = settings.keys().all(|name| !running.files.contains_key(*name))
+    let has_own_file = settings.keys().chain(inherited.keys()).all(|name| !running.files.contains_key(*name))
         && file(server, main).text()?.lines().any(reads_directory);
     let target =
         file(server, if has_own_file { main.with_file_name(SETTINGS_FILE) } else { main.to_owned() });
@@ -139,7 +145,13 @@ fn configure(plan: &mut Plan<'_>, server: &Installation, running: &Running) -> i
         format!("{name} = '{}'", value.replace('\\', "\\\\").replace('\'', "''"))
     };
     let lines = Vec::from_iter(settings.into_iter().map(line));
-    plan.set(Phase::Configure, target, None, lines);
+    plan.set(Phase::Configure, target.clone(), None, lines);
+    if let Some((source, _)) = plan.template().filter(|_| !inherited.is_empty()) {
+        // The values may hold passwords.
+        let what = format!("set {} as at {source}, in", Vec::from_iter(inherited.keys().copied()).join(", "));
+        let lines = Vec::from_iter(inherited.into_iter().map(line));
+        plan.edit(Phase::Configure, &what, target, PUBLIC_FILE, move |old| block::replacing(old, &lines))?;
+    }
     Ok(())
 }
 

@@ -14,6 +14,7 @@ use super::steps::{carry_out, refuse, stop_and_gate, work_out};
 use super::undo::{Others, undo};
 use super::{take_over, unversioned};
 use crate::join::failed;
+use crate::workload;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -85,7 +86,12 @@ fn in_force(directory: &Path) -> BTreeSet<String> {
 }
 
 async fn survey(directory: &Path, request: &Request, record: &Record) -> Result<Reply, Failure> {
-    let mut reply = work_out(directory, request)?.0.listed();
+    let (plan, new) = work_out(directory, request)?;
+    let mut reply = plan.listed();
+    // Only the second survey is shown.
+    if !request.sources.is_empty() {
+        reply.notes.extend(workload::advice(&new));
+    }
     let services = &mut reply.facts.services;
     let recorded = gated(record);
     let status = async { Tickets::new(directory, services.keys().cloned().collect())?.status().await };

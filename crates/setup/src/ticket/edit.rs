@@ -9,6 +9,7 @@ use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 use toml_edit::{Array, Decor, DocumentMut, Item, Key, value};
 
 use super::hand_back::{HandBack, LastLease, forget_withheld};
+use super::http_check::HttpCheck;
 use super::limits::Limits;
 use crate::drafts::editable;
 use crate::fenced_file::{WITHHELD, withholding};
@@ -40,6 +41,9 @@ pub struct SiteEdit {
     /// The new limits. `ticket` is empty then, so that an earlier release removes nothing.
     #[serde(default)]
     pub limits: Option<Limits>,
+    /// The new check of a ticket that exists. `ticket` is empty then, too.
+    #[serde(default)]
+    pub http_check: Option<HttpCheck>,
 }
 
 /// The keys of a new ticket's tables.
@@ -70,6 +74,7 @@ impl SiteEdit {
     ) -> Result<(bool, Vec<crate::risk::Risk>), Failure> {
         let [member, mut fenced] =
             self.own_files(directory)?.map(|(file, text)| Source::new(file.file(), text));
+        self.http_check.iter().filter(|_| dry_run).try_for_each(|check| check.try_here(directory))?;
         let before = editable(&Source::read(fenced.file())?)?;
         let present = table(&before, "resource", &self.ticket);
         if self.withholds && present.is_none() && !dry_run {
@@ -157,7 +162,11 @@ impl SiteEdit {
         )) && !names(present, url)
         {
             let text = format!("in {}, {} already has other checks", member.file().display(), self.ticket);
-            return Err(Failure::new(Exit::Refused, text).hint("leave --http-check out, and edit that file"));
+            return Err(Failure::new(Exit::Refused, text)
+                .hint("leave --http-check out, and use `sitegate ticket set`"));
+        }
+        if let Some(check) = &self.http_check {
+            text = check.applied(&member)?;
         }
         if let Some(address) = tables.and_then(|it| it.health_listen) {
             text = with_health_listen(&Source::new(member.file(), text), address)?;

@@ -58,3 +58,15 @@ fn crashed_holder_that_stays_unfit_makes_way() {
         assert_eq!(next_holder(takeover, 600), Some(PARIS));
     }
 }
+
+#[test]
+fn model_expects_the_crashed_holder_to_go_first() {
+    let mut s = after_power_cut(Takeover::Confirmed);
+    let predicted = |s: &Stage| {
+        let (prospects, snapshot) = s.world.observe(TIEBREAK)?;
+        sitegate_assess::Facts::new(&prospects, &snapshot).settle(&db()).site()
+    };
+    s.world.nodes[LYON].unready_until = s.world.time + 2 * SECOND;
+    s.wait_for(60 * SECOND, "the model names a site", |s| predicted(s).is_some());
+    assert_eq!((s.holder(), predicted(&s)), (None, Some(id_of(LYON))));
+}

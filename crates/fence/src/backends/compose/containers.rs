@@ -5,17 +5,20 @@ use std::path::Path;
 use std::{fs, io};
 
 use serde::Deserialize;
+use serde_json::Value;
 use sitegate_backend::Health;
+use sitegate_host::clock::unix_ms;
 
 use super::docker::Docker;
 use super::project::{Outline, Project};
+use crate::backends::crash_loop::{CRASHES, End, HISTORY_S, is_looping};
 
 const LISTED: &str = concat!(
     r#"{"id": {{json .ID}}, "name": {{json .Names}}, "state": {{json .State}}, "mounts": {{json .Mounts}}, "#,
     r#""project": {{json (.Label "com.docker.compose.project")}}, "service": {{json (.Label "com.docker.compose.service")}}, "#,
     r#""files": {{json (.Label "com.docker.compose.project.config_files")}}, "one_off": {{json (.Label "com.docker.compose.oneoff")}}}"#,
 );
-const INSPECTED: &str = r#"{"state": {{json .State}}, "restart": {{json .HostConfig.RestartPolicy.Name}}}"#;
+const INSPECTED: &str = r#"{"state": {{json .State}}, "restart": {{json .HostConfig.RestartPolicy.Name}}, "restarts": {{json .RestartCount}}}"#;
 /// A deploy may remove a container between the list and its inspection.
 const INSPECTIONS_MAX: usize = 3;
 
@@ -40,6 +43,10 @@ pub(super) struct Container {
 struct Details {
     state: State,
     restart: String,
+    /// The automatic restarts since the last start by a command.
+    restarts: usize,
+    #[serde(skip)]
+    is_in_loop: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -83,12 +90,29 @@ pub(super) fn inspect(docker: Docker, project: &Project) -> io::Result<Vec<Conta
                 docker.read(&["inspect", "--format", INSPECTED], all.iter().map(|it| &it.id))?;
             for (container, details) in all.iter_mut().zip(details) {
                 container.state.clone_from(&details.state.status);
-                container.details = details;
+                let is_in_loop =
+                    details.restarts >= CRASHES && is_looping(last_ends(docker, &container.id), unix_ms());
+                container.details = Details { is_in_loop, ..details };
             }
         }
         Ok(all)
     };
     (1..INSPECTIONS_MAX).fold(attempt(), |last, _| last.or_else(|_: io::Error| attempt()))
+}
+
+/// Docker resets the exit code at each start, but keeps its last few hundred events.
+fn last_ends(docker: Docker, id: &str) -> Vec<End> {
+    let options = [format!("--since={HISTORY_S}s"), format!("--filter=container={id}")];
+    let events: Vec<Value> = docker
+        .read(&["events", "--until=0s", "--filter=event=die", "--format={{json .}}"], options)
+        .unwrap_or_default();
+    let read = |event: &Value| {
+        Some(End {
+            unix_ms: event["timeNano"].as_u64()? / 1_000_000,
+            has_failed: event["Actor"]["Attributes"]["exitCode"].as_str()? != "0",
+        })
+    };
+    events.iter().filter_map(read).collect()
 }
 
 impl Container {
@@ -112,6 +136,9 @@ impl Container {
         let check = details.state.health.as_ref().map_or("", |check| &check.status);
         let is_job = !matches!(details.restart.as_str(), "always" | "unless-stopped");
         match (state.as_str(), check) {
+            ("running", _) if details.is_in_loop => {
+                Health::Down(format!("the container {name} crashes in a loop; see `docker logs {name}`"))
+            }
             ("running", "unhealthy") => Health::Down(format!("the container {name} is unhealthy")),
             ("running", "starting") => Health::Changing(format!("the container {name} is not healthy yet")),
             ("running", _) => Health::Up,
@@ -165,6 +192,7 @@ mod tests {
         let details = Details {
             state: State { status: state.into(), exit_code: code.parse().unwrap(), health },
             restart: restart.into(),
+            ..Details::default()
         };
         Container {
             name: format!("shop-{service}-1"),

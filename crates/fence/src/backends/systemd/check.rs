@@ -89,7 +89,7 @@ pub(crate) struct Member {
 }
 
 /// Runs `work` on a thread of its own, since the caller's may belong to a runtime.
-fn on_own_runtime<T: Send>(work: impl Future<Output = T> + Send) -> io::Result<T> {
+pub(super) fn on_own_runtime<T: Send>(work: impl Future<Output = T> + Send) -> io::Result<T> {
     let run = || Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work));
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("systemd".to_owned()).spawn_scoped(scope, run)?;

@@ -5,6 +5,7 @@ use sitegate_backend::drivers::systemd::kind;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
+use super::crashes::is_in_loop;
 use super::error::SystemdError;
 use super::manager::Manager;
 use super::members::{Snapshot, Unit};
@@ -12,12 +13,14 @@ use super::members::{Snapshot, Unit};
 /// Queries the units' health, and changes nothing.
 pub(super) async fn health(call: &Call, until: Instant) -> Result<Health, SystemdError> {
     let snapshot = async { Manager::connect(call).await?.snapshot(&[]).await };
-    Ok(judge(&timeout_at(until, snapshot).await.unwrap_or(Err(SystemdError::Silent))?))
+    Ok(judge(&timeout_at(until, snapshot).await.unwrap_or(Err(SystemdError::Silent))?, |unit| {
+        is_in_loop(unit, until)
+    }))
 }
 
 /// Judges a unit's health. The named unit has to be up, and so have the units that it or a target among its
 /// members starts.
-fn judge(Snapshot { root, found, table }: &Snapshot) -> Health {
+fn judge(Snapshot { root, found, table }: &Snapshot, is_in_loop: impl Fn(&Unit) -> bool) -> Health {
     let starters: Vec<&String> =
         found.all.iter().filter(|name| *name == root || kind(name) == "target").collect();
     let is_started =
@@ -25,6 +28,9 @@ fn judge(Snapshot { root, found, table }: &Snapshot) -> Health {
     let mut health = Health::Up;
     for name in found.all.iter().filter(is_started) {
         match of_unit(&table[name], name == root) {
+            Health::Up if !table[name].is_inactive() && is_in_loop(&table[name]) => {
+                return Health::Down(format!("{name} crashes in a loop; see `journalctl -u {name}`"));
+            }
             Health::Up => {}
             down @ (Health::Down(_) | Health::Ended(_) | Health::Crashed(_)) => return down,
             changing @ Health::Changing(_) => health = changing,
@@ -71,7 +77,10 @@ mod tests {
         let service = Unit { sub: sub.to_owned(), job, may_be_inactive, ..unit("a.service", active) };
         let target = Unit { pulls: [service.id.clone()].into(), ..unit("t.target", "active") };
         let table: Table = [target, service].map(|unit| (unit.id.clone(), unit)).into();
-        judge(&Snapshot { root: "t.target".to_owned(), found: members("t.target", &[], &table), table })
+        judge(
+            &Snapshot { root: "t.target".to_owned(), found: members("t.target", &[], &table), table },
+            |_| false,
+        )
     }
 
     #[test]

@@ -40,6 +40,10 @@ pub(super) struct Unit {
     pub(super) containers: Containers,
     /// How the main process has ended, as in `$EXIT_CODE` and `$EXIT_STATUS`.
     pub(super) main_exit: Option<(&'static str, String)>,
+    /// Its automatic restarts since it was last started by a command.
+    pub(super) restarts: u32,
+    /// The Unix time in microseconds at which its main process began.
+    pub(super) started_us: u64,
 }
 
 impl Unit {

@@ -59,6 +59,8 @@ impl Properties {
             stops: self.names(&STOPS),
             may_be_inactive: self.may_be_inactive(),
             main_exit: self.main_exit(),
+            restarts: self.get("NRestarts").and_then(|count| count.try_into().ok()).unwrap_or(0),
+            started_us: self.get("ExecMainStartTimestamp").and_then(|time| time.try_into().ok()).unwrap_or(0),
             teardown: self.teardown(kind(&id), containers)?,
             id,
         })
@@ -212,7 +214,13 @@ impl Properties {
         text(self.get(name)?)
     }
 
-    fn names(&self, of: &[&str]) -> BTreeSet<String> {
+    /// The elements of a list of pairs that begin with a text.
+    pub(super) fn pairs(&self, name: &str) -> impl Iterator<Item = (String, &Variant<'static>)> {
+        let all = self.get(name).and_then(elements).into_iter().flatten().filter_map(fields);
+        all.filter_map(|pair| Some((text(pair.first()?)?, pair.get(1)?)))
+    }
+
+    pub(super) fn names(&self, of: &[&str]) -> BTreeSet<String> {
         of.iter().filter_map(|name| elements(self.get(name)?)).flatten().filter_map(text).collect()
     }
 

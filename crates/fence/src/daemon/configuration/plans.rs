@@ -138,6 +138,12 @@ impl Plans {
             changes.compare(key("join"), &current.join, &resource.join, |found| list(found.iter().map(join)));
             let after = |after: &Option<Duration>| list(after.iter().map(period));
             changes.compare(key("failover-after"), &current.failover_after, &resource.failover_after, after);
+            changes.compare(key("same-files"), &current.same_files, &resource.same_files, |all| {
+                list(all.iter().map(|it| it.display()))
+            });
+            changes.compare(key("accept"), &current.accepted, &resource.accepted, |all| list(all.iter()));
+            current.same_files.clone_from(&resource.same_files);
+            current.accepted.clone_from(&resource.accepted);
             current.failover_after = resource.failover_after;
             current.join = resource.join.clone();
             if !current.has_steps_of(&resource) {

@@ -23,6 +23,8 @@ pub(crate) fn resource() -> Resource {
         status: None,
         failover_after: None,
         join: None,
+        same_files: [].into(),
+        accepted: [].into(),
         plan: Plan { levels: vec![level] },
     }
 }

@@ -138,6 +138,7 @@ pub(crate) fn set_up(
         status_checks: StatusChecks::new(),
         site_checks: crate::daemon::supervision::site_checks::SiteChecks::new(path),
         plan_tries: crate::daemon::supervision::plan_try::PlanTries::default(),
+        facts: crate::daemon::supervision::facts::Collector::default(),
         catch_ups: crate::daemon::supervision::catch_up::CatchUps::default(),
         monitor: Monitor::default(),
         announcer: Announcer::default(),

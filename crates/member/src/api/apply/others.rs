@@ -74,7 +74,7 @@ pub(super) async fn try_addresses(series: &Series, members: &[Member]) -> Result
         listed.id != configuration.me().id && now.is_some_and(|now| now.addresses != listed.addresses)
     };
     let call = |member: &Member| {
-        let client = api.peer_at(member, member.addresses.clone());
+        let client = api.clients().at(member, member.addresses.clone());
         (
             member.name.to_string(),
             tokio::spawn(timeout(IN_FORCE_WITHIN, async move { client.config_history().await.is_ok() })),
@@ -190,7 +190,7 @@ impl Other {
             let new = listed.addresses.iter().filter(|address| !known.contains(address));
             reachable.push(Self {
                 name: member.name.to_string(),
-                client: api.peer_at(member, known.iter().chain(new).cloned().collect()),
+                client: api.clients().at(member, known.iter().chain(new).cloned().collect()),
             });
         }
         Ok((reachable, unreachable))

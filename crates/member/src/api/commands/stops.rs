@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use sitegate_api::{CommandRequest, Progress, RefusalCode, ServiceState};
+use sitegate_api::{CommandRequest, Problem, ProblemId, Progress, RefusalCode, ServiceState};
 use sitegate_assess::{Change, Objection, Obstacle, Outlook, Snapshot, Stop};
 use sitegate_protocol::{Command, Hindrance, Occasion, StandbyMode, TicketName};
 use tokio::time::{Instant, sleep};
@@ -53,12 +53,14 @@ pub(super) async fn judge(
         let (text, hint) = match stops {
             Ok(stops) => {
                 let stranded = || stops.iter().filter(|stop| !stop.is_safe());
-                let Some(first) = stranded().next() else { return Ok(Ok(Vec::new())) };
+                let mut notes = differences(api, &api.problems(&observed), commands);
+                let Some(first) = stranded().next() else { return Ok(Ok(notes)) };
                 let what = gate::describe(api, &outlook, stranded());
                 if !is_move || asked.force {
-                    return Ok(Ok(vec![Progress::Note {
+                    notes.push(Progress::Note {
                         text: format!("This stops, with no start in sight: {what}."),
-                    }]));
+                    });
+                    return Ok(Ok(notes));
                 }
                 let hint = format!("{}; --force moves the ticket anyway", gate::remedy(api, first));
                 (format!("a move would stop, with no start in sight: {what}"), hint)
@@ -77,6 +79,21 @@ pub(super) async fn judge(
         }
         sleep(REPORTS_TRAIL / 4).await;
     }
+}
+
+/// A note for each difference that a moved ticket or a follower would meet at its new site.
+fn differences(api: &Api, problems: &[Problem], commands: &[&Command]) -> Vec<Progress> {
+    let Command::Move(_, site) = *commands[0] else { return Vec::new() };
+    let (site, settings) = (api.shared.names.name(site), api.shared.settings.get());
+    let moved = || {
+        commands.iter().filter_map(|it| it.ticket()).flat_map(|it| settings.dependencies.with_followers(it))
+    };
+    let there = problems
+        .iter()
+        .filter(|it| it.id == ProblemId::SitesDiffer && it.member.as_ref().is_none_or(|it| *it == site));
+    let met = there
+        .filter(|it| it.ticket.as_ref().is_none_or(|ticket| moved().any(|name| name.as_str() == ticket)));
+    met.map(|it| Progress::Note { text: it.text.clone() }).collect()
 }
 
 /// How the protocol would refuse a single move unless its site recovers. `--force` does not help against that.

@@ -65,7 +65,7 @@ pub(super) async fn journal_of(
     }
     let unreachable = || ApiError::unavailable(format!("{member} is unreachable"), "ask that member itself");
     let is_reachable = api.members(&api.look().await?).iter().any(|it| it.id == id.get() && it.reachable);
-    let client = api.peer(id).filter(|_| is_reachable).ok_or_else(unreachable)?;
+    let client = api.clients().of(id).filter(|_| is_reachable).ok_or_else(unreachable)?;
     let mut theirs =
         timeout(LINE_WITHIN, client.journal()).await.ok().and_then(Result::ok).ok_or_else(unreachable)?;
     let (lines, response) = lines();

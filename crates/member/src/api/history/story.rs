@@ -89,7 +89,8 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
     let (parts, mut received) = mpsc::channel(4);
     let mut asked = JoinSet::new();
     for member in members.into_iter().filter(|member| member.id != me.get()) {
-        let Some(client) = MemberId::new(member.id).filter(|_| member.reachable).and_then(|id| api.peer(id))
+        let Some(client) =
+            MemberId::new(member.id).filter(|_| member.reachable).and_then(|id| api.clients().of(id))
         else {
             missing.push(member.name);
             continue;

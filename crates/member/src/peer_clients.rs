@@ -8,9 +8,9 @@ use sitegate_api::{Client, Connect, Connecting, Connection};
 use sitegate_config::{Address, Member};
 use sitegate_protocol::MemberId;
 
-use super::state::Api;
 use crate::net::{Resolver, first_success};
 use crate::peers::tcp::for_slow_links;
+use crate::state::shared::Shared;
 use crate::tls::{Service, call, explain};
 
 /// How long a member may take to accept a connection.
@@ -20,21 +20,29 @@ const STAGGER: Duration = Duration::from_millis(300);
 /// The longest reply, in bytes: a sentence for each of 10 000 tickets fits.
 const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-impl Api {
+/// Makes clients of the other members.
+#[derive(Clone, Debug)]
+pub struct PeerClients {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) resolver: Resolver,
+}
+
+impl PeerClients {
     /// A client of the member `id`, at its configured addresses; `None` if the formation has no such member.
-    pub(super) fn peer(&self, id: MemberId) -> Option<Client> {
+    #[must_use]
+    pub fn of(&self, id: MemberId) -> Option<Client> {
         let configuration = self.shared.configuration.get();
         let member = configuration.formation.members.iter().find(|member| member.id.get() == id.get())?;
-        Some(self.peer_at(member, configuration.addresses_of(member)))
+        Some(self.at(member, configuration.addresses_of(member)))
     }
 
     /// A client of `member`, at `addresses`.
-    pub(super) fn peer_at(&self, member: &Member, addresses: Vec<Address>) -> Client {
+    pub(crate) fn at(&self, member: &Member, addresses: Vec<Address>) -> Client {
         let peer = Peer {
             name: member.name.to_string(),
             addresses,
             tls: self.shared.tls.get().credentials.client_to(&member.name, Service::Api),
-            resolver: self.peers.resolver().clone(),
+            resolver: self.resolver.clone(),
             accept_within: for_slow_links(ACCEPT_WITHIN, &self.shared.configuration.get().formation),
         };
         Client::new(peer).with_reply_limit(REPLY_BYTES_MAX)

@@ -1,0 +1,96 @@
+//! The facts by which two sites are compared (docs/standby.md). They travel only between the sites' daemons, and none
+//! holds a secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+
+use crate::client::ClientError;
+use crate::findings::read_line;
+use crate::site::{Line, Request};
+use crate::wire::Name;
+
+/// The most that one back end may report for a ticket, in bytes of JSON.
+pub const BYTES_MAX: usize = 256 << 10;
+
+/// Facts by name. Most kinds are compared only with the other site's fact of the same name.
+pub type Facts = BTreeMap<String, Fact>;
+
+/// Something on which a failover depends. A `cure` is a clause in the imperative.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
+pub enum Fact {
+    /// Named values that must be equal.
+    Values { values: BTreeMap<String, String>, cure: String },
+    /// Named digests that must be equal. Only their names are ever shown.
+    Digests { digests: BTreeMap<String, String>, cure: String },
+    /// Lines that must be equal, and in the same order.
+    Rules { lines: Vec<String>, cure: String },
+    /// Something that a start uses, on the file system at `mount`. Without it, the start fails if `is_vital`.
+    Need { lack: Option<String>, mount: String, is_vital: bool },
+    /// The addresses on which the service listens.
+    Listening { addresses: BTreeSet<SocketAddr> },
+    /// The addresses on which other programs listen, each with the program's name.
+    Taken { addresses: BTreeMap<String, String> },
+    /// A fault that needs no comparison, with its cure.
+    Defect { text: String },
+    /// A kind of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// What one site reports for a ticket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The facts of all back ends.
+    pub facts: Facts,
+    /// The names in the resource's `accept`.
+    pub accepted: BTreeSet<String>,
+    /// The site's own names and addresses, which may differ from the other site's.
+    pub own_names: BTreeSet<String>,
+}
+
+impl Report {
+    /// The addresses on which the service listens.
+    pub fn listening(&self) -> impl Iterator<Item = SocketAddr> {
+        let lists = self
+            .facts
+            .values()
+            .filter_map(|fact| if let Fact::Listening { addresses } = fact { Some(addresses) } else { None });
+        lists.flatten().copied()
+    }
+}
+
+/// The resources that have facts.
+///
+/// # Errors
+/// The fence daemon does not answer, or is of 0.4.0 or earlier.
+pub async fn resources(socket: &Path) -> Result<BTreeSet<Name>, ClientError> {
+    ask(socket, Request::ListFacts).await
+}
+
+/// The current facts of `resource`, with the programs that listen on `ports`.
+///
+/// # Errors
+/// As for [`resources`].
+pub async fn report(socket: &Path, resource: Name, ports: BTreeSet<u16>) -> Result<Report, ClientError> {
+    ask(socket, Request::Facts { resource, ports }).await
+}
+
+/// Uses a connection of its own, so that a long reply delays no renewal.
+async fn ask<T: DeserializeOwned>(socket: &Path, request: Request) -> Result<T, ClientError> {
+    let mut stream = UnixStream::connect(socket)
+        .await
+        .map_err(|source| ClientError::Connect { path: socket.into(), source })?;
+    let line = serde_json::to_string(&Line { id: 0, request }).expect("JSON can hold every request") + "\n";
+    stream.write_all(line.as_bytes()).await.map_err(|_| ClientError::Closed)?;
+    read_line(&mut BufReader::new(stream)).await
+}

@@ -1,0 +1,244 @@
+//! Compares the holder's facts with a standby's. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+
+use sitegate_fence_client::facts::{Fact, Report};
+use sitegate_host::few::few;
+use sitegate_host::text::shortened;
+
+/// The most differences of one ticket. Further ones show when these are cured.
+const DIFFERENCES_MAX: usize = 20;
+const VALUE_CHARS_MAX: usize = 80;
+
+/// What a difference does to a start at the standby, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Effect {
+    Fails,
+    LikelyFails,
+    /// The service would behave differently.
+    Differs,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Difference {
+    /// Its name in `accept`.
+    pub(super) name: String,
+    pub(super) effect: Effect,
+    /// Both values, and the cure.
+    pub(super) text: String,
+}
+
+/// Two sites with their reports. `ours` is the standby's.
+pub(super) struct Pair<'a> {
+    pub(super) holder: &'a str,
+    pub(super) standby: &'a str,
+    pub(super) theirs: &'a Report,
+    pub(super) ours: &'a Report,
+}
+
+impl Pair<'_> {
+    pub(super) fn differences(&self) -> Vec<Difference> {
+        let names = BTreeSet::from_iter(self.theirs.facts.keys().chain(self.ours.facts.keys()));
+        let mut found = Vec::from_iter(
+            names.into_iter().flat_map(|name| self.of(name)).filter(|it| !self.is_accepted(&it.name)),
+        );
+        found.sort_by(|a, b| (a.effect, &a.name).cmp(&(b.effect, &b.name)));
+        found.dedup_by(|a, b| a.name == b.name);
+        found.truncate(DIFFERENCES_MAX);
+        found
+    }
+
+    /// Either site may accept a name. A directory stands for its files.
+    fn is_accepted(&self, name: &str) -> bool {
+        let mut accepted = self.theirs.accepted.iter().chain(&self.ours.accepted);
+        accepted.any(|it| it == name || it.starts_with('/') && Path::new(name).starts_with(it))
+    }
+
+    fn of(&self, name: &str) -> Vec<Difference> {
+        let Self { holder, standby, .. } = self;
+        let differs = |name: &str, text| Difference { name: name.to_owned(), effect: Effect::Differs, text };
+        match (self.theirs.facts.get(name), self.ours.facts.get(name)) {
+            (_, Some(Fact::Defect { text })) => vec![differs(name, format!("at {standby}, {text}"))],
+            (Some(Fact::Defect { text }), _) => vec![differs(name, format!("at {holder}, {text}"))],
+            (Some(Fact::Values { values: theirs, .. }), Some(Fact::Values { values: ours, cure })) => {
+                let describe = |name: &str| {
+                    let [theirs, ours] =
+                        [theirs, ours].map(|all| all.get(name).map_or("absent".to_owned(), |it| quoted(it)));
+                    differs(name, format!("{name} is {theirs} at {holder}, but {ours} at {standby}; {cure}"))
+                };
+                self.unequal(theirs, ours).into_iter().map(describe).collect()
+            }
+            (Some(Fact::Digests { digests: theirs, .. }), Some(Fact::Digests { digests: ours, cure })) => {
+                let unequal = self.unequal(theirs, ours);
+                let listed = few(unequal.iter().map(|&name| {
+                    match (theirs.contains_key(name), ours.contains_key(name)) {
+                        (true, true) => name.to_owned(),
+                        (is_theirs, _) => {
+                            format!("{name} (only at {})", if is_theirs { holder } else { standby })
+                        }
+                    }
+                }));
+                Vec::from_iter(unequal.first().map(|first| {
+                    differs(first, format!("{holder} and {standby} differ in {listed}; {cure}"))
+                }))
+            }
+            (Some(Fact::Rules { lines: theirs, .. }), Some(Fact::Rules { lines: ours, cure })) => {
+                Vec::from_iter(
+                    self.of_rules(theirs, ours).map(|how| differs(name, format!("{name} has {how}; {cure}"))),
+                )
+            }
+            // The holder runs without it too, or has it on a volume that may come with the ticket.
+            (Some(Fact::Need { lack, mount: theirs, .. }), Some(Fact::Need { mount, .. }))
+                if lack.is_some() || theirs.len() > mount.len() =>
+            {
+                Vec::new()
+            }
+            (theirs, Some(Fact::Need { lack: Some(lack), is_vital, .. })) => {
+                let effect = match (is_vital, theirs) {
+                    (true, Some(_)) => Effect::Fails,
+                    (true, None) => Effect::LikelyFails,
+                    (false, _) => Effect::Differs,
+                };
+                vec![Difference { effect, ..differs(name, format!("unlike at {holder}, {lack}")) }]
+            }
+            (_, Some(Fact::Taken { addresses })) => {
+                addresses.iter().filter_map(|(address, by)| self.of_port(address.parse().ok()?, by)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// `text` without the sites' own names and addresses.
+    fn neutral<'t>(&self, text: &'t str) -> Vec<Option<&'t str>> {
+        let is_own =
+            |word: &&str| self.theirs.own_names.contains(*word) || self.ours.own_names.contains(*word);
+        text.split(' ').map(|word| Some(word).filter(|it| !is_own(it))).collect()
+    }
+
+    fn unequal<'v>(
+        &self,
+        theirs: &'v BTreeMap<String, String>,
+        ours: &'v BTreeMap<String, String>,
+    ) -> Vec<&'v str> {
+        let names = BTreeSet::from_iter(theirs.keys().chain(ours.keys()).map(String::as_str));
+        let is_equal = |name: &str| {
+            theirs.get(name).map(|it| self.neutral(it)) == ours.get(name).map(|it| self.neutral(it))
+        };
+        names.into_iter().filter(|name| !is_equal(name) && !self.is_accepted(name)).collect()
+    }
+
+    /// The first rule that only one site has, or else the first that is out of order. A repeated rule has no effect.
+    fn of_rules(&self, theirs: &[String], ours: &[String]) -> Option<String> {
+        let Self { holder, standby, .. } = self;
+        let [(theirs, their_set), (ours, our_set)] = [theirs, ours].map(|lines| {
+            let mut seen = BTreeSet::new();
+            (Vec::from_iter(lines.iter().filter(|line| seen.insert(self.neutral(line)))), seen)
+        });
+        for (lines, others, here, there) in
+            [(&theirs, our_set, holder, standby), (&ours, their_set, standby, holder)]
+        {
+            if let Some(line) = lines.iter().find(|line| !others.contains(&self.neutral(line))) {
+                return Some(format!("{} at {here}, but not at {there}", quoted(line)));
+            }
+        }
+        let (theirs, ours) = theirs.iter().zip(&ours).find(|(a, b)| self.neutral(a) != self.neutral(b))?;
+        Some(format!("{} before {} at {holder}, but after it at {standby}", quoted(theirs), quoted(ours)))
+    }
+
+    fn of_port(&self, taken: SocketAddr, program: &str) -> Option<Difference> {
+        let (Self { holder, standby, .. }, port) = (self, taken.port());
+        let covers = |a: SocketAddr, b: SocketAddr| a.ip().is_unspecified() && (a.is_ipv6() || b.is_ipv4());
+        // Each site binds its own address.
+        let is_alike = |own: SocketAddr| {
+            own == taken
+                || !own.ip().is_loopback() && !taken.ip().is_loopback() && own.is_ipv4() == taken.is_ipv4()
+        };
+        self.theirs.listening().find(|own| {
+            own.port() == port && (covers(*own, taken) || covers(taken, *own) || is_alike(*own))
+        })?;
+        let text = format!(
+            "the service listens on port {port} at {holder}, but {program} holds that port at {standby}; stop that program"
+        );
+        Some(Difference { name: format!("port {port}"), effect: Effect::LikelyFails, text })
+    }
+}
+
+fn quoted(value: &str) -> String {
+    format!("`{}`", shortened(value, VALUE_CHARS_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// The differences between two facts named `x`. paris accepts `/etc/own`.
+    fn compared(theirs: Value, ours: Value) -> String {
+        let [theirs, ours] =
+            [(theirs, "/etc/own", "10.0.0.1"), (ours, "", "10.0.0.2")].map(|(mut fact, accepted, name)| {
+                fact["cure"] = "fix it".into();
+                serde_json::from_value(
+                    json!({"facts": {"x": fact}, "accepted": [accepted], "own_names": [name]}),
+                )
+                .unwrap()
+            });
+        let found = Pair { holder: "paris", standby: "lyon", theirs: &theirs, ours: &ours }.differences();
+        Vec::from_iter(found.iter().map(|it| format!("{:?} {}: {}", it.effect, it.name, it.text))).join("\n")
+    }
+
+    #[test]
+    fn values_are_named_and_digests_never() {
+        let values = |zone, host| json!({"kind": "values", "values": {"zone": zone, "host": host}});
+        assert_eq!(
+            compared(values("UTC", "10.0.0.1"), values("CET", "10.0.0.2")),
+            "Differs zone: zone is `UTC` at paris, but `CET` at lyon; fix it"
+        );
+        assert_eq!(compared(json!({"kind": "of-a-later-release"}), values("CET", "")), "");
+        let files = |digests| json!({"kind": "digests", "digests": digests});
+        assert_eq!(
+            compared(
+                files(json!({"/etc/a": "1", "/etc/b": "2"})),
+                files(json!({"/etc/a": "3", "/etc/own/key": "4"}))
+            ),
+            "Differs /etc/a: paris and lyon differ in /etc/a, /etc/b (only at paris); fix it"
+        );
+    }
+
+    #[test]
+    fn rules_differ_by_order_but_not_by_own_addresses_or_repeats() {
+        let rules = |lines: &str| json!({"kind": "rules", "lines": Vec::from_iter(lines.split(','))});
+        assert_eq!(compared(rules("a,host 10.0.0.1,a"), rules("a,host 10.0.0.2")), "");
+        assert!(compared(rules("a,b,c"), rules("a,c")).contains("`b` at paris, but not at lyon"));
+        assert!(compared(rules("a,b"), rules("b,a")).contains("`a` before `b` at paris"));
+    }
+
+    #[test]
+    fn start_is_sure_to_fail_only_without_what_the_holder_has_on_the_same_volume() {
+        let need = |lack: Option<&str>, mount, is_vital| json!({"kind": "need", "lack": lack, "mount": mount, "is_vital": is_vital});
+        let missing = |is_vital| need(Some("it is missing"), "", is_vital);
+        assert_eq!(compared(need(None, "", true), missing(true)), "Fails x: unlike at paris, it is missing");
+        assert!(compared(need(None, "", false), missing(false)).starts_with("Differs"));
+        assert_eq!(compared(need(None, "/srv/drbd", true), missing(true)), "");
+        assert_eq!(compared(missing(true), missing(true)), "");
+    }
+
+    #[test]
+    fn port_is_taken_only_if_the_addresses_can_collide() {
+        for (own, taken, collides) in [
+            ("0.0.0.0:80", "127.0.0.1:80", true),
+            ("127.0.0.1:80", "[::]:80", true),
+            ("10.0.0.1:80", "10.0.0.2:80", true),
+            ("127.0.0.1:80", "10.0.0.2:80", false),
+            ("0.0.0.0:80", "0.0.0.0:81", false),
+        ] {
+            let found = compared(
+                json!({"kind": "listening", "addresses": [own]}),
+                json!({"kind": "taken", "addresses": {taken: "nginx"}}),
+            );
+            assert_eq!(found.starts_with("LikelyFails port 80"), collides, "{own} {taken}");
+        }
+    }
+}
