@@ -24,6 +24,7 @@ class Database(NamedTuple):
     program: str
     # Leaves the server as its package installs it.
     reinstall: str
+    # With the size in megabytes for `{}`.
     enlarge_buffers: str
 
 
@@ -42,7 +43,7 @@ DATABASES = {
         reinstall="version=$(ls /usr/lib/postgresql); pkill -9 postgres || true; rm -rf /etc/postgresql/* /var/lib/postgresql/*; "
         "pg_createcluster $version main --locale=C.UTF-8; systemctl daemon-reload",
         program="/usr/lib/postgresql/*/bin/postgres",
-        enlarge_buffers="pg_conftool set shared_buffers 1GB; systemctl restart postgresql",
+        enlarge_buffers="pg_conftool set shared_buffers {}MB; systemctl restart postgresql",
     ),
     "mariadb": Database(
         MariadbLab,
@@ -59,6 +60,6 @@ DATABASES = {
         reinstall="systemctl stop mariadb; rm -rf /var/lib/mysql /etc/mysql/sitegate* /etc/mysql/*/60-sitegate.cnf; "
         "mariadb-install-db --user=mysql --skip-test-db; systemctl start mariadb",
         program="/usr/sbin/mariadbd",
-        enlarge_buffers=r"printf '[mysqld]\ninnodb_buffer_pool_size = 1G\n' >/etc/mysql/conf.d/buffers.cnf; systemctl try-restart mariadb",
+        enlarge_buffers=r"printf '[mysqld]\ninnodb_buffer_pool_size={}M\n' >/etc/mysql/conf.d/buffers.cnf; systemctl try-restart mariadb",
     ),
 }

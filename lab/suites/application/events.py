@@ -25,6 +25,7 @@ START_S = 15
 # A real host's firmware and kernel take at least so long.
 BOOT_S = 10
 CUT_S = 5
+LASTING_S = 270
 LARGE_UPLOAD = f"{UPLOADS}/video"
 MISTAKE = "/etc/apache2/conf-enabled/mistake.conf"
 PLANNED = Figures(longest_wait_s=START_S)
@@ -122,6 +123,11 @@ def strain_disk(wiki: Wiki, holder: Host, _: Host) -> None:
     token = wiki.lab.tiebreak.ticket("db")["token"]
     wiki.disks[holder].strain(FAILOVER_S + START_S)
     expect(wiki.lab.tiebreak.ticket("db")["token"] == token, "a slow and nearly full disk moves nothing")
+
+
+def rest(*_: object) -> None:
+    """For long enough that a difference between the sites would show."""
+    time.sleep(LASTING_S)
 
 
 def cut_briefly(wiki: Wiki, holder: Host, _: Host) -> None:
@@ -239,7 +245,7 @@ def replace_standby(wiki: Wiki, _: Host, standby: Host) -> None:
     """The standby is installed afresh, and has only the packages and the wiki's settings."""
     files = f"/etc/sitegate /var/lib/sitegate* /run/sitegate* /root/.ssh/known_hosts {UPLOADS}/* {UPLOADS}/.[!.]*"
     wiki.shell(standby, f"dpkg --purge sitegate; rm -rf {files}; sed -i '/^# BEGIN sitegate/,$d' /root/.ssh/authorized_keys")
-    wiki.shell(standby, f"{wiki.database.reinstall}; {wiki.database.enlarge_buffers}; systemctl enable --now apache2")
+    wiki.shell(standby, f"{wiki.database.reinstall}; {wiki.enlarge_buffers(standby)}; systemctl enable --now apache2")
     standby.run("sh", "-c", "dpkg --install /srv/lab/desk/packages/sitegate_*.deb")
     old, new = f"{standby.name}.example.net", address(standby.place)
     if new in wiki.lab.tiebreak.out("sitegate", "config", "show"):
@@ -295,6 +301,7 @@ EVENTS = {
     "database-reload": Event(reload_database, PLANNED),
     "failover-time": Event(change_failover_time, PLANNED),
     "replace-standby": Event(replace_standby, PLANNED),
+    "rest": Event(rest, PLANNED),
     **BLACKOUTS,
     "upgrade": Event(upgrade, PLANNED),
 }

@@ -51,6 +51,8 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
         if wiki.lab.tiebreak.is_running():
             say(wiki.lab.tiebreak.out("sitegate", "status", check=False))
     wiki.lab.save_logs()
+    logged = (line for host in wiki.lab.sites for line in (options.directory / f"{host.name}.log").read_text(errors="replace").splitlines())
+    why += [f"a false alarm: {line}" for line in logged if "`accept = [" in line or "crashes in a loop" in line][:1]
     rows = []
     for name, runs in measured.items():
         limits = EVENTS[name].limits

@@ -50,7 +50,7 @@ def install(wiki: Wiki) -> None:
     lab.boot()
     lab.install_servers()
     for host in (paris, lyon):
-        wiki.shell(host, wiki.database.enlarge_buffers)
+        wiki.shell(host, wiki.enlarge_buffers(host))
         # The journal is kept, and shows why a stop was slow or a request was dropped.
         lab.write(host.name, "/etc/apache2/conf-enabled/journal.conf", "ErrorLog syslog\nLogLevel notice\n")
         lab.write(host.name, "/etc/apache2/conf-enabled/stop.conf", "GracefulShutdownTimeout 1\n")

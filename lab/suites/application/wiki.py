@@ -49,6 +49,10 @@ class Wiki:
     def shell(self, host: Host, line: str) -> None:
         host.run("sh", "-ec", line, timeout=self.patience_s)
 
+    def enlarge_buffers(self, host: Host) -> str:
+        """The script that gives lyon half of the buffers of paris."""
+        return self.database.enlarge_buffers.format(1024 if host is self.lab.sites[0] else 512)
+
     def holder_and_standby(self) -> tuple[Host, Host]:
         paris, lyon = self.lab.sites
         return (paris, lyon) if self.lab.tiebreak.ticket("db")["holder"] == paris.name else (lyon, paris)

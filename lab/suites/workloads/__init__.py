@@ -37,6 +37,7 @@ SUITE = Suite(
         *in_parts(scenarios("mariadb-copies"), 1),
         *in_parts(scenarios("prepared"), 1, "--parallel 2 --host-root {debian}"),
         *in_parts(scenarios("adoption"), 1, "--parallel 2 --host-root {debian}"),
+        *in_parts(scenarios("standby"), 1, "--parallel 3 --host-root {debian}"),
         "--parallel 2 --host-root {debian} --scenarios tutorial,mariadb-manual,mariadb-exact,files-manual",
         *in_parts(scenarios("replicas"), 1),
         "--patroni {patroni} --scenarios availability",

@@ -156,6 +156,7 @@ def customised_postgres(lab: PostgresLab) -> None:
     data, files = "/srv/volume", shlex.quote("/srv/files/it's 100%d")
     sshd_files = {paris: "/etc/ssh/sshd_config.d/own.conf", lyon: "/etc/ssh/sshd_config"}
     shell(lyon, "sed -i /^Include/d /etc/ssh/sshd_config")
+    install_shop(lab)
     for host in lab.sites:
         shell(host, f"pg_dropcluster --stop {lab.version} main; mkdir -p {data} {files}; mount -t tmpfs -o mode=700 none {data}")
         shell(host, f"pg_createcluster {lab.version} main --locale=C.UTF-8 -d {data} -o wal_level=minimal -o max_wal_senders=0 --start")
@@ -163,7 +164,7 @@ def customised_postgres(lab: PostgresLab) -> None:
         shell(host, "useradd -m -p '*' ann; mkdir ~ann/.ssh; echo 'ann ALL=NOPASSWD: ALL' >/etc/sudoers.d/ann")
         shell(host, f"mv /root/.ssh/authorized_keys ~ann/.ssh/keys; systemctl restart ssh; hostname >{files}/upload")
     shell(lab.desk, r"sed -i '1i Host paris* lyon*\nPort 2222\nUser ann\nHost *' /root/.ssh/config")
-    install_shop(lab, lyon)
+    ask(lab, lyon, NOTES)
     ask(lab, lyon, "CREATE UNLOGGED TABLE carts AS SELECT 7")
     before = state(lyon)
     command = f"{CREATE} --ticket db --postgres {data} --ticket files --files {files} --with db {WEB}"

@@ -11,7 +11,7 @@ from typing import Any
 
 from lab.rig.hosts import Say, chosen, start_parts
 from lab.suite import divided
-from lab.suites.workloads import adoption, files, mariadb, mariadb_copies, patroni_pair, prepared, rabbitmq, tutorial
+from lab.suites.workloads import adoption, files, mariadb, mariadb_copies, patroni_pair, prepared, rabbitmq, standby, tutorial
 from lab.suites.workloads import clients as workloads_clients
 from lab.suites.workloads import dependencies as workloads_dependencies
 from lab.suites.workloads import manual as workloads_manual
@@ -32,10 +32,11 @@ PARTS: dict[str, ModuleType] = {
     "rabbitmq": rabbitmq,
     "prepared": prepared,
     "adoption": adoption,
+    "standby": standby,
 }
 ON_REQUEST = [name for part in PARTS.values() for name in getattr(part, "ON_REQUEST", ())]
 # The first begin without a formation, and each benchmark has timers of its own.
-ON_FRESH_HOSTS = [*prepared.SCENARIOS, *adoption.SCENARIOS, *workloads_postgres.ON_REQUEST]
+ON_FRESH_HOSTS = [*prepared.SCENARIOS, *adoption.SCENARIOS, *standby.SCENARIOS, *workloads_postgres.ON_REQUEST]
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
