@@ -65,6 +65,17 @@ def up_at_standby(lab: Engines) -> None:
     lab.in_project(lab.holder_and_standby()[1], "docker compose up -d", 1, "/run/sitegate/compose/")
 
 
+def crash_in_loop(lab: Engines) -> None:
+    """Docker restarts the container at once, so it is nearly always running."""
+    holder, _ = lab.holder_and_standby()
+    lab.in_project(holder, "echo '  extra: {<<: *all, command: [sh, -c, sleep 11; exit 1]}' >>compose.yaml")
+    until("the override follows", lambda: '"extra"' in holder.out("cat", f"{DIRECTORY}/compose.override.yaml"), PATIENCE_S)
+    lab.in_project(holder, "docker compose up -d")
+    lab.expect_problem("shop-extra-1")
+    lab.in_project(holder, "sed -i /extra:/d compose.yaml; docker rm -f shop-extra-1")
+    lab.expect_only_at(holder)
+
+
 def kill_container(lab: Engines) -> None:
     holder, standby = lab.holder_and_standby()
     holder.run("docker", "kill", "shop-worker-1")
@@ -123,6 +134,7 @@ SCENARIOS = {
     "docker-restart": restart_docker,
     "deploy": deploy,
     "dead-container": kill_container,
+    "crash-loop": crash_in_loop,
     "without-override": bypass_override,
     "broken-files": break_files,
     "remove": remove,
