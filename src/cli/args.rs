@@ -76,7 +76,7 @@ pub(crate) enum Command {
     /// Print one line and exit with 0 to 3, as a monitoring plugin
     #[command(after_long_help = text::HEALTH)]
     Health(HealthArgs),
-    /// Exit with 0 if this site runs a ticket, and silently with 1 if not; a guard for cron jobs
+    /// Exit with 0 if this site runs a ticket, and with 1 if not
     #[command(after_long_help = text::HOLDS)]
     Holds(super::holds::HoldsArgs),
     /// Show why a ticket is where it is, and what happens next

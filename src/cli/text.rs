@@ -171,7 +171,7 @@ sets all sites up. Otherwise run it as root at each site: it names those that ar
 
 pub(crate) const ADD_TICKET: &str = "\
 Examples:
-  sitegate ticket add web --unit nginx.service --http-check http://localhost/ --ssh
+  sitegate ticket add web --unit nginx --http-check http://localhost/ --ssh
   sitegate ticket add jobs --command '/usr/bin/worker' --failover-within 20s";
 
 pub(crate) const FORGET_ABOUT: &str = "\
