@@ -117,7 +117,10 @@ pub(super) fn admit(plan: &mut Plan<'_>, directory: &Path, options: &Options) ->
         plan.edit(Phase::Configure, &what, HostFile::of_root(KNOWN_HOSTS), PRIVATE_FILE, move |old| {
             block::replacing(old, &lines)
         })?;
+        // A running agent has been trying the key before it was admitted, and OpenSSH 9.8 bans such a client for a while.
+        // Nothing of that ticket stops here, and the agent reports a key that does not work.
         if plan.request.stage == Stage::TryKeys
+            && !plan.is_gated
             && let Err(why) = try_key(&file, &peer.hosts[0], port, options)
         {
             plan.obstacle(format!(
