@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use sitegate_api::ProblemId;
+use sitegate_api::{Error, ProblemId};
 use sitegate_fence_client::facts;
 use sitegate_member::event_loop::Handle;
 use sitegate_member::site::{OwnProblem, PeerClients, SitePort};
@@ -21,7 +21,7 @@ mod ledger;
 mod own;
 
 use differences::{Difference, Pair};
-use ledger::Ledger;
+use ledger::{Ledger, Unmade};
 pub(super) use own::router;
 
 /// The pause between two comparisons, so that their cost does not grow with the number of tickets.
@@ -64,26 +64,32 @@ async fn run(
             list_at = Instant::now() + LIST_EVERY;
         }
         if let Some((ticket, holder)) = ledger.next(Instant::now(), holder) {
-            let found = timeout(WITHIN, compare(&shared, &clients, &ticket, holder)).await.ok().flatten();
-            ledger.record(&ticket, found, Instant::now());
+            let found = timeout(WITHIN, compare(&shared, &clients, &ticket, holder)).await;
+            let late = |_| Err(Unmade::Failed(format!("it takes more than {WITHIN:?}")));
+            ledger.record(&ticket, found.unwrap_or_else(late), Instant::now());
         }
         let current = ledger.problems(&shared.names.name(shared.names.me()));
         problems.send_if_modified(|shown| std::mem::replace(shown, current) != *shown);
     }
 }
 
-/// `None` if a site does not answer, as an older release does not.
 async fn compare(
     shared: &Shared,
     clients: &PeerClients,
     ticket: &TicketName,
     holder: MemberId,
-) -> Option<Vec<Difference>> {
-    let theirs = clients.of(holder)?.facts(ticket.as_str()).await.ok()?;
+) -> Result<Vec<Difference>, Unmade> {
+    let theirs = match clients.of(holder).ok_or(Unmade::NoHolder)?.facts(ticket.as_str()).await {
+        Ok(report) => report,
+        Err(error) if error.is_not_found() || matches!(error, Error::Connect { .. }) => {
+            return Err(Unmade::NoHolder);
+        }
+        Err(error) => return Err(Unmade::Failed(format!("{}: {error}", shared.names.name(holder)))),
+    };
     let ours =
         own::report(shared, ticket.clone(), BTreeSet::from_iter(theirs.listening().map(|it| it.port())))
             .await
-            .ok()?;
+            .map_err(|error| Unmade::Failed(error.to_string()))?;
     let (holder, standby) = (&shared.names.name(holder), &shared.names.name(shared.names.me()));
-    Some(Pair { holder, standby, theirs: &theirs, ours: &ours }.differences())
+    Ok(Pair { holder, standby, theirs: &theirs, ours: &ours }.differences())
 }

@@ -40,6 +40,13 @@ struct Open {
     differences: Vec<(Difference, Instant)>,
 }
 
+/// Why a comparison was not made.
+pub(super) enum Unmade {
+    /// The holder has an older release, or is down, which is a problem of its own.
+    NoHolder,
+    Failed(String),
+}
+
 impl Ledger {
     /// Sets the tickets that have facts.
     pub(super) fn track(&mut self, tickets: BTreeSet<TicketName>, now: Instant) {
@@ -77,8 +84,13 @@ impl Ledger {
         })
     }
 
-    /// Takes the result of a comparison, or `None` if it could not be made.
-    pub(super) fn record(&mut self, ticket: &TicketName, found: Option<Vec<Difference>>, now: Instant) {
+    /// Takes the result of a comparison. A failure that lasts counts as a difference.
+    pub(super) fn record(
+        &mut self,
+        ticket: &TicketName,
+        found: Result<Vec<Difference>, Unmade>,
+        now: Instant,
+    ) {
         let fails = found.iter().flatten().any(|it| it.effect == Effect::Fails);
         self.due.insert(ticket.clone(), if fails { now } else { now + EVERY });
         let before = self.open.remove(ticket);
@@ -90,9 +102,18 @@ impl Ledger {
                 .map_or(now, |it| it.1);
             (new, since)
         };
+        let fresh =
+            |found: Vec<_>| Some(Open { seen_at: now, differences: found.into_iter().map(dated).collect() });
         let open = match found {
-            Some(found) => Some(Open { seen_at: now, differences: found.into_iter().map(dated).collect() }),
-            None => before.filter(|it| now - it.seen_at < VALID_FOR),
+            Ok(found) => fresh(found),
+            Err(_) if before.as_ref().is_some_and(|it| now - it.seen_at < VALID_FOR) => before,
+            Err(Unmade::NoHolder) => None,
+            Err(Unmade::Failed(why)) => {
+                let text = format!(
+                    "the comparison with the holder fails ({why}); see the daemons' logs at both sites"
+                );
+                fresh(vec![Difference { name: String::new(), effect: Effect::Differs, text }])
+            }
         };
         self.open.extend(open.filter(|it| !it.differences.is_empty()).map(|it| (ticket.clone(), it)));
     }
@@ -114,9 +135,9 @@ impl Ledger {
                     }
                 };
                 let (text, quoted) = (shortened(text, TEXT_CHARS_MAX), serde_json::Value::from(&**name));
-                let text = format!(
-                    "{lead}: {text}. If this is intended, add `accept = [{quoted}]` to its table in fenced.toml"
-                );
+                let accept =
+                    format!(". If this is intended, add `accept = [{quoted}]` to its table in fenced.toml");
+                let text = format!("{lead}: {text}{}", if name.is_empty() { "" } else { &accept });
                 problems.extend((*seen_at - *since >= grace).then(|| OwnProblem {
                     detail: name.clone(),
                     ..OwnProblem::new(id, Some(ticket.clone()), text)
@@ -142,7 +163,7 @@ mod tests {
             if let Some((ticket, ())) = ledger.next(now, |_| Some(())) {
                 let difference = Difference { name: "x".into(), effect, text: String::new() };
                 let differs = ticket.as_str() == "t0" && during.contains(second);
-                ledger.record(&ticket, Some(Vec::from_iter(differs.then_some(difference))), now);
+                ledger.record(&ticket, Ok(Vec::from_iter(differs.then_some(difference))), now);
             }
             !ledger.problems("lyon").is_empty()
         }));
@@ -155,6 +176,23 @@ mod tests {
         for (effect, within) in [(Effect::Differs, 300), (Effect::LikelyFails, 60), (Effect::Fails, 60)] {
             assert!(shown(15, effect, 1..400).unwrap().0 < within);
         }
+    }
+
+    #[test]
+    fn comparison_that_keeps_failing_is_a_problem_and_an_older_holder_is_none() {
+        let shown_at = |unmade: fn() -> Unmade| {
+            let (mut ledger, start) = (Ledger::default(), Instant::now());
+            (0..600).step_by(16).find(|second| {
+                ledger.record(
+                    &TicketName::new("db").unwrap(),
+                    Err(unmade()),
+                    start + Duration::from_secs(*second),
+                );
+                !ledger.problems("lyon").is_empty()
+            })
+        };
+        assert!((230..300).contains(&shown_at(|| Unmade::Failed("timeout".into())).unwrap()));
+        assert_eq!(shown_at(|| Unmade::NoHolder), None);
     }
 
     #[test]
