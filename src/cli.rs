@@ -104,6 +104,8 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Ticket(TicketCommand::Add(args)) => ticket::add(args).await,
         Command::Ticket(TicketCommand::Remove(args)) => ticket::remove(args).await,
         Command::Ticket(TicketCommand::Set(args)) => ticket::set::run(args).await,
+        Command::Ticket(TicketCommand::HandBack(args)) => ticket::adopt::hand_back(args).await,
+        Command::Ticket(TicketCommand::Adopt(args)) => ticket::adopt::adopt(args).await,
         Command::Ticket(TicketCommand::EditSite(args)) => ticket::edit_site(args).await,
         Command::Ticket(TicketCommand::Forget(args)) => {
             let (request, wait) = about_ticket(Kind::Forget, args, None);

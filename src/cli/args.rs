@@ -333,6 +333,12 @@ pub(crate) enum TicketCommand {
         after_long_help = "Examples:\n  sitegate ticket set db --failover-within 20s --ssh\n  sitegate ticket set web --http-check http://localhost/ --ssh"
     )]
     Set(super::ticket::set::SetTicketArgs),
+    /// Run a group without sitegate for a while, as for a restore
+    #[command(long_about = text::HAND_BACK_ABOUT, after_long_help = text::HAND_BACK)]
+    HandBack(super::ticket::ChangeArgs),
+    /// Protect a group again, or repair its preparation
+    #[command(long_about = text::ADOPT_ABOUT, after_long_help = text::HAND_BACK)]
+    Adopt(super::ticket::adopt::AdoptTicketArgs),
     /// Internal to --ssh: edits this site's files as standard input says
     #[command(hide = true)]
     EditSite(EditSiteArgs),

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use sitegate_backend::config::{DEFAULT_RUNTIME_DIR, load};
 use sitegate_backend::leases;
-use sitegate_config::{FENCED_FILE, parse_ticket};
+use sitegate_config::{FENCED_FILE, handed_back_file, parse_ticket};
 use sitegate_protocol::TicketName;
 use sitegate_setup::environment::directory;
 use sitegate_terminal::exit::Exit;
@@ -24,7 +24,9 @@ pub(crate) struct HoldsArgs {
 
 pub(super) fn run(HoldsArgs { ticket, runtime_dir }: &HoldsArgs) -> Result<ExitCode, Failure> {
     let is_started = leases::is_started(&runtime_dir.join(leases::FILE_NAME), ticket);
-    if is_started.map_err(|error| Failure::new(Exit::Failed, error.to_string()))? {
+    if handed_back_file(&directory(), ticket.as_str()).exists()
+        || is_started.map_err(|error| Failure::new(Exit::Failed, error.to_string()))?
+    {
         return Ok(Exit::Done.into());
     }
     // Otherwise a mistyped or removed ticket would silence the job at every site.

@@ -72,8 +72,33 @@ pub(super) async fn add(args: &AddArgs) -> Result<(), Failure> {
         Role::Site => sitegate_api::Role::Site,
         Role::Arbitrator => sitegate_api::Role::Arbitrator,
     };
+    if role == sitegate_api::Role::Site {
+        check_pairs(&args.host).await?;
+    }
     let request = MembersRequest { role: Some(role), ..args.host.request(MembersChange::Add) };
     args.host.give(request).await
+}
+
+/// A replicated ticket has exactly two sites. Without `--prepare`, the next `config apply` may still exclude the third.
+async fn check_pairs(args: &HostArgs) -> Result<(), Failure> {
+    let name = &args.member.name;
+    let place = args.member.how.wait.around(args.dir.as_deref(), Some(name)).place;
+    // The change itself reports a member that does not answer.
+    let Ok(status) = client_of(place.resolve()?).status(&StatusQuery::first(1)).await else { return Ok(()) };
+    let is_new = status.members.iter().all(|it| it.name != name.as_str());
+    let Some(pair) = status.databases.iter().find(|it| is_new && it.servers.len() > 1) else { return Ok(()) };
+    let text = format!(
+        "{} is replicated between exactly two sites, so a third would stop its replication",
+        pair.ticket
+    );
+    let hint = format!(
+        "use `sitegate member replace`; or add {name} with `sitegate config apply`, and list it in the ticket's `never`"
+    );
+    if args.member.dry_run || args.preparation.prepare {
+        return Err(Failure::new(Exit::Refused, text).hint(hint));
+    }
+    errln!("warning: {text}; list {name} in the ticket's `never`");
+    Ok(())
 }
 
 pub(super) async fn remove(args: &MemberArgs) -> Result<(), Failure> {

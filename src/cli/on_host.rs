@@ -16,6 +16,7 @@ use sitegate_setup::environment::directory;
 use sitegate_setup::rollout::installed::Installed;
 use sitegate_setup::rollout::probe::try_ports;
 use sitegate_setup::ssh::tunnel::CONNECTED;
+use sitegate_setup::ticket::handed_back;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
@@ -51,6 +52,12 @@ pub(crate) enum OnHostCommand {
         /// The attempt in the host's record
         attempt: String,
     },
+    /// Start or stop a group under its own units
+    #[command(hide = true)]
+    HandBack,
+    /// The program of sitegate-hand-back.service
+    #[command(hide = true)]
+    WatchHandBack,
     /// Remove the member of a formation whose creation has failed
     #[command(hide = true)]
     UndoJoin,
@@ -80,6 +87,8 @@ pub(super) async fn run(command: &OnHostCommand) -> Result<(), Failure> {
         OnHostCommand::TakeOver { attempt } => {
             sitegate_setup::prepare::take_over::run(&directory(), attempt).await
         }
+        OnHostCommand::HandBack => read_json::<handed_back::Order>()?.on_host(&directory()).await,
+        OnHostCommand::WatchHandBack => handed_back::watch(&directory()).await,
         OnHostCommand::UndoJoin => sitegate_setup::join::undo::run(&directory(), &read_json::<Vec<_>>()?),
         OnHostCommand::Retire => retire().await,
     }

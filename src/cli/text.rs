@@ -508,3 +508,23 @@ Asks twice on a terminal. Refused while a member named dead is reachable, while 
 then use `sitegate member remove`. Afterwards `sitegate resume` each ticket, and rebuild the formation with `sitegate member add`.
 
 Exit codes: 0 the survivors continue, 1 refused or not confirmed, 3 no member answers, 4 timed out.";
+
+pub(crate) const HAND_BACK_ABOUT: &str = "\
+Run a group without sitegate for a while, as for a restore.
+
+The ticket's whole group restarts under the distribution's own units at its holder, where each product's manual then \
+applies. No other site can get the tickets, and nothing is copied, until `sitegate ticket adopt`. The load balancer's \
+check keeps passing. This command implies --ssh.";
+
+pub(crate) const ADOPT_ABOUT: &str = "\
+Protect a group again, or repair its preparation.
+
+After `sitegate ticket hand-back`, the group restarts under sitegate. The standby gets a new copy, and keeps its old \
+data aside. A protected group keeps running, and only gets the access rules, keys and certificates that it lacks, as \
+after a change of address. This command implies --ssh.";
+
+pub(crate) const HAND_BACK: &str = "\
+Examples:
+  sitegate ticket hand-back db
+  sitegate ticket adopt db
+  sitegate ticket adopt db --data-from lyon";

@@ -27,6 +27,7 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
 
+pub(super) mod adopt;
 mod hand_back;
 mod releases;
 pub(super) mod set;
@@ -64,7 +65,7 @@ pub(crate) struct RemoveTicketArgs {
     change: ChangeArgs,
 }
 
-/// The arguments that `add`, `remove` and `set` share.
+/// The arguments that these commands share.
 #[derive(Debug, Args)]
 pub(crate) struct ChangeArgs {
     /// The ticket's name
@@ -226,6 +227,11 @@ pub(super) async fn remove(
         .as_deref()
         .map(|named| hand_back::site(name, named, &status, &old.formation))
         .transpose()?;
+    let is_handed_back = status.tickets.iter().any(|ticket| ticket.handed_back.is_some());
+    if is_handed_back && heir.is_none() {
+        return Err(Failure::new(Exit::Refused, format!("{name} is handed back; nothing was changed"))
+            .hint("add --hand-back --ssh"));
+    }
     if is_granted && heir.is_none() {
         return Err(Failure::new(Exit::Refused, format!("{name} is granted; nothing was changed"))
             .hint(format!("stop it first, with `sitegate revoke {name}`; or keep its service running, with --hand-back --ssh")));
@@ -236,6 +242,12 @@ pub(super) async fn remove(
         );
     }
     let mut sites = Sites::find(&old.formation, &wait.place, args.dry_run)?;
+    if let Some(heir) = &heir {
+        sites.go_on_without(
+            |site| site != heir,
+            &format!("it starts nothing; when it is back, repeat this command with --hand-back={heir}"),
+        );
+    }
     let token = status.tickets.first().map_or(0, |ticket| ticket.token);
     let edit = SiteEdit { ticket: name.to_string(), token, hand_back: heir.clone(), ..SiteEdit::default() };
     let is_changed = sites.check(&edit).await? || is_listed;
@@ -243,7 +255,7 @@ pub(super) async fn remove(
         let result = if is_changed { "would be removed" } else { "is removed already" };
         return finish(&wait, &format!("dry run: {name} {result}; nothing was changed"), is_changed, &[]);
     }
-    if let Some(site) = heir.as_ref().filter(|_| is_listed) {
+    if let Some(site) = heir.as_ref().filter(|_| is_listed && !is_handed_back) {
         errln!("handing {name} back at {site}; if this is interrupted, repeat it with --hand-back={site}");
         hand_back::revoke(name, site, &wait).await?;
     }

@@ -134,6 +134,12 @@ open_enum! {
         DeleteAttribute = "delete-attribute",
         /// Revoke a ticket that is no longer configured, and free its registers.
         Forget = "forget",
+        /// Part of `ticket hand-back`: end the lease, and reserve the ticket for the site that is asked.
+        HandBack = "hand-back",
+        /// Part of `ticket adopt`: that site has stopped the service, so another may have it.
+        SuspendHandBack = "suspend-hand-back",
+        /// Part of `ticket adopt`: that site gates the service again.
+        EndHandBack = "end-hand-back",
     }
 }
 
@@ -304,6 +310,8 @@ open_enum! {
         NotHeld = "not-held",
         /// The ticket is paused.
         Paused = "paused",
+        /// The ticket is handed back.
+        HandedBack = "handed-back",
         /// The ticket is revoked.
         Revoked = "revoked",
         /// The site is on standby.

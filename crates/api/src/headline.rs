@@ -71,6 +71,9 @@ const fn words(id: &ProblemId) -> Option<&'static str> {
         ProblemId::ConfigError => "the configuration of {member} has an error",
         ProblemId::StartFailed => "the last start of {ticket} at {member} has failed",
         ProblemId::FenceUnproven => "{ticket} could run at {member} without its ticket",
+        ProblemId::HandedBack => {
+            "{ticket} is handed back, and unprotected until `sitegate ticket adopt {ticket}`"
+        }
         ProblemId::SitesDiffer => "{ticket} may not work at {member} after a failover",
         ProblemId::CrashMayReset => "a crash of {ticket} could reset {member}",
         ProblemId::StopFails => "{member} cannot stop {ticket}",

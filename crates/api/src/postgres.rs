@@ -7,6 +7,13 @@ use crate::open_enum::open_enum;
 
 /// The attribute with a site's [`InSync`].
 pub const IN_SYNC: &str = "in-sync";
+/// The attribute about a holder's data after `pause --unmanaged`. `resume` sets it to [`DATA_ASKED`]. The agent deletes
+/// it, or sets it to [`DATA_REPLACED`].
+pub const DATA_CHECK: &str = "data-check";
+/// See [`DATA_CHECK`].
+pub const DATA_ASKED: &str = "asked";
+/// See [`DATA_CHECK`].
+pub const DATA_REPLACED: &str = "replaced";
 /// The attribute with a site's [`ServerRole`].
 pub const ROLE: &str = "pg-role";
 /// The attribute with the site's [`Mode`].

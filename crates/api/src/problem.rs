@@ -161,6 +161,8 @@ open_enum! {
         CrashMayReset = "crash-may-reset",
         /// A standby differs from the holder in something on which a failover depends.
         SitesDiffer = "sites-differ",
+        /// A group runs at one site without sitegate.
+        HandedBack = "handed-back",
     }
 }
 

@@ -236,6 +236,9 @@ pub struct TicketStatus {
     /// Whether the holder leaves the service to the operator, after `pause --unmanaged`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unmanaged: bool,
+    /// Set from `ticket hand-back` until `ticket adopt`. `wanted` is `revoked` meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handed_back: Option<HandedBack>,
     /// Counts the changes of the desired state; 0 before the first.
     pub intent_version: u64,
     /// The user who changed the desired state last.
@@ -299,6 +302,16 @@ pub struct TicketStatus {
     /// holds a leased ticket.
     #[serde(default)]
     pub forecast: Option<Forecast>,
+}
+
+/// Where a ticket's service runs without sitegate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct HandedBack {
+    /// The site.
+    pub site: String,
+    /// Whether sitegate has stopped the service there, or the site is attested dead.
+    pub stopped: bool,
 }
 
 /// The most that a failover loses. If both fields are null, it loses nothing.

@@ -36,7 +36,7 @@ impl Facts<'_> {
         // A revoke is judged as if the ticket and its leaders were still granted.
         let mut granted = self.clone();
         for name in self.settings.dependencies.leaders(ticket).chain([ticket]) {
-            if let Some(intent) = self.intent(name).filter(|it| it.wanted == Wanted::Revoked) {
+            if let Some(intent) = self.intent(name).filter(|it| it.wanted.forbids_leases()) {
                 let wanted = Wanted::Managed { preferred: None };
                 granted.intents.insert(name.clone(), Intent { wanted, ..intent.clone() });
             }

@@ -64,6 +64,8 @@ pub enum Route {
 pub enum Obstacle {
     /// The ticket is not granted.
     Revoked,
+    /// This site runs the service without sitegate.
+    HandedBack(MemberId),
     /// The configuration does not have the ticket.
     Dropped,
     /// Only an operator gives a manual ticket to a site.
@@ -162,6 +164,9 @@ impl Facts<'_> {
 
     /// The desired state, if it lets a site acquire the ticket.
     fn wanted(&self, ticket: &TicketName) -> Result<&Intent, Obstacle> {
+        if let Some(state) = self.intent(ticket).and_then(Intent::handed_back) {
+            return Err(Obstacle::HandedBack(state.to));
+        }
         let intent =
             self.intent(ticket).filter(|it| it.wanted != Wanted::Revoked).ok_or(Obstacle::Revoked)?;
         if intent.paused { Err(Obstacle::Paused) } else { Ok(intent) }

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use immutable_chunkmap::map::Map;
 use sitegate_protocol::{
-    Ballot, FreeReason, Intent, LocalState, LocalView, MemberId, Now, Ownership, TicketName, TicketView,
-    View, Wanted,
+    Ballot, FreeReason, Intent, LocalState, LocalView, MemberId, Now, Ownership, TicketName, TicketView, View,
 };
 
 /// The member's durable state at one moment. Clones share their memory, so a new snapshot costs only as much
@@ -237,7 +236,7 @@ impl Ticket {
     /// Whether the desired state is that some site holds it.
     #[must_use]
     pub fn is_granted(&self) -> bool {
-        self.view.intent.as_ref().is_some_and(|intent| intent.version > 0 && intent.wanted != Wanted::Revoked)
+        self.view.intent.as_ref().is_some_and(|intent| intent.version > 0 && !intent.wanted.forbids_leases())
     }
 
     /// Whether some site should acquire the ticket if it is free.
@@ -282,6 +281,12 @@ impl Ticket {
     #[must_use]
     pub fn has_no_deadline(&self) -> bool {
         self.holders_without_deadline().next().is_some()
+    }
+
+    /// The ticket's hand-back, if it has one.
+    #[must_use]
+    pub fn handed_back(&self) -> Option<sitegate_protocol::HandedBack> {
+        self.view.intent.as_ref()?.handed_back()
     }
 
     /// Whether acquisition of the ticket is paused.
@@ -410,7 +415,7 @@ mod tests {
         assert!(!snapshot.put(&name, free.clone(), false), "nothing has changed");
         assert_eq!((snapshot.counts.holders[&None], snapshot.counts.not_running), (1, 0));
 
-        let wanted = Wanted::Managed { preferred: None };
+        let wanted = sitegate_protocol::Wanted::Managed { preferred: None };
         let wanted = Arc::new(Intent { version: 1, wanted, ..Intent::initial() });
         assert!(snapshot.put(&name, TicketView { intent: Some(wanted.clone()), ..free.clone() }, true));
         assert_eq!((snapshot.counts.not_running, snapshot.counts.failing), (1, 1));

@@ -97,6 +97,7 @@ struct Found {
     not_running: Folded,
     unconfirmed: Folded,
     auto_paused: Folded,
+    handed_back: Folded,
     no_target: Folded,
     near_pause: Folded,
     /// The problems of PostgreSQL's agents, and those of the recipes' agents.
@@ -113,13 +114,27 @@ impl Surveyor<'_> {
         for (name, ticket) in self.snapshot.tickets.into_iter().filter(|(_, it)| !it.is_forgotten()) {
             self.count(name, ticket, &mut survey);
             self.check_safety(name, ticket, &mut found);
+            if let Some(state) = ticket.handed_back() {
+                self.check_hand_back(name, ticket, state, &mut found);
+                continue;
+            }
             self.check_running(name, ticket, &mut survey, &mut found);
             self.check_failover(name, ticket, &mut found);
             databases::survey(name, ticket, self.prospects, &mut survey.databases, &mut found.pairs);
         }
-        let Found { twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause, pairs } =
-            found;
-        let kinds = [twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause];
+        let Found {
+            twice,
+            failing,
+            not_running,
+            unconfirmed,
+            auto_paused,
+            handed_back,
+            no_target,
+            near_pause,
+            pairs,
+        } = found;
+        let kinds =
+            [twice, failing, not_running, unconfirmed, auto_paused, handed_back, no_target, near_pause];
         survey.symptoms = kinds.into_iter().chain(pairs).flat_map(Folded::into_symptoms).collect();
         survey
     }
@@ -196,6 +211,38 @@ impl Surveyor<'_> {
                 Symptom::new(ProblemId::FencingFails, text).of_ticket(name).of_member(me)
             });
         }
+    }
+
+    /// One problem stands for the group.
+    fn check_hand_back(
+        &self,
+        name: &TicketName,
+        ticket: &Ticket,
+        state: sitegate_protocol::HandedBack,
+        found: &mut Found,
+    ) {
+        let leader = self.prospects.settings.dependencies.leader(name);
+        if leader.and_then(|it| self.snapshot.tickets.get(it)?.handed_back()).is_some() {
+            return;
+        }
+        let site = self.prospects.name(state.to);
+        let is_silent = self.prospects.member(state.to).is_none_or(|it| it.state.is_unreachable);
+        let adopt = format!("sitegate ticket adopt {name}");
+        let text = if state.is_stopped {
+            format!("{name} is handed back to {site}, and stopped there; run `{adopt} --data-from SITE`")
+        } else if is_silent {
+            format!(
+                "{name} is handed back to {site}, which does not answer; if it is dead, run `sitegate attest-dead {site}` and `{adopt} --data-from SITE`"
+            )
+        } else {
+            format!(
+                "{name} is handed back to {site}, so its group is neither watched nor replicated; when your work is done, run `{adopt}`"
+            )
+        };
+        let symptom = Symptom::new(ProblemId::HandedBack, text)
+            .of_ticket(name)
+            .critical_if(state.is_stopped || is_silent);
+        found.handed_back.add(|| symptom.common(Some(ticket.intent_version())));
     }
 
     fn check_running(&self, name: &TicketName, ticket: &Ticket, survey: &mut Survey, found: &mut Found) {

@@ -40,6 +40,7 @@ impl Prospects {
         let name = |member: &MemberId| self.name(*member);
         match obstacle {
             Obstacle::Revoked => "the ticket is revoked".into(),
+            Obstacle::HandedBack(site) => format!("the ticket is handed back to {}", name(site)),
             Obstacle::Dropped => "the ticket is dropped from formation.toml".into(),
             Obstacle::Manual => "only an operator moves a ticket that is or was `manual`".into(),
             Obstacle::Paused => "the ticket is paused".into(),

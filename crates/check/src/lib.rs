@@ -312,7 +312,7 @@ impl<'a> Host<'a> {
             let name = &ticket.name;
             if Name::new(name).is_ok_and(|name| fence.withheld.contains(&name)) {
                 let warning = format!(
-                    "ticket {name}: its plan is withheld, so this site cannot acquire it; repeat the set-up command if it was interrupted"
+                    "ticket {name}: its plan is withheld, so this site cannot acquire it; run `sitegate ticket adopt {name}` after a hand-back, or repeat the set-up command if it was interrupted"
                 );
                 checked.topics.push((Topic::Withheld, warning.clone()));
                 checked.warnings.push(warning);

@@ -60,6 +60,14 @@ pub const MEMBER_FILE: &str = "member.toml";
 
 /// The name of the fence daemon's file.
 pub const FENCED_FILE: &str = "fenced.toml";
+/// The folder beside it that lists the tickets which are handed back to this host.
+pub const HANDED_BACK_DIRECTORY: &str = "handed-back";
+
+/// The file that exists while the host with the configuration in `directory` runs the service of `ticket` without it.
+#[must_use]
+pub fn handed_back_file(directory: &Path, ticket: &str) -> std::path::PathBuf {
+    directory.join(HANDED_BACK_DIRECTORY).join(ticket.replace('/', ":") + ".started")
+}
 /// The name of the file of a node that enrols with its seat.
 pub const DEPUTY_FILE: &str = "deputy.toml";
 

@@ -15,8 +15,8 @@ mod probe;
 mod report;
 
 pub use hello::{
-    Extras, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_CONDITIONS, VERSION_NEWEST,
-    VERSION_OLDEST, encode_greeting,
+    Extras, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_CONDITIONS, VERSION_HAND_BACK,
+    VERSION_NEWEST, VERSION_OLDEST, encode_greeting,
 };
 pub use message::{WireError, decode, encode, read_length, read_message, read_rest, write_message};
 pub use probe::{ECHO, PADDING_BYTES_MAX, VERSION_PROBES, padding_of, probe};

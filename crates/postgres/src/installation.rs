@@ -6,13 +6,14 @@ use std::{fs, io};
 
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::postgres::Options;
-use sitegate_host::durable;
+use sitegate_host::{durable, process};
 
 use crate::check::{blocking, major_version, program_output};
 use crate::control::Control;
 use crate::error::Result;
 use crate::instance::levels;
 use crate::layout::Layout;
+pub use crate::layout::debian_cluster;
 use crate::owner::Owner;
 use crate::requirements::Circumstances;
 pub use crate::requirements::Unmet;
@@ -66,6 +67,23 @@ fn plain<T>(result: Result<T>) -> io::Result<T> {
 /// There is no such user, or `work` fails.
 pub fn as_user<T: Send>(user: &str, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     plain(Owner::find(user))?.act(work)
+}
+
+/// The data directory of the `postgres` level in `fenced`. If another server of its user has `port`, as after an upgrade,
+/// the directory of that server follows.
+#[must_use]
+pub fn locate(fenced: &FenceConfig, port: &str) -> Option<(PathBuf, Option<PathBuf>)> {
+    let (planned, (_, options)) = levels(fenced).into_iter().next()?;
+    let owner = Owner::find(&options.owner).ok()?;
+    let directory_of = |pid: i32| {
+        (process::is_postgres(pid) && process::user(pid) == Some(owner.0.uid)).then_some(())?;
+        let working = fs::read_link(format!("/proc/{pid}/cwd")).ok()?;
+        let pid_file = owner.act(|| fs::read_to_string(working.join("postmaster.pid"))).ok()?;
+        let line = |index| pid_file.lines().nth(index).unwrap_or_default().trim();
+        (line(0) == pid.to_string() && line(3) == port).then(|| PathBuf::from(line(1)))
+    };
+    let found = process::all().unwrap_or_default().into_iter().find_map(|it| directory_of(it.process.pid));
+    Some((planned.to_owned(), found.filter(|it| it.canonicalize().ok() != planned.canonicalize().ok())))
 }
 
 impl Installation {
@@ -251,6 +269,31 @@ impl Installation {
     /// The file cannot be changed.
     pub fn restore_settings(&self, lines: &str) -> io::Result<()> {
         self.edit_auto_conf(|text| with_settings(text, &[TIMELINE], &[]) + lines)
+    }
+
+    /// Lets commits go on if a backup has brought back the setting with which they wait for sitegate's standby.
+    ///
+    /// # Errors
+    /// The file cannot be changed.
+    pub fn stop_waiting_for_standby(&self) -> io::Result<()> {
+        let is_ours = |line: &str| line.starts_with(OF_AGENT[0]) && line.contains(&format!("'{NAME}'"));
+        if self.auto_conf()?.is_some_and(|text| text.lines().any(is_ours)) && self.is_running() {
+            self.edit_auto_conf(|text| with_settings(text, &OF_AGENT[..2], &[]))?;
+            self.reload()?;
+        }
+        Ok(())
+    }
+
+    /// Ends the sessions of the role sitegate that come from other addresses than the `admitted` ones.
+    ///
+    /// # Errors
+    /// The server admits no session.
+    pub fn dismiss_all_but(&self, admitted: &[std::net::IpAddr]) -> io::Result<()> {
+        let list = Vec::from_iter(admitted.iter().map(ToString::to_string)).join(",");
+        let statement = format!(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{NAME}' AND client_addr <> ALL ('{{{list}}}')"
+        );
+        self.psql("postgres", &[statement]).map(drop)
     }
 
     /// Whether a server runs in the data directory.

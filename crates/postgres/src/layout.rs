@@ -89,7 +89,8 @@ impl Layout {
 }
 
 /// The version and the name of the cluster, if Debian's tools manage it.
-pub(crate) fn debian_cluster(data_dir: &Path) -> Option<(String, String)> {
+#[must_use]
+pub fn debian_cluster(data_dir: &Path) -> Option<(String, String)> {
     let split = |path: &Path, parent| {
         let (version, name) = path.to_str()?.strip_prefix(parent)?.split_once('/')?;
         (!name.contains('/')).then(|| (version.to_owned(), name.to_owned()))

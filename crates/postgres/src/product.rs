@@ -114,6 +114,10 @@ impl Product for Postgres<'_> {
         self.server.state.set(Flag::Replicated, is_replicated)
     }
 
+    fn anchors(&self) -> Vec<std::path::PathBuf> {
+        vec![self.server.data_dir().join("global/pg_control")]
+    }
+
     fn surroundings(&self) -> Surroundings {
         let server = self.server;
         let ticket = &server.instance.pair.ticket;

@@ -20,7 +20,7 @@ impl Author {
     pub const LENGTH_MAX: usize = 128;
 
     /// The author of a change that no operator has asked for.
-    pub(crate) const AUTOMATIC: &str = "sitegate";
+    pub const AUTOMATIC: &str = "sitegate";
 
     /// Truncates a name or reason to the stored length.
     pub(crate) fn shorten(text: &str) -> String {

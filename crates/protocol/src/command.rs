@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::{Attribute, Attributes, Change, Prerequisite};
+use crate::hand_back::HandBackStep;
 use crate::ids::{Epoch, MemberId, TicketName, Token};
 use crate::membership::{MemberRequest, Membership, Obstacle};
 use crate::ownership::Ownership;
@@ -59,6 +60,8 @@ pub enum Command {
     ReadAttributes(TicketName, MemberId),
     /// A revoke with options, as a fence agent needs. Not for manual tickets.
     RevokeWith(TicketName, Revocation),
+    /// Changes the hand-back of a ticket to the site that gets this command. Only a site knows what runs there.
+    HandBack(TicketName, HandBackStep),
 }
 
 /// The terms of [`Command::RevokeWith`]. The default is a plain revoke.
@@ -88,6 +91,7 @@ impl Command {
             | Self::Revoke(ticket)
             | Self::RevokeWith(ticket, _)
             | Self::Forget(ticket)
+            | Self::HandBack(ticket, _)
             | Self::Pause(ticket)
             | Self::Resume(ticket)
             | Self::Inspect(ticket)
@@ -242,4 +246,6 @@ pub enum CommandRefusal {
     Follows(TicketName, MemberId),
     /// The previous installation of this member may still run this ticket without a quorum.
     RunsAlone(TicketName, MemberId),
+    /// The ticket is handed back to this site. Never sent to another member.
+    HandedBack(MemberId),
 }

@@ -192,6 +192,12 @@ impl Record {
         }
     }
 
+    /// Whether this record needs store format 6 or later.
+    #[must_use]
+    pub fn needs_format_6(&self) -> bool {
+        matches!(self, Self::Register(_, register) if register.accepted().is_some_and(|a| a.value.is_handed_back()))
+    }
+
     /// Whether this record needs store format 5 or later.
     #[must_use]
     pub fn needs_format_5(&self) -> bool {

@@ -32,6 +32,7 @@ mod digest;
 mod durable;
 mod event;
 mod frame;
+mod hand_back;
 mod ids;
 mod invariant;
 mod key;
@@ -68,6 +69,7 @@ pub use dependencies::{Cycle, Dependencies, Needs};
 pub use durable::{Durable, Duty, Own, Record, Slot, Store};
 pub use event::{CheckId, CheckResult, Effects, Event, Fatal};
 pub use frame::{Frame, Header, Misbehaved, ValidFrame};
+pub use hand_back::{HandBackStep, HandedBack};
 pub use ids::{
     Ballot, CohortId, Epoch, Identity, Incarnation, Life, Lsn, MemberId, Nonce, TicketName, Token,
 };

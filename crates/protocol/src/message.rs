@@ -405,17 +405,30 @@ impl Body {
     /// always safe.
     #[must_use]
     pub fn needs_version_5(&self) -> bool {
-        let is_new = |accepted: &Accepted| accepted.value.needs_version_5();
         match self {
-            Self::Accept { value, .. } | Self::Chosen { value, .. } => value.needs_version_5(),
+            Self::StartedAsk { .. } | Self::Started { .. } => true,
+            Self::Willingness { refusal, .. } => *refusal == Some(TicketRefusal::Dependency),
+            _ => self.carries(Value::needs_version_5),
+        }
+    }
+
+    /// The same for wire version 7. An older site thus gets no promise for a ticket that is handed back.
+    #[must_use]
+    pub fn needs_version_7(&self) -> bool {
+        matches!(self, Self::Settled { intent: Some(intent), .. } if intent.handed_back().is_some())
+            || self.carries(Value::is_handed_back)
+    }
+
+    fn carries(&self, selected: fn(&Value) -> bool) -> bool {
+        let is_new = |accepted: &Accepted| selected(&accepted.value);
+        match self {
+            Self::Accept { value, .. } | Self::Chosen { value, .. } => selected(value),
             Self::Promise { accepted, context, .. } => {
                 accepted.as_deref().into_iter().chain(context.iter().map(|(_, related)| related)).any(is_new)
             }
             Self::RecoverPage { registers, .. } => {
                 registers.iter().filter_map(|(_, register)| register.accepted()).any(is_new)
             }
-            Self::StartedAsk { .. } | Self::Started { .. } => true,
-            Self::Willingness { refusal, .. } => *refusal == Some(TicketRefusal::Dependency),
             _ => false,
         }
     }

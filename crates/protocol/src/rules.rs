@@ -296,7 +296,7 @@ impl<'r> Rules<'r> {
         let intent = self.registers.intent(ticket);
         let is_leased = settings.tickets.get(ticket).is_some_and(|terms| terms.manual.is_none());
         Some(match () {
-            () if intent.is_some_and(|intent| intent.wanted == Wanted::Revoked) => GiveUp::Revoked,
+            () if intent.is_some_and(|intent| intent.wanted.forbids_leases()) => GiveUp::Revoked,
             () if intent.is_some_and(|intent| intent.vacate >= Some(token)) => GiveUp::Vacate,
             () if state.has_departed || settings.status(site) == MemberStatus::Leaving => GiveUp::Standby,
             () if self.registers.standby_mode(site) == StandbyMode::Vacate => GiveUp::Standby,
@@ -364,7 +364,10 @@ impl<'r> Rules<'r> {
         };
         let site = *site;
         let is_move = matches!(command, Command::Move(..));
-        let is_revoked = current.wanted == Wanted::Revoked;
+        let is_revoked = current.wanted.forbids_leases();
+        if let Some(state) = current.handed_back() {
+            return Err(CommandRefusal::HandedBack(state.to));
+        }
         if current.paused {
             return Err(CommandRefusal::Paused);
         }

@@ -9,6 +9,7 @@ use sitegate_types::Span;
 
 use crate::attributes::{Attributes, Writers};
 use crate::author::Author;
+use crate::hand_back::HandedBack;
 use crate::ids::{Ballot, Incarnation, MemberId, Token};
 use crate::key::Key;
 use crate::membership::{Identities, Membership};
@@ -130,6 +131,11 @@ impl Value {
     /// Whether this value needs wire version 5 and store format 5.
     pub(crate) const fn needs_version_5(&self) -> bool {
         matches!(self, Self::ConditionalAttributes(..))
+    }
+
+    /// Whether this value needs wire version 7 and store format 6.
+    pub(crate) fn is_handed_back(&self) -> bool {
+        self.intent().and_then(Intent::handed_back).is_some()
     }
 
     /// The identities, if this value has any.
@@ -265,6 +271,18 @@ impl Intent {
         Self { wanted: Wanted::Revoked, vacate, ..self.clone() }
     }
 
+    /// The hand-back, if there is one.
+    #[must_use]
+    pub const fn handed_back(&self) -> Option<HandedBack> {
+        if let Wanted::HandedBack(state) = self.wanted { Some(state) } else { None }
+    }
+
+    /// The site that may be running the service without a lease.
+    #[must_use]
+    pub fn unleased_at(&self) -> Option<MemberId> {
+        self.handed_back().filter(|it| !it.is_stopped).map(|it| it.to)
+    }
+
     /// Whether `token` is attested dead.
     #[must_use]
     pub fn attests(&self, token: Token) -> bool {
@@ -293,16 +311,34 @@ pub enum Wanted {
         /// The last lease's token at the time of the command.
         after: Token,
     },
+    /// No site may hold the ticket, because one runs its service without a lease.
+    HandedBack(HandedBack),
 }
 
 impl Wanted {
-    /// The preferred site, if any, of a granted ticket; `None` if the ticket is revoked.
+    /// Whether the current lease must end, and no other may begin.
+    #[must_use]
+    pub const fn forbids_leases(&self) -> bool {
+        self.preferred().is_none()
+    }
+
+    /// This state once nothing runs at the `selected` sites.
+    pub(crate) fn stopped_at(self, selected: impl Fn(MemberId) -> bool) -> Self {
+        match self {
+            Self::HandedBack(HandedBack { to, .. }) if selected(to) => {
+                Self::HandedBack(HandedBack { to, is_stopped: true })
+            }
+            other => other,
+        }
+    }
+
+    /// The preferred site, if any, of a granted ticket; `None` for any other.
     #[must_use]
     pub const fn preferred(&self) -> Option<Option<MemberId>> {
         match self {
             Self::Managed { preferred } => Some(*preferred),
             Self::Given { to, .. } => Some(Some(*to)),
-            Self::Revoked => None,
+            Self::Revoked | Self::HandedBack(_) => None,
         }
     }
 }

@@ -31,6 +31,7 @@ pub mod product;
 pub mod program;
 pub mod promotion;
 pub mod recipe;
+mod replaced;
 pub mod report;
 pub mod rules;
 pub mod service;

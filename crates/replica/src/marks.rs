@@ -126,7 +126,7 @@ impl<S: Store> Marks<S> {
     /// read before the proof.
     pub(crate) async fn qualify_peer(&self, token: u64, prove: impl AsyncFn() -> Result<()>) -> Result<()> {
         let current = async |mark: Option<&InSync>| {
-            if mark == Some(&InSync::Diverged) {
+            if mark == Some(&InSync::Diverged) || self.store.is_replaced() {
                 return Err(Error::Blocked(format!(
                     "{} has diverged, and needs a new copy of the data",
                     self.peer

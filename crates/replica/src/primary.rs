@@ -93,7 +93,7 @@ impl Primary {
             standby: seen.standby,
             lag: seen.lag,
             is_gone: seen.is_gone || self.stalled_at.is_some(),
-            is_in_doubt: seen.is_in_doubt,
+            is_in_doubt: seen.is_in_doubt || marks.store.is_replaced(),
         };
         let Some(action) = facts.action() else { return Ok(None) };
         self.act(action, &facts, product, marks).await.map(|()| Some(action))

@@ -99,6 +99,11 @@ pub trait Product {
         Ok(())
     }
 
+    /// The files or directories that a restore replaces, and the running server never does.
+    fn anchors(&self) -> Vec<std::path::PathBuf> {
+        Vec::new()
+    }
+
     /// The problems that no pass finds.
     fn surroundings(&self) -> Surroundings;
 

@@ -17,6 +17,7 @@ use tracing::{debug, info, warn};
 use crate::backlog::APPLY_WITHIN;
 use crate::marks::Marks;
 use crate::product::{Product, Surroundings};
+use crate::replaced;
 use crate::store::{PROBLEM_BYTES_MAX, fitted, value};
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
@@ -152,7 +153,12 @@ impl Reporter {
 
     /// Keeps the attributes up to date, and never ends.
     pub async fn run(&self, product: &impl Product, marks: &Marks) {
-        tokio::join!(self.keep_publishing(product, marks), self.measure_copies(product));
+        let anchors = product.anchors();
+        tokio::join!(
+            self.keep_publishing(product, marks),
+            self.measure_copies(product),
+            replaced::watch(&anchors, marks)
+        );
     }
 
     async fn keep_publishing(&self, product: &impl Product, marks: &Marks) {
@@ -160,7 +166,14 @@ impl Reporter {
         loop {
             let _ = timeout(REPORT_EVERY, self.promoted.notified()).await;
             let Some((pass, since)) = self.last.borrow().clone() else { continue };
-            let pass = assess(pass, since.elapsed(), self.review.borrow().clone(), product.surroundings());
+            let mut pass =
+                assess(pass, since.elapsed(), self.review.borrow().clone(), product.surroundings());
+            if marks.store.is_replaced.get() {
+                let ticket = &marks.store.pair.ticket;
+                pass.problem = Some(format!(
+                    "its data was replaced, as by a restore, so nothing fails over; run `sitegate ticket adopt {ticket}`"
+                ));
+            }
             let urgent = (pass.role.clone(), pass.is_readable, pass.is_unready, pass.problem.is_some());
             if reported
                 .as_ref()

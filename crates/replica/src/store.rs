@@ -1,5 +1,6 @@
 //! Where the marks are kept: in the quorum, which the local member asks, and in two notes on this host.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -35,6 +36,10 @@ pub trait Store {
     fn note(&self, note: Note) -> Option<Value>;
     /// Writes or removes a note.
     fn set_note(&self, note: Note, value: Option<Value>) -> Result<()>;
+    /// Whether this site's data was replaced, so that no position proves the standby in sync.
+    fn is_replaced(&self) -> bool {
+        false
+    }
 }
 
 /// One of the two sites.
@@ -95,6 +100,12 @@ pub struct View {
 }
 
 impl View {
+    /// Whether another site than `site` runs the service without sitegate. The copy here then has to stay as it is.
+    #[must_use]
+    pub fn is_handed_back_elsewhere(&self, site: &str) -> bool {
+        self.ticket.holder.is_none() && self.ticket.handed_back.as_ref().is_some_and(|it| it.site != site)
+    }
+
     /// The operator's request to `site` that has no stored reply.
     #[must_use]
     pub fn unanswered(&self, site: &str) -> Option<&str> {
@@ -111,17 +122,25 @@ pub struct Attributes {
     pub(crate) names: &'static Names,
     proven_no: PathBuf,
     way_back: PathBuf,
+    /// The two files of [`crate::replaced`], and what the second one is to say.
+    pub(crate) promoted: PathBuf,
+    pub(crate) replaced: PathBuf,
+    pub(crate) is_replaced: Cell<bool>,
 }
 
 impl Attributes {
     /// No reboot survives the directory `runtime`, and every one the directory `durable`.
     pub(crate) fn new(pair: &Pair, names: &'static Names, runtime: &Path, durable: &Path) -> Self {
+        let replaced = durable.join("replaced");
         Self {
             client: Client::unix(pair.socket.clone()),
             pair: pair.clone(),
             names,
             proven_no: runtime.join("proven-no"),
             way_back: durable.join("way-back.json"),
+            promoted: durable.join("promoted.json"),
+            is_replaced: replaced.exists().into(),
+            replaced,
         }
     }
 
@@ -185,6 +204,10 @@ impl Store for Attributes {
     async fn write_system(&self, side: Side, token: u64, system: u64) -> Result<()> {
         let write = self.setting(side, self.names.system, &system.to_string());
         self.write(AttributeWrite { token: Some(token), ..write }).await
+    }
+
+    fn is_replaced(&self) -> bool {
+        self.is_replaced.get()
     }
 
     fn note(&self, note: Note) -> Option<Value> {

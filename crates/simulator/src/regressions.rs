@@ -16,6 +16,7 @@ mod epochs;
 mod fence_link;
 mod groups;
 mod guards;
+mod hand_back;
 mod leases;
 mod listings;
 mod lives;

@@ -110,6 +110,7 @@ fn intent_text(intent: &Intent) -> String {
     let wanted = match intent.wanted {
         Wanted::Managed { preferred: Some(site) } => format!("Managed, prefers {}", name(site)),
         Wanted::Managed { preferred: None } => "Managed".into(),
+        Wanted::HandedBack(state) => format!("Handed back to {}", name(state.to)),
         Wanted::Revoked => "Revoked".into(),
         Wanted::Given { to, after } => format!("Managed, given to {} after token {after}", name(to)),
     };

@@ -19,12 +19,13 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use sitegate_api::postgres::{IN_SYNC, InSync, READABLE};
-use sitegate_config::Listen;
+use sitegate_config::{Listen, handed_back_file};
 use sitegate_host::causes::with_causes;
 use sitegate_host::service::ServiceManager;
 use sitegate_member::api::ApiThread;
 use sitegate_member::event_loop::{Handle, now};
 use sitegate_member::peers::port::listen;
+use sitegate_member::site::SitePort;
 use sitegate_member::state::shared::Shared;
 use sitegate_protocol::{LocalState, Suspension, TicketName};
 use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, BufReader};
@@ -49,6 +50,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 struct Site {
     started: Started,
     handle: Handle,
+    /// The directory of the configuration.
+    directory: Arc<std::path::Path>,
 }
 
 /// The listeners of `health-listen`.
@@ -64,12 +67,16 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    pub(super) fn start(shared: &Arc<Shared>, handle: &Handle, started: &Started) -> Self {
+    pub(super) fn start(shared: &Arc<Shared>, port: &SitePort, started: &Started) -> Self {
         let router = Router::new()
             .route("/tickets/{*ticket}", get(check).options(check))
             .route("/standbys/{*ticket}", get(check_standby).options(check_standby))
             .fallback(async || (StatusCode::NOT_FOUND, "ask for /tickets/NAME\n"))
-            .with_state(Site { started: started.clone(), handle: handle.clone() });
+            .with_state(Site {
+                started: started.clone(),
+                handle: port.handle.clone(),
+                directory: port.directory.as_path().into(),
+            });
         let kept = sitegate_sys::take_passed_descriptors().into_iter().map(std::net::TcpListener::from);
         let kept = kept.filter_map(|socket| Some((socket.local_addr().ok()?, socket))).collect();
         let mut listeners =
@@ -104,7 +111,9 @@ impl Listeners {
 }
 
 async fn check(State(site): State<Site>, Path(ticket): Path<String>) -> impl IntoResponse {
-    verdict(site.serves(&ticket).await.map(|()| "started"))
+    let handed_back =
+        |why| handed_back_file(&site.directory, &ticket).exists().then_some("handed back").ok_or(why);
+    verdict(site.serves(&ticket).await.map(|()| "started").or_else(handed_back))
 }
 
 async fn check_standby(State(site): State<Site>, Path(ticket): Path<String>) -> impl IntoResponse {

@@ -58,7 +58,7 @@ pub fn attach(port: SitePort) -> Router {
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
     departure::resume(&configuration.local.runtime_dir, &port.handle);
     let started = started::Started::default();
-    let listeners = health_check::Listeners::start(&shared, &port.handle, &started);
+    let listeners = health_check::Listeners::start(&shared, &port, &started);
     let routes = reload::router(&port)
         .merge(departure::router(port.handle.clone()))
         .merge(comparison::router(Arc::clone(&shared)))

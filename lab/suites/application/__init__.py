@@ -1,11 +1,12 @@
 """MediaWiki with its database, its uploads and a load balancer, judged by its clients."""
 
 from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, in_parts, option, path, switch
-from lab.suites.application import databases, events, main
+from lab.suites.application import databases, events, main, procedures
 
 ORDINARY = [name for name in events.EVENTS if name != "upgrade" and name not in events.BLACKOUTS]
 PARTS = (
     *in_parts(events.EVENTS, 3),
+    *in_parts(procedures.PROCEDURES, 3),
     "--failed-adoptions --scenarios move",
     *in_parts(ORDINARY, 3, "--real-size"),
     "--real-size --scenarios upgrade",
@@ -15,7 +16,7 @@ IN_CI = "--database mariadb --scenarios move,reboot-holder,reset-holder"
 SUITE = Suite(
     main.run,
     main.inside,
-    events.EVENTS,
+    main.EVENTS,
     [
         HOST_ROOT,
         PACKAGE,

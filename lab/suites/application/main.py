@@ -1,4 +1,4 @@
-"""The events follow each other in one formation. `upgrade` has its own, which the last release creates."""
+"""The events follow each other in one formation. `major-upgrade` has its own, and `upgrade` one that the last release creates."""
 
 import json
 import subprocess
@@ -12,11 +12,11 @@ from lab.judge.verdict import read_verdict
 from lab.rig import packages, scene, systemd
 from lab.rig.hosts import chosen
 from lab.suite import Say, Verdict
-from lab.suites.application import set_up
-from lab.suites.application.events import EVENTS
+from lab.suites.application import events, procedures, set_up
 from lab.suites.application.judge import Figures, excesses, measure
 from lab.suites.application.wiki import Wiki
 
+EVENTS = events.EVENTS | procedures.PROCEDURES
 HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s", "Kept")
 
 
@@ -79,8 +79,10 @@ def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Ca
     say(f"events: {', '.join(names)}, in {directory}")
     package = options.package or packages.build(options.programs, directory / "packages")
     parts: dict[str, dict[str, Any]] = {}
-    if ordinary := [name for name in names if name != "upgrade"]:
+    if ordinary := [name for name in names if name not in ("upgrade", "major-upgrade")]:
         parts["events"] = {"events": ordinary, "package": package}
+    if "major-upgrade" in names and options.database == "postgresql":
+        parts["major-upgrade"] = {"events": ["major-upgrade"], "package": package, "runs": 1}
     if "upgrade" in names:
         previous = options.previous or packages.of_last_release(directory / "previous")
         parts["upgrade"] = {"events": ["upgrade"], "package": previous, "upgrade_to": package, "runs": 1}

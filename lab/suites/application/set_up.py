@@ -11,8 +11,10 @@ from lab.rig.page import Page
 from lab.rig.text import replaced
 from lab.suites.application.databases import DATABASES
 from lab.suites.application.events import ROUTINE
+from lab.suites.application.procedures import begin_with_old_postgres
 from lab.suites.application.wiki import PAGE, UPLOADS, Wiki
 from lab.suites.workloads.adoption import UNDONE, obstruction
+from lab.suites.workloads.postgres.lab import PostgresLab
 from lab.suites.workloads.prepared import reboot
 from lab.suites.workloads.tutorial import TUTORIAL
 
@@ -48,6 +50,8 @@ ANSWERS = "/root/answers"
 def install(wiki: Wiki) -> None:
     lab, (paris, lyon) = wiki.lab, wiki.lab.sites
     lab.boot()
+    if "major-upgrade" in lab.options.events and isinstance(lab, PostgresLab):
+        begin_with_old_postgres(lab)
     lab.install_servers()
     for host in (paris, lyon):
         wiki.shell(host, wiki.enlarge_buffers(host))

@@ -101,16 +101,48 @@ def obstruction(lab: Lab, step: str) -> tuple[str, str]:
     return f"mkdir -p {last}.new", f"rm -rf {last}.new"
 
 
+def harden_sshd(lab: Lab) -> None:
+    """sshd gets another port, and refuses root. Only paris has a directory of settings."""
+    paris, lyon = lab.sites
+    shell(lyon, "sed -i /^Include/d /etc/ssh/sshd_config")
+    for host, file in ((paris, "/etc/ssh/sshd_config.d/own.conf"), (lyon, "/etc/ssh/sshd_config")):
+        shell(host, r"printf 'Port 2222\nAuthorizedKeysFile .ssh/keys\nPermitRootLogin no\nAllowUsers ann\n' >>" + file)
+        shell(host, "useradd -m -p '*' ann; mkdir ~ann/.ssh; echo 'ann ALL=NOPASSWD: ALL' >/etc/sudoers.d/ann")
+        shell(host, "mv /root/.ssh/authorized_keys ~ann/.ssh/keys; systemctl restart ssh")
+    shell(lab.desk, r"sed -i '1i Host paris* lyon*\nPort 2222\nUser ann\nHost *' /root/.ssh/config")
+
+
+def steps_of(lab: Lab, host: Host, command: str) -> list[str]:
+    listed = lab.do("$", f"{command} --adopt --dry-run", says="exists at neither site")
+    # A key of fenced.toml is part of the step that gates the service.
+    return [step for step in re.findall(f"(?m)^{host.name}: would (.*)", listed) if not step.endswith(" in fenced.toml")]
+
+
+def customise_primary(lab: PostgresLab, command: str) -> None:
+    """paris gets rules and a setting for lyon to copy. lyon gets all other settings, whose step would fail first."""
+    paris, lyon = lab.sites
+    enter = f"cd /etc/postgresql/{lab.version}/main"
+    usual = re.findall(r"\w+ = '[^']*'", "".join(steps_of(lab, lyon, command)))
+    shell(lyon, rf"{enter}; printf '%s\n' {shlex.join(usual)} >>postgresql.conf; systemctl restart postgresql")
+    shell(paris, f"{enter}; echo 'host shop shop samenet md5' >>pg_hba.conf; echo 'shop ann shop' >>pg_ident.conf")
+    shell(paris, f"{enter}; echo 'lock_timeout = 9s' >>postgresql.conf; systemctl restart postgresql")
+
+
 def failing_steps(lab: Lab) -> None:
-    """Each step fails in turn at the site with the data, as do the last ones of `--prepare` at the other site."""
+    """Each step fails in turn at the site with the data. At the other site, its own steps fail, and the last ones of `--prepare`."""
     paris, lyon = lab.sites
     command = f"{CREATE} {install_shop(lab, paris)} --ticket files --files /srv/files --with db {WEB}"
-    listed = re.findall(r"^paris: would (.*)", lab.do("$", f"{command} --adopt --dry-run", says="exists at neither site"), re.MULTILINE)
+    harden_sshd(lab)
+    if isinstance(lab, PostgresLab):
+        customise_primary(lab, command)
+    listed = steps_of(lab, paris, command)
+    at_lyon = [(lyon, "--adopt", step) for step in steps_of(lab, lyon, command) if re.search("sshd|rules of paris|as at paris", step)]
+    expect(len(at_lyon) == (4 if isinstance(lab, PostgresLab) else 1), f"lyon has steps of its own: {at_lyon}")
     flag = f"postgres{lab.data}" if isinstance(lab, PostgresLab) else "replica/var/lib/mysql"
     unlisted = [f"mark /var/lib/sitegate-{flag}/original", "gate /etc/sitegate/fenced.toml.old"]
     at_paris = [(paris, "--adopt", step) for step in (*listed, *unlisted, "start shop.service")]
     hosts = (*lab.sites, lab.tiebreak)
-    for host, option, step in (*at_paris, (lyon, "--prepare", listed[-1]), (lyon, "--prepare", unlisted[-1])):
+    for host, option, step in (*at_lyon, *at_paris, (lyon, "--prepare", listed[-1]), (lyon, "--prepare", unlisted[-1])):
         lab.say(f"{host.name} fails to {step[:80]}")
         obstruct, repair = obstruction(lab, step)
         shell(host, obstruct)
@@ -154,16 +186,12 @@ def customised_postgres(lab: PostgresLab) -> None:
     """The data is at the second site, on a volume. Paths have special characters. sshd has another port, and refuses root."""
     paris, lyon = lab.sites
     data, files = "/srv/volume", shlex.quote("/srv/files/it's 100%d")
-    sshd_files = {paris: "/etc/ssh/sshd_config.d/own.conf", lyon: "/etc/ssh/sshd_config"}
-    shell(lyon, "sed -i /^Include/d /etc/ssh/sshd_config")
+    harden_sshd(lab)
     install_shop(lab)
     for host in lab.sites:
         shell(host, f"pg_dropcluster --stop {lab.version} main; mkdir -p {data} {files}; mount -t tmpfs -o mode=700 none {data}")
         shell(host, f"pg_createcluster {lab.version} main --locale=C.UTF-8 -d {data} -o wal_level=minimal -o max_wal_senders=0 --start")
-        shell(host, r"printf 'Port 2222\nAuthorizedKeysFile .ssh/keys\nPermitRootLogin no\nAllowUsers ann\n' >>" + sshd_files[host])
-        shell(host, "useradd -m -p '*' ann; mkdir ~ann/.ssh; echo 'ann ALL=NOPASSWD: ALL' >/etc/sudoers.d/ann")
-        shell(host, f"mv /root/.ssh/authorized_keys ~ann/.ssh/keys; systemctl restart ssh; hostname >{files}/upload")
-    shell(lab.desk, r"sed -i '1i Host paris* lyon*\nPort 2222\nUser ann\nHost *' /root/.ssh/config")
+        shell(host, f"hostname >{files}/upload")
     ask(lab, lyon, NOTES)
     ask(lab, lyon, "CREATE UNLOGGED TABLE carts AS SELECT 7")
     before = state(lyon)

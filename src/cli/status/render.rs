@@ -255,6 +255,9 @@ fn tickets(status: &Status, is_overview: bool) -> String {
         let state = match (lost, &ticket.holder) {
             (Some(_), _) => "NOT RUNNING: the holder was removed".to_owned(),
             (None, Some(holder)) => held_state(ticket, holder, status),
+            (None, None) if let Some(state) = &ticket.handed_back => {
+                format!("{} at {}", if state.stopped { "STOPPED" } else { "UNPROTECTED" }, state.site)
+            }
             (None, None) if is_unknown => "unknown".to_owned(),
             (None, None) if ticket.wanted == Wanted::Managed => "NOT RUNNING".to_owned(),
             (None, None) => "stopped".to_owned(),
@@ -367,6 +370,7 @@ fn desired(ticket: &TicketStatus) -> String {
         }
         (Wanted::Managed, Some(site)) => format!("prefers {site}"),
         (Wanted::Managed, None) => "any site".to_owned(),
+        _ if ticket.handed_back.is_some() => "handed back".to_owned(),
         (Wanted::Unset, _) => "never granted".to_owned(),
         (other, _) => other.to_string(),
     }

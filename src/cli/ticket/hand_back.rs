@@ -22,7 +22,11 @@ pub(super) fn site(
     let refuse = |text: String, hint: String| {
         Err(Failure::new(Exit::Refused, text + "; nothing was changed").hint(hint))
     };
-    match status.tickets.iter().find_map(|ticket| ticket.holder.as_deref()) {
+    match status
+        .tickets
+        .iter()
+        .find_map(|ticket| ticket.handed_back.as_ref().map(|it| &*it.site).or(ticket.holder.as_deref()))
+    {
         Some(holder) if named.is_empty() || named == holder => Ok(holder.to_owned()),
         Some(holder) => refuse(
             format!("{holder} holds {ticket}"),

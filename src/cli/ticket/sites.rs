@@ -66,6 +66,23 @@ impl<'a> Sites<'a> {
         Ok(Self { formation, here, setup, reached, hosts: Vec::new(), risks: Vec::new() })
     }
 
+    /// Turns the failed logins at the `dispensable` sites into warnings that end with the `consequence`.
+    pub(super) fn go_on_without(&mut self, dispensable: impl Fn(&str) -> bool, consequence: &str) {
+        let needed = self.reached.failures.extract_if(.., |(site, _)| !dispensable(site.as_str())).collect();
+        self.reached.tolerate(consequence);
+        self.reached.failures = needed;
+    }
+
+    /// Fills `hosts`, unless a site has failed.
+    pub(super) fn require_all(&mut self) -> Result<(), Failure> {
+        std::mem::take(&mut self.reached).ready().map(|hosts| self.hosts = hosts)
+    }
+
+    /// Merges the hosts' files into the directory.
+    pub(super) fn record(&self) {
+        self.setup.iter().for_each(|setup| record(setup, &self.hosts));
+    }
+
     /// The fenced.toml of some site, or an empty one.
     pub(super) fn any_fenced(&self) -> Result<Source, Failure> {
         let installed = self.reached.hosts.first().map(Installed::on).transpose()?.flatten();
@@ -90,7 +107,7 @@ impl<'a> Sites<'a> {
             is_changed |= !is_done;
             Ok(())
         });
-        self.hosts = std::mem::take(&mut self.reached).ready()?;
+        self.require_all()?;
         self.risks = risks;
         Ok(is_changed)
     }
@@ -115,7 +132,7 @@ impl<'a> Sites<'a> {
             return Ok(());
         }
         self.edit_locally(edit, false).await?;
-        self.setup.iter().for_each(|setup| record(setup, &self.hosts));
+        self.record();
         Ok(())
     }
 

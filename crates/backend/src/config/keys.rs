@@ -150,7 +150,7 @@ pub const RESOURCE: Table<()> = Table {
             "withheld",
             "`false`",
             "Ignore this table: the site cannot get the ticket, and **does not fence** its service. Set only during an \
-            [adoption](adoption.md#the-steps).",
+            [adoption](adoption.md#the-steps) or a [hand-back](backups.md).",
             []
         ),
     ],

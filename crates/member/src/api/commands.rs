@@ -15,8 +15,8 @@ use sitegate_config::{check_assignment, parse_attribute, parse_ticket};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::{
-    Caller, Change, Command, CommandId, Date, Done, MemberId, OnlyIf, Reply, Revocation, Role, StandbyMode,
-    TicketName, Token,
+    Caller, Change, Command, CommandId, Date, Done, HandBackStep, MemberId, OnlyIf, Reply, Revocation, Role,
+    StandbyMode, TicketName, Token,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout, timeout_at};
@@ -41,6 +41,7 @@ mod other;
 mod preview;
 mod purge;
 mod repeated;
+mod replaced_data;
 mod request_id;
 mod stops;
 mod successors;
@@ -261,6 +262,9 @@ fn parse(asked: &CommandRequest, names: &Names, at: Date) -> Result<Command, Api
         Kind::Revoke if asked.site.is_some() => Ok(Command::RevokeAt(ticket()?, site()?)),
         Kind::Revoke => Ok(Command::Revoke(ticket()?)),
         Kind::Forget => Ok(Command::Forget(ticket()?)),
+        Kind::HandBack => Ok(Command::HandBack(ticket()?, HandBackStep::Begin)),
+        Kind::SuspendHandBack => Ok(Command::HandBack(ticket()?, HandBackStep::Suspend)),
+        Kind::EndHandBack => Ok(Command::HandBack(ticket()?, HandBackStep::End)),
         Kind::Move => Ok(Command::Move(ticket()?, site()?)),
         Kind::Pause => Ok(Command::Pause(ticket()?)),
         Kind::Resume => Ok(Command::Resume(ticket()?)),

@@ -200,6 +200,9 @@ impl Explainer {
             (Some(holder), _) => {
                 format!("{holder} holds {ticket}, with token {token}{sure}{}.", self.caveat(holder))
             }
+            (None, _) if let Some(state) = &self.status.handed_back => {
+                format!("{ticket} is handed back to {}{sure}.", state.site)
+            }
             (None, Wanted::Revoked) => format!("{ticket} is revoked, and no site holds it{sure}."),
             (None, Wanted::Unset) if self.not_voting.is_some() => {
                 format!("The state of {ticket} is unknown here, because {} is not voting.", self.me)
@@ -296,6 +299,7 @@ impl Explainer {
             return Vec::new();
         }
         let desired = match (&self.status.wanted, &self.status.preferred) {
+            _ if self.status.handed_back.is_some() => "Handed back.".to_owned(),
             (Wanted::Revoked, _) => "Revoked.".to_owned(),
             (_, Some(site)) => format!("Granted. Preferred site: {site}."),
             (_, None) => "Granted, with no preferred site.".to_owned(),
@@ -485,6 +489,9 @@ impl Explainer {
             }
             (Some(holder), _) => {
                 return Vec::from_iter(forecast.as_ref().map(|forecast| failover(forecast, holder)));
+            }
+            (None, _) if self.status.handed_back.is_some() => {
+                format!("Nothing, until you run `sitegate ticket adopt {ticket}`.")
             }
             (None, Wanted::Managed) if *paused => {
                 format!("Nothing, until you run `sitegate resume {ticket}`.")

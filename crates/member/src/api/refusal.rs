@@ -62,6 +62,7 @@ const fn code(refusal: &CommandRefusal) -> RefusalCode {
         CommandRefusal::HeldElsewhere(_) => RefusalCode::HeldElsewhere,
         CommandRefusal::NotHeld => RefusalCode::NotHeld,
         CommandRefusal::Paused => RefusalCode::Paused,
+        CommandRefusal::HandedBack(_) => RefusalCode::HandedBack,
         CommandRefusal::Revoked => RefusalCode::Revoked,
         CommandRefusal::OnStandby(_) => RefusalCode::OnStandby,
         CommandRefusal::Unwilling(..) => RefusalCode::Unwilling,
@@ -110,6 +111,7 @@ impl RefusedCommand<'_> {
                 format!("{} holds {ticket}", name(id))
             }
             CommandRefusal::NotHeld => format!("no site holds {ticket}"),
+            CommandRefusal::HandedBack(id) => format!("{ticket} is handed back to {}", name(id)),
             CommandRefusal::Paused => format!("{ticket} is paused"),
             CommandRefusal::Revoked => format!("{ticket} is revoked"),
             CommandRefusal::OnStandby(id) => format!("{} is on standby", name(id)),
@@ -246,6 +248,7 @@ impl RefusedCommand<'_> {
             CommandRefusal::NotHeld | CommandRefusal::Revoked => {
                 format!("grant it instead: `sitegate grant {ticket} --site {site}`")
             }
+            CommandRefusal::HandedBack(_) => format!("run `sitegate ticket adopt {ticket}` first"),
             CommandRefusal::Paused => format!("resume it first: `sitegate resume {ticket}`"),
             CommandRefusal::OnStandby(id) => {
                 format!("bring the site online first: `sitegate online {}`", self.names.name(*id))

@@ -54,6 +54,9 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
         wanted,
         preferred: preferred.map(|site| names.name(site)),
         paused: intent.is_some_and(|intent| intent.paused),
+        handed_back: ticket
+            .handed_back()
+            .map(|it| sitegate_api::HandedBack { site: names.name(it.to), stopped: it.is_stopped }),
         unmanaged: ticket.is_unmanaged(),
         intent_version: intent.map_or(0, |intent| intent.version),
         intent_by: intent.map(|intent| intent.author.who.clone()).unwrap_or_default(),

@@ -6,7 +6,7 @@ use sitegate_api::Event;
 use sitegate_assess::Snapshot;
 use sitegate_protocol::{
     Ballot, Intent, MemberId, MemberStatus, Now, StandbyMode, StandingView, Tenancy, TicketName, TicketView,
-    Token, View, Wanted,
+    Token, View,
 };
 
 use super::account::{Begin, Cause, End, Gap, Lease, Request, author};
@@ -125,7 +125,7 @@ impl Known {
         Self {
             token: ticket.ownership.token(),
             is_held,
-            was_revoked: ticket.intent.as_ref().map_or(!is_held, |intent| intent.wanted == Wanted::Revoked),
+            was_revoked: ticket.intent.as_ref().map_or(!is_held, |intent| intent.wanted.forbids_leases()),
             version: ticket.intent.as_ref().map_or(0, |intent| intent.version),
             takeovers: ticket.ownership.takeovers().count,
         }
@@ -138,7 +138,7 @@ fn holder_of(token: Token) -> Option<MemberId> {
 
 fn request(intent: &Intent) -> Request {
     let author = author(&intent.author.who, &intent.reason);
-    Request { version: intent.version, is_revoke: intent.wanted == Wanted::Revoked, author }
+    Request { version: intent.version, is_revoke: intent.wanted.forbids_leases(), author }
 }
 
 /// The request of a grant. It has no author while this member has only the desired state from before the
@@ -151,7 +151,7 @@ fn grant(intent: &Intent) -> Request {
 /// The end of the lease `token`, as far as the desired state explains it.
 fn ended(name: &TicketName, token: Token, ticket: &TicketView, view: &View) -> Lease {
     let intent = ticket.intent.as_deref();
-    let is_ordered = |intent: &&Intent| intent.vacate == Some(token) || intent.wanted == Wanted::Revoked;
+    let is_ordered = |intent: &&Intent| intent.vacate == Some(token) || intent.wanted.forbids_leases();
     let is_vacating = holder_of(token).and_then(|site| view.standby.get(&site)) == Some(&StandbyMode::Vacate);
     let end = End {
         request: intent.filter(is_ordered).map(request),

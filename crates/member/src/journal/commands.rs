@@ -54,6 +54,12 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
             let how = if revocation.skips_stop { " without its stop hook" } else { "" };
             ("revoke", ticket(t), None, format!("revoke {t}{token}{how}"))
         }
+        Command::HandBack(t, step) => (
+            "hand-back",
+            ticket(t),
+            None,
+            format!("{} the hand-back of {t}", format!("{step:?}").to_lowercase()),
+        ),
         Command::Forget(t) => ("revoke", ticket(t), None, format!("revoke and forget {t}")),
         Command::Move(t, site) => {
             ("move", ticket(t), member(site), format!("move {t} to {}", names.name(*site)))

@@ -277,6 +277,9 @@ pub(crate) const fn suspension_reason(suspension: Suspension) -> &'static str {
 
 fn intent(ticket: &TicketName, intent: &Intent, names: &Names) -> String {
     let mut text = match intent.wanted.preferred() {
+        None if let Some(state) = intent.handed_back() => {
+            format!("desired state of {ticket}: handed back to {}", names.name(state.to))
+        }
         None => format!("desired state of {ticket}: revoked"),
         Some(Some(site)) => {
             format!("desired state of {ticket}: granted, preferably to {}", names.name(site))

@@ -5,7 +5,7 @@ use sitegate_journal::content::{
 };
 use sitegate_journal::{Content, Draft};
 use sitegate_protocol::{
-    Accepted, FreeReason, Intent, Key, Now, Ownership, Record, TicketName, Token, Value, Wanted,
+    Accepted, FreeReason, Intent, Key, Now, Ownership, Record, TicketName, Token, Value,
 };
 
 use crate::state::settings::Names;
@@ -112,7 +112,7 @@ fn describe_value(value: &Value, names: &Names) -> (String, ChosenValue) {
             (format!("none after token {last_token} ({proof})"), value)
         }
         Value::Intent(intent) => {
-            let revoked = intent.wanted == Wanted::Revoked;
+            let revoked = intent.wanted.forbids_leases();
             let value = ChosenValue::Intent {
                 version: intent.version,
                 wanted: if revoked { WantedDetail::Revoked } else { WantedDetail::Managed },

@@ -15,7 +15,7 @@ use crate::net::Resolver;
 use crate::state::live::Live;
 use crate::state::metrics::{RoundTripScale, Times};
 use crate::state::shared::Shared;
-use crate::wire::{self, Lane, VERSION_CHANGES, VERSION_CONDITIONS};
+use crate::wire::{self, Lane, VERSION_CHANGES, VERSION_CONDITIONS, VERSION_HAND_BACK};
 
 /// The file in the state directory with the last known addresses of the other members.
 const ADDRESSES_FILE: &str = "addresses.json";
@@ -86,6 +86,7 @@ impl Peers {
         let Frame { header, mut bodies } = frame;
         bodies.retain(|body| !body.is_of_changing_formation() || link.wire() >= Some(VERSION_CHANGES));
         bodies.retain(|body| !body.needs_version_5() || link.wire() >= Some(VERSION_CONDITIONS));
+        bodies.retain(|body| !body.needs_version_7() || link.wire() >= Some(VERSION_HAND_BACK));
         let prompt = bodies.extract_if(.., |body| body.is_prompt()).collect();
         for (lane, bodies) in [(Lane::Pulse, prompt), (Lane::Bulk, bodies)] {
             if bodies.is_empty() {

@@ -453,7 +453,15 @@ impl Memory {
             now,
         };
         // The site notices a fence daemon that hangs before the protocol does. Both are one problem.
-        let of_site = self.site.2.iter().map(|symptom| match symptom.id {
+        let is_intended = |symptom: &Symptom| {
+            symptom.id == ProblemId::CannotAcquire
+                && symptom
+                    .ticket
+                    .as_ref()
+                    .and_then(|it| inputs.snapshot.tickets.get(it)?.handed_back())
+                    .is_some()
+        };
+        let of_site = self.site.2.iter().filter(|it| !is_intended(it)).map(|symptom| match symptom.id {
             ProblemId::FenceDaemonDown => fence_daemon_down(me, &survey.here),
             ProblemId::ServiceDown
                 if let (Some(ticket), Some(prospects)) = (&symptom.ticket, &self.prospects) =>

@@ -321,6 +321,11 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
 const OF_TICKETS: &[(&str, Fault)] = &[
     ("ticket-not-running", |it| it.put(&free(granted()))),
     ("ticket-not-running", |it| it.put(&free(Intent { paused: true, ..granted() }))),
+    ("handed-back", |it| {
+        let state = sitegate_protocol::HandedBack { to: it.nodes[PARIS].snapshot.view.me, is_stopped: false };
+        it.put(&free(Intent { wanted: sitegate_protocol::Wanted::HandedBack(state), ..granted() }));
+        it.nodes[PARIS].find(ProblemId::CannotAcquire, Some(db()));
+    }),
     ("ticket-not-running auto-paused", |it| {
         let author = Author { who: "sitegate".into(), via: None };
         it.put(&free(Intent { paused: true, author, request: 0, ..granted() }));

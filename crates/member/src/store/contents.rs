@@ -32,7 +32,7 @@ pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, Read
         value.ok_or_else(|| ReadError::Corrupt(format!("the field `{name}` is missing")))
     };
     let format = u32::from_le_bytes(number(META_FORMAT, &fact(META_FORMAT)?)?);
-    if !matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG | FORMAT_CHANGES | FORMAT_VERSION) {
+    if !matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG | FORMAT_CHANGES..=FORMAT_VERSION) {
         return Err(ReadError::OtherFormat(format));
     }
     let lsn = fact(META_LSN)?;

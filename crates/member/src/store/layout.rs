@@ -3,8 +3,10 @@
 use redb::TableDefinition;
 
 /// The newest format of a store; a daemon opens no later one. A database has this format from the first
-/// commit with a record that needs it, such as a conditional write of an attribute.
-pub const FORMAT_VERSION: u32 = 5;
+/// commit with a hand-back.
+pub const FORMAT_VERSION: u32 = 6;
+/// The format of a database from the first commit with a conditional write of an attribute.
+pub(super) const FORMAT_CONDITIONS: u32 = 5;
 /// The format of a database from the first commit with a membership or a committed configuration.
 pub(super) const FORMAT_CHANGES: u32 = 4;
 /// The format of a database without such records.

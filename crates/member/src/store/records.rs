@@ -4,7 +4,8 @@ use redb::WriteTransaction;
 use sitegate_protocol::{Identity, Lsn, Record};
 
 use super::layout::{
-    FORMAT_CHANGES, FORMAT_PLAIN, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS,
+    FORMAT_CHANGES, FORMAT_CONDITIONS, FORMAT_PLAIN, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER,
+    META_SUM, RECORDS,
 };
 use super::owner::{Owner, OwnerRecord};
 use super::sum::Sum;
@@ -72,8 +73,10 @@ impl Tally {
 
 /// The earliest format that can hold `record`.
 fn format_of(record: &Record) -> u32 {
-    if record.needs_format_5() {
+    if record.needs_format_6() {
         FORMAT_VERSION
+    } else if record.needs_format_5() {
+        FORMAT_CONDITIONS
     } else if record.is_of_changing_formation() {
         FORMAT_CHANGES
     } else {

@@ -199,7 +199,20 @@ fn the_format_changes_in_the_commit_that_earlier_releases_cannot_read() {
     let Loaded { mut store, durable, .. } = open(directory.path(), &paris()).unwrap();
     assert_eq!(durable.registers.get(&key), Some(&register));
     store.commit([Record::Purge(key)].iter()).unwrap();
-    assert_eq!(format(&store), FORMAT_VERSION, "it never goes back");
+    assert_eq!(format(&store), 5, "it never goes back");
+
+    let state = sitegate_protocol::HandedBack { to: MemberId::new(1).unwrap(), is_stopped: false };
+    let intent = sitegate_protocol::Intent {
+        wanted: sitegate_protocol::Wanted::HandedBack(state),
+        ..sitegate_protocol::Intent::initial()
+    };
+    let key = Key::Intent(TicketName::new("db").unwrap());
+    register.accept(Ballot::new(4, 1), &Value::Intent(intent.into())).unwrap();
+    store.commit([Record::Register(key.clone(), register.clone())].iter()).unwrap();
+    drop(store);
+    let Loaded { store, durable, .. } = open(directory.path(), &paris()).unwrap();
+    assert_eq!(durable.registers.get(&key), Some(&register));
+    assert_eq!(format(&store), FORMAT_VERSION, "no rollback forgets a hand-back");
 }
 
 #[test]

@@ -10,11 +10,13 @@ use super::message::{WireError, encode};
 /// The oldest version of the wire that this build understands.
 pub const VERSION_OLDEST: u16 = 1;
 /// The newest version of the wire that this build understands.
-pub const VERSION_NEWEST: u16 = 6;
+pub const VERSION_NEWEST: u16 = 7;
 /// The first version in which members and configuration can change. Once they have, no earlier one is spoken.
 pub const VERSION_CHANGES: u16 = 3;
 /// The first version that carries conditional writes of attributes.
 pub const VERSION_CONDITIONS: u16 = 5;
+/// The first version that carries a hand-back.
+pub const VERSION_HAND_BACK: u16 = 7;
 /// The longest release that is shown, in characters.
 const RELEASE_CHARS_MAX: usize = 32;
 

@@ -539,3 +539,27 @@ fn version_5_is_written_and_read_as_ever() {
     }
     assert!(!bodies_of_version_3().iter().any(|(_, body)| body.needs_version_5()));
 }
+
+#[test]
+fn hand_back_has_the_bytes_of_version_7_and_reaches_no_older_member() {
+    let wanted = Wanted::HandedBack(sitegate_protocol::HandedBack { to: member(2), is_stopped: true });
+    assert_eq!(postcard::to_stdvec(&wanted).unwrap(), [3, 2, 1]);
+    let (intent, ballot) = (Arc::new(Intent { wanted, ..Intent::initial() }), ballot(7, 1));
+    let mut register = Register::default();
+    register.accept(ballot, &Value::Intent(Arc::clone(&intent))).unwrap();
+    let context = vec![(Key::Intent(ticket("db")), register.accepted().unwrap().clone())];
+    assert!(
+        Body::Promise { key: Key::Ownership(ticket("db")), ballot, accepted: None, context }
+            .needs_version_7()
+    );
+    assert!(
+        Body::Settled {
+            ticket: ticket("db"),
+            id: RequestId(7),
+            ownership: Ownership::NEVER,
+            intent: Some(intent)
+        }
+        .needs_version_7()
+    );
+    assert!(!bodies_of_version_5().iter().any(|(_, body)| body.needs_version_7()));
+}

@@ -226,6 +226,8 @@ impl<'a> Standby<'a> {
                 && (is_revoked && is_marked && server.is_stopped_primary().await
                     || server.is_original_primary().await),
             is_foreign: identity.is_some_and(Identity::is_foreign) && !server.state.has(Flag::Original),
+            is_handed_back: view
+                .is_some_and(|view| view.is_handed_back_elsewhere(&server.instance.pair.site)),
             is_restored: server.is_restored(),
             is_fresh_copy: server.has_file("backup_label"),
             has_wrong_limits: self.has_wrong_limits().await?,

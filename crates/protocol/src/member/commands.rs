@@ -22,6 +22,7 @@ use super::leases::ticket::{Locals, State};
 use super::membership::identity::{self, Readmission};
 use crate::author::Author;
 use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Reply, Revocation};
+use crate::hand_back::HandBackStep::Begin;
 use crate::ids::{Epoch, MemberId, Nonce, TicketName, Token};
 use crate::key::Key;
 use crate::membership::Membership;
@@ -107,6 +108,7 @@ impl Commands {
             | Command::RevokeWith(ticket, _)
             | Command::Pause(ticket)
             | Command::Resume(ticket)
+            | Command::HandBack(ticket, _)
             | Command::Inspect(ticket) => Stage::Writing(BTreeSet::from([Key::Intent(ticket.clone())])),
         };
         room::check(cx, &command)?;
@@ -163,6 +165,10 @@ impl Commands {
             | Command::ReadAttributes(ticket, site)
             | Command::Attribute(ticket, site, _) => (Some(ticket), Some(*site)),
             Command::AttestDead(site, ticket, _) => (ticket.as_ref(), Some(*site)),
+            Command::HandBack(ticket, _) if cx.settings.is_manual(ticket) => {
+                return Err(CommandRefusal::Manual);
+            }
+            Command::HandBack(ticket, _) => (Some(ticket), Some(cx.me())),
             Command::Standby(site, _) => (None, Some(*site)),
             Command::Readmit(member) => return self.check_readmission(cx, now, *member).map(Some),
             Command::Members(_) | Command::Configure(_) => (None, None),
@@ -426,6 +432,7 @@ impl Commands {
             && match pending.command {
                 Command::Grant(..) | Command::Move(..) => intent.wanted != wrote.wanted || intent.paused,
                 Command::Revoke(_) | Command::Forget(_) => intent.wanted != Wanted::Revoked,
+                Command::HandBack(..) => intent.wanted != wrote.wanted,
                 Command::Pause(_) => !intent.paused,
                 _ => false,
             }
@@ -458,7 +465,13 @@ impl Commands {
                 let current = current.unwrap_or_else(Intent::initial);
                 let dead = held.held().filter(|tenancy| !cx.settings.members.contains_key(&tenancy.site));
                 let attested = current.attested.max(dead.map(|tenancy| tenancy.token));
-                Some(Intent { paused: true, attested, ..by_sitegate(current, "the majority was lost") })
+                let wanted = current.wanted.stopped_at(|site| !cx.settings.members.contains_key(&site));
+                Some(Intent {
+                    paused: true,
+                    attested,
+                    wanted,
+                    ..by_sitegate(current, "the majority was lost")
+                })
             }
             (Aim::Failback(site, token), Some(current)) => {
                 let wanted = current.wanted.preferred() == Some(Some(site)) && !current.paused;
@@ -472,7 +485,7 @@ impl Commands {
                 let is_repeated = !is_back && current.is_automatic_move() && !planted!(GroupBounces);
                 let is_overruled = is_repeated
                     || current.paused
-                    || current.wanted == Wanted::Revoked
+                    || current.wanted.forbids_leases()
                     || current.vacate >= Some(token);
                 if is_overruled || held.token() != token {
                     return Some(current);
@@ -505,7 +518,7 @@ impl Commands {
         let caller = &pending.caller;
         let written = caller.request != 0 && current.request == caller.request;
         // Of a dead site's many tickets, this one may have become free meanwhile, and needs no attestation.
-        let over = pending.vouched.len() > 1 && pending.attests(cx, ticket, &held).is_none();
+        let over = pending.vouched.len() > 1 && pending.attests(cx, ticket, &current, &held).is_none();
         let next = if written || over || matches!(pending.command, Command::Inspect(_)) {
             Ok(current)
         } else {
@@ -616,9 +629,10 @@ impl Commands {
                 open.insert(Revision::CURRENT);
                 return self.soon(cx, now);
             }
-            Command::Revoke(ticket) | Command::Forget(ticket) | Command::Pause(ticket) => {
-                Vec::from([ticket.clone()])
-            }
+            Command::Revoke(ticket)
+            | Command::Forget(ticket)
+            | Command::Pause(ticket)
+            | Command::HandBack(ticket, Begin) => Vec::from([ticket.clone()]),
             Command::Standby(_, StandbyMode::Keep | StandbyMode::Vacate) => {
                 // Standby does not move manual tickets.
                 let leased = |ticket: &TicketName| !cx.settings.is_manual(ticket);
@@ -690,7 +704,9 @@ impl Commands {
         }
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let claimant = cx.claimants(ticket).next().map(|(site, _)| site).filter(|_| !planted!(ClaimRevoked));
-        if let (Command::Revoke(_) | Command::Forget(_), Some(site)) = (&pending.command, claimant) {
+        if let (Command::Revoke(_) | Command::Forget(_) | Command::HandBack(..), Some(site)) =
+            (&pending.command, claimant)
+        {
             // That site holds the ticket as a manual one, which no majority can revoke.
             return self.answer(cx, id, Reply::Refused(CommandRefusal::ClaimedBy(site)));
         }
@@ -698,7 +714,7 @@ impl Commands {
         let version = pending.wrote.as_ref().map_or(0, |wrote| wrote.version);
         let known = intent.is_some_and(|intent| intent.version >= version);
         let holds = match pending.command {
-            Command::Revoke(_) | Command::Forget(_) => holder.is_none() && known,
+            Command::Revoke(_) | Command::Forget(_) | Command::HandBack(..) => holder.is_none() && known,
             Command::Pause(_) => known,
             Command::Standby(site, StandbyMode::Vacate) => holder != Some(site),
             _ => true,
@@ -850,6 +866,7 @@ fn vouched_tenures(cx: &Context, command: &Command) -> BTreeMap<TicketName, Toke
     let tickets = cx.known_tickets().into_iter().filter(|t| ticket.as_ref().is_none_or(|w| w == t));
     let held = |t: &TicketName| match cx.ownership(t).held() {
         Some(tenancy) => (tenancy.site == *site).then_some(tenancy.token),
+        None if cx.intent(t).and_then(Intent::unleased_at) == Some(*site) => Some(cx.ownership(t).token()),
         None => cx.claim(t, *site).filter(|claim| claim.held).map(|claim| claim.token),
     };
     tickets.filter_map(|t| held(&t).map(|token| (t, token))).collect()

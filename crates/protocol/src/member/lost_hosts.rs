@@ -8,12 +8,14 @@ use crate::ids::{Epoch, MemberId, TicketName, Token};
 use crate::key::Key;
 use crate::ownership::Tenancy;
 
-/// A ticket that the host of `site` may run however long it is silent, under a lease without a deadline or as
-/// a manual ticket.
+/// A ticket that the host of `site` may run however long it is silent, under a lease without a deadline, as
+/// a manual ticket, or after a hand-back.
 pub(super) fn ticket_at(cx: &Context, site: MemberId) -> Option<TicketName> {
     cx.known_tickets().into_iter().find(|ticket| {
         let lease = cx.ownership(ticket).held().filter(|tenancy| tenancy.site == site);
-        lease.is_some_and(|tenancy| outlasts(cx, ticket, tenancy)) || has_open_claim(cx, ticket, site)
+        lease.is_some_and(|tenancy| outlasts(cx, ticket, tenancy))
+            || has_open_claim(cx, ticket, site)
+            || cx.intent(ticket).is_some_and(|it| it.unleased_at() == Some(site))
     })
 }
 

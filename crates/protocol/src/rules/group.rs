@@ -8,7 +8,6 @@ use sitegate_mutant::planted;
 use super::{Rules, SiteState};
 use crate::attributes::Occasion;
 use crate::ids::{Ballot, MemberId, TicketName};
-use crate::value::Wanted;
 
 impl<'r> Rules<'r> {
     /// Whether the follower `ticket` should run once its head does: neither it nor a leader in between is
@@ -21,7 +20,7 @@ impl<'r> Rules<'r> {
     }
 
     fn may_be_acquired(self, ticket: &TicketName) -> bool {
-        self.registers.intent(ticket).is_some_and(|it| it.wanted != Wanted::Revoked && !it.paused)
+        self.registers.intent(ticket).is_some_and(|it| !it.wanted.forbids_leases() && !it.paused)
     }
 
     /// Whether `ticket` is a critical follower that should run, or leads one.

@@ -73,7 +73,8 @@ fn facts(events: &str) -> String {
 
 /// Both sites derive the password from a random secret, in the same way in every release, so it cannot adapt to a
 /// password policy. It is set as a hash, which the server accepts only while `strict_password_validation` is off.
-fn account(user: &str, host: &str, password: &str) -> String {
+#[must_use]
+pub fn account(user: &str, host: &str, password: &str) -> String {
     let restore = "SET GLOBAL strict_password_validation = @strict";
     format!(
         "SET sql_log_bin = 0, sql_mode = '', old_passwords = 0;

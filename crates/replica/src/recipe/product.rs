@@ -6,7 +6,7 @@ use sitegate_api::postgres::{Copied, RECIPE};
 use tokio::time::{Instant, sleep};
 
 use super::kept;
-use super::server::{Flag, QUICK, SLOW, Server};
+use super::server::{Flag, IDENTIFIER, QUICK, SLOW, Server};
 use super::verbs::Role;
 use crate::error::{Error, Result};
 use crate::product::{Product, Surroundings, Terms};
@@ -75,6 +75,16 @@ impl Product for Server {
         Ok(self.recipe.number("peer", self.options.standby_timeout).await? >= position)
     }
 
+    /// A deploy may replace any of the copied files, and the standby follows that.
+    fn anchors(&self) -> Vec<std::path::PathBuf> {
+        let names: &[&str] = match &*self.options.recipe {
+            "files" => &["."],
+            "mariadb" => &["mysql", IDENTIFIER],
+            _ => &[IDENTIFIER],
+        };
+        names.iter().map(|name| self.directory.join(name)).collect()
+    }
+
     fn surroundings(&self) -> Surroundings {
         let kept = self.kept().first().map(|path| kept::describe(path));
         Surroundings { grave: self.disks().lack_of_room(), lasting: None, kept }
@@ -98,7 +108,7 @@ impl Server {
     }
 
     /// Ends the server if it is primary, and closes the gate.
-    pub(super) async fn kill(&self, within: Duration) -> Result<()> {
+    pub async fn kill(&self, within: Duration) -> Result<()> {
         self.recipe.run("kill", &[], within).await?;
         self.set_gate(None)
     }

@@ -34,7 +34,7 @@ const HAND_BACK: &str = "hand-back";
 /// The file in which the agent publishes its [`Instance`] for the hooks.
 const INSTANCE: &str = "instance.json";
 /// The file in the data's directory that identifies the data set.
-const IDENTIFIER: &str = ".sitegate-id";
+pub(super) const IDENTIFIER: &str = ".sitegate-id";
 /// The time limit of a verb that only asks or switches something.
 pub(super) const QUICK: Duration = Duration::from_secs(10);
 /// The time limit of a verb that moves data.

@@ -26,7 +26,7 @@ pub struct AdoptArgs {
     #[arg(long)]
     pub adopt: bool,
     #[command(flatten)]
-    preparation: PrepareArgs,
+    pub(super) preparation: PrepareArgs,
     /// With --adopt or --prepare: the site whose data counts; the data at the other site is moved aside
     #[arg(long, value_name = "SITE", requires = "preparing")]
     pub(super) data_from: Option<MemberName>,

@@ -7,7 +7,7 @@ use std::{fs, io};
 use ring::digest::SHA256;
 use serde::{Deserialize, Serialize};
 use sitegate_host::durable;
-use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, ensure_directory};
+use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 
 use super::host_file::{HostFile, plain};
 use super::{block, sshd};
@@ -22,6 +22,8 @@ pub(crate) enum Change {
     File { file: HostFile, before: Option<Vec<u8>>, digest: String },
     /// Lines of sitegate's block were changed. `last_byte` is that of the file before.
     Lines { file: HostFile, added: Vec<String>, removed: Vec<String>, existed: bool, last_byte: Option<u8> },
+    /// The note of a hand-back was removed.
+    Removed { file: HostFile, text: String },
     /// A link that enables or masks a unit was removed.
     Link { path: PathBuf, target: PathBuf },
     /// These units were stopped.
@@ -38,7 +40,9 @@ impl Change {
     pub(crate) fn path(&self) -> Option<&Path> {
         match self {
             Self::Directory(path) | Self::Link { path, .. } => Some(path),
-            Self::File { file, .. } | Self::Lines { file, .. } => Some(&file.path),
+            Self::File { file, .. } | Self::Lines { file, .. } | Self::Removed { file, .. } => {
+                Some(&file.path)
+            }
             _ => None,
         }
     }
@@ -72,6 +76,7 @@ impl Change {
                 if text.is_empty() && !existed { file.remove() } else { file.write(&text, PRIVATE_FILE) }?;
                 sshd::reload_for(&file.path)
             }
+            Self::Removed { file, text } => file.write(text.as_bytes(), PUBLIC_FILE),
             Self::Link { path, target } if path.symlink_metadata().is_err() => link(path, target),
             _ => Ok(()),
         }

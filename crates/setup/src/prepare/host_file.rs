@@ -33,7 +33,7 @@ impl HostFile {
     }
 
     /// The contents as text; empty if the file is missing.
-    pub(super) fn text(&self) -> io::Result<String> {
+    pub(crate) fn text(&self) -> io::Result<String> {
         Ok(String::from_utf8_lossy(&self.read()?.unwrap_or_default()).into_owned())
     }
 
@@ -58,7 +58,7 @@ impl HostFile {
         })
     }
 
-    pub(super) fn remove(&self) -> io::Result<()> {
+    pub(crate) fn remove(&self) -> io::Result<()> {
         self.access(|path| match fs::remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed

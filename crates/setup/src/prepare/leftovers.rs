@@ -43,7 +43,7 @@ pub(crate) fn credentials(fenced: &FenceConfig) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::from_iter(Installation::all(fenced)?.into_iter().map(|it| it.options.password_file));
     for (directory, (_, options)) in levels(fenced) {
         files.extend([KNOWN_HOSTS.into(), sshd::file().path, key_file(directory, options).0]);
-        files.extend((options.recipe == "mariadb").then(|| mariadb::password_file(options).into()));
+        files.extend((options.recipe == "mariadb").then(|| mariadb::accounts::password_file(options).into()));
     }
     Ok(files)
 }

@@ -14,12 +14,13 @@ use super::change::Change;
 use super::host_file::HostFile;
 use super::message::{Contents, Data, MariadbFacts, Product};
 use super::plan::Plan;
-use super::programs::{password, require};
+use super::programs::require;
 use super::record::Phase;
 use super::{ssh_access, units};
 use crate::rollout::installed::public_part;
 use crate::systemctl::{systemctl, unit_of};
 
+pub(super) mod accounts;
 mod server;
 pub(super) mod tls;
 
@@ -42,7 +43,7 @@ const TRUST_CREATORS: &str = "log_bin_trust_function_creators";
 const LAYOUTS: [(&str, &str); 2] = [("60-sitegate.cnf", "/etc/mysql"), ("sitegate.cnf", "/etc/my.cnf.d")];
 /// The file of settings if the user's files would override the usual one.
 const LAST_FILE: &str = "zz-sitegate.cnf";
-const UNIT: &str = "mariadb.service";
+pub(crate) const UNIT: &str = "mariadb.service";
 const PORT: &str = "3306";
 
 pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
@@ -52,7 +53,7 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
         let version = server::installed_version()?;
         require(&[("mariadb", "mariadb-client"), ("openssl", "openssl")])?;
         require(&[("mariadb-backup", "mariadb-backup")]).unwrap_or_else(|why| plan.obstacle(why));
-        plan.secret("MariaDB's password", password_file(options), password)?;
+        accounts::share_password(plan, options)?;
         ssh_access::admit(plan, directory, options).unwrap_or_else(|why| plan.obstacle(why));
         let configured = server::configured()?;
         for (name, why) in
@@ -79,8 +80,9 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
     Ok(())
 }
 
-pub(super) fn password_file(options: &Options) -> &Path {
-    options.settings.get("password-file").map_or("/etc/sitegate/mariadb.password", String::as_str).as_ref()
+/// The data directory that the option files name.
+pub(super) fn data_directory() -> Option<PathBuf> {
+    Some(Path::new(server::configured().ok()?.get("datadir")?).components().collect())
 }
 
 /// The two files that may have sitegate's settings, and the directory for certificates.
@@ -88,12 +90,6 @@ pub(super) fn layout() -> Option<([PathBuf; 2], &'static Path)> {
     let (directory, (usual, certificates)) =
         OPTION_DIRECTORIES.iter().map(Path::new).zip(LAYOUTS).find(|(it, _)| it.is_dir())?;
     Some(([usual, LAST_FILE].map(|name| directory.join(name)), Path::new(certificates)))
-}
-
-/// Drops the accounts that the agent has created.
-pub(super) fn drop_accounts(options: &Options) -> io::Result<()> {
-    let statements = "SET sql_log_bin = 0; DROP USER IF EXISTS sitegate, sitegate_agent@localhost";
-    server::as_root(options.settings.get("socket").map(String::as_str), statements).map(drop)
 }
 
 /// Logs in to the server if it runs, and fails unless `directory` is its data directory.
@@ -189,17 +185,18 @@ fn configure(
     let wanted = Values::from_iter(configured.clone().into_iter().chain(inherited.clone()));
     inherited.retain(|name, value| configured.get(name) != Some(value));
     let allows_triggers = servers.iter().any(|(site, it)| is_source(site) && it.allows_triggers);
-    let lacking = [inherited.iter().map(line).collect(), unmet(&wanted, allows_triggers), for_tls].concat();
+    let lacking = [unmet(&wanted, allows_triggers), for_tls].concat();
     note_costs(plan, &lacking, running);
     let later = server::configured_after(&usual)?;
     let is_overridden = last.exists()
-        || lacking.iter().filter_map(|line| line.split(' ').next()).any(|name| later.contains_key(name));
-    plan.set(
-        Phase::Restrict,
-        HostFile::of_root(if is_overridden { last } else { usual }),
-        Some("[mariadbd]"),
-        lacking,
-    );
+        || lacking
+            .iter()
+            .filter_map(|line| line.split(' ').next())
+            .chain(inherited.keys().map(String::as_str))
+            .any(|name| later.contains_key(name));
+    let file = HostFile::of_root(if is_overridden { last } else { usual });
+    plan.set(Phase::Inherit, file.clone(), Some("[mariadbd]"), inherited.iter().map(line).collect());
+    plan.set(Phase::Restrict, file, Some("[mariadbd]"), lacking);
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use sitegate_postgres::installation::Cluster;
@@ -18,6 +19,10 @@ pub(super) enum Stage {
     #[default]
     #[serde(rename = "Plan")]
     Survey,
+    /// Change nothing, and report only where the data is.
+    Locate,
+    /// After a hand-back, at the other sites: withhold the plans, and forget what the agents know.
+    Release,
     /// Make the changes that affect neither the running service nor the next boot.
     Configure,
     /// Use each ssh key at the other sites.
@@ -45,6 +50,9 @@ pub(super) struct Request {
     /// Identifies one run of the command in the hosts' records.
     pub(super) attempt: String,
     pub(super) adopts: bool,
+    pub(super) occasion: Occasion,
+    /// The data directories that replace those in the plans, by ticket.
+    pub(super) directories: BTreeMap<String, PathBuf>,
     pub(super) site: String,
     /// The text of a fenced.toml with the resources, unless they are those of the host's own.
     pub(super) fenced: Option<String>,
@@ -58,7 +66,35 @@ pub(super) struct Request {
     pub(super) secrets: BTreeMap<String, String>,
 }
 
+/// Why the sites are prepared.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Occasion {
+    #[default]
+    SetUp,
+    /// A host is new. The one that it replaces knows the secrets, so they are renewed.
+    NewHost,
+    /// `ticket adopt` after a hand-back.
+    HandedBack,
+    /// `ticket adopt` at any other time.
+    Repair,
+}
+
+/// Where a site has a database.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Location {
+    pub(super) directory: PathBuf,
+    /// Whether the site's plan names another directory.
+    pub(super) is_new: bool,
+    /// PostgreSQL's major version.
+    pub(super) version: Option<String>,
+}
+
 impl Request {
+    /// Whether the tickets have been set up before.
+    pub(super) fn is_again(&self) -> bool {
+        matches!(self.occasion, Occasion::HandedBack | Occasion::Repair)
+    }
+
     pub(super) fn covers(&self, ticket: &str) -> bool {
         self.tickets.as_ref().is_none_or(|tickets| tickets.contains(ticket))
     }
@@ -208,6 +244,7 @@ pub struct Reply {
     pub(super) present: BTreeMap<String, String>,
     /// New values for those that it lacks.
     pub(super) offered: BTreeMap<String, String>,
+    pub(super) locations: BTreeMap<String, Location>,
     pub(super) steps: Vec<String>,
     pub(super) keys: LevelKeys,
     /// What the user has to do first.

@@ -6,13 +6,16 @@ use std::io;
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use sitegate_config::FENCED_FILE;
+use sitegate_config::{DIRECTORY_DEFAULT, FENCED_FILE};
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 
 use super::block::{self, Place};
 use super::choice;
 use super::host_file::HostFile;
-use super::message::{Contents, Data, FirstGrant, Product, Reply, Request, Service, Site, Template};
+use super::location::Moves;
+use super::message::{
+    Contents, Data, FirstGrant, Occasion, Product, Reply, Request, Service, Site, Template,
+};
 use super::record::{Phase, Recorder};
 
 type Work = Box<dyn FnOnce(&mut Recorder<'_>) -> io::Result<()>>;
@@ -32,6 +35,7 @@ pub(super) struct Plan<'r> {
     pub(super) ticket: String,
     /// Whether its plan is in force here already. Nothing of it is stopped then.
     pub(super) is_gated: bool,
+    pub(super) moves: Moves,
     pub(super) reply: Reply,
     pub(super) steps: Vec<Step>,
 }
@@ -52,7 +56,13 @@ impl<'r> Plan<'r> {
             keys.iter()
                 .map(move |(name, value)| format!("set {name} = {value:?} for {ticket} in {FENCED_FILE}"))
         });
+        let moves = self
+            .moves
+            .0
+            .iter()
+            .map(|(ticket, it)| format!("change the directory of {ticket} to {}", it.to.display()));
         let steps = keys
+            .chain(moves)
             .chain(self.steps.into_iter().map(|step| step.text).filter(|text| !text.is_empty()))
             .collect();
         Reply { steps, ..self.reply }
@@ -170,7 +180,9 @@ impl<'r> Plan<'r> {
             }
             _ => {}
         }
+        // Restored data has the identity of the data that it has replaced.
         let keeps_following = own.product == Product::Postgres
+            && !self.request.is_again()
             && own.follows.is_some()
             && others.iter().all(|(_, other)| other.identity == own.follows);
         // The agent's own state knows better, on a host that only joins again.
@@ -190,20 +202,33 @@ impl<'r> Plan<'r> {
     }
 
     /// The secret that all sites share under `name`. This site has it in `file`, or gets it there. `make` makes one
-    /// if no site has it.
+    /// if no site has it, or if it `is_renewed`.
     pub(super) fn secret(
         &mut self,
         name: &str,
         file: &Path,
+        is_renewed: bool,
         make: impl FnOnce() -> io::Result<String>,
     ) -> io::Result<String> {
         let file = HostFile::of_root(file);
-        let own = Some(file.text()?).filter(|text| !text.is_empty());
+        let own = Some(file.text()?).filter(|text| !text.is_empty() && !is_renewed);
         let secret = self.shared(name, own.clone(), make)?;
         if own.is_none() {
             self.write(Phase::Configure, &format!("write {name} to"), file, secret.clone(), PRIVATE_FILE)?;
         }
         Ok(secret)
+    }
+
+    /// Whether the secret in `file` is renewed to lock a replaced host out. One elsewhere may have other uses.
+    pub(super) fn renews(&mut self, file: &Path, is_possible: impl FnOnce() -> bool) -> bool {
+        if self.request.occasion != Occasion::NewHost {
+            return false;
+        }
+        let renews = file.starts_with(DIRECTORY_DEFAULT) && (!self.is_gated || is_possible());
+        self.reply.notes.extend((!renews).then(|| {
+            format!("the old host knows the secret in {}: change it, or wipe that host", file.display())
+        }));
+        renews
     }
 
     /// Like [`secret`](Self::secret), for one that the caller reads and writes.
@@ -231,7 +256,9 @@ impl<'r> Plan<'r> {
         let is_fresh = service(here)?.data.as_ref()?.contents <= Contents::Empty;
         let source = &sources
             .get(&self.ticket)
-            .filter(|it| *adopts && is_fresh && !self.is_gated && it.site != *here)?
+            .filter(|it| {
+                *adopts && !self.request.is_again() && is_fresh && !self.is_gated && it.site != *here
+            })?
             .site;
         Some((source, &service(source)?.template))
     }

@@ -14,13 +14,14 @@ use sitegate_postgres::installation::{Installation, Running};
 use super::block::{self, Place};
 use super::change::Change;
 use super::host_file::HostFile;
-use super::message::{Contents, Data};
+use super::message::{Contents, Data, Occasion};
 use super::plan::Plan;
 use super::programs::password;
 use super::record::Phase;
 use super::units;
 use crate::systemctl::{UnitState, show, systemctl, unit_of};
 
+mod successor;
 mod template;
 
 /// The files that are added beside postgresql.conf.
@@ -42,6 +43,7 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
         plan.secret(
             &format!("the password {}", file.file_name().unwrap_or_default().display()),
             file,
+            false,
             password,
         )?;
         for (name, path) in [("bin-dir", &options.bin_dir), ("config-file", &options.config_file)] {
@@ -49,6 +51,13 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
         }
         let data = data(plan, &server)?;
         plan.service().is_running = running.is_some();
+        if running.is_none()
+            && plan.request.occasion == Occasion::HandedBack
+            && plan.request.sources.get(&plan.ticket).is_some_and(|it| it.site == plan.request.site)
+        {
+            plan.obstacle("PostgreSQL does not run on its former port: start the server whose data counts");
+        }
+        successor::plan(plan, &server, running.is_some() && data.contents == Contents::Filled)?;
         plan.found(&data, server.original_flag(), PUBLIC_FILE);
         let addresses = plan.addresses();
         if server.config_file().exists() {
@@ -66,7 +75,7 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
                 "{} is missing: start the server, so that it can name its files",
                 server.config_file().display()
             ));
-        } else if !server.data_dir().parent().is_some_and(Path::exists) {
+        } else if plan.moves.0.is_empty() && !server.data_dir().parent().is_some_and(Path::exists) {
             plan.note(format!(
                 "{} gets no copy until the parent of {} exists there",
                 plan.request.site, data.directory
@@ -110,7 +119,11 @@ fn configure(plan: &mut Plan<'_>, server: &Installation, running: &Running) -> i
             None => plan.obstacle(unmet.text),
         }
     }
-    if server.setting("ssl")? != "on" && !running.from_start.contains_key("ssl") {
+    // An upgraded cluster may still use the old one's file, which is deleted with that.
+    let used = PathBuf::from(server.setting("ssl_cert_file")?);
+    let is_borrowed =
+        used.is_absolute() && used.ends_with(CERTIFICATE_FILE) && used.parent() != main.parent();
+    if is_borrowed || server.setting("ssl")? != "on" && !running.from_start.contains_key("ssl") {
         let certificate = file(server, main.with_file_name(CERTIFICATE_FILE));
         let path = certificate.path.display().to_string();
         plan.step(Phase::Configure, format!("write a certificate and its key to {path}"), move |host| {
@@ -137,7 +150,7 @@ fn configure(plan: &mut Plan<'_>, server: &Installation, running: &Running) -> i
         line.split('#').next().unwrap_or_default().replace([' ', '\t', '='], "") == "include_dir'conf.d'"
     };
     // The end of the main file overrides every other file.
-    let has_own_file = settings.keys().chain(inherited.keys()).all(|name| !running.files.contains_key(*name))
+    let has_own_file = settings.keys().all(|name| !running.files.contains_key(*name))
         && file(server, main).text()?.lines().any(reads_directory);
     let target =
         file(server, if has_own_file { main.with_file_name(SETTINGS_FILE) } else { main.to_owned() });
@@ -145,12 +158,16 @@ fn configure(plan: &mut Plan<'_>, server: &Installation, running: &Running) -> i
         format!("{name} = '{}'", value.replace('\\', "\\\\").replace('\'', "''"))
     };
     let lines = Vec::from_iter(settings.into_iter().map(line));
-    plan.set(Phase::Configure, target.clone(), None, lines);
+    plan.set(Phase::Configure, target, None, lines);
     if let Some((source, _)) = plan.template().filter(|_| !inherited.is_empty()) {
         // The values may hold passwords.
         let what = format!("set {} as at {source}, in", Vec::from_iter(inherited.keys().copied()).join(", "));
-        let lines = Vec::from_iter(inherited.into_iter().map(line));
-        plan.edit(Phase::Configure, &what, target, PUBLIC_FILE, move |old| block::replacing(old, &lines))?;
+        let lines =
+            format!("\n# As at {source}.\n{}\n", Vec::from_iter(inherited.into_iter().map(line)).join("\n"));
+        let main = file(server, main);
+        plan.step(Phase::Inherit, format!("{what} {}", main.path.display()), move |host| {
+            host.write(&main, &[main.read()?.unwrap_or_default(), lines.into_bytes()].concat(), PUBLIC_FILE)
+        });
     }
     Ok(())
 }
@@ -179,12 +196,20 @@ fn admit(plan: &mut Plan<'_>, server: &Installation, addresses: &[IpAddr]) -> io
     );
     let rules = file(server, server.setting("hba_file")?);
     if block::lines(rules.text()?.as_bytes()) != lines {
-        let (server, is_gated) = (server.clone(), plan.is_gated);
+        let (server, is_gated, addresses) = (server.clone(), plan.is_gated, addresses.to_vec());
         let text =
             format!("admit the role sitegate from {} in {}", networks.join(", "), rules.path.display());
         plan.step(Phase::Configure, text, move |host| {
             host.edit_block(&rules, Place::Top, PRIVATE_FILE, |_| lines.clone())?;
-            if is_gated { server.reload() } else { Ok(()) }
+            if is_gated && server.is_running() {
+                server.reload()?;
+                if let Err(error) = server.dismiss_all_but(&addresses) {
+                    sitegate_host::errln!(
+                        "warning: a former host may still be connected to PostgreSQL: {error}"
+                    );
+                }
+            }
+            Ok(())
         });
     }
     Ok(())

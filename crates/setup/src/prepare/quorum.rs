@@ -44,14 +44,14 @@ pub fn site_with_data(ticket: &TicketStatus) -> Option<String> {
 }
 
 /// Some tickets at this site's member.
-pub(super) struct Tickets {
-    local: Local,
+pub(crate) struct Tickets {
+    pub(crate) local: Local,
     member: Client,
     names: BTreeSet<String>,
 }
 
 impl Tickets {
-    pub(super) fn new(directory: &Path, names: BTreeSet<String>) -> Result<Self, Failure> {
+    pub(crate) fn new(directory: &Path, names: BTreeSet<String>) -> Result<Self, Failure> {
         let local = local(directory)?;
         Ok(Self { member: Client::unix(&local.socket), local, names })
     }
@@ -60,6 +60,15 @@ impl Tickets {
     pub(super) async fn status(&self) -> Result<(Vec<TicketStatus>, Vec<TicketStatus>), Failure> {
         let all = self.member.status_all_pages(&StatusQuery::default()).await?.tickets;
         Ok(all.into_iter().partition(|it| self.names.contains(&it.ticket)))
+    }
+
+    /// Only these tickets.
+    pub(crate) async fn own(&self) -> Result<Vec<TicketStatus>, Failure> {
+        let mut found = Vec::new();
+        for names in Vec::from_iter(self.names.iter().cloned()).chunks(NAMES_AT_ONCE) {
+            found.append(&mut self.member.status(&StatusQuery::matching(names)).await?.tickets);
+        }
+        Ok(found)
     }
 
     /// Fails unless the formation would grant the tickets here, and stores which site has their data.
@@ -83,7 +92,7 @@ impl Tickets {
         }
         // An undo without a quorum leaves its grant behind.
         if own.iter().any(|it| it.wanted != Wanted::Revoked) {
-            self.revoke().await?;
+            self.obtain(Command::Revoke).await?;
         }
         let is_replica = |ticket: &String| choice::data(ticket, &request.sites).next().is_some();
         // Each read needs a quorum.
@@ -94,7 +103,14 @@ impl Tickets {
             .await?;
             let is_reserved =
                 request.sources.get(ticket).is_some_and(|it| it.grant == FirstGrant::OnlySource);
-            for (site, _) in choice::data(ticket, &request.sites) {
+            // A site that is attested dead has reported no data.
+            let marked = request
+                .sites
+                .iter()
+                .map(|it| &*it.name)
+                .filter(|site| stored.at(site).and_then(|it| it.value(IN_SYNC)).is_some());
+            let sites = choice::data(ticket, &request.sites).map(|(site, _)| site);
+            for site in BTreeSet::from_iter(sites.chain(marked.filter(|_| is_replica(ticket)))) {
                 let mark = if site == request.site { InSync::Yes } else { InSync::No };
                 for (name, value) in [
                     (IN_SYNC, is_reserved.then_some(mark.as_str())),
@@ -167,12 +183,19 @@ impl Tickets {
         Ok(())
     }
 
-    /// Succeeds once the quorum has confirmed that the tickets run nowhere.
-    pub(super) async fn revoke(&self) -> Result<(), Failure> {
+    /// Gives `command`, and waits for its effect. After a revoke or a hand-back, the tickets run nowhere.
+    pub(crate) async fn obtain(&self, command: Command) -> Result<(), Failure> {
         retry(VOTE_WITHIN, async || {
-            self.give(CommandRequest::new(Command::Revoke), Some(4 * VOTE_WITHIN)).await
+            self.give(CommandRequest::new(command.clone()), Some(4 * VOTE_WITHIN)).await
         })
         .await
+    }
+
+    /// Stops the tickets, however long their hooks take, and reserves them for this site.
+    pub(crate) async fn hand_back(&self, reason: Option<&str>) -> Result<(), Failure> {
+        let reason = Some(reason.unwrap_or("hand-back").to_owned());
+        self.give(CommandRequest { reason, ..CommandRequest::new(Command::HandBack) }, Some(HOOKS_WITHIN))
+            .await
     }
 
     /// Stops and fences the tickets at this site, which needs no quorum.
@@ -205,7 +228,7 @@ impl Tickets {
     async fn give(&self, request: CommandRequest, done_within: Option<Duration>) -> Result<(), Failure> {
         let request = CommandRequest {
             tickets: self.names.iter().cloned().collect(),
-            reason: Some("adoption".to_owned()),
+            reason: request.reason.or(Some("adoption".to_owned())),
             ..request
         };
         let mut lines = self.member.command(&request).await?;

@@ -39,6 +39,8 @@ pub(crate) struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Phase {
+    /// The configuration that a standby needs to serve the application. A hand-back keeps it at the holder.
+    Inherit,
     /// Changes with which the service keeps working, also after a reboot.
     Configure,
     /// Settings under which the service would work only with its ticket.
@@ -166,6 +168,12 @@ impl Recorder<'_> {
             last_byte: text.last().copied(),
         };
         self.replace(file, &block::with(text, &new, place), mode, change)
+    }
+
+    /// Removes a file that any user may read.
+    pub(super) fn remove_file(&mut self, file: &HostFile) -> io::Result<()> {
+        self.announce(Change::Removed { file: file.clone(), text: file.text()? })?;
+        file.remove()
     }
 
     pub(super) fn remove_link(&mut self, path: &Path) -> io::Result<()> {

@@ -11,7 +11,7 @@ use sitegate_host::text::{one_line, printable};
 
 use super::args::AdoptArgs;
 use super::choice::{Doubt, Group};
-use super::message::{FirstGrant, Product, Reply, Request, Site, Source, Stage, VERSION};
+use super::message::{FirstGrant, Occasion, Product, Reply, Request, Site, Source, Stage, VERSION};
 use super::programs::password;
 use crate::fenced_file::with_keys;
 use crate::join::{Write, failed};
@@ -28,6 +28,8 @@ use sitegate_terminal::failure::Failure;
 pub struct Preparation<'h> {
     hosts: Vec<Planned<'h>>,
     request: Request,
+    /// The tickets that the run is for, if not all that the hosts are offered.
+    scope: Option<BTreeSet<String>>,
     /// Whether plans may be in force beyond their source.
     is_shared: bool,
     /// The tickets that may be running under sitegate. No undo starts another copy of them.
@@ -94,7 +96,7 @@ impl<'h> Preparation<'h> {
             sites: sites.iter().map(site).collect(),
             ..Request::default()
         };
-        Ok(Self { hosts, request, is_shared: false, served: BTreeSet::new() })
+        Ok(Self { hosts, request, scope: None, is_shared: false, served: BTreeSet::new() })
     }
 
     /// Asks the sites, chooses the source of each group, and lists the changes. It changes nothing.
@@ -103,6 +105,31 @@ impl<'h> Preparation<'h> {
     /// A site needs something that only the user can provide, or the user declines.
     pub fn plan(&mut self, groups: &[Group], args: &AdoptArgs, dry_run: bool) -> Result<(), Failure> {
         self.request.adopts = args.adopt;
+        self.gather()?;
+        let mut services = self.request.sites.iter().flat_map(|site| site.facts.services.values());
+        if groups.is_empty() && self.request.version == VERSION && services.any(|it| it.gated.is_none()) {
+            self.request.occasion = Occasion::NewHost;
+            self.request.secrets.clear();
+            self.gather()?;
+        }
+        let mut obstacles = Vec::new();
+        for group in groups {
+            obstacles.extend(self.choose(group, args.data_from.as_ref().map(MemberName::as_str), dry_run)?);
+        }
+        for index in 0..self.hosts.len() {
+            self.hosts[index].plan = self.ask(index, Stage::Survey, None)?;
+            let Planned { host, plan, .. } = &self.hosts[index];
+            obstacles.extend(plan.obstacles.iter().map(|text| format!("{}: {text}", host.member)));
+        }
+        if !obstacles.is_empty() {
+            let text = format!("no host was changed:\n  {}", printable(&obstacles.join("\n  ")));
+            return Err(Failure::new(Exit::Refused, text).hint("correct this, and repeat the command"));
+        }
+        self.confirm(dry_run)
+    }
+
+    /// Collects the sites' facts and secrets.
+    fn gather(&mut self) -> Result<(), Failure> {
         let mut offered = BTreeMap::new();
         for index in 0..self.hosts.len() {
             let (host, reply) = (self.hosts[index].host, self.ask(index, Stage::Survey, None)?);
@@ -119,20 +146,47 @@ impl<'h> Preparation<'h> {
         }
         offered.append(&mut self.request.secrets);
         self.request.secrets = offered;
-        let mut obstacles = Vec::new();
-        for group in groups {
-            obstacles.extend(self.choose(group, args.data_from.as_ref().map(MemberName::as_str), dry_run)?);
+        Ok(())
+    }
+
+    /// The whole run of `ticket adopt`, for `tickets` whose data at `site` counts.
+    ///
+    /// # Errors
+    /// As for [`plan`](Self::plan), or a step fails and is undone.
+    pub fn adopt_again(
+        &mut self,
+        tickets: Vec<String>,
+        site: &MemberName,
+        is_handed_back: bool,
+        dry_run: bool,
+    ) -> Result<(), Failure> {
+        self.request.occasion = if is_handed_back { Occasion::HandedBack } else { Occasion::Repair };
+        self.scope = Some(tickets.iter().cloned().collect());
+        let (own, others): (Vec<_>, Vec<_>) =
+            (0..self.hosts.len()).partition(|index| self.hosts[*index].host.member == *site);
+        let mut locate = |indices: &[usize]| {
+            indices
+                .iter()
+                .map(|index| Ok(self.ask(*index, Stage::Locate, None)?.locations))
+                .collect::<Result<Vec<_>, Failure>>()
+        };
+        let elsewhere = locate(&others)?;
+        for (ticket, here) in locate(&own)?.into_iter().flatten() {
+            // An interrupted run may have changed the plan at the source alone.
+            let mut versions = elsewhere.iter().filter_map(|it| it.get(&ticket)?.version.as_ref());
+            if here.is_new || versions.any(|it| Some(it) != here.version.as_ref()) {
+                self.request.directories.insert(ticket, here.directory);
+            }
         }
-        for index in 0..self.hosts.len() {
-            self.hosts[index].plan = self.ask(index, Stage::Survey, None)?;
-            let Planned { host, plan, .. } = &self.hosts[index];
-            obstacles.extend(plan.obstacles.iter().map(|text| format!("{}: {text}", host.member)));
+        let args = AdoptArgs { adopt: true, data_from: Some(site.clone()), ..AdoptArgs::default() };
+        self.plan(&[Group { tickets, site: Some(site.to_string()) }], &args, dry_run)?;
+        if dry_run {
+            return Ok(());
         }
-        if !obstacles.is_empty() {
-            let text = format!("no host was changed:\n  {}", printable(&obstacles.join("\n  ")));
-            return Err(Failure::new(Exit::Refused, text).hint("correct this, and repeat the command"));
+        for index in others.into_iter().filter(|_| is_handed_back) {
+            self.ask(index, Stage::Release, None)?;
         }
-        self.confirm(dry_run)
+        self.configure().and_then(|()| self.take_over()).map_err(|failure| self.undo().explain(&failure))
     }
 
     /// The whole run if [a host has 0.4.0](AdoptArgs::meets_old_release). Afterwards, install the plans as usual.
@@ -216,7 +270,9 @@ impl<'h> Preparation<'h> {
         if dry_run || !self.has_work() || !is_interactive() {
             return Ok(());
         }
-        let statement = if self.request.adopts {
+        let statement = if self.request.is_again() && self.by_source(|it| it.is_new).is_empty() {
+            "The services keep running."
+        } else if self.request.adopts {
             "The services restart under sitegate. If that fails, all changes are undone."
         } else {
             "A service that is stopped stays down until you grant its ticket."
@@ -286,7 +342,8 @@ impl<'h> Preparation<'h> {
         }
         self.is_shared = true;
         (0..self.hosts.len()).try_for_each(|index| self.ask(index, Stage::Follow, None).map(drop))?;
-        for (site, tickets) in earlier.iter().filter(|_| adopts) {
+        let grants = adopts && !self.request.is_again();
+        for (site, tickets) in earlier.iter().filter(|_| grants) {
             self.host_of(site).map(|index| self.ask(index, Stage::Grant, Some(tickets))).transpose()?;
         }
         Ok(())
@@ -366,7 +423,7 @@ impl<'h> Preparation<'h> {
     ) -> Result<Reply, Failure> {
         let (Planned { host, fenced, .. }, request) = (&self.hosts[index], &mut self.request);
         (request.stage, request.site) = (stage, host.member.to_string());
-        (request.fenced, request.tickets) = (fenced.clone(), tickets.cloned());
+        (request.fenced, request.tickets) = (fenced.clone(), tickets.or(self.scope.as_ref()).cloned());
         let line = serde_json::to_string(request).expect("its keys are strings") + "\n";
         let output = host.run("on-host prepare", line.as_bytes()).map_err(|failure| match failure.exit {
             Exit::Usage => host.failure(Exit::Refused, "--prepare needs sitegate 0.4.0 or newer there"),

@@ -3,16 +3,20 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::FENCED_FILE;
+use sitegate_host::diagnostic::Source;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
+use sitegate_postgres::installation::Installation;
 
 use super::change::Change;
 use super::message::{Reply, Request, Stage, VERSION};
 use super::quorum::{Tickets, site_with_data};
 use super::record::{Phase, Record};
-use super::steps::{carry_out, refuse, stop_and_gate, work_out};
-use super::undo::{Others, undo};
-use super::{take_over, unversioned};
+use super::steps::{carry_out, refuse, set_withheld, stop_and_gate, work_out};
+use super::undo::{Others, forget_recipes, undo};
+use super::{location, take_over, unversioned};
+use crate::fenced_file::resources;
 use crate::join::failed;
 use crate::workload;
 use sitegate_terminal::exit::Exit;
@@ -41,13 +45,26 @@ pub async fn on_host(directory: &Path, request: serde_json::Value) -> Result<Rep
     let is_new = |ticket: &str| request.sources.get(ticket).is_some_and(|it| it.is_new);
     match request.stage {
         Stage::Survey => return survey(directory, request, &record).await,
+        Stage::Locate => {
+            return Ok(Reply {
+                locations: location::find(directory, &covered(directory, request)?),
+                ..Reply::default()
+            });
+        }
+        Stage::Release => release(directory, &covered(directory, request)?).await?,
         Stage::Configure => {
             // An interrupted run has made some of the changes already. Those from before a removal have served, and stay.
             let served = gated(&record);
             record
                 .reassign(&request.attempt, |it| is_new(&it.ticket) && !served.contains(&it.ticket))
                 .map_err(failed)?;
-            carry_out(&mut work_out(directory, request)?.0, &mut record, &[Phase::Configure])?;
+            let mut plan = work_out(directory, request)?.0;
+            // The other steps depend on the inherited configuration.
+            if plan.steps.iter().any(|step| step.phase == Phase::Inherit) {
+                carry_out(&mut plan, &mut record, &[Phase::Inherit])?;
+                plan = work_out(directory, request)?.0;
+            }
+            carry_out(&mut plan, &mut record, &[Phase::Configure])?;
         }
         Stage::TryKeys => refuse(&work_out(directory, request)?.0.reply.obstacles)?,
         Stage::TakeOver => take_over::launch(request, record).await?,
@@ -72,6 +89,19 @@ pub async fn on_host(directory: &Path, request: serde_json::Value) -> Result<Rep
         }
     }
     Ok(Reply::default())
+}
+
+fn covered(directory: &Path, request: &Request) -> Result<FenceConfig, Failure> {
+    Ok(resources(&Source::read(&directory.join(FENCED_FILE))?, |ticket| request.covers(ticket))?)
+}
+
+/// Makes this site as it is before its first adoption, so that it cannot get the tickets. Its data stays.
+async fn release(directory: &Path, fenced: &FenceConfig) -> Result<(), Failure> {
+    set_withheld(directory, fenced, true).await?;
+    Installation::all(fenced)
+        .and_then(|servers| servers.iter().try_for_each(Installation::let_go))
+        .map_err(failed)?;
+    refuse(&forget_recipes(fenced))
 }
 
 /// The tickets whose plans a set-up command has put in force.

@@ -86,14 +86,20 @@ pub(super) fn admit(plan: &mut Plan<'_>, directory: &Path, options: &Options) ->
     if !is_found {
         plan.set_key("key-file", &file.display());
     }
+    let head = restriction(directory, options);
+    let listed = block::lines(sshd.authorized_keys().text()?.as_bytes());
+    let is_renewed = plan.renews(&file, || listed.iter().any(|it| it.starts_with(&head)));
     copy.write(
-        plan.secret(&format!("the ssh key for {}", directory.display()), &file, make)?.as_bytes(),
+        plan.secret(&format!("the ssh key for {}", directory.display()), &file, is_renewed, make)?.as_bytes(),
         PRIVATE_FILE,
     )?;
-    let line = format!("{} {}", restriction(directory, options), public_key(&copy.path)?);
+    let key = public_key(&copy.path)?;
+    let line = format!("{head} {key}");
     if !sshd.authorized_keys().text()?.lines().any(|it| it.starts_with(&line)) {
         let what = format!("admit that key as root, only to read {}, in", directory.display());
-        plan.edit(Phase::Configure, &what, sshd.authorized_keys(), PRIVATE_FILE, move |old| {
+        plan.edit(Phase::Configure, &what, sshd.authorized_keys(), PRIVATE_FILE, move |mut old| {
+            // The directory has had another key, or the key another directory.
+            old.retain(|it| !it.starts_with(&head) && !it.ends_with(&key));
             [old, vec![line.clone()]].concat()
         })?;
     }
@@ -175,7 +181,7 @@ fn find_port(peer: &Site) -> u16 {
 /// Logs in as the recipe will, and runs the key's forced command without copying anything.
 fn try_key(key: &Path, host: &str, port: u16, options: &Options) -> io::Result<String> {
     let words = format!(
-        "-p {port} -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=8 -o ServerAliveInterval=3 -o ControlPath=none"
+        "-p {port} -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=5 -o ConnectionAttempts=2 -o ServerAliveInterval=3 -o ControlPath=none"
     );
     if options.recipe != "files" {
         return output(Command::new("ssh").arg("-i").arg(key).args(words.split(' ')).args([

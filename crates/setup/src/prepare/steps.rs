@@ -1,5 +1,6 @@
 //! Works out a site's steps, and carries them out.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
@@ -10,8 +11,10 @@ use sitegate_host::diagnostic::Source;
 use sitegate_member::store;
 
 use super::change::Change;
-use super::host_file::plain;
-use super::message::{Gated, Reply, Request};
+use super::host_file::{HostFile, plain};
+use super::location::Moves;
+use super::message::{Gated, Occasion, Reply, Request, Stage};
+use super::note::Note;
 use super::plan::{Plan, Step};
 use super::record::{Phase, Record, Recorder};
 use super::{files, mariadb, postgres, units};
@@ -33,32 +36,57 @@ pub(super) fn work_out<'r>(
         .as_ref()
         .map_or_else(|| Source::read(&path), |text| Ok(Source::new(&path, &**text)))?;
     let mut fenced = resources(&offered, |ticket| request.covers(ticket))?;
-    let mut gated = [].into();
+    let (mut gated, mut moves) = (BTreeSet::new(), Moves::default());
     if let Ok(own) = Source::read(&path) {
-        // The user may have edited the host's own tables.
-        let mut edited = resources(&own, |_| true)?.resources;
-        edited.retain(|name, _| fenced.resources.contains_key(name));
-        fenced.resources.append(&mut edited);
         let in_force = parse(&own, &registry())?;
         if in_force.socket.exists()
             || local(directory).is_ok_and(|it| it.state_dir.join(store::FILE).exists())
         {
-            gated = in_force.resources;
+            gated.extend(in_force.resources.keys().map(ToString::to_string));
+        }
+        // The survey describes the site as it will be after its release.
+        if (request.occasion, request.stage) == (Occasion::HandedBack, Stage::Survey) {
+            gated.clear();
+        }
+        moves = Moves::to(&request.directories, &fenced);
+        moves.0.retain(|ticket, _| !gated.contains(ticket));
+        // The user may have edited the host's own tables.
+        let mut edited = resources(&moves.applied(&own)?, |_| true)?.resources;
+        edited.retain(|name, _| fenced.resources.contains_key(name));
+        fenced.resources.append(&mut edited);
+    }
+    // Only `ticket adopt` may take a service that is handed back.
+    let untouchable = if request.is_again() { BTreeSet::new() } else { Note::tickets(directory) };
+    gated.extend(untouchable.iter().cloned());
+    let mut plan = Plan {
+        request,
+        ticket: String::new(),
+        is_gated: false,
+        moves,
+        reply: Reply::default(),
+        steps: Vec::new(),
+    };
+    for ticket in fenced.resources.keys().filter(|_| request.is_again()) {
+        let note = Note::of(directory, ticket.as_str());
+        if note.is_started() {
+            plan.ticket = ticket.to_string();
+            plan.step(Phase::Stop, String::new(), move |host| {
+                host.remove_file(&HostFile::of_root(note.started))
+            });
         }
     }
-    let mut plan =
-        Plan { request, ticket: String::new(), is_gated: false, reply: Reply::default(), steps: Vec::new() };
     // Services stop before the databases that they use.
     for part in [units::plan, others, files::plan, mariadb::plan, postgres::plan] {
         for (ticket, one) in each(&fenced) {
             plan.ticket = ticket.to_owned();
-            plan.is_gated = one.resources.keys().any(|name| gated.contains_key(name));
+            plan.is_gated = gated.contains(ticket);
             plan.service().gated = plan.is_gated.then(Gated::default);
             part(&mut plan, &one).unwrap_or_else(|error| plan.obstacle(error));
         }
     }
+    plan.steps.retain(|step| step.phase != Phase::Disable || !untouchable.contains(&step.ticket));
     plan.steps.sort_by_key(|step| step.phase);
-    fenced.resources.retain(|name, _| !gated.contains_key(name));
+    fenced.resources.retain(|name, _| !gated.contains(name.as_str()));
     Ok((plan, fenced))
 }
 
@@ -116,6 +144,7 @@ pub(super) async fn stop_and_gate(
     if plan.steps.is_empty() && new.resources.is_empty() {
         return Ok(new);
     }
+    plan.moves.store(directory, record)?;
     // A new member's host has no files yet, and gets the keys with its bundle.
     let path = directory.join(FENCED_FILE);
     let has_files = path.exists();
@@ -125,7 +154,7 @@ pub(super) async fn stop_and_gate(
         let written = Write::over(&before, file.text().to_owned()).carry_out();
         written.map_err(|error| Failure::machine("complete the plans", &plain(error)))?;
     }
-    let tickets = std::collections::BTreeSet::from_iter(new.resources.keys().map(ToString::to_string));
+    let tickets = BTreeSet::from_iter(new.resources.keys().map(ToString::to_string));
     let new = resources(&file, |ticket| tickets.contains(ticket))?;
 
     carry_out(&mut restrict(directory, plan, record, &new)?, record, &[Phase::Stop])?;
@@ -140,14 +169,12 @@ pub(super) async fn stop_and_gate(
 }
 
 /// Withholds the plans of `fenced` from the daemons and agents, or puts them in force.
-pub(super) async fn set_withheld(
+pub(crate) async fn set_withheld(
     directory: &Path,
     fenced: &FenceConfig,
     is_withheld: bool,
 ) -> Result<(), Failure> {
-    let tickets = std::collections::BTreeSet::from_iter(
-        fenced.resources.keys().map(sitegate_protocol::TicketName::as_str),
-    );
+    let tickets = BTreeSet::from_iter(fenced.resources.keys().map(sitegate_protocol::TicketName::as_str));
     let file = withholding(&Source::read(&directory.join(FENCED_FILE))?, is_withheld, |ticket| {
         tickets.contains(ticket)
     })?;

@@ -4,22 +4,22 @@
 //! and undoes the attempt. While the unit's file exists, the other sites' plans stay withheld.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use sitegate_fence::backends::systemd::drop_in::UNITS;
-use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
+use sitegate_api::Command;
+use sitegate_host::modes::PRIVATE_FILE;
 use tokio::time::sleep;
 
-use super::change::link;
 use super::host_file::HostFile;
 use super::message::Request;
+use super::own_unit::OwnUnit;
 use super::quorum::{Tickets, retry};
 use super::record::Record;
 use super::steps::stop_and_gate;
 use super::undo::{Others, undo};
 use crate::join::failed;
-use crate::systemctl::{UnitState, show, systemctl};
+use crate::systemctl::{UnitState, show};
 use crate::workload;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -32,28 +32,14 @@ const OUTCOME: &str = "/run/sitegate-take-over.outcome";
 const COMMIT_WITHIN: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-/// The unit's file, and the link that starts it at boot.
-fn unit_files() -> [PathBuf; 2] {
-    [UNIT, &format!("multi-user.target.wants/{UNIT}")].map(|name| Path::new(UNITS).join(name))
-}
-
 /// Starts the unit, and waits for its outcome. The unit gets the lock of `record`.
 pub(super) async fn launch(request: &Request, record: Record) -> Result<(), Failure> {
     let outcome = HostFile::of_root(OUTCOME);
-    let [file, wanted] = unit_files();
     let start = || {
-        // A server that an undo starts without a unit has to outlive this one.
-        let text = format!(
-            "[Unit]\nDescription=Sitegate: take services over, or give them back\nAfter=sitegated.service sitegate-fenced.service\n\n\
-             [Service]\nType=exec\nExecStart={} on-host take-over {}\nRestart=on-abnormal\nKillMode=process\n",
-            std::env::current_exe()?.display(),
-            request.attempt
-        );
         outcome.remove()?;
         HostFile::of_root(REQUEST).write(&serde_json::to_vec(request)?, PRIVATE_FILE)?;
-        HostFile::of_root(&file).write(text.as_bytes(), PUBLIC_FILE)?;
-        link(&wanted, &file)?;
-        systemctl(&["daemon-reload"]).and_then(|_| systemctl(&["restart", UNIT]))
+        let arguments = format!("take-over {}", request.attempt);
+        OwnUnit(UNIT).start("take services over, or give them back", &arguments, "Restart=on-abnormal")
     };
     start().inspect_err(|_| drop(remove_unit())).map_err(failed)?;
     drop(record);
@@ -76,8 +62,8 @@ pub(super) fn acknowledge() -> Result<(), Failure> {
 }
 
 /// Fails while a take-over may still undo itself. Call it with the record's lock.
-pub(super) fn refuse_unfinished() -> Result<(), Failure> {
-    if !unit_files()[0].exists() {
+pub(crate) fn refuse_unfinished() -> Result<(), Failure> {
+    if !OwnUnit(UNIT).exists() {
         return Ok(());
     }
     let text = format!(
@@ -114,6 +100,9 @@ async fn take_over(directory: &Path, record: &mut Record) -> Result<(), Failure>
         let gone = || Failure::new(Exit::Failed, "the workstation has gone away");
         return retry(COMMIT_WITHIN, async || if outcome.path.exists() { Err(gone()) } else { Ok(()) }).await;
     }
+    if request.is_again() {
+        tickets.obtain(Command::EndHandBack).await?;
+    }
     tickets.start().await?;
     // The monitor needs two checks to notice a crash, and overlooks a unit that systemd keeps restarting.
     for unit in workload::unit::names(&fenced) {
@@ -136,6 +125,5 @@ async fn take_over(directory: &Path, record: &mut Record) -> Result<(), Failure>
 }
 
 fn remove_unit() -> io::Result<()> {
-    let [file, wanted] = unit_files();
-    [REQUEST.into(), wanted, file].into_iter().try_for_each(|path| HostFile::of_root(path).remove())
+    HostFile::of_root(REQUEST).remove().and_then(|()| OwnUnit(UNIT).remove())
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use sitegate_api::Command;
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::FENCED_FILE;
 use sitegate_host::diagnostic::Source;
@@ -51,10 +52,10 @@ pub(super) async fn undo(
     let mut errors = Vec::new();
     if !gated.is_empty() {
         let fenced = resources(&file()?, |ticket| gated.contains(ticket))?;
-        withdraw(directory, &fenced, &Tickets::new(directory, gated.clone())?, others).await?;
-        errors = replica::of_each(&fenced, async |server| {
-            Vec::from_iter(server.let_go().await.err().map(|it| it.to_string()))
-        });
+        let was_handed_back = entries.iter().any(|it| matches!(it.change, Change::Removed { .. }));
+        let command = if was_handed_back { Command::HandBack } else { Command::Revoke };
+        withdraw(directory, &fenced, &Tickets::new(directory, gated.clone())?, command, others).await?;
+        errors = forget_recipes(&fenced);
     }
     // Each part goes on after a failure of another, since the service may start all the same.
     let mut note = |result: io::Result<()>| result.map_err(|error| errors.push(error.to_string())).is_ok();
@@ -89,14 +90,22 @@ pub(super) async fn undo(
     if errors.is_empty() { Ok(()) } else { Err(failed(io::Error::other(errors.join("; ")))) }
 }
 
-/// Ends the tickets' leases, and withholds their plans again.
+/// Forgets the recipes' servers, and neither starts nor stops them. Returns the errors.
+pub(crate) fn forget_recipes(fenced: &FenceConfig) -> Vec<String> {
+    replica::of_each(fenced, async |server| {
+        Vec::from_iter(server.let_go().await.err().map(|it| it.to_string()))
+    })
+}
+
+/// Ends the tickets' leases by `command`, and withholds their plans again.
 async fn withdraw(
     directory: &Path,
     fenced: &FenceConfig,
     tickets: &Tickets,
+    command: Command,
     others: Others,
 ) -> Result<(), Failure> {
-    let revoked = tickets.revoke().await;
+    let revoked = tickets.obtain(command).await;
     match &revoked {
         Err(failure) if others == Others::Withheld => {
             errln!("cannot revoke the tickets, so they are only fenced here: {}", failure.text());
@@ -150,7 +159,8 @@ impl Service<'_> {
             (Change::Mariadb { unit, was_running }, _) => {
                 let mut servers = self.fenced.iter().flat_map(levels).filter(|_| self.has_accounts);
                 was_running.then(|| start_unit("restart", unit)).transpose()?;
-                if let Err(error) = servers.try_for_each(|(_, (_, options))| mariadb::drop_accounts(options))
+                if let Err(error) =
+                    servers.try_for_each(|(_, (_, options))| mariadb::accounts::remove(options))
                 {
                     errln!(
                         "warning: MariaDB may still have the accounts sitegate and sitegate_agent: {error}"

@@ -43,7 +43,7 @@ fn active(unit: &str, relations: &str) -> io::Result<Vec<String>> {
     Ok(related.into_iter().filter(|other| UnitState::of(other).is_ok_and(|it| it.is_active)).collect())
 }
 
-pub(super) fn is_masked(unit: &str) -> bool {
+pub(crate) fn is_masked(unit: &str) -> bool {
     Path::new(UNITS).join(unit).read_link().is_ok_and(|target| target == Path::new("/dev/null"))
 }
 

@@ -20,6 +20,8 @@ use sitegate_terminal::output::print;
 const SSH_FAILED: i32 = 255;
 /// How often the user is asked for one host's password.
 const PASSWORD_TRIES: usize = 2;
+const CONNECT_TRIES: u32 = 10;
+const CONNECT_AGAIN_AFTER: std::time::Duration = std::time::Duration::from_millis(300);
 /// The password that sudo has accepted last. It is tried first at the next host.
 static LAST_PASSWORD: Mutex<Option<String>> = Mutex::new(None);
 
@@ -72,7 +74,21 @@ impl Host {
     /// The connection or the command fails.
     pub fn run(&self, words: &'static str, input: &[u8]) -> Result<RemoteOutput, Failure> {
         let (line, input) = self.as_root(words, input);
-        self.shell(&line, &input)
+        // sshd does not listen while it reloads, which a step of this command may have caused. Nothing has run then.
+        let is_early = |text: &str| {
+            let cause = text.split_once(": ").map_or("", |(_, cause)| cause);
+            cause.starts_with("kex_exchange_identification")
+                || (cause.starts_with("ssh: connect to") && cause.contains("refused"))
+        };
+        let mut attempts = 1..CONNECT_TRIES;
+        loop {
+            match self.shell(&line, &input) {
+                Err(failure) if is_early(failure.text()) && attempts.next().is_some() => {
+                    std::thread::sleep(CONNECT_AGAIN_AFTER);
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Like [`run`](Self::run), for a command that prints JSON. `None` if the host's release lacks the

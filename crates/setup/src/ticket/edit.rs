@@ -80,7 +80,10 @@ impl SiteEdit {
         if self.withholds && present.is_none() && !dry_run {
             fenced = withholding(&fenced, true, |ticket| ticket == self.ticket)?;
         }
+        let service =
+            self.hand_back.as_ref().map(|_| HandBack::find(directory, &self.ticket)).transpose()?.flatten();
         if self.tables.is_none()
+            && service.is_none()
             && present.is_some_and(|it| it.get(WITHHELD).and_then(Item::as_bool) == Some(true))
             && !dry_run
         {
@@ -91,8 +94,6 @@ impl SiteEdit {
             (true, false) => EditMode::Check,
             (true, true) => EditMode::CheckFiles,
         };
-        let service =
-            self.hand_back.as_ref().map(|_| HandBack::find(directory, &self.ticket)).transpose()?.flatten();
         service.as_ref().filter(|_| !dry_run).map(HandBack::remember).transpose()?;
         let (is_changed, risks) = edit_site(directory, &member, &fenced, mode).await?;
         if let Some(service) = service.as_ref().filter(|_| !dry_run) {

@@ -1,7 +1,7 @@
-//! A site's part of `ticket remove --hand-back`: the service runs on at one site under its own unit, and cannot start
-//! at the others.
+//! A site's part of a hand-back: the service runs on at one site under its own unit, and cannot start at the others.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use sitegate_backend::config::{Config as FenceConfig, Resource, parse};
@@ -11,16 +11,18 @@ use sitegate_fence::backends::{compose, registry};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 use sitegate_host::{durable, errln};
-use sitegate_postgres::installation::Installation;
+use sitegate_postgres::installation::{Installation, Unit};
 use sitegate_replica::recipe::levels;
 
 use crate::fenced_file::{each, resources};
 use crate::join::{failed, refresh_agents};
 use crate::prepare::change::Change;
 use crate::prepare::host_file::HostFile;
-use crate::prepare::leftovers;
+use crate::prepare::location::Moves;
+use crate::prepare::note::Note;
 use crate::prepare::record::{Entry, Phase, Record};
-use crate::prepare::undo::start_unit;
+use crate::prepare::undo::{forget_recipes, start_unit};
+use crate::prepare::{leftovers, mariadb, units};
 use crate::systemctl::{show, systemctl};
 use crate::workload::{replica, unit};
 use sitegate_terminal::exit::Exit;
@@ -30,7 +32,9 @@ use sitegate_terminal::failure::Failure;
 const KNOWN: [&str; 8] =
     ["systemd", "compose", "postgres", "replica", "reboot", "watchdog", "dns", "announce"];
 
-/// The service of a ticket that is being removed.
+const KILL_WITHIN: Duration = Duration::from_secs(10);
+
+/// The service of one ticket.
 pub(super) struct HandBack {
     directory: PathBuf,
     ticket: String,
@@ -38,7 +42,7 @@ pub(super) struct HandBack {
     file: Source,
     copy: PathBuf,
     /// Its configuration, with only that ticket.
-    fenced: FenceConfig,
+    pub(super) fenced: FenceConfig,
 }
 
 /// The lease whose variables a unit keeps at the site where it runs on.
@@ -56,8 +60,17 @@ impl HandBack {
     pub(super) fn find(directory: &Path, ticket: &str) -> Result<Option<Self>, Failure> {
         let copy = directory.join(format!("hand-back-{}.toml", ticket.replace('/', ":")));
         let file = Source::read(&if copy.exists() { copy.clone() } else { directory.join(FENCED_FILE) })?;
-        let mut fenced = parse(&file, &registry())?;
-        fenced.resources.retain(|name, _| name.as_str() == ticket);
+        let record = Record::open(directory).map_err(failed)?;
+        // An interrupted adoption has withheld its plan without ever taking the service.
+        let own = Vec::from_iter(record.entries.iter().filter(|it| it.ticket == ticket));
+        let is_untouched = !own.is_empty()
+            && own.iter().all(|it| it.change != Change::Plan)
+            && Note::of(directory, ticket).port().is_none();
+        if is_untouched && parse(&file, &registry())?.withheld.iter().any(|name| name.as_str() == ticket) {
+            return Ok(None);
+        }
+        let file = Moves::made(directory, &resources(&file, |name| name == ticket)?).applied(&file)?;
+        let fenced = resources(&file, |name| name == ticket)?;
         let drivers =
             fenced.resources.values().flat_map(Resource::drivers).map(|driver| driver.descriptor().name);
         let mut obstacles = Vec::from_iter(
@@ -65,7 +78,7 @@ impl HandBack {
         );
         let servers =
             Installation::all(&fenced).map_err(|error| Failure::machine("find PostgreSQL", &error))?;
-        let recorded = postgres_unit(&Record::open(directory).map_err(failed)?, ticket);
+        let recorded = postgres_unit(&record, ticket);
         let without_unit = servers.iter().filter(|server| recorded.is_none() && server.unit().is_none());
         obstacles
             .extend(without_unit.map(|server| format!("no unit starts {}", server.data_dir().display())));
@@ -97,7 +110,10 @@ impl HandBack {
     /// Call it once the fence daemon has let go of the ticket. Only the site at which the service runs on has a `lease`.
     pub(super) fn carry_out(&self, lease: Option<LastLease<'_>>) -> Result<(), Failure> {
         refresh_agents(&self.directory, &self.fenced)?;
-        let done = self.work(lease).and_then(|()| fs::remove_file(&self.copy));
+        let done = Note::of(&self.directory, &self.ticket)
+            .remove()
+            .and_then(|()| self.work(lease))
+            .and_then(|()| fs::remove_file(&self.copy));
         done.map_err(|error| Failure::machine("hand the service back", &error))
     }
 
@@ -109,31 +125,30 @@ impl HandBack {
         let mut credentials = leftovers::credentials(&self.fenced)?;
         let shared = pass_on_shared(&self.directory, &mut record, &self.ticket)?;
         credentials.retain(|path| !shared.contains(path));
-        let mut servers = Vec::new();
-        for server in Installation::all(&self.fenced)? {
-            server.let_go()?;
-            servers.push((is_holder && server.make_ordinary_offline().is_err(), server));
-        }
+        let servers = self.let_postgres_go(is_holder)?;
 
         let is_own = |entry: &Entry| entry.ticket == self.ticket;
         let is_due = |entry: &Entry| match &entry.change {
-            // A mask, and a directory that has become the application's.
-            Change::Link { target, .. } if target == Path::new("/dev/null") => false,
+            // It has become the application's.
             Change::Directory(path) if levels(&self.fenced).contains_key(&**path) => false,
-            _ => is_own(entry) && (is_holder || entry.phase != Phase::Disable),
+            _ => {
+                self.may_undo(entry) && entry.phase != if is_holder { Phase::Inherit } else { Phase::Disable }
+            }
         };
+        // A base backup or an upgrade has copied such settings.
+        let is_copied = servers.iter().any(|(_, server)| {
+            let folder = server.config_file().with_file_name("");
+            let mut edited = record.entries.iter().filter(|it| matches!(it.change, Change::Lines { .. }));
+            folder.starts_with(server.data_dir())
+                || !edited.any(|it| it.change.path().is_some_and(|path| path.starts_with(&folder)))
+        });
         // The recipe still needs its password. The service starts even if a file cannot be restored.
         let mut restored = record
             .undo_files(|it| is_due(it) && !credentials.iter().any(|path| it.change.path() == Some(path)));
-        if !is_recorded || servers.iter().any(|(_, it)| it.config_file().starts_with(it.data_dir())) {
+        if !is_recorded || is_copied {
             restored = restored.and(leftovers::remove_settings(&self.fenced));
         }
-        systemctl(&["daemon-reload"])?;
-        for (is_left, server) in &servers {
-            hand_back_postgres(server, postgres_unit(&record, &self.ticket), is_holder)?;
-            is_left.then(|| server.make_ordinary()).transpose()?;
-        }
-        self.start_others(lease)?;
+        self.start(&servers, &record, lease)?;
         restored.and(record.undo_files(is_due))?;
         for path in credentials.iter().filter(|_| !is_recorded) {
             leftovers::remove_credential(path, &self.directory)?;
@@ -142,12 +157,87 @@ impl HandBack {
         record.save()
     }
 
-    /// Hands the recipes' servers, the units and the containers back.
-    fn start_others(&self, lease: Option<LastLease<'_>>) -> io::Result<()> {
+    /// Gives the service to its own units for a while, once its plan is withheld. The settings for the network and for
+    /// replication stay, because clients may rely on them by now.
+    pub(super) fn lend(&self, lease: LastLease<'_>) -> io::Result<()> {
+        let mut record = Record::open(&self.directory)?;
+        let servers = self.let_postgres_go(true)?;
+        // MariaDB's recipe takes `read_only` out of those lines.
+        let is_due = |it: &Entry| {
+            self.may_undo(it) && it.phase > Phase::Configure && !matches!(it.change, Change::Lines { .. })
+        };
+        let restored = record.undo_files(is_due).and(record.save());
+        self.start(&servers, &record, Some(lease))
+            .inspect_err(|_| drop(forget_recipes(&self.fenced)))
+            .and(restored)
+    }
+
+    /// Stops the service that was [lent](Self::lend), and keeps it from starting again.
+    pub(super) fn stop(&self) -> io::Result<()> {
+        for unit in unit::names(&self.fenced) {
+            retire_unit(&unit)?;
+        }
+        compose::host::stop(&self.fenced)?;
+        for server in Installation::all(&self.fenced)? {
+            match server.unit() {
+                Some(Unit { name, start_conf: Some(file) }) => {
+                    HostFile::of(&server.options.owner, file).write(b"disabled\n", PUBLIC_FILE)?;
+                    systemctl(&["stop", "--", &name])?;
+                }
+                packaged => {
+                    let recorded = postgres_unit(&Record::open(&self.directory)?, &self.ticket);
+                    recorded.or(packaged.map(|it| it.name)).iter().try_for_each(|unit| retire_unit(unit))?;
+                }
+            }
+            server.stop()?;
+        }
+        self.mariadb_units().try_for_each(retire_unit)?;
+        // A server may have been started without its unit.
+        first_error(replica::of_each(&self.fenced, async |server| {
+            Vec::from_iter(server.kill(KILL_WITHIN).await.err().map(|it| it.to_string()))
+        }))
+    }
+
+    fn mariadb_units(&self) -> impl Iterator<Item = &str> {
+        let options = levels(&self.fenced)
+            .into_values()
+            .map(|(_, options)| options)
+            .filter(|it| it.recipe == "mariadb");
+        options.map(|it| it.settings.get("unit").map_or(mariadb::UNIT, String::as_str))
+    }
+
+    /// Neither a mask nor the note of an earlier hand-back comes back.
+    fn may_undo(&self, entry: &Entry) -> bool {
+        let is_mask =
+            matches!(&entry.change, Change::Link { target, .. } if target == Path::new("/dev/null"));
+        entry.ticket == self.ticket && !is_mask && !matches!(entry.change, Change::Removed { .. })
+    }
+
+    /// Stops the servers. Each comes with whether it still has to be made ordinary.
+    fn let_postgres_go(&self, is_holder: bool) -> io::Result<Vec<(bool, Installation)>> {
+        let let_go = |server: Installation| {
+            server.let_go().map(|()| (is_holder && server.make_ordinary_offline().is_err(), server))
+        };
+        Installation::all(&self.fenced)?.into_iter().map(let_go).collect()
+    }
+
+    /// Hands the servers, the units and the containers back.
+    fn start(
+        &self,
+        servers: &[(bool, Installation)],
+        record: &Record,
+        lease: Option<LastLease<'_>>,
+    ) -> io::Result<()> {
+        systemctl(&["daemon-reload"])?;
+        for (is_left, server) in servers {
+            hand_back_postgres(server, postgres_unit(record, &self.ticket), lease.is_some())?;
+            is_left.then(|| server.make_ordinary()).transpose()?;
+        }
+        self.mariadb_units().filter(|_| lease.is_some()).try_for_each(unmask)?;
         let failures = replica::of_each(&self.fenced, async |server| {
             Vec::from_iter(server.hand_back(lease.is_some()).await.err().map(|it| it.to_string()))
         });
-        failures.into_iter().try_for_each(|why| Err(io::Error::other(why)))?;
+        first_error(failures)?;
         for unit in unit::names(&self.fenced) {
             if let Some(lease) = lease {
                 let members = show(&unit, "ConsistsOf,BoundBy,Triggers")?;
@@ -195,7 +285,7 @@ fn pass_on_shared(directory: &Path, record: &mut Record, ticket: &str) -> io::Re
 
 /// The unit that ran PostgreSQL before sitegate.
 fn postgres_unit(record: &Record, ticket: &str) -> Option<String> {
-    record.entries.iter().filter(|it| it.ticket == ticket).find_map(|it| match &it.change {
+    record.entries.iter().rev().filter(|it| it.ticket == ticket).find_map(|it| match &it.change {
         Change::Postgres { unit, .. } => unit.clone(),
         _ => None,
     })
@@ -227,8 +317,29 @@ fn keep_environment(unit: &str, ticket: &str, LastLease { site, token }: LastLea
     HostFile::of_root(file).write(text.as_bytes(), PUBLIC_FILE)
 }
 
+fn first_error(errors: Vec<String>) -> io::Result<()> {
+    errors.into_iter().try_for_each(|why| Err(io::Error::other(why)))
+}
+
+fn unmask(unit: &str) -> io::Result<()> {
+    if units::is_masked(unit) { systemctl(&["unmask", "--", unit]).map(drop) } else { Ok(()) }
+}
+
+/// Stops `unit` and the sockets and timers that would start it, for good.
+fn retire_unit(unit: &str) -> io::Result<()> {
+    for name in show(unit, "TriggeredBy")?.iter().map(String::as_str).chain([unit]) {
+        systemctl(&["stop", "--", name])?;
+    }
+    if units::is_masked(unit) {
+        Ok(())
+    } else {
+        systemctl(&["disable", "--", unit]).and_then(|_| hand_back_unit(unit, false))
+    }
+}
+
 fn hand_back_unit(unit: &str, is_holder: bool) -> io::Result<()> {
     if is_holder {
+        unmask(unit)?;
         systemctl(&["enable", "--", unit])?;
         // Without an [Install] section, nothing would start it at boot.
         if show(unit, "UnitFileState,WantedBy,RequiredBy,TriggeredBy")? == ["static"] {
@@ -245,7 +356,9 @@ fn hand_back_unit(unit: &str, is_holder: bool) -> io::Result<()> {
 }
 
 fn hand_back_postgres(server: &Installation, recorded: Option<String>, is_holder: bool) -> io::Result<()> {
-    let packaged = server.unit().filter(|it| recorded.as_ref().is_none_or(|unit| *unit == it.name));
+    let packaged = server.unit().filter(|it| {
+        recorded.as_ref().is_none_or(|unit| *unit == it.name || unit.starts_with("postgresql@"))
+    });
     match packaged.as_ref().and_then(|unit| Some((unit, unit.start_conf.as_ref()?))) {
         // start.conf stays `disabled`.
         Some(_) if !is_holder => {}

@@ -75,6 +75,7 @@ impl World {
             }
             Command::AttestDead(..)
             | Command::Readmit(_)
+            | Command::HandBack(..)
             | Command::Inspect(_)
             | Command::ReadAttributes(..)
             | Command::Members(_)
@@ -178,6 +179,7 @@ impl World {
             Command::RevokeWith(ticket, _) => Command::Revoke(ticket.clone()),
             _ => command.clone(),
         };
+        self.note_unleased_stop(via, &command);
         self.checks.desired_states.given(&desired, self.time);
         if let Command::GrantUnasked(ticket, _) = &command {
             self.checks.unasked.insert(ticket.clone());
@@ -216,7 +218,7 @@ impl World {
         true
     }
 
-    pub(crate) fn replied(&mut self, _i: usize, id: CommandId, reply: &Reply) {
+    pub(crate) fn replied(&mut self, i: usize, id: CommandId, reply: &Reply) {
         if matches!(reply, Reply::Recorded) {
             return;
         }
@@ -228,6 +230,7 @@ impl World {
                 self.workload.done += 1;
                 self.coverage.met("done", &command);
                 self.check_change_report(&command, done);
+                self.check_unleased_start(i, &command, given);
                 let mut others = self.workload.open.values().map(|(other, ..)| other.ticket());
                 if before < Some(given) && others.all(|ticket| ticket != command.ticket()) {
                     self.check_report(&command, done);

@@ -78,6 +78,18 @@ pub fn start(config: &Config) -> io::Result<()> {
     })
 }
 
+/// Stops the projects of `config`, and keeps Docker from starting them.
+///
+/// # Errors
+/// A container may still run.
+pub fn stop(config: &Config) -> io::Result<()> {
+    files(config).into_iter().map(Project::at).try_for_each(|project| {
+        // The fence covers a stop that fails.
+        let _ = verbs::stop(Docker { until: Instant::now() + START_WITHIN }, &project);
+        verbs::fence(docker(), &project).map(drop)
+    })
+}
+
 /// A note for each writable volume in the projects of `added` that no ticket of `all` replicates.
 #[must_use]
 pub fn unreplicated(added: &Config, all: &Config) -> Vec<String> {

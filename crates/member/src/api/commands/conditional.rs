@@ -1,4 +1,4 @@
-//! The checks on a conditional write of an attribute before it reaches the protocol.
+//! The checks on a conditional write of an attribute, and on a hand-back, before they reach the protocol.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::messages::LOOK_EVERY;
 use crate::api::error::ApiError;
 use crate::api::state::Api;
-use crate::wire::VERSION_CONDITIONS;
+use crate::wire::{VERSION_CONDITIONS, VERSION_HAND_BACK};
 
 /// How long a write waits for a member that has just started to learn the versions of the others.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
@@ -29,39 +29,41 @@ pub(super) fn check(asked: &CommandRequest) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The refusal of a conditional write unless a majority of the voters can store it, and none is known to be
+/// The refusal of such a command unless a majority of the voters can store it, and none is known to be
 /// unable to. A minority whose release is unknown is no obstacle, because a failover must work while the
 /// other site is down.
 pub(super) async fn needs_upgrade(api: &Api, asked: &CommandRequest) -> Result<Option<Progress>, ApiError> {
-    if !asked.is_conditional() {
-        return Ok(None);
-    }
+    let (needed, feature) = match asked.command {
+        Command::HandBack => (VERSION_HAND_BACK, "hand-backs"),
+        _ if asked.is_conditional() => (VERSION_CONDITIONS, "conditional writes"),
+        _ => return Ok(None),
+    };
     let until = Instant::now()
         + asked.timeout_ms.map_or(CONNECTED_WITHIN, Duration::from_millis).min(CONNECTED_WITHIN);
     loop {
         let mut voters = api.members(&api.look().await?);
         voters.retain(|member| member.membership == Vote::Voter);
-        let names = |has: fn(Option<u16>) -> bool| -> Vec<&str> {
+        let names = |has: &dyn Fn(Option<u16>) -> bool| -> Vec<&str> {
             voters
                 .iter()
                 .filter(|voter| has(voter.protocol_version))
                 .map(|voter| voter.name.as_str())
                 .collect()
         };
-        let older = names(|version| version.is_some_and(|version| version < VERSION_CONDITIONS));
+        let older = names(&|version| version.is_some_and(|version| version < needed));
         if !older.is_empty() {
             return Ok(Some(Progress::Refused {
                 code: RefusalCode::UpgradeNeeded,
                 text: format!(
-                    "an older release of sitegate, which lacks conditional writes, runs on {}",
+                    "an older release of sitegate, which lacks {feature}, runs on {}",
                     older.join(", ")
                 ),
                 hint: format!(
-                    "upgrade first: `sitegate member list` must show protocol {VERSION_CONDITIONS} for every member"
+                    "upgrade first: `sitegate member list` must show protocol {needed} for every member"
                 ),
             }));
         }
-        let unknown = names(|version| version.is_none());
+        let unknown = names(&|version| version.is_none());
         if voters.len() - unknown.len() >= majority(voters.len()) {
             return Ok(None);
         }

@@ -64,6 +64,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         | Command::Revoke(ticket)
         | Command::RevokeWith(ticket, _)
         | Command::Forget(ticket)
+        | Command::HandBack(ticket, _)
         | Command::Pause(ticket)
         | Command::Resume(ticket)
         | Command::Inspect(ticket) => explain::obstacle(api, ticket, observed),
@@ -292,6 +293,7 @@ fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, nam
         | Command::Revoke(_)
         | Command::RevokeWith(..)
         | Command::Forget(_)
+        | Command::HandBack(..)
         | Command::Move(..)
         | Command::Readmit(_)
         | Command::Members(_)
@@ -318,7 +320,13 @@ fn attested(site: MemberId, request: u64, tickets: Option<&Tickets>, names: &Nam
         ""
     };
     let what = if what.is_empty() { String::new() } else { format!(" for {}", few(what.iter())) };
-    format!("{} is attested dead{what}{manual}", names.name(site))
+    let boots =
+        if tickets.into_iter().flatten().any(|(_, it)| it.handed_back().is_some_and(|it| it.to == site)) {
+            "; KEEP IT OFF THE NETWORK, because it starts its handed-back services at boot"
+        } else {
+            ""
+        };
+    format!("{} is attested dead{what}{manual}{boots}", names.name(site))
 }
 
 #[cfg(test)]

@@ -24,6 +24,9 @@ pub(super) async fn judge(
     if let Command::AttestDead(site, None, _) = commands[0] {
         return stand_down::before_attestation(api, *site).await;
     }
+    if let Command::Resume(_) = commands[0] {
+        return super::replaced_data::warnings(api, commands).await.map(Ok);
+    }
     if asked.unmanaged {
         return super::unmanaged::warnings(api, asked, commands).await.map(Ok);
     }

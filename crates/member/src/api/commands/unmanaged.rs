@@ -138,6 +138,16 @@ async fn write(
             changes.push(Command::Attribute(name.clone(), lease.site, change));
         }
     }
+    submit(api, changes, caller, until).await
+}
+
+/// Makes `changes` of attributes. Returns the refusal, if one fails.
+pub(super) async fn submit(
+    api: &Api,
+    changes: Vec<Command>,
+    caller: &Caller,
+    until: Instant,
+) -> Result<Option<Progress>, ApiError> {
     for change in changes {
         let (id, mut replies) =
             api.begin(change.clone(), Caller { request: random()?, ..caller.clone() }).await?;

@@ -57,6 +57,8 @@ pub(crate) struct Observed {
     pub(crate) has_wrong_limits: bool,
     pub(crate) is_marked_diverged: bool,
     pub(crate) is_peer_holder: bool,
+    /// Whether the other site runs without sitegate. Its restore must not reach this server, not even through an archive.
+    pub(crate) is_handed_back: bool,
     /// How long replay has stood still.
     pub(crate) still_for: Duration,
     pub(crate) restoring_for: Option<Duration>,
@@ -102,11 +104,13 @@ impl Observed {
         let is_streaming = self.condition() == Condition::Streaming;
         Some(match self.local {
             Local::Empty => return None,
-            Local::Down if self.is_foreign || self.may_rest || !self.is_start_due => return None,
+            Local::Down if self.is_foreign || self.is_handed_back || self.may_rest || !self.is_start_due => {
+                return None;
+            }
             Local::Down if !self.has_leftovers => Upkeep::Start,
             Local::Down if self.starts < STARTS_MAX => Upkeep::AwaitLeftovers,
             Local::Down => Upkeep::KillLeftovers,
-            _ if self.is_foreign => Upkeep::Stop,
+            _ if self.is_foreign || self.is_handed_back => Upkeep::Stop,
             // Any other standby may be in the middle of a move, and its promotion lowers the limits.
             Local::Up(it) if self.has_wrong_limits && (is_streaming || it.is_paused) && !self.is_restored => {
                 Upkeep::AdaptLimits
@@ -132,7 +136,7 @@ impl Observed {
         match self.local {
             Local::Empty => Condition::Empty,
             _ if self.is_foreign => Condition::Foreign,
-            Local::Down if self.may_rest => Condition::Resting,
+            Local::Down if self.may_rest || self.is_handed_back => Condition::Resting,
             Local::Down | Local::Starting if self.starts <= STARTS_MAX => Condition::Starting,
             Local::Down | Local::Starting => Condition::DoesNotStart,
             Local::Failing => Condition::Failing,

@@ -70,11 +70,20 @@ pub(super) struct Question {
 impl Pending {
     /// The token up to which this command attests `ticket`, whose register holds `ownership`. `None` if the
     /// attested lease or claim has already ended.
-    pub(super) fn attests(&self, cx: &Context, ticket: &TicketName, ownership: &Ownership) -> Option<Token> {
+    pub(super) fn attests(
+        &self,
+        cx: &Context,
+        ticket: &TicketName,
+        intent: &Intent,
+        ownership: &Ownership,
+    ) -> Option<Token> {
         let Command::AttestDead(site, ..) = self.command else { return None };
         let vouched = *self.vouched.get(ticket)?;
         if let Some(tenancy) = ownership.held() {
             return (tenancy.site == site && tenancy.token == vouched).then_some(vouched);
+        }
+        if intent.unleased_at() == Some(site) {
+            return Some(ownership.token());
         }
         let claim = cx.claim(ticket, site)?;
         (claim.held && claim.token == vouched).then(|| lost_hosts::claim_version(cx, ticket, site))

@@ -24,6 +24,7 @@ pub(crate) fn check(cx: &Context, command: &Command) -> Result<(), CommandRefusa
         | Command::RevokeWith(ticket, _)
         | Command::Forget(ticket)
         | Command::Pause(ticket)
+        | Command::HandBack(ticket, _)
         | Command::Resume(ticket)
         | Command::Inspect(ticket) => {
             Vec::from([Key::Intent(ticket.clone()), Key::Ownership(ticket.clone())])

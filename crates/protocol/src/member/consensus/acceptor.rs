@@ -21,7 +21,7 @@ use crate::revision::Revision;
 use crate::support::{Page, Support};
 use crate::timer::{Soonest, Timer};
 use crate::touched::Touched;
-use crate::value::{Intent, StandbyMode, Value, Wanted};
+use crate::value::{Intent, StandbyMode, Value};
 
 /// The acceptor's state in memory: the leases that it supports and guards, and the candidates that wait.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -421,7 +421,7 @@ fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, desired:
     let (Key::Ownership(ticket), Some(tenancy)) = (key, value.ownership().and_then(Ownership::held)) else {
         return false;
     };
-    let unwanted = |intent: &Intent| intent.paused || intent.wanted == Wanted::Revoked;
+    let unwanted = |intent: &Intent| intent.paused || intent.wanted.forbids_leases();
     // A value that was only copied from another member has not been checked here.
     let is_vote = |accepted: &Accepted| accepted.ballot == ballot && !accepted.adopted;
     let voted = cx.memory.accepted(key).is_some_and(is_vote) || planted!(ForbiddenAccepted);
@@ -450,7 +450,7 @@ fn is_unwritten(cx: &Context, key: &Key, register: &Register) -> bool {
         return cx.memory.accepted(key) == register.accepted();
     }
     let value = register.accepted().map(|accepted| &accepted.value);
-    let revoke = value.and_then(Value::intent).is_some_and(|i| i.wanted == Wanted::Revoked);
+    let revoke = value.and_then(Value::intent).is_some_and(|i| i.wanted.forbids_leases());
     revoke && planted!(RevokeNotWritten)
 }
 

@@ -16,7 +16,7 @@ use crate::message::{Body, RequestId};
 use crate::ownership::Ownership;
 use crate::refusal::TicketRefusal;
 use crate::timer::Timer;
-use crate::value::Wanted;
+use crate::value::{Intent, Wanted};
 
 /// How often a request is sent to a site that does not answer.
 const ASKED_MAX: u32 = 3;
@@ -106,6 +106,7 @@ impl Relay {
             | Command::AttestDead(..)
             | Command::Readmit(_)
             | Command::Forget(_)
+            | Command::HandBack(..)
             | Command::Members(_)
             | Command::Configure(_)
             | Command::ReadAttributes(..)
@@ -117,6 +118,9 @@ impl Relay {
         let holder = cx.claimants(ticket).max_by_key(|(_, claim)| claim.token).map(|(site, _)| site);
         let task = match (command, site, holder) {
             _ if !cx.votes() => Err(CommandRefusal::NotVoting),
+            (_, Some(_), _) if let Some(state) = cx.intent(ticket).and_then(Intent::handed_back) => {
+                Err(CommandRefusal::HandedBack(state.to))
+            }
             (_, Some(other), _) if !cx.settings.is_site(other) => Err(CommandRefusal::NotASite(other)),
             (Command::Grant(..), Some(site), _) => Ok(Task::One(site, Errand::Take)),
             (Command::GrantUnasked(..), Some(site), _) => Ok(Task::One(site, Errand::TakeUnasked)),

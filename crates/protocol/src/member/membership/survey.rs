@@ -206,6 +206,9 @@ fn may_run_at(
     if let Key::Claim(_, site) = key {
         return lost_hosts::has_open_claim(cx, ticket, *site).then_some(*site);
     }
+    if let Some(intent) = value.intent() {
+        return intent.unleased_at();
+    }
     let tenancy = value.ownership()?.held()?;
     let attested = cx.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token));
     (!attested && (tenancy.takeover == Takeover::Confirmed || is_guarded())).then_some(tenancy.site)

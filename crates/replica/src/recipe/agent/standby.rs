@@ -30,6 +30,8 @@ pub(super) struct Standby {
     in_sync_at: Option<Instant>,
     backlog: Backlog,
     failed: Option<FailedRepair>,
+    /// Whether the server has stopped following a site to which the ticket is handed back.
+    is_parted: bool,
 }
 
 /// The last `rejoin` or copy, if a verb has failed in it.
@@ -55,7 +57,14 @@ impl Standby {
         if matches!(role, Role::Standby | Role::Detached) && promotion::is_unfinished(&context.marks) {
             promotion::resume_retreat(server, &context.marks).await;
         }
-        let report = self.tend(context, role, view).await;
+        let report = if role != Role::Primary
+            && view.is_some_and(|it| it.is_handed_back_elsewhere(&context.marks.site))
+        {
+            self.part(context, role).await
+        } else {
+            self.is_parted = false;
+            self.tend(context, role, view).await
+        };
         Some(report.unwrap_or_else(|error| {
             let is_unready = role == Role::Stopped;
             let role = match role {
@@ -65,6 +74,19 @@ impl Standby {
             };
             Pass { is_unready, ..Pass::new(role).failing(&error) }
         }))
+    }
+
+    /// Applies what the server has received, and keeps it from receiving more.
+    async fn part(&mut self, context: &Context, role: Role) -> Result<Pass> {
+        let server = &context.server;
+        if server.data_set()?.is_none() {
+            return Ok(Pass::new(ServerRole::Empty));
+        }
+        if role == Role::Standby && !self.is_parted {
+            server.recipe.run("drain", &[], SLOW).await?;
+            self.is_parted = true;
+        }
+        Ok(Pass::new(ServerRole::Stopped))
     }
 
     async fn tend(&mut self, context: &Context, role: Role, view: Option<&View>) -> Result<Pass> {

@@ -158,7 +158,17 @@ pub(super) fn as_root(socket: Option<&str>, statements: &str) -> io::Result<Stri
     let mut command = Command::new("mariadb");
     command.arg(format!("--defaults-file={}", login.path().display()));
     command.args(socket.or(client.get("socket").map(String::as_str)).map(|path| format!("--socket={path}")));
-    output(command.args(["--batch", "--default-character-set=utf8mb4", "--execute", statements]))
+    // The statements may hold a password.
+    let mut script = tempfile::NamedTempFile::new()?;
+    write!(script, "{statements};")?;
+    let source = format!("source {}", script.path().display());
+    output(command.args([
+        "--batch",
+        "--abort-source-on-error",
+        "--default-character-set=utf8mb4",
+        "--execute",
+        &source,
+    ]))
 }
 
 #[cfg(test)]

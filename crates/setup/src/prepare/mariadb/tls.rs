@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 
-use super::server::Values;
+use super::server::{Values, as_root};
 use crate::prepare::host_file::HostFile;
 use crate::prepare::message::MariadbFacts;
 use crate::prepare::plan::Plan;
@@ -49,15 +49,27 @@ pub(super) fn certify(
         trusted.get_or_insert_with(|| authority.to_owned());
         plan.write(Phase::Configure, "write the key of a CA to", ca_key, key.to_owned(), PRIVATE_FILE)?;
         plan.write(Phase::Configure, "write that CA to", ca, authority.to_owned(), PUBLIC_FILE)?;
-        if !has_ca || !own.path.exists() {
-            issue(plan, HostFile::of(&data_dir.metadata()?.uid().to_string(), own.path), both.clone());
-        }
+    }
+    let is_used =
+        !settings.is_empty() || (has_ca && configured.get("ssl_cert").is_some_and(|file| own.path == *file));
+    let mut hosts =
+        plan.sites().iter().filter(|site| site.name == plan.request.site).flat_map(|site| &site.hosts);
+    if is_used && (!has_ca || hosts.any(|host| verify(&public_part(&own.path), host, authority).is_err())) {
+        issue(
+            plan,
+            HostFile::of(&data_dir.metadata()?.uid().to_string(), own.path),
+            both.clone(),
+            configured.get("socket").cloned(),
+        );
+        // The other site is to trust the CA, and not the certificate that this one replaces.
+        plan.service().mariadb.iter_mut().for_each(|facts| facts.certificate.clear());
     }
     trust_peer(plan, directory, &trusted.unwrap_or_default(), authority)?;
     Ok(settings)
 }
 
-fn issue(plan: &mut Plan<'_>, file: HostFile, ca: String) {
+fn issue(plan: &mut Plan<'_>, file: HostFile, ca: String, socket: Option<String>) {
+    let is_gated = plan.is_gated;
     let hosts =
         plan.sites().iter().filter(|site| site.name == plan.request.site).flat_map(|site| &site.hosts);
     let names =
@@ -74,7 +86,13 @@ fn issue(plan: &mut Plan<'_>, file: HostFile, ca: String) {
             fs::write(path("request"), request(scratch.path(), "/CN=mariadb server", &[])?)?;
             let signing = "x509 -req -in request -CA ca -CAkey ca -CAcreateserial -extfile extension -days";
             let signed = openssl(scratch.path(), signing, &[VALID_DAYS])?;
-            host.write(&file, (signed + &fs::read_to_string(path("key"))?).as_bytes(), PRIVATE_FILE)
+            host.write(&file, (signed + &fs::read_to_string(path("key"))?).as_bytes(), PRIVATE_FILE)?;
+            if is_gated && let Err(error) = as_root(socket.as_deref(), "FLUSH LOCAL SSL") {
+                sitegate_host::errln!(
+                    "warning: MariaDB uses its new certificate only after a restart: {error}"
+                );
+            }
+            Ok(())
         },
     );
 }

@@ -52,7 +52,7 @@ pub(super) fn take_rules(plan: &mut Plan<'_>, server: &Installation) -> io::Resu
         let wanted = String::from_utf8_lossy(&wanted).into_owned();
         if !has_includes(text) {
             plan.write(
-                Phase::Configure,
+                Phase::Inherit,
                 &format!("copy the access rules of {source} to"),
                 file,
                 wanted,

@@ -133,6 +133,7 @@ impl World {
     /// I9: no lease begins while the desired state forbids that. A lease begins when its proposal is chosen,
     /// which its site may learn much later.
     fn check_allowed(&mut self, ticket: &TicketName, site: MemberId, token: Token) {
+        self.check_not_handed_back(ticket);
         if let Some(since) = self.checks.desired_states.none_allowed_since(ticket, site) {
             let what = format!(
                 "a tenure of {ticket} begins at {site:?} under {token}; none was allowed since {since}"

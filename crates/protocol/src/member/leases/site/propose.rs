@@ -16,7 +16,7 @@ use crate::member::lost_hosts;
 use crate::note::Note;
 use crate::ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
 use crate::revision::Revision;
-use crate::value::{Intent, Standby, StandbyMode, Wanted};
+use crate::value::{Intent, Standby, StandbyMode};
 
 impl Site<'_> {
     /// Completes any desired state that may not be chosen yet, so that this site never acts on a value that
@@ -116,7 +116,7 @@ impl Site<'_> {
         found: &Ownership,
         intent: &Intent,
     ) -> Option<Ownership> {
-        if intent.paused || intent.wanted == Wanted::Revoked || !self.fence_up || !self.cx.takes_tickets() {
+        if intent.paused || intent.wanted.forbids_leases() || !self.fence_up || !self.cx.takes_tickets() {
             return None;
         }
         let me = self.cx.me();

@@ -14,7 +14,7 @@ use crate::member::leases::ticket::{Local, Waiter};
 use crate::message::Body;
 use crate::ownership::{FreeReason, Ownership, Takeover, Tenancy};
 use crate::timer::Soonest;
-use crate::value::{Intent, Wanted};
+use crate::value::Intent;
 
 impl Site<'_> {
     /// Runs any confirming round that is due while this site has no lease. Returns whether that takes
@@ -119,7 +119,7 @@ impl Site<'_> {
     /// Whether a revoked ticket is still held and needs a round: its holder has gone, or is this site, or may
     /// not know of its lease until that is chosen.
     fn is_abandoned(&self, ticket: &TicketName) -> bool {
-        let revoked = self.cx.intent(ticket).is_some_and(|intent| intent.wanted == Wanted::Revoked);
+        let revoked = self.cx.intent(ticket).is_some_and(|intent| intent.wanted.forbids_leases());
         let unsure = !self.cx.is_chosen(&Key::Ownership(ticket.clone()));
         let held = self.cx.ownership(ticket).held();
         revoked && held.is_some_and(|t| unsure || self.may_write_off(ticket, t))
@@ -159,7 +159,7 @@ impl Site<'_> {
             proof,
             takeovers: tenancy.takeovers.under(intent.version),
         };
-        let is_revoked = intent.wanted == Wanted::Revoked;
+        let is_revoked = intent.wanted.forbids_leases();
         let is_unused = tenancy.site == self.cx.me() && local.never_armed == Some(tenancy.token);
         if is_unused && (is_revoked || local.unsettled.is_some()) {
             return free(FreeReason::Never);

@@ -1,0 +1,157 @@
+"""The events that type docs/backups.md. Each ends with a move that loses nothing."""
+
+import math
+import shlex
+import subprocess
+import time
+
+from lab import ROOT
+from lab.rig.hosts import PATIENCE_S, Host, expect
+from lab.rig.machine import until
+from lab.rig.network import Network, address
+from lab.rig.page import Page
+from lab.suites.application.events import FAILOVER_S, PLANNED, Event, move, reboot
+from lab.suites.application.judge import Figures
+from lab.suites.application.wiki import UPLOADS, Wiki
+from lab.suites.workloads.adoption import UNDONE, obstruction
+from lab.suites.workloads.postgres.lab import VERSION, PostgresLab
+
+BACKUPS = Page(ROOT / "docs/backups.md")
+# The administrator stops the wiki, and sitegate does not watch it meanwhile.
+BY_HAND = Figures(failed_requests=math.inf, longest_wait_s=math.inf, health_wrong_s=math.inf, kept_copies=2)
+EXTRACT = "tar -C / --skip-old-files --keep-directory-symlink -xf /srv/lab/old.tar; ldconfig"
+
+
+def follow(wiki: Wiki, has: str, holder: Host, standby: Host) -> None:
+    """Types a block, and expects the output that it shows."""
+    lab, said = wiki.lab, ""
+    names = {"paris": holder.name, "lyon": standby.name}
+    for written in BACKUPS.block("console", has).splitlines():
+        line = written.replace("paris", "{paris}").replace("lyon", "{lyon}").format(**names)
+        if isinstance(lab, PostgresLab):
+            line = line.replace(VERSION, lab.version)
+        prompt, _, command = line.partition(" ")
+        if prompt.endswith(("$", "#")):
+            # A file may vanish while rsync runs.
+            said = lab.do(prompt, command + " || [ $? = 24 ]" * ("rsync" in command), within_s=2 * wiki.patience_s)
+        else:
+            expect(line in said, f"the command prints `{line}`: {said}")
+
+
+def finish(wiki: Wiki) -> None:
+    wiki.expect_served(PATIENCE_S)
+    wiki.restore_standby()
+    move(wiki, *wiki.holder_and_standby())
+
+
+def restore(wiki: Wiki, holder: Host, standby: Host) -> None:
+    is_postgres = isinstance(wiki.lab, PostgresLab)
+    wiki.shell(holder, f"rm -rf /srv/backup /srv/damaged-*; mkdir -m 777 /srv/backup; touch {UPLOADS}/precious")
+    for has in ("pg_basebackup" if is_postgres else "--backup", "rsync"):
+        follow(wiki, has, holder, standby)
+    holder.run("rm", f"{UPLOADS}/precious")
+    wiki.expect_served(PATIENCE_S)
+    for has in ("hand-back", "damaged-images", "stop postgresql" if is_postgres else "--copy-back"):
+        follow(wiki, has, holder, standby)
+    wiki.expect_served(PATIENCE_S)
+    undone = wiki.newly_lost()
+    expect(undone, "the restore has undone the last edits")
+    follow(wiki, "$ sitegate ticket adopt", holder, standby)
+    finish(wiki)
+    wiki.expect_served(PATIENCE_S)
+    standby.run("rm", f"{UPLOADS}/precious")
+    wiki.lost -= undone
+    expect(wiki.newly_lost() == undone, "the other site serves the restored data, and all that was written since")
+
+
+def begin_with_old_postgres(lab: PostgresLab) -> None:
+    """Debian 13 lacks that version, so the sites get this machine's, as an upgrade of the distribution leaves it."""
+    programs = f"/usr/lib/postgresql/{VERSION}"
+    libraries = f"$(ldd {programs}/bin/postgres | grep -o '/lib/[^ ]*' | sed s,^,/usr,)"
+    pack = f'tar --exclude="llvmjit*" -chf "$0" {programs} /usr/share/postgresql/{VERSION} {libraries}'
+    subprocess.run(["sh", "-c", pack, lab.shared / "old.tar"], check=True, capture_output=True)
+    lab.on_each(lab.sites, lambda host: host.run("sh", "-ec", EXTRACT))
+    lab.version = VERSION
+
+
+def upgrade_postgres(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """The first upgrade is given up. The second finds the empty cluster that a package leaves."""
+    follow(wiki, "hand-back", holder, standby)
+    wiki.shell(holder, f"systemctl stop apache2; pg_upgradecluster -m link {VERSION} main")
+    follow(wiki, "--data-from", holder, standby)
+    wiki.expect_served(PATIENCE_S)
+    wiki.newly_lost()
+    wiki.shell(holder, "pg_dropcluster 17 main; pg_createcluster 17 main --locale=C.UTF-8 --start")
+    wiki.restore_standby()
+    for has in ("pg_upgradecluster", "pg_dropcluster"):
+        follow(wiki, has, standby, holder)
+    finish(wiki)
+    expect(holder.out("runuser", "-u", "postgres", "--", "psql", "-Atc", "SHOW server_version").startswith("17"), "17 serves")
+
+
+def outlast_faults(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """The standby is dead at the hand-back. The holder reboots, is cut off from the members, and fails its first adoption."""
+    lab = wiki.lab
+    with wiki.off(standby, is_orderly=False):
+        follow(wiki, "hand-back", holder, standby)
+    reboot(wiki, holder)
+    wiki.expect_served(PATIENCE_S)
+    lab.do("$", "sitegate health", 1, "sitegate ticket adopt db")
+    holder.run("runuser", "-u", "www-data", "--", "/usr/sbin/sitegate", "holds", "web")
+    lab.network.drop("members", [f"{rule.removesuffix('drop')} ip saddr != {address(lab.desk.place)} drop" for rule in Network.cut_in(holder.place)])
+    cut_at = time.monotonic()
+    reboot(wiki, holder)
+    while time.monotonic() < cut_at + 1.5 * FAILOVER_S:
+        wiki.expect_served(PATIENCE_S)
+        lab.do(f"root@{standby.name}#", f"sitegate grant db --site {standby.name}", 1, "handed back")
+        expect(standby.run("pgrep", "apache2|^postgres", check=False).returncode, "the other site starts nothing")
+    wiki.expect_served(PATIENCE_S)
+    lab.network.heal("members")
+    until("the holder votes", lambda: holder.status().get("standing") == "voting", PATIENCE_S)
+    obstruct, repair = obstruction(lab, "start apache2.service")
+    wiki.shell(holder, obstruct)
+    lab.do("$", "sitegate ticket adopt db", 7, UNDONE)
+    wiki.expect_served(PATIENCE_S)
+    expect(lab.tiebreak.ticket("db").get("handed_back"), "the undo ends in the hand-back")
+    wiki.shell(holder, repair)
+    follow(wiki, "$ sitegate ticket adopt", holder, standby)
+    finish(wiki)
+
+
+def lose_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """The handed-back host dies, and returns after the other site has taken over."""
+    lab = wiki.lab
+    follow(wiki, "hand-back", holder, standby)
+    with wiki.off(holder, is_orderly=False):
+        lab.do("$", f"sitegate ticket adopt db --data-from {standby.name}", 1, "attest-dead")
+        lab.do("$", f"sitegate attest-dead {holder.name} --reason off --yes-i-have-seen-it-dead", says="OFF THE NETWORK")
+        follow(wiki, "--data-from", holder, standby)
+        wiki.expect_served(PATIENCE_S)
+    until("the host has stopped its services", lambda: not holder.out("ls", "/etc/sitegate/handed-back"), PATIENCE_S)
+    expect(holder.run("pgrep", "apache2|^postgres|mariadbd", check=False).returncode, "nothing runs there")
+    wiki.newly_lost()
+    lab.do("$", "sitegate ticket adopt db")
+    finish(wiki)
+
+
+def change_address(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """The standby sends from a new address, and its old one remains only for the workstation and the clients."""
+    lab, old, new = wiki.lab, address(standby.place), address(100 + standby.place)
+    routes = "".join(f"; ip route replace {address(host.place)} dev eth0 src {new}" for host in (holder, lab.tiebreak))
+    wiki.shell(standby, f"ip address replace {new}/24 dev eth0{routes}")
+    lab.network.drop(old, [f"ip daddr {old} ip saddr != {address(lab.desk.place)} drop"])
+    lab.do("$", "sed -i " + shlex.quote(rf's/"\({standby.name}.example.net\|{old}\)\b/"{new}/') + " formation.toml")
+    token = lab.tiebreak.ticket("db")["token"]
+    follow(wiki, "config apply", holder, standby)
+    expect(lab.tiebreak.ticket("db")["token"] == token, "the repair restarts nothing")
+    lab.do("$", "sitegate ticket adopt db", says="nothing was changed")
+    finish(wiki)
+
+
+PROCEDURES = {
+    "restore": Event(restore, BY_HAND),
+    "handed-back-faults": Event(outlast_faults, BY_HAND),
+    "handed-back-lost": Event(lose_holder, BY_HAND),
+    "change-address": Event(change_address, PLANNED._replace(health_wrong_s=10)),
+    "major-upgrade": Event(upgrade_postgres, BY_HAND),
+}
