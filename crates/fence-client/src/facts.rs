@@ -41,6 +41,11 @@ pub enum Fact {
     Taken { addresses: BTreeMap<String, String> },
     /// A fault that needs no comparison, with its cure.
     Defect { text: String },
+    /// A fault that no deploy explains, with its cure. One about data at `path` ends when a ticket replicates that.
+    Hazard { text: String, path: Option<std::path::PathBuf> },
+    /// A container's image. Two are the same if their `content` is, or if they share one of their `origins`. Only the
+    /// origins can be compared between two `platform`s.
+    Image { content: String, origins: BTreeSet<String>, platform: String },
     /// A kind of a later release.
     #[serde(other)]
     Unknown,
@@ -67,6 +72,11 @@ impl Report {
             .filter_map(|fact| if let Fact::Listening { addresses } = fact { Some(addresses) } else { None });
         lists.flatten().copied()
     }
+}
+
+/// Whether one of the `accepted` names covers `name`. A directory stands for its files.
+pub fn is_accepted<'a>(accepted: impl IntoIterator<Item = &'a String>, name: &str) -> bool {
+    accepted.into_iter().any(|it| it == name || it.starts_with('/') && Path::new(name).starts_with(it))
 }
 
 /// The resources that have facts.

@@ -75,7 +75,7 @@ pub fn main(version: &'static str) -> ExitCode {
         Some(process::SUBCOMMAND) => return process::run(words),
         Some(cluster_node::SUBCOMMAND) => return cluster_node::run(words),
         Some(compose::SUBCOMMAND) => return compose::run(words),
-        Some(facts::SUBCOMMAND) => return facts::run(words, systemd::facts_of),
+        Some(facts::SUBCOMMAND) => return facts::run(words, systemd::facts_of, compose::facts::of),
         Some(while_armed::SUBCOMMAND) => return while_armed::run(words),
         _ => {}
     }

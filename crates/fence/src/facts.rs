@@ -16,6 +16,7 @@ use crate::helper::exit_with;
 mod files;
 pub(crate) mod needs;
 pub(crate) mod ports;
+pub(crate) mod replicated;
 
 /// The hidden subcommand.
 pub(crate) const SUBCOMMAND: &str = "facts";
@@ -38,6 +39,13 @@ pub(crate) enum Question {
         resource: Name,
         unit: String,
     },
+    /// A project of Compose, by its file.
+    Project(PathBuf),
+    /// Those `facts` that are not about data in a `replicated` directory.
+    Unreplicated {
+        facts: Facts,
+        replicated: BTreeSet<PathBuf>,
+    },
 }
 
 impl Question {
@@ -52,6 +60,7 @@ impl Question {
 pub(crate) fn run(
     mut arguments: impl Iterator<Item = OsString>,
     of_unit: fn(&Name, &str) -> io::Result<Facts>,
+    of_project: fn(&std::path::Path) -> io::Result<Facts>,
 ) -> ExitCode {
     // The daemon's own priority is for fencing.
     sitegate_host::spawn::drop_priority(None);
@@ -65,6 +74,8 @@ pub(crate) fn run(
             .chain([ports::listening("command", &pids, [])])
             .collect()),
         Some(Question::Unit { resource, unit }) => of_unit(&resource, &unit),
+        Some(Question::Project(file)) => of_project(&file),
+        Some(Question::Unreplicated { facts, replicated }) => Ok(replicated::leave_out(facts, &replicated)),
     };
     match facts.and_then(|facts| Ok(serde_json::to_string(&facts)?)) {
         Ok(line) => exit_with(&line, 0),

@@ -15,6 +15,7 @@ mod args;
 mod block;
 pub(crate) mod change;
 mod choice;
+mod compose;
 mod files;
 pub(crate) mod host_file;
 pub(crate) mod leftovers;

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_check::Checked;
+use sitegate_fence::backends::compose::host::{differences, unreplicated};
 use sitegate_host::diagnostic::{ConfigError, Period};
 
 use crate::drop_ins::DropIns;
@@ -96,9 +97,9 @@ pub(crate) fn advice(fenced: &FenceConfig) -> Vec<String> {
     [replica::advice(fenced), jobs::ungated(fenced)].concat()
 }
 
-/// Lists the data of the `added` resources that stays behind in a failover.
+/// Lists the data of the `added` resources that stays behind in a failover, and the containers that their start would change.
 pub(crate) fn note_unreplicated(added: &FenceConfig, all: &FenceConfig) {
-    for note in sitegate_fence::backends::compose::host::unreplicated(added, all) {
+    for note in [unreplicated(added, &all.replicated()), differences(added)].concat() {
         sitegate_host::errln!("note: {}", sitegate_host::text::one_line(&note));
     }
 }

@@ -5,11 +5,14 @@ from lab.rig.machine import until
 from lab.suites.containers.engines import DIRECTORY, MANUAL, Engines
 
 FILE = f"{DIRECTORY}/compose.yaml"
+# Each site's image has the site's name.
+ACCEPT = "--accept /srv/lab --accept 'volume migrate:/kept' --accept='image of '{migrate,web,worker,deaf,extra}"
 
 
 def protect(lab: Engines) -> None:
-    said = lab.follow(MANUAL, "sitegate create")
-    expect("no ticket replicates the volume at /kept" in said and "warning" not in said, f"create lists the volumes: {said}")
+    lab.in_project(lab.sites[0], "docker compose up -d")
+    said = lab.follow(MANUAL, "sitegate create", {"--adopt": f"--adopt {ACCEPT}"})
+    expect("SITEGATE OK" in said and "warning" not in said, f"the running project is adopted: {said}")
     lab.expect_only_at(lab.sites[0])
 
 
@@ -115,7 +118,7 @@ def remove(lab: Engines) -> None:
     lab.expect_only_at(holder)
     lab.in_project(holder, "test ! -e compose.override.yaml && docker compose up -d")
     lab.expect_only_at(holder)
-    add = f"sitegate ticket add shop --compose {FILE} --ssh"
+    add = f"sitegate ticket add shop --compose {FILE} --ssh {ACCEPT}"
     lab.do("$", add, 1, "run `docker compose stop`")
     # Now with an override of the user's own.
     lab.in_project(holder, "docker compose stop -t 0")

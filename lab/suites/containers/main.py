@@ -12,10 +12,10 @@ from lab.judge.verdict import read_verdict
 from lab.rig import scene, systemd
 from lab.rig.hosts import chosen, expect
 from lab.suite import Say, Verdict
-from lab.suites.containers import compose, units
+from lab.suites.containers import compose, habits, units
 from lab.suites.containers.engines import Engines
 
-SCENARIOS = compose.SCENARIOS | units.SCENARIOS
+SCENARIOS = compose.SCENARIOS | habits.SCENARIOS | units.SCENARIOS
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> Verdict:

@@ -104,6 +104,15 @@ pub struct Limits {
 }
 
 impl Config {
+    /// The directories that recipes replicate.
+    #[must_use]
+    pub fn replicated(&self) -> std::collections::BTreeSet<PathBuf> {
+        let drivers = self.resources.values().flat_map(Resource::drivers);
+        drivers
+            .filter_map(|it| Some(it.settings::<crate::drivers::replica::Replica>()?.directory.clone()))
+            .collect()
+    }
+
     /// Each resource in the cluster of `backend`, with its ticket's name there.
     #[must_use]
     pub fn cluster_tickets(&self, backend: &str) -> BTreeMap<Name, Name> {

@@ -22,6 +22,7 @@ impl Settings for Compose {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "compose", example: "\"/opt/shop/compose.yaml\"" }),
         public_keys: "compose file",
+        has_facts: true,
         is_tested_regularly: true,
         ..Descriptor::new("compose", &["file"])
     };

@@ -2,7 +2,7 @@
 //!
 //! Every container mounts a file in /run, the *pass*, which exists only from the start to the fence. Without it
 //! Docker starts none of them, whoever asks. `project.rs` writes the override file with that mount,
-//! `containers.rs` finds and judges the containers, and `verbs.rs` has the operations, which run in a helper process.
+//! `containers.rs` finds the containers, `health.rs` judges them, and `verbs.rs` has the operations, which run in a helper process.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -11,18 +11,25 @@ use std::time::Duration;
 use sitegate_backend::drivers::compose::Compose;
 use sitegate_backend::program::{Exited, OWN_PROGRAM};
 use sitegate_backend::{
-    Attempt, Backend, BoxFuture, CHANGING, CheckContext, Health, Machine, NOT_RUNNING, Outcome, Presence,
-    UNPROVEN, Usage, Verb, report_by, tested,
+    Attempt, Backend, BoxFuture, CHANGING, CheckContext, Facts, Health, Machine, NOT_RUNNING, Outcome,
+    Presence, UNPROVEN, Usage, Verb, report_by, tested,
 };
 use sitegate_fence_client::status::Found;
 
+use crate::facts::Question;
 use crate::helper::exit_with;
 
 mod containers;
 mod docker;
+mod drift;
+pub(crate) mod facts;
+mod health;
 pub mod host;
+mod model;
+mod needs;
 mod project;
 mod verbs;
+mod volumes;
 
 use docker::Docker;
 use project::Project;
@@ -63,6 +70,10 @@ impl Backend for ComposeBackend {
     fn test(&self, level: &Compose, attempt: Attempt) -> BoxFuture<Found> {
         let done = succeed(Verb::Test, level, attempt);
         Box::pin(async { tested(done.await) })
+    }
+
+    fn facts(&self, hook: &Compose, attempt: Attempt) -> Outcome<Facts> {
+        Question::Project(hook.file.clone()).ask(attempt)
     }
 
     fn warnings(&self, usages: &[Usage<'_, Compose>], _context: CheckContext<'_>) -> Vec<String> {

@@ -20,6 +20,7 @@ const WITH: &str = "with";
 const NOT_CRITICAL: &str = "not-critical";
 const AFTER: &str = "after";
 const HTTP_CHECK: &str = "http-check";
+const ACCEPT: &str = "accept";
 const MAX_LAG: &str = "max-lag";
 /// The agents make a pass at most once a second, and a standby qualifies at half of the limit.
 const MAX_LAG_MIN: Period = Period::from_secs(5);
@@ -121,6 +122,7 @@ impl Args for PerTicket {
                 "With --files: let the standby take over only with a copy younger than this [default: 30s]",
             )
             .value_parser(parse_max_lag),
+            flag(ACCEPT, "NAME", "Accept a finding, such as a cache that is not replicated; can be repeated"),
         ])
     }
 
@@ -151,6 +153,9 @@ impl FromArgMatches for PerTicket {
             let misplaced =
                 || clap::Error::raw(ErrorKind::MissingRequiredArgument, "--not-critical needs --with\n");
             all.get_mut(&owner).ok_or_else(misplaced)?.is_critical = false;
+        }
+        for (owner, name) in owners(ACCEPT).zip(matches.get_many::<String>(ACCEPT).into_iter().flatten()) {
+            all.entry(owner).or_default().accepted.insert(name.clone());
         }
         for (owner, earlier) in owners(AFTER).zip(names(AFTER)) {
             all.entry(owner).or_default().after.insert(earlier);

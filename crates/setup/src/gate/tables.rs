@@ -70,6 +70,13 @@ pub(crate) fn checks(kind: &Kind, gate: &Gate<'_>) -> String {
 
 /// The keys of `[resource.TICKET]` in a site's fenced.toml.
 pub(crate) fn resource(kind: &Kind, gate: &Gate<'_>, pace: Pace) -> String {
+    let names = Vec::from_iter(gate.options.accepted.iter().map(|name| quoted(name))).join(", ");
+    let accept = (!names.is_empty())
+        .then(|| format!("# These findings are intended (docs/standby.md).\naccept = [{names}]\n"));
+    accept.unwrap_or_default() + &plan(kind, gate, pace)
+}
+
+fn plan(kind: &Kind, gate: &Gate<'_>, pace: Pace) -> String {
     let failover = kind.failover_after.filter(|_| !gate.is_manual).map(|after| {
         format!(
             "# Hand the ticket to another site once `status` has found the service down for this long.\n\

@@ -28,6 +28,8 @@ pub(crate) enum Change {
     Link { path: PathBuf, target: PathBuf },
     /// These units were stopped.
     Stopped(Vec<String>),
+    /// A project of Compose was stopped.
+    Containers(sitegate_fence::backends::compose::host::State),
     /// PostgreSQL was stopped. `settings` are the user's lines that the agent replaces.
     Postgres { unit: Option<String>, was_running: bool, was_primary: bool, settings: String },
     /// MariaDB was restarted read-only.

@@ -36,6 +36,8 @@ pub(super) struct Plan<'r> {
     /// Whether its plan is in force here already. Nothing of it is stopped then.
     pub(super) is_gated: bool,
     pub(super) moves: Moves,
+    /// The directories that any ticket replicates, or is going to.
+    pub(super) replicated: BTreeSet<PathBuf>,
     pub(super) reply: Reply,
     pub(super) steps: Vec<Step>,
 }

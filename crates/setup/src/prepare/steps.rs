@@ -17,7 +17,7 @@ use super::message::{Gated, Occasion, Reply, Request, Stage};
 use super::note::Note;
 use super::plan::{Plan, Step};
 use super::record::{Phase, Record, Recorder};
-use super::{files, mariadb, postgres, units};
+use super::{compose, files, mariadb, postgres, units};
 use crate::fenced_file::{self, each, resources, withholding};
 use crate::join::{EditMode, Write, edit_site, refresh_agents};
 use crate::systemctl::systemctl;
@@ -37,8 +37,10 @@ pub(super) fn work_out<'r>(
         .map_or_else(|| Source::read(&path), |text| Ok(Source::new(&path, &**text)))?;
     let mut fenced = resources(&offered, |ticket| request.covers(ticket))?;
     let (mut gated, mut moves) = (BTreeSet::new(), Moves::default());
+    let mut replicated = resources(&offered, |_| true)?.replicated();
     if let Ok(own) = Source::read(&path) {
         let in_force = parse(&own, &registry())?;
+        replicated.append(&mut in_force.replicated());
         if in_force.socket.exists()
             || local(directory).is_ok_and(|it| it.state_dir.join(store::FILE).exists())
         {
@@ -63,6 +65,7 @@ pub(super) fn work_out<'r>(
         ticket: String::new(),
         is_gated: false,
         moves,
+        replicated,
         reply: Reply::default(),
         steps: Vec::new(),
     };
@@ -76,7 +79,7 @@ pub(super) fn work_out<'r>(
         }
     }
     // Services stop before the databases that they use.
-    for part in [units::plan, others, files::plan, mariadb::plan, postgres::plan] {
+    for part in [units::plan, compose::plan, others, files::plan, mariadb::plan, postgres::plan] {
         for (ticket, one) in each(&fenced) {
             plan.ticket = ticket.to_owned();
             plan.is_gated = gated.contains(ticket);
@@ -92,7 +95,8 @@ pub(super) fn work_out<'r>(
 
 /// The kinds of workload that the user has to prepare.
 fn others(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
-    let kinds = workload::KINDS.iter().filter(|kind| kind.flag != "unit" && !kind.replicates);
+    let kinds =
+        workload::KINDS.iter().filter(|kind| !["unit", "compose"].contains(&kind.flag) && !kind.replicates);
     let obstacles = Vec::from_iter(kinds.flat_map(|kind| (kind.obstacles)(fenced, !plan.is_gated)));
     if obstacles.is_empty() { Ok(()) } else { Err(io::Error::other(obstacles.join("; "))) }
 }

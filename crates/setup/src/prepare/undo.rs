@@ -124,7 +124,7 @@ async fn withdraw(
 /// A service that was stopped.
 struct Service<'a> {
     entry: &'a Entry,
-    /// The resource of a database.
+    /// The resource of a database or a project.
     fenced: Option<FenceConfig>,
     /// Whether an agent may have added accounts to it.
     has_accounts: bool,
@@ -150,6 +150,7 @@ impl Service<'_> {
     fn start(&self) -> io::Result<()> {
         match (&self.entry.change, self.postgres()?) {
             (Change::Stopped(units), _) => units.iter().try_for_each(|unit| start_unit("start", unit)),
+            (Change::Containers(state), _) => self.fenced.iter().try_for_each(|fenced| state.restore(fenced)),
             (Change::Postgres { unit, was_running: true, .. }, Some(server)) => {
                 if !server.is_running() {
                     unit.as_ref().map_or_else(|| server.start(""), |unit| start_unit("restart", unit))?;

@@ -92,6 +92,8 @@ pub struct TicketOptions {
     pub has_stop_delay: bool,
     /// The tickets that must have started before this one.
     pub after: BTreeSet<TicketName>,
+    /// The names of findings that are intended.
+    pub(crate) accepted: BTreeSet<String>,
     /// A URL that must answer at the holder.
     pub(crate) http_check: Option<String>,
     /// How old a copy of files may be for its site to take over.

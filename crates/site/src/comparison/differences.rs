@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::Path;
 
-use sitegate_fence_client::facts::{Fact, Report};
+use sitegate_fence_client::facts::{Fact, Report, is_accepted};
 use sitegate_host::few::few;
 use sitegate_host::text::shortened;
 
@@ -16,6 +15,8 @@ const VALUE_CHARS_MAX: usize = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     Fails,
+    /// The service could start on other data, or damage its own.
+    Endangers,
     LikelyFails,
     /// The service would behave differently.
     Differs,
@@ -50,16 +51,24 @@ impl Pair<'_> {
         found
     }
 
-    /// Either site may accept a name. A directory stands for its files.
+    /// Either site may accept a name.
     fn is_accepted(&self, name: &str) -> bool {
-        let mut accepted = self.theirs.accepted.iter().chain(&self.ours.accepted);
-        accepted.any(|it| it == name || it.starts_with('/') && Path::new(name).starts_with(it))
+        is_accepted(self.theirs.accepted.iter().chain(&self.ours.accepted), name)
     }
 
     fn of(&self, name: &str) -> Vec<Difference> {
         let Self { holder, standby, .. } = self;
         let differs = |name: &str, text| Difference { name: name.to_owned(), effect: Effect::Differs, text };
         match (self.theirs.facts.get(name), self.ours.facts.get(name)) {
+            (Some(Fact::Hazard { text, .. }), _) | (_, Some(Fact::Hazard { text, .. })) => {
+                vec![Difference { effect: Effect::Endangers, ..differs(name, text.clone()) }]
+            }
+            (Some(theirs), Some(ours)) if are_other_images(theirs, ours) => {
+                let text = format!(
+                    "the {name} at {standby} differs from the one that runs at {holder}; pull or load the same one at both sites"
+                );
+                vec![Difference { effect: Effect::Endangers, ..differs(name, text) }]
+            }
             (_, Some(Fact::Defect { text })) => vec![differs(name, format!("at {standby}, {text}"))],
             (Some(Fact::Defect { text }), _) => vec![differs(name, format!("at {holder}, {text}"))],
             (Some(Fact::Values { values: theirs, .. }), Some(Fact::Values { values: ours, cure })) => {
@@ -165,6 +174,18 @@ impl Pair<'_> {
     }
 }
 
+fn are_other_images(one: &Fact, other: &Fact) -> bool {
+    let (
+        Fact::Image { content, origins, platform },
+        Fact::Image { content: theirs, origins: known, platform: there },
+    ) = (one, other)
+    else {
+        return false;
+    };
+    let is_comparable = platform == there || !(origins.is_empty() || known.is_empty());
+    is_comparable && content != theirs && origins.is_disjoint(known)
+}
+
 fn quoted(value: &str) -> String {
     format!("`{}`", shortened(value, VALUE_CHARS_MAX))
 }
@@ -187,6 +208,22 @@ mod tests {
             });
         let found = Pair { holder: "paris", standby: "lyon", theirs: &theirs, ours: &ours }.differences();
         Vec::from_iter(found.iter().map(|it| format!("{:?} {}: {}", it.effect, it.name, it.text))).join("\n")
+    }
+
+    #[test]
+    fn images_are_compared_by_content_and_between_platforms_by_origin() {
+        let image = |(content, origin, platform): (&str, &str, &str)| Fact::Image {
+            content: content.into(),
+            origins: origin.split_whitespace().map(Into::into).collect(),
+            platform: platform.into(),
+        };
+        let differs = |other| are_other_images(&image(("a", "one", "amd64")), &image(other));
+        assert_eq!(
+            [("a", "", "amd64"), ("a", "two", "amd64"), ("b", "one", "arm64"), ("b", "", "arm64")]
+                .map(differs),
+            [false; 4]
+        );
+        assert_eq!([("b", "", "amd64"), ("b", "two", "arm64")].map(differs), [true; 2]);
     }
 
     #[test]

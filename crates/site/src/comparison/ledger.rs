@@ -127,6 +127,9 @@ impl Ledger {
                     Effect::Fails => {
                         (ProblemId::CannotAcquire, Duration::ZERO, format!("{site} could not start {ticket}"))
                     }
+                    Effect::Endangers => {
+                        (ProblemId::SitesDiffer, Duration::ZERO, format!("{ticket} may not work at {site}"))
+                    }
                     Effect::LikelyFails => {
                         (ProblemId::SitesDiffer, EVERY, format!("{ticket} may not start at {site}"))
                     }

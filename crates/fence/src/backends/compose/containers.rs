@@ -6,11 +6,10 @@ use std::{fs, io};
 
 use serde::Deserialize;
 use serde_json::Value;
-use sitegate_backend::Health;
 use sitegate_host::clock::unix_ms;
 
 use super::docker::Docker;
-use super::project::{Outline, Project};
+use super::project::Project;
 use crate::backends::crash_loop::{CRASHES, End, HISTORY_S, is_looping};
 
 const LISTED: &str = concat!(
@@ -18,7 +17,10 @@ const LISTED: &str = concat!(
     r#""project": {{json (.Label "com.docker.compose.project")}}, "service": {{json (.Label "com.docker.compose.service")}}, "#,
     r#""files": {{json (.Label "com.docker.compose.project.config_files")}}, "one_off": {{json (.Label "com.docker.compose.oneoff")}}}"#,
 );
-const INSPECTED: &str = r#"{"state": {{json .State}}, "restart": {{json .HostConfig.RestartPolicy.Name}}, "restarts": {{json .RestartCount}}}"#;
+const INSPECTED: &str = concat!(
+    r#"{"state": {{json .State}}, "restart": {{json .HostConfig.RestartPolicy.Name}}, "restarts": {{json .RestartCount}}, "#,
+    r#""image": {{json .Image}}, "ports": {{json .HostConfig.PortBindings}}, "labels": {{json .Config.Labels}}}"#,
+);
 /// A deploy may remove a container between the list and its inspection.
 const INSPECTIONS_MAX: usize = 3;
 
@@ -26,41 +28,42 @@ const INSPECTIONS_MAX: usize = 3;
 pub(super) struct Container {
     pub(super) id: String,
     pub(super) name: String,
-    state: String,
+    pub(super) state: String,
     /// The sources of its mounts, with commas.
-    mounts: String,
+    pub(super) mounts: String,
     pub(super) project: String,
     pub(super) service: String,
     /// The files that it was created from, with commas.
-    files: String,
-    one_off: String,
+    pub(super) files: String,
+    pub(super) one_off: String,
     /// Set only by [`inspect`].
     #[serde(skip)]
-    details: Details,
+    pub(super) details: Details,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-struct Details {
-    state: State,
-    restart: String,
+pub(super) struct Details {
+    pub(super) state: State,
+    pub(super) restart: String,
     /// The automatic restarts since the last start by a command.
-    restarts: usize,
+    pub(super) restarts: usize,
+    /// The id of its image.
+    pub(super) image: String,
+    pub(super) ports: Value,
+    pub(super) labels: Value,
     #[serde(skip)]
-    is_in_loop: bool,
+    pub(super) is_in_loop: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct State {
-    status: String,
-    exit_code: i64,
-    health: Option<HealthCheck>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct HealthCheck {
-    status: String,
+pub(super) struct State {
+    pub(super) status: String,
+    pub(super) exit_code: i64,
+    #[serde(default)]
+    pub(super) health: Value,
+    pub(super) started_at: String,
+    pub(super) finished_at: String,
 }
 
 /// All containers of `project`, also those that do not run.
@@ -115,6 +118,19 @@ fn last_ends(docker: Docker, id: &str) -> Vec<End> {
     events.iter().filter_map(read).collect()
 }
 
+/// Whether the last run of `container` has ended without a signal from Docker. `None` if Docker has restarted since.
+pub(super) fn has_ended_by_itself(docker: Docker, container: &Container) -> io::Result<Option<bool>> {
+    let options = [
+        format!("--since={}", container.details.state.started_at),
+        format!("--filter=container={}", container.id),
+    ];
+    let events = docker.run(
+        &["events", "--until=0s", "--filter=event=die", "--filter=event=kill", "--format={{.Action}}"],
+        options,
+    )?;
+    Ok(events.lines().next().map(|first| first == "die"))
+}
+
 impl Container {
     /// An unknown state counts as running.
     pub(super) fn runs(&self) -> bool {
@@ -130,115 +146,12 @@ impl Container {
         !self.has_mount(pass) && (self.runs() || self.details.restart == "always")
     }
 
-    fn health(&self) -> Health {
-        let Self { name, state, details, .. } = self;
-        let code = details.state.exit_code;
-        let check = details.state.health.as_ref().map_or("", |check| &check.status);
-        let is_job = !matches!(details.restart.as_str(), "always" | "unless-stopped");
-        match (state.as_str(), check) {
-            ("running", _) if details.is_in_loop => {
-                Health::Down(format!("the container {name} crashes in a loop; see `docker logs {name}`"))
-            }
-            ("running", "unhealthy") => Health::Down(format!("the container {name} is unhealthy")),
-            ("running", "starting") => Health::Changing(format!("the container {name} is not healthy yet")),
-            ("running", _) => Health::Up,
-            // A worker that exits after some jobs, and is restarted by design.
-            ("restarting", _) if code == 0 => Health::Up,
-            ("exited", _) if code == 0 && is_job => Health::Up,
-            ("exited" | "restarting", _) => {
-                Health::Down(format!("the container {name} has exited with {code}; see `docker logs {name}`"))
-            }
-            ("created" | "removing", _) => {
-                Health::Changing(format!("the container {name} is being replaced, or waits for another"))
-            }
-            _ => Health::Down(format!("the container {name} is {state}")),
-        }
-    }
-}
-
-/// Judges the project at the holder. `started` are the services that its start has brought up. A service that has
-/// left the files since does not count, nor does one that has not been deployed yet.
-pub(super) fn judge(
-    containers: &[Container],
-    started: &BTreeSet<String>,
-    outline: Option<&Outline>,
-) -> Health {
-    let counts = |service: &String| match outline {
-        Some(outline) => {
-            outline.services.get(service).is_some_and(|is_usual| *is_usual || started.contains(service))
-        }
-        None => started.contains(service),
-    };
-    let judged = Vec::from_iter(containers.iter().filter(|it| counts(&it.service) && it.one_off != "True"));
-    let missing =
-        started.iter().filter(|service| counts(service) && judged.iter().all(|it| it.service != **service));
-    let missing = missing.map(|service| Health::Down(format!("the service {service} has no container")));
-    let gravity = |health: &Health| match health {
-        Health::Up => 2,
-        Health::Changing(_) => 1,
-        _ => 0,
-    };
-    judged.iter().map(|it| it.health()).chain(missing).min_by_key(gravity).unwrap_or(Health::Up)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `state` is Docker's, then the exit code, the restart policy and the result of the health check.
-    fn container(service: &str, state: &str) -> Container {
-        let [state, code, restart, check] = Vec::from_iter(state.split(' '))[..] else { panic!("{state}") };
-        let health = Some(HealthCheck { status: check.into() });
-        let details = Details {
-            state: State { status: state.into(), exit_code: code.parse().unwrap(), health },
-            restart: restart.into(),
-            ..Details::default()
-        };
-        Container {
-            name: format!("shop-{service}-1"),
-            service: service.into(),
-            state: state.into(),
-            details,
-            ..Container::default()
-        }
+    pub(super) fn is_one_off(&self) -> bool {
+        self.one_off == "True"
     }
 
-    fn judged(containers: &[Container], started: &[&str]) -> String {
-        let services = [("web", true), ("new", true), ("tool", false)]
-            .map(|(name, is_usual)| (name.to_owned(), is_usual));
-        let outline = Outline { project: "shop".into(), services: services.into() };
-        format!(
-            "{:?}",
-            judge(containers, &started.iter().map(|it| (*it).to_owned()).collect(), Some(&outline))
-        )
-    }
-
-    #[test]
-    fn dead_or_unhealthy_container_is_down_and_a_finished_job_is_not() {
-        for (state, expected) in [
-            ("running 0 always healthy", "Up"),
-            ("exited 0 no -", "Up"),
-            ("exited 0 on-failure -", "Up"),
-            ("running 0 always starting", "Changing"),
-            ("created 0 always -", "Changing"),
-            ("exited 0 always -", "Down(\"the container shop-web-1 has exited with 0"),
-            ("exited 137 no -", "Down"),
-            ("restarting 1 always -", "Down"),
-            ("running 0 always unhealthy", "Down"),
-            ("paused 0 always -", "Down"),
-            ("frozen 0 always -", "Down"),
-        ] {
-            assert!(judged(&[container("web", state)], &["web"]).starts_with(expected), "{state}");
-        }
-    }
-
-    #[test]
-    fn only_deployed_services_count() {
-        let dead = |service| [container("web", "running 0 no -"), container(service, "exited 1 no -")];
-        assert_eq!(judged(&dead("removed"), &["web", "removed"]), "Up");
-        assert_eq!(judged(&dead("tool"), &["web"]), "Up");
-        assert!(judged(&dead("tool"), &["web", "tool"]).contains("shop-tool-1"));
-        assert!(judged(&dead("new"), &["web"]).contains("shop-new-1"));
-        assert!(judged(&[], &["web"]).contains("web has no container"));
+    /// Whether Docker restarts it even after an exit with 0.
+    pub(super) fn is_permanent(&self) -> bool {
+        matches!(self.details.restart.as_str(), "always" | "unless-stopped")
     }
 }

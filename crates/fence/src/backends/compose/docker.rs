@@ -1,13 +1,15 @@
 //! Runs Docker's commands, within a time limit.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::process::Stdio;
 use std::sync::mpsc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::helper;
 
@@ -18,6 +20,44 @@ pub(super) struct Docker {
 }
 
 impl Docker {
+    pub(super) fn within(limit: Duration) -> Self {
+        Self { until: Instant::now() + limit }
+    }
+
+    /// Fails for a wrapper of Podman or nerdctl. Their lists differ from Docker's, so no fence could be proven.
+    pub(super) fn require_original(self) -> io::Result<()> {
+        let version = self.run(&["--version"], [""; 0])?;
+        if version.starts_with("Docker version") {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "`docker` is not Docker, but `{}`: install Docker, or gate a Quadlet with --unit",
+            version.trim()
+        )))
+    }
+
+    /// The objects of this `kind` that exist, by their `names`.
+    pub(super) fn inspect(self, kind: &str, names: &BTreeSet<String>) -> io::Result<BTreeMap<String, Value>> {
+        if names.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        match self.read(&[kind, "inspect", "--format", "{{json .}}", "--"], names) {
+            Ok(found) => Ok(names.iter().cloned().zip(found).collect()),
+            Err(error)
+                if !["no such", "not found"]
+                    .iter()
+                    .any(|it| error.to_string().to_lowercase().contains(it)) =>
+            {
+                Err(error)
+            }
+            Err(_) if names.len() == 1 => Ok(BTreeMap::new()),
+            Err(_) => {
+                let each = names.iter().map(|name| self.inspect(kind, &[name.clone()].into()));
+                Ok(each.collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
+            }
+        }
+    }
+
     /// The output of `docker VERB MORE…`, which has to succeed.
     pub(super) fn run(
         self,

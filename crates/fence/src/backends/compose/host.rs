@@ -2,16 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
+use sitegate_backend::Fact;
 use sitegate_backend::config::{Config, Resource};
 use sitegate_backend::drivers::compose::Compose;
-use sitegate_backend::drivers::replica::Replica;
+use sitegate_fence_client::facts::is_accepted;
 
 use super::docker::Docker;
-use super::project::{Model, Mount, Project};
-use super::verbs;
+use super::model::Model;
+use super::project::Project;
+use super::{containers, drift, needs, verbs, volumes};
+use crate::facts::replicated::leave_out;
 
 /// The file beside `fenced.toml` that lists the projects with a generated override, so that it is removed with
 /// their ticket. `packaging/services` reads it too.
@@ -26,7 +29,7 @@ fn files(config: &Config) -> BTreeSet<&Path> {
 }
 
 fn docker() -> Docker {
-    Docker { until: Instant::now() + WITHIN }
+    Docker::within(WITHIN)
 }
 
 /// The generated files that differ from what `config` in `directory` needs: each with its text, or `None` if it
@@ -39,7 +42,9 @@ pub fn changes(directory: &Path, config: &Config) -> BTreeMap<PathBuf, Option<St
     let mut changes = BTreeMap::from_iter(gone.flat_map(|file| Project::at(file).changes(None)));
     for project in files.iter().map(|file| Project::at(file)) {
         changes.extend(
-            project.model(docker()).into_iter().flat_map(|model| project.changes(Some(&model.outline()))),
+            Model::of(docker(), &project)
+                .into_iter()
+                .flat_map(|model| project.changes(Some(&model.outline()))),
         );
     }
     let after = String::from_iter(files.iter().flat_map(|file| [file.to_string_lossy(), "\n".into()]));
@@ -53,11 +58,12 @@ pub fn changes(directory: &Path, config: &Config) -> BTreeMap<PathBuf, Option<St
 pub fn obstacles(config: &Config, is_new: bool) -> Vec<String> {
     let check = |file: &Path| {
         let (docker, project) = (docker(), Project::at(file));
+        docker.require_original()?;
         let running = verbs::running(docker, &project)?.filter(|_| is_new);
-        verbs::require_images(docker, &project.model(docker)?)?;
+        needs::require(docker, &Model::of(docker, &project)?)?;
         running.map_or(Ok(()), |what| {
             Err(io::Error::other(format!(
-                "{what}, which would be fenced until the ticket is granted: run `docker compose stop`"
+                "{what}, which would be fenced until the ticket is granted: add --adopt, or run `docker compose stop`"
             )))
         })
     };
@@ -67,14 +73,53 @@ pub fn obstacles(config: &Config, is_new: bool) -> Vec<String> {
         .collect()
 }
 
+/// What [`stop`] changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct State {
+    /// Whether a container runs.
+    pub is_running: bool,
+    /// The containers that Docker would start at boot even after a stop.
+    always: Vec<String>,
+}
+
+impl State {
+    /// The state of the projects of `config`.
+    ///
+    /// # Errors
+    /// Docker does not answer.
+    pub fn of(config: &Config) -> io::Result<Self> {
+        let mut state = Self::default();
+        for project in files(config).into_iter().map(Project::at) {
+            for container in containers::inspect(docker(), &project)? {
+                state.is_running |= container.runs();
+                state.always.extend(
+                    (container.details.restart == "always" && container.is_unguarded(&project.pass()))
+                        .then_some(container.id),
+                );
+            }
+        }
+        Ok(state)
+    }
+
+    /// Undoes [`stop`].
+    ///
+    /// # Errors
+    /// `docker compose up` fails.
+    pub fn restore(&self, config: &Config) -> io::Result<()> {
+        // A container that has been created again has its policy from the files.
+        let _ = docker().run(&["update", "--restart=always"], &self.always);
+        if self.is_running { start(config) } else { Ok(()) }
+    }
+}
+
 /// Starts the projects of `config` without a ticket.
 ///
 /// # Errors
 /// `docker compose up` fails.
 pub fn start(config: &Config) -> io::Result<()> {
-    files(config).into_iter().try_for_each(|file| {
-        let words = Project::at(file).options(false).into_iter().chain(["up", "--detach"].map(Into::into));
-        Docker { until: Instant::now() + START_WITHIN }.run(&["compose"], words).map(drop)
+    files(config).into_iter().map(Project::at).try_for_each(|project| {
+        let docker = Docker::within(START_WITHIN);
+        project.compose(docker, false, needs::up(docker, &Model::of(docker, &project)?)).map(drop)
     })
 }
 
@@ -83,58 +128,49 @@ pub fn start(config: &Config) -> io::Result<()> {
 /// # Errors
 /// A container may still run.
 pub fn stop(config: &Config) -> io::Result<()> {
+    let State { always, .. } = State::of(config)?;
+    if !always.is_empty() {
+        docker().run(&["update", "--restart=unless-stopped"], always)?;
+    }
     files(config).into_iter().map(Project::at).try_for_each(|project| {
         // The fence covers a stop that fails.
-        let _ = verbs::stop(Docker { until: Instant::now() + START_WITHIN }, &project);
+        let _ = verbs::stop(Docker::within(START_WITHIN), &project);
         verbs::fence(docker(), &project).map(drop)
     })
 }
 
-/// A note for each writable volume in the projects of `added` that no ticket of `all` replicates.
+/// How the containers that a start would create differ from those that exist.
 #[must_use]
-pub fn unreplicated(added: &Config, all: &Config) -> Vec<String> {
-    let drivers = all.resources.values().flat_map(Resource::drivers);
-    let replicated =
-        Vec::from_iter(drivers.filter_map(|driver| Some(driver.settings::<Replica>()?.directory.as_path())));
-    let mut notes = Vec::new();
-    for model in files(added).into_iter().flat_map(|file| Project::at(file).model(docker())) {
-        for (name, service) in &model.services {
-            let mounted = service.volumes.iter().filter_map(|mount| stays_behind(&model, mount, &replicated));
-            let declared: Vec<Option<BTreeMap<String, serde_json::Value>>> = docker()
-                .read(
-                    &["image", "inspect", "--format", "{{json .Config.Volumes}}", "--"],
-                    [model.image(name)],
-                )
-                .unwrap_or_default();
-            let declared = declared.into_iter().flatten().flat_map(BTreeMap::into_keys);
-            let anonymous = declared.filter(|target| {
-                service.volumes.iter().all(|mount| Path::new(&mount.target) != Path::new(target))
-            });
-            let volumes = mounted.chain(anonymous.map(|target| format!("the volume at {target}")));
-            notes.extend(volumes.map(|volume| {
-                format!("no ticket replicates {volume} of the service {name}, so each site has its own")
-            }));
-        }
-    }
-    notes
+pub fn differences(config: &Config) -> Vec<String> {
+    let of = |file: &Path| {
+        let found =
+            drift::find(docker(), &Project::at(file)).unwrap_or_else(|error| [error.to_string()].into());
+        Vec::from_iter(found.iter().map(|text| format!("{}: {text}", file.display())))
+    };
+    files(config).into_iter().flat_map(of).collect()
 }
 
-/// Names `mount`, if it can hold data that is not below a `replicated` directory.
-fn stays_behind(model: &Model, mount: &Mount, replicated: &[&Path]) -> Option<String> {
-    let (name, path) = match mount.kind.as_str() {
-        _ if mount.read_only => return None,
-        "bind" => (mount.source.clone(), Some(mount.source.as_str())),
-        "volume" if mount.source.is_empty() => (format!("the volume at {}", mount.target), None),
-        "volume" => (
-            format!("the volume {}", mount.source),
-            model.volumes[&mount.source]["driver_opts"]["device"].as_str(),
-        ),
-        _ => return None,
-    };
-    let is_volatile =
-        |path: &Path| ["/run", "/var/run", "/dev", "/proc", "/sys"].iter().any(|it| path.starts_with(it));
-    let is_covered = path
-        .map(Path::new)
-        .is_some_and(|path| is_volatile(path) || replicated.iter().any(|it| path.starts_with(it)));
-    (!is_covered).then_some(name)
+/// A line for each writable volume in the projects of `config` that is neither `replicated` nor accepted.
+#[must_use]
+pub fn unreplicated(config: &Config, replicated: &BTreeSet<PathBuf>) -> Vec<String> {
+    let mut found = Vec::new();
+    for resource in config.resources.values() {
+        for file in
+            BTreeSet::from_iter(resource.drivers().filter_map(|it| Some(&it.settings::<Compose>()?.file)))
+        {
+            let hazards = Model::of(docker(), &Project::at(file)).and_then(|model| {
+                volumes::hazards(docker(), &model, &docker().inspect("image", &model.images())?)
+            });
+            found.extend(hazards.as_ref().err().map(ToString::to_string));
+            for (name, fact) in leave_out(hazards.unwrap_or_default(), replicated) {
+                if let (Fact::Hazard { text, .. }, false) = (fact, is_accepted(&resource.accepted, &name)) {
+                    found.push(format!(
+                        "{text}, or pass --accept '{}' if it is a cache",
+                        name.replace('\'', r"'\''")
+                    ));
+                }
+            }
+        }
+    }
+    found
 }

@@ -31,39 +31,11 @@ const USUAL_OVERRIDES: [&str; 4] = [
 pub(super) struct Project {
     pub(super) file: PathBuf,
     /// The user's files, with `file`.
-    users: Vec<PathBuf>,
+    pub(super) users: Vec<PathBuf>,
     /// The generated override.
     pub(super) generated: PathBuf,
     /// Whether a plain `docker compose up` reads the generated override.
     is_found: bool,
-}
-
-/// The parts of `docker compose config` that matter here.
-#[derive(Debug, Deserialize)]
-pub(super) struct Model {
-    pub(super) name: String,
-    #[serde(default)]
-    pub(super) services: BTreeMap<String, Service>,
-    #[serde(default)]
-    pub(super) volumes: Value,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Service {
-    image: Option<String>,
-    pub(super) profiles: Vec<String>,
-    pub(super) volumes: Vec<Mount>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Mount {
-    #[serde(rename = "type")]
-    pub(super) kind: String,
-    pub(super) source: String,
-    pub(super) target: String,
-    pub(super) read_only: bool,
 }
 
 /// What the generated override records, so that a fence needs none of the user's files.
@@ -72,19 +44,6 @@ pub(super) struct Outline {
     pub(super) project: String,
     /// Each service, and whether it runs without a profile.
     pub(super) services: BTreeMap<String, bool>,
-}
-
-impl Model {
-    pub(super) fn outline(&self) -> Outline {
-        let services =
-            self.services.iter().map(|(name, service)| (name.clone(), service.profiles.is_empty()));
-        Outline { project: self.name.clone(), services: services.collect() }
-    }
-
-    /// The image of a service. One that Compose builds is named after it.
-    pub(super) fn image(&self, service: &str) -> String {
-        self.services[service].image.clone().unwrap_or_else(|| format!("{}-{service}", self.name))
-    }
 }
 
 impl Project {
@@ -116,21 +75,19 @@ impl Project {
     }
 
     /// The options that select the user's files, and the generated one if `is_guarded`.
-    pub(super) fn options(&self, is_guarded: bool) -> Vec<OsString> {
+    fn options(&self, is_guarded: bool) -> Vec<OsString> {
         let files = self.users.iter().chain(is_guarded.then_some(&self.generated));
         files.flat_map(|file| ["-f".into(), file.into()]).collect()
     }
 
-    /// Reads the user's files, with the services of all profiles.
-    pub(super) fn model(&self, docker: Docker) -> io::Result<Model> {
-        let words = self
-            .options(false)
-            .into_iter()
-            .chain(["--profile", "*", "config", "--format", "json"].map(Into::into));
-        docker
-            .read(&["compose"], words)?
-            .pop()
-            .ok_or_else(|| io::Error::other("`docker compose config` prints nothing"))
+    /// Runs `docker compose` with the user's files, and with the generated one if `is_guarded`.
+    pub(super) fn compose(&self, docker: Docker, is_guarded: bool, words: &[&str]) -> io::Result<String> {
+        docker.run(&["compose"], self.options(is_guarded).into_iter().chain(words.iter().map(Into::into)))
+    }
+
+    /// Whether `file` is one that sitegate writes, or has written, for this project.
+    pub(super) fn is_generated(&self, file: &Path) -> bool {
+        file == self.generated || file == apart(&self.file)
     }
 
     /// The outline in the generated override.

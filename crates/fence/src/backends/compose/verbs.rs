@@ -6,31 +6,46 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use sitegate_backend::Health;
+use sitegate_host::clock::unix_ms;
 use sitegate_host::durable;
 use sitegate_host::few::few;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 
 use super::containers::{self, Container};
 use super::docker::Docker;
-use super::project::{Model, Outline, Project};
+use super::health::{Memory, judge, may_recover};
+use super::model::Model;
+use super::needs;
+use super::project::{Outline, Project};
 
 const POLL: Duration = Duration::from_millis(100);
 
 /// Starts the containers, and waits until they are healthy.
 pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
-    write_override(project, &project.model(docker)?.outline())?;
-    let compose = |words: &[&str]| {
-        docker.run(&["compose"], project.options(true).into_iter().chain(words.iter().map(Into::into)))
-    };
+    docker.require_original()?;
+    let model = Model::of(docker, project)?;
+    write_override(project, &model.outline())?;
     let pass = project.pass();
     remove_pass(&pass)?;
     ensure_directory(pass.parent().unwrap_or(&pass), PUBLIC_DIRECTORY)?;
     write(&pass, "")?;
-    compose(&["up", "--detach"])?;
-    let active = compose(&["config", "--services"])?;
+    let up = needs::up(docker, &model);
+    // Compose gives up on a dependency that Docker may still get running.
+    while let Err(error) = project.compose(docker, true, up) {
+        if Instant::now() + 30 * POLL > docker.until
+            || !containers::inspect(docker, project)?.iter().any(may_recover)
+        {
+            return Err(error);
+        }
+        thread::sleep(10 * POLL);
+    }
     let all = containers::list(docker, project)?;
-    let started =
-        Vec::from_iter(active.lines().filter(|service| all.iter().any(|it| it.service == *service)));
+    let left_ms =
+        u64::try_from(docker.until.saturating_duration_since(Instant::now()).as_millis()).unwrap_or(0);
+    remember(project, &Memory::of_start(&all, unix_ms() + left_ms));
+    let started = Vec::from_iter(
+        model.active().map(|(name, _)| &**name).filter(|name| all.iter().any(|it| it.service == *name)),
+    );
     write(&pass, &started.join("\n"))?;
     loop {
         match health(docker, project)? {
@@ -97,7 +112,24 @@ pub(super) fn health(docker: Docker, project: &Project) -> io::Result<Health> {
         )));
     };
     let started = pass.lines().map(str::to_owned).collect();
-    Ok(containers::judge(&containers::inspect(docker, project)?, &started, project.outline().as_ref()))
+    let all = containers::inspect(docker, project)?;
+    let before: Memory =
+        serde_json::from_slice(&fs::read(memory_file(project)).unwrap_or_default()).unwrap_or_default();
+    let mut memory = before.clone();
+    memory.update(&all, |it| containers::has_ended_by_itself(docker, it), unix_ms())?;
+    if memory != before {
+        remember(project, &memory);
+    }
+    Ok(judge(&all, &started, project.outline().as_ref(), &memory))
+}
+
+fn memory_file(project: &Project) -> std::path::PathBuf {
+    project.pass().with_added_extension("seen")
+}
+
+/// Without the file, the containers are judged by what Docker still knows.
+fn remember(project: &Project, memory: &Memory) {
+    let _ = write(&memory_file(project), &serde_json::json!(memory).to_string());
 }
 
 /// Fails if a fence would, or a standby's start. Returns why a container could run without the ticket. It also keeps
@@ -106,7 +138,7 @@ pub(super) fn test(docker: Docker, project: &Project) -> io::Result<Option<Strin
     let all = containers::inspect(docker, project)?;
     let pass = project.pass();
     let is_holder = pass.is_file();
-    match project.model(docker) {
+    match Model::of(docker, project) {
         // A file that is being edited must not keep the holder from giving the ticket up.
         Err(_) if is_holder => {}
         Err(error) => return Err(error),
@@ -115,7 +147,7 @@ pub(super) fn test(docker: Docker, project: &Project) -> io::Result<Option<Strin
                 write_override(project, &model.outline())?;
             }
             if !is_holder {
-                require_images(docker, &model)?;
+                docker.require_original().and_then(|()| needs::require(docker, &model))?;
             }
         }
     }
@@ -130,16 +162,6 @@ pub(super) fn test(docker: Docker, project: &Project) -> io::Result<Option<Strin
         let cure = if is_holder { project.deploy_command() } else { format!("`docker rm -f {first}`") };
         format!("Docker can start the container {} without it: run {cure}", few(unguarded.iter()))
     }))
-}
-
-/// Fails unless this host has the images of the services that run without a profile.
-pub(super) fn require_images(docker: Docker, model: &Model) -> io::Result<()> {
-    let usual = model.services.iter().filter(|(_, service)| service.profiles.is_empty());
-    let images = BTreeSet::from_iter(usual.map(|(name, _)| model.image(name)));
-    let found = docker.run(&["image", "inspect", "--format", "{{.Id}}", "--"], images);
-    found.map(drop).map_err(|error| {
-        io::Error::other(format!("{error}; run `docker compose pull` or `docker compose build`"))
-    })
 }
 
 fn write_override(project: &Project, outline: &Outline) -> io::Result<()> {

@@ -56,11 +56,19 @@ impl Collector {
             });
         };
         let (turns, done) = (Arc::clone(&self.0), done.clone());
+        let replicated = if resource.steps().any(|it| it.descriptor().has_facts) {
+            config.replicated()
+        } else {
+            [].into()
+        };
         tokio::spawn(async move {
             let _turn = turns.lock().await;
             tell(
                 &done,
-                Completion::Facts(requester, line(&collect(&name, &resource, ports, &launcher).await)),
+                Completion::Facts(
+                    requester,
+                    line(&collect(&name, &resource, ports, replicated, &launcher).await),
+                ),
             )
             .await;
         });
@@ -68,7 +76,13 @@ impl Collector {
     }
 }
 
-async fn collect(name: &Name, resource: &Resource, ports: BTreeSet<u16>, launcher: &Launcher) -> Report {
+async fn collect(
+    name: &Name,
+    resource: &Resource,
+    ports: BTreeSet<u16>,
+    replicated: BTreeSet<std::path::PathBuf>,
+    launcher: &Launcher,
+) -> Report {
     let attempt = || launcher.attempt(Verb::Test, name.clone(), boot_ns(), Role::FACTS, WITHIN);
     let mut report = Report::default();
     report.accepted.extend(resource.accepted.iter().cloned());
@@ -84,6 +98,19 @@ async fn collect(name: &Name, resource: &Resource, ports: BTreeSet<u16>, launche
             }
             report.facts.entry(name).or_insert(fact);
         }
+    }
+    let is_data = |_: &String, fact: &mut Fact| {
+        !replicated.is_empty() && matches!(fact, Fact::Hazard { path: Some(_), .. })
+    };
+    let facts = Facts::from_iter(report.facts.extract_if(.., is_data));
+    if !facts.is_empty() {
+        let (attempt, _never_cancelled) = attempt();
+        report.facts.extend(
+            Question::Unreplicated { facts, replicated }
+                .ask(attempt)
+                .await
+                .unwrap_or_else(|why| failure(&why)),
+        );
     }
     let paths = BTreeSet::from_iter(resource.same_files.iter().cloned());
     let values = [("same-files".to_owned(), format!("{:?}", Vec::from_iter(&paths)))].into();

@@ -1,0 +1,99 @@
+//! The parts of `docker compose config` that matter here.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::docker::Docker;
+use super::project::{Outline, Project};
+
+/// The words that print the services of all profiles.
+pub(super) const CONFIG: [&str; 5] = ["--profile", "*", "config", "--format", "json"];
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Model {
+    pub(super) name: String,
+    pub(super) services: BTreeMap<String, Service>,
+    pub(super) volumes: Value,
+    pub(super) networks: Value,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Service {
+    image: Option<String>,
+    pub(super) profiles: Vec<String>,
+    pub(super) volumes: Vec<Mount>,
+    pub(super) tmpfs: Value,
+    pub(super) networks: BTreeMap<String, Value>,
+    pub(super) environment: BTreeMap<String, Value>,
+    pub(super) ports: Vec<Value>,
+    pub(super) command: Value,
+    scale: Value,
+    deploy: Value,
+    /// Whether `.env` selects none of its profiles.
+    #[serde(skip)]
+    pub(super) is_inactive: bool,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Mount {
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    pub(super) source: String,
+    pub(super) target: String,
+    pub(super) read_only: bool,
+}
+
+impl Service {
+    pub(super) fn replicas(&self) -> u64 {
+        self.scale.as_u64().or(self.deploy["replicas"].as_u64()).unwrap_or(1)
+    }
+}
+
+impl Model {
+    /// Reads the user's files.
+    pub(super) fn of(docker: Docker, project: &Project) -> io::Result<Self> {
+        let printed = project.compose(docker, false, &CONFIG)?.replace("$$", "$");
+        let mut model: Self = serde_json::from_str(&printed).map_err(|error| {
+            io::Error::other(format!("the output of `docker compose config` is not understood: {error}"))
+        })?;
+        if model.services.values().any(|it| !it.profiles.is_empty()) {
+            let active = project.compose(docker, false, &["config", "--services"])?;
+            model
+                .services
+                .iter_mut()
+                .for_each(|(name, it)| it.is_inactive = active.lines().all(|line| line != name));
+        }
+        Ok(model)
+    }
+
+    /// The services that `up` brings up.
+    pub(super) fn active(&self) -> impl Iterator<Item = (&String, &Service)> {
+        self.services.iter().filter(|(_, it)| !it.is_inactive)
+    }
+
+    pub(super) fn outline(&self) -> Outline {
+        let services =
+            self.services.iter().map(|(name, service)| (name.clone(), service.profiles.is_empty()));
+        Outline { project: self.name.clone(), services: services.collect() }
+    }
+
+    /// The image of a service. One that Compose builds is named after it.
+    pub(super) fn image(&self, service: &str) -> String {
+        self.services[service].image.clone().unwrap_or_else(|| format!("{}-{service}", self.name))
+    }
+
+    pub(super) fn images(&self) -> BTreeSet<String> {
+        self.active().map(|(name, _)| self.image(name)).collect()
+    }
+
+    /// Docker's name for the source of `mount`.
+    pub(super) fn source<'a>(&'a self, mount: &'a Mount) -> &'a str {
+        self.volumes[&mount.source]["name"].as_str().unwrap_or(&mount.source)
+    }
+}
