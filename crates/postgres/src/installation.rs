@@ -12,8 +12,8 @@ use crate::check::{blocking, major_version, program_output};
 use crate::control::Control;
 use crate::error::Result;
 use crate::instance::levels;
-use crate::layout::Layout;
 pub use crate::layout::debian_cluster;
+use crate::layout::{Layout, debian_directories};
 use crate::owner::Owner;
 use crate::requirements::Circumstances;
 pub use crate::requirements::Unmet;
@@ -83,6 +83,9 @@ pub fn locate(fenced: &FenceConfig, port: &str) -> Option<(PathBuf, Option<PathB
         (line(0) == pid.to_string() && line(3) == port).then(|| PathBuf::from(line(1)))
     };
     let found = process::all().unwrap_or_default().into_iter().find_map(|it| directory_of(it.process.pid));
+    let starts_at_boot =
+        |directory: &PathBuf| Unit::of(directory).is_some_and(|it| it.why_competing().is_some());
+    let found = found.or_else(|| debian_directories(port).find(starts_at_boot));
     Some((planned.to_owned(), found.filter(|it| it.canonicalize().ok() != planned.canonicalize().ok())))
 }
 

@@ -95,19 +95,31 @@ pub fn debian_cluster(data_dir: &Path) -> Option<(String, String)> {
         let (version, name) = path.to_str()?.strip_prefix(parent)?.split_once('/')?;
         (!name.contains('/')).then(|| (version.to_owned(), name.to_owned()))
     };
-    let entries =
-        |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
     let names_it = |cluster: &PathBuf| {
-        let text = fs::read(cluster.join("postgresql.conf")).unwrap_or_default();
-        let named = variables(&String::from_utf8_lossy(&text))
-            .into_iter()
-            .rfind(|(name, _)| name == "data_directory");
-        named.is_some_and(|(_, path)| Path::new(&path) == data_dir)
+        written(cluster, "data_directory").is_some_and(|path| Path::new(&path) == data_dir)
             && !data_dir.join("postgresql.conf").exists()
     };
-    split(data_dir, "/var/lib/postgresql/").or_else(|| {
-        split(&entries("/etc/postgresql".into()).flat_map(entries).find(names_it)?, "/etc/postgresql/")
-    })
+    split(data_dir, "/var/lib/postgresql/")
+        .or_else(|| split(&debian_clusters().find(names_it)?, "/etc/postgresql/"))
+}
+
+/// The data directories of Debian's clusters that are configured with `port`.
+pub(crate) fn debian_directories(port: &str) -> impl Iterator<Item = PathBuf> {
+    let selected = debian_clusters().filter(move |it| written(it, "port").as_deref() == Some(port));
+    selected.filter_map(|it| written(&it, "data_directory")).map(PathBuf::from)
+}
+
+/// The directories of their configuration.
+fn debian_clusters() -> impl Iterator<Item = PathBuf> {
+    let entries =
+        |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    entries("/etc/postgresql".into()).flat_map(entries)
+}
+
+/// A setting in the main file of such a `cluster`.
+fn written(cluster: &Path, setting: &str) -> Option<String> {
+    let text = fs::read(cluster.join("postgresql.conf")).unwrap_or_default();
+    Some(variables(&String::from_utf8_lossy(&text)).into_iter().rfind(|(name, _)| name == setting)?.1)
 }
 
 /// The lines `NAME = value` and `NAME = 'value'`.

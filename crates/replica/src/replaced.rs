@@ -49,6 +49,7 @@ async fn look(anchors: &[PathBuf], marks: &Marks) -> Result<()> {
     // The standby is getting the new data, or an operator has preferred the standby's.
     let is_settled = has_role(&marks.peer, ServerRole::Cloning)
         || view.peer == Some(InSync::Diverged)
+        || (ticket.holder.as_ref() == Some(&marks.peer) && has_role(&marks.peer, ServerRole::Primary))
         || view.own == Some(InSync::Diverged);
     let promoted =
         files::read::<Promoted>(&store.promoted)?.filter(|it| was_replaced || it.token == ticket.token);

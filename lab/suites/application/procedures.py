@@ -4,6 +4,7 @@ import math
 import shlex
 import subprocess
 import time
+from functools import partial
 
 from lab import ROOT
 from lab.rig.hosts import PATIENCE_S, Host, expect
@@ -44,19 +45,32 @@ def finish(wiki: Wiki) -> None:
     move(wiki, *wiki.holder_and_standby())
 
 
-def restore(wiki: Wiki, holder: Host, standby: Host) -> None:
-    is_postgres = isinstance(wiki.lab, PostgresLab)
+def restore(is_told: bool, wiki: Wiki, holder: Host, standby: Host) -> None:
+    lab = wiki.lab
+    is_postgres = isinstance(lab, PostgresLab)
     wiki.shell(holder, f"rm -rf /srv/backup /srv/damaged-*; mkdir -m 777 /srv/backup; touch {UPLOADS}/precious")
     for has in ("pg_basebackup" if is_postgres else "--backup", "rsync"):
         follow(wiki, has, holder, standby)
     holder.run("rm", f"{UPLOADS}/precious")
     wiki.expect_served(PATIENCE_S)
-    for has in ("hand-back", "damaged-images", "stop postgresql" if is_postgres else "--copy-back"):
+    if is_told:
+        follow(wiki, "hand-back", holder, standby)
+    else:
+        lab.do("$", "sitegate pause db web --unmanaged")
+        wiki.shell(holder, "pkill -INT -ox postgres && pidwait -x postgres || true")
+    for has in ("damaged-images", "stop postgresql" if is_postgres else "--copy-back"):
         follow(wiki, has, holder, standby)
+    if is_told:
+        wiki.expect_served(PATIENCE_S)
+    else:
+        expect("adopt files" in lab.do("$", "sitegate resume db web", says="ticket adopt db"), "both restores are noticed")
+        time.sleep(FAILOVER_S)
+        lab.do("$", "sitegate status", says="as by a restore")
+        expect(lab.tiebreak.ticket("db")["holder"] != standby.name, "the old data has not taken over")
+    follow(wiki, "$ sitegate ticket adopt", holder, standby)
     wiki.expect_served(PATIENCE_S)
     undone = wiki.newly_lost()
     expect(undone, "the restore has undone the last edits")
-    follow(wiki, "$ sitegate ticket adopt", holder, standby)
     finish(wiki)
     wiki.expect_served(PATIENCE_S)
     standby.run("rm", f"{UPLOADS}/precious")
@@ -139,17 +153,20 @@ def change_address(wiki: Wiki, holder: Host, standby: Host) -> None:
     lab, old, new = wiki.lab, address(standby.place), address(100 + standby.place)
     routes = "".join(f"; ip route replace {address(host.place)} dev eth0 src {new}" for host in (holder, lab.tiebreak))
     wiki.shell(standby, f"ip address replace {new}/24 dev eth0{routes}")
-    lab.network.drop(old, [f"ip daddr {old} ip saddr != {address(lab.desk.place)} drop"])
     lab.do("$", "sed -i " + shlex.quote(rf's/"\({standby.name}.example.net\|{old}\)\b/"{new}/') + " formation.toml")
     token = lab.tiebreak.ticket("db")["token"]
     follow(wiki, "config apply", holder, standby)
+    lab.network.drop(old, [f"ip daddr {old} ip saddr != {address(lab.desk.place)} drop"])
     expect(lab.tiebreak.ticket("db")["token"] == token, "the repair restarts nothing")
     lab.do("$", "sitegate ticket adopt db", says="nothing was changed")
+    # No connection from the old address is left.
+    reboot(wiki, standby)
     finish(wiki)
 
 
 PROCEDURES = {
-    "restore": Event(restore, BY_HAND),
+    "restore": Event(partial(restore, True), BY_HAND),
+    "untold-restore": Event(partial(restore, False), BY_HAND),
     "handed-back-faults": Event(outlast_faults, BY_HAND),
     "handed-back-lost": Event(lose_holder, BY_HAND),
     "change-address": Event(change_address, PLANNED._replace(health_wrong_s=10)),

@@ -276,6 +276,29 @@ def clone(lab: PostgresLab) -> None:
     expect_serving(lab, lyon)
 
 
+def lost_standby(lab: Lab) -> None:
+    """paris has died, so lyon leaves sitegate alone. It keeps the settings that it has got from paris."""
+    paris, lyon = lab.sites
+    if isinstance(lab, PostgresLab):
+        change, question = "pg_conftool set lock_timeout 9999; systemctl restart postgresql", "SHOW lock_timeout"
+    else:
+        change, question = r"printf '[mariadbd]\nwait_timeout=9999\n' >/etc/mysql/conf.d/own.cnf; systemctl restart mariadb", "SELECT @@wait_timeout"
+    shell(paris, change)
+    lab.do("$", f"{CREATE} {install_shop(lab, paris)} {WEB} --adopt; sitegate move db --to lyon")
+    lab.do("$", "sitegate member add nice --role site --address 127.0.0.1 --dry-run", 1, "exactly two sites")
+    paris.end()
+    leave = "for ticket in web db; do sitegate ticket remove $ticket --hand-back=lyon --ssh; done"
+    lab.do("$", leave, says="it starts nothing")
+    expect_serving(lab, lyon)
+    expect("9999" in (ask(lab, lyon, question) or ""), "lyon has the setting of paris")
+    paris.boot()
+    until("paris knows of the removal", lambda: paris.status().get("standing") == "voting" and "[ticket.db]" not in paris.out("sitegate", "config", "show"), PATIENCE_S)
+    expect(not paris.is_active("shop") and ask(lab, paris, NOTE) is None, "paris serves nothing")
+    lab.do("$", leave)
+    expect(paris.run("pgrep", "^postgres|mariadbd", check=False).returncode, "paris runs no server")
+    expect_serving(lab, lyon)
+
+
 def mixed_releases(old: tuple[str, ...], lab: Lab) -> None:
     """The `old` hosts have the last release."""
     paris, lyon = lab.sites
@@ -286,6 +309,8 @@ def mixed_releases(old: tuple[str, ...], lab: Lab) -> None:
     lab.do("$", f"{CREATE} {install_shop(lab, paris)} {WEB} --prepare; sitegate grant db web --site paris")
     lab.do("$", "sitegate ticket add files --files /srv/files --with db --ssh --prepare; sitegate grant files --site paris")
     until("both are in sync", lambda: "2 of 2 standbys" in lab.tiebreak.out("sitegate", "health", check=False), PATIENCE_S)
+    if "desk" not in old:
+        lab.do("$", "sitegate ticket hand-back db", 1, "lacks this command")
     lab.do("$", "sitegate move db --to lyon")
     expect_serving(lab, lyon)
     shell(lyon, "test -e /srv/files/upload")
@@ -298,6 +323,8 @@ SCENARIOS: prepared.Scenarios = {
     "adoption-interrupted-mariadb": (MariadbLab, interruptions),
     "adoption-customised-postgres": (PostgresLab, customised_postgres),
     "adoption-customised-mariadb": (MariadbLab, customised_mariadb),
+    "adoption-lost-standby-postgres": (PostgresLab, lost_standby),
+    "adoption-lost-standby-mariadb": (MariadbLab, lost_standby),
     "adoption-clone": (PostgresLab, clone),
     "adoption-old-workstation": (PostgresLab, partial(mixed_releases, ("desk", "lyon"))),
     "adoption-old-holder": (PostgresLab, partial(mixed_releases, ("paris",))),
