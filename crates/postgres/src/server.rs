@@ -127,7 +127,9 @@ impl Server {
 
     /// Whether the server has data, and no rewind or clone is unfinished.
     pub(crate) fn is_whole(&self) -> Result<bool> {
-        Ok(!self.read("PG_VERSION")?.is_empty() && !self.state.is_rebuilding())
+        // `pg_upgrade --link` leaves the old cluster so.
+        let is_spent = self.has_file("global/pg_control.old") && !self.has_file("global/pg_control");
+        Ok(!self.read("PG_VERSION")?.is_empty() && !is_spent && !self.state.is_rebuilding())
     }
 
     pub(crate) async fn control(&self) -> Result<Control> {

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::containers::{self, Container};
 use super::docker::Docker;
-use super::model::{CONFIG, Model};
+use super::model::Model;
 use super::project::Project;
 use crate::facts::replicated::resolved;
 
@@ -26,8 +26,7 @@ pub(super) fn find(docker: Docker, project: &Project) -> io::Result<BTreeSet<Str
         return Ok(found);
     }
     let model = Model::of(docker, project)?;
-    let written = project.compose(docker, false, &[&CONFIG[..], &["--no-interpolate"]].concat());
-    let written: Value = serde_json::from_str(&written.unwrap_or_default()).unwrap_or_default();
+    let written = Vec::from_iter(project.users.iter().flat_map(std::fs::read_to_string)).join("\n");
     let profiles = BTreeSet::from_iter(
         all.iter().filter_map(|it| model.services.get(&it.service)?.profiles.first().cloned()),
     );
@@ -42,7 +41,7 @@ pub(super) fn find(docker: Docker, project: &Project) -> io::Result<BTreeSet<Str
                 vec![format!("{service} would not start: write COMPOSE_PROFILES={} into {env}", Vec::from_iter(profiles.clone()).join(","))]
             }
             Some(it) if count as u64 > it.replicas() => vec![format!("{service} has {count} containers: give it `scale: {count}`")],
-            Some(_) => of_service(&model, service, &written["services"][service], details, &env),
+            Some(_) => of_service(&model, service, &written, details, &env),
         });
     }
     Ok(found)
@@ -58,15 +57,15 @@ fn of_files(project: &Project, container: &Container, env: &str) -> Option<Strin
     })
 }
 
-/// `written` is the service before its variables are replaced, and `container` the output of `docker inspect`.
-fn of_service(model: &Model, name: &str, written: &Value, container: &Value, env: &str) -> Vec<String> {
+/// `written` is the text of the user's files, and `container` the output of `docker inspect`.
+fn of_service(model: &Model, name: &str, written: &str, container: &Value, env: &str) -> Vec<String> {
     let (service, config) = (&model.services[name], &container["Config"]);
     let mut found = Vec::new();
-    let mut differs = |what: &str, template: &Value, value: Option<&str>| {
+    let mut differs = |what: &str, is_meant: &dyn Fn(&str, &str) -> bool, value: Option<&str>| {
         let other_file = config["Labels"]["com.docker.compose.project.environment_file"]
             .as_str()
             .filter(|it| *it != env && !it.is_empty());
-        let cure = match (other_file, assignment(template.as_str().unwrap_or_default(), value)) {
+        let cure = match (other_file, assignment(template(written, name, is_meant), value)) {
             (Some(file), _) => format!("copy the lines of {file} into {env}"),
             (None, Some(line)) => format!("write {line} into {env}"),
             (None, None) => format!("put its variables into {env}, or deploy the files as they are now"),
@@ -74,43 +73,48 @@ fn of_service(model: &Model, name: &str, written: &Value, container: &Value, env
         found.push(format!("{name} would get another {what}: {cure}"));
     };
     if config["Image"] != model.image(name) {
-        differs("image", &written["image"], config["Image"].as_str());
+        let image = config["Image"].as_str().unwrap_or_default();
+        differs(
+            "image",
+            &|key, word| key == "image:" && word.split('$').next().is_some_and(|it| image.starts_with(it)),
+            Some(image),
+        );
     }
     if service.command.as_array().is_some_and(|it| !it.is_empty()) && service.command != config["Cmd"] {
-        differs("command", &written["command"].to_string().into(), None);
+        differs("command", &|_, _| false, None);
     }
     for (key, value) in &service.environment {
-        let value_in = |list: &Value| {
-            items(list).find_map(|it| Some(it.as_str()?.strip_prefix(key)?.strip_prefix('=')?.to_owned()))
-        };
-        if value_in(&config["Env"]).as_deref() != value.as_str() {
-            let template = value_in(&written["environment"])
-                .map_or_else(|| written["environment"][key].clone(), Into::into);
+        if items(&config["Env"]).find_map(|it| it.as_str()?.strip_prefix(key)?.strip_prefix('='))
+            != value.as_str()
+        {
             differs(
                 &format!("value of {key}"),
-                &if value.is_null() { format!("${key}").into() } else { template },
+                &|before, word| before == format!("{key}:") || word.starts_with(&format!("{key}=")),
                 None,
             );
         }
     }
-    for (index, mount) in service.volumes.iter().enumerate().filter(|(_, it)| !it.source.is_empty()) {
+    for mount in service.volumes.iter().filter(|it| !it.source.is_empty()) {
         let mounted = items(&container["Mounts"])
             .find(|it| it["Destination"].as_str().map(PathBuf::from) == Some((&mount.target).into()));
         let source = mounted.and_then(|it| it["Name"].as_str().or(it["Source"].as_str()));
         if source.map(|it| resolved(it.as_ref())) != Some(resolved(model.source(mount).as_ref())) {
-            let template = &written["volumes"][index];
             differs(
                 &format!("volume at {}", mount.target),
-                template.get("source").unwrap_or(template),
+                &|_, word| word.split(':').any(|it| it == mount.target),
                 source,
             );
         }
     }
-    for (index, port) in service.ports.iter().enumerate() {
+    for port in &service.ports {
         let inner = format!("{}/{}", port["target"], port["protocol"].as_str().unwrap_or("tcp"));
         let bound = &container["HostConfig"]["PortBindings"][&inner];
         if items(bound).all(|it| it["HostPort"] != port["published"].as_str().unwrap_or_default()) {
-            differs(&format!("port for {inner}"), &written["ports"][index], bound[0]["HostPort"].as_str());
+            differs(
+                &format!("port for {inner}"),
+                &|_, word| word.contains(&format!(":{}", port["target"])),
+                bound[0]["HostPort"].as_str(),
+            );
         }
     }
     found
@@ -118,6 +122,17 @@ fn of_service(model: &Model, name: &str, written: &Value, container: &Value, env
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
+}
+
+/// The first word with a variable that `is_meant`, given the word before it, from the definition of `service` on. It only
+/// improves a hint. `config --no-interpolate` would fail on a default in a volume.
+fn template<'t>(written: &'t str, service: &str, is_meant: &dyn Fn(&str, &str) -> bool) -> &'t str {
+    let mut words = Vec::from_iter(
+        written.split(|c: char| c.is_whitespace() || "'\",[]".contains(c)).filter(|it| !it.is_empty()),
+    );
+    let begin = words.iter().position(|it| it.strip_suffix(':') == Some(service)).unwrap_or(0);
+    words.rotate_left(begin);
+    words.windows(2).find(|it| it[1].contains('$') && is_meant(it[0], it[1])).map_or("", |it| it[1])
 }
 
 /// The line with which the first variable in `template` makes `value` of it, up to any colon that follows.
@@ -130,8 +145,7 @@ fn assignment(template: &str, value: Option<&str>) -> Option<String> {
         .filter(|it| !it.is_empty())?;
     let after = if rest.starts_with('{') { rest.split_once('}')?.1 } else { &rest[name.len()..] };
     let value = value.and_then(|it| it.strip_suffix(after).or(it.strip_suffix(after.split(':').next()?)));
-    // Compose puts the project's directory before a path that begins with a variable.
-    let value = value.map(|it| it.strip_prefix(before).filter(|_| !before.starts_with('/')).unwrap_or(it));
+    let value = value.and_then(|it| it.strip_prefix(before));
     Some(format!("{name}={}", value.unwrap_or("VALUE")))
 }
 

@@ -10,7 +10,7 @@ use super::docker::Docker;
 use super::project::{Outline, Project};
 
 /// The words that print the services of all profiles.
-pub(super) const CONFIG: [&str; 5] = ["--profile", "*", "config", "--format", "json"];
+const CONFIG: [&str; 5] = ["--profile", "*", "config", "--format", "json"];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
