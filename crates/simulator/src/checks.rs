@@ -54,7 +54,6 @@ pub(crate) struct Checks {
     standings: Standings,
     starts: Starts,
     pub(crate) desired_states: DesiredStates,
-    unleased: hand_back::Unleased,
     pub(crate) members: Memberships,
     /// Manual tickets that were granted without asking the other sites, and so may run at two.
     pub(crate) unasked: BTreeSet<TicketName>,
@@ -134,7 +133,6 @@ impl Checks {
     pub(crate) fn new(plan: &Plan) -> Self {
         let n = plan.members.len();
         Self {
-            unleased: hand_back::Unleased::default(),
             violation: None,
             places: Places::new(plan),
             seen: (0..n).map(|_| Seen::new(plan.tickets.len())).collect(),

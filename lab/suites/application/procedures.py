@@ -112,7 +112,9 @@ def outlast_faults(wiki: Wiki, holder: Host, standby: Host) -> None:
     wiki.expect_served(PATIENCE_S)
     lab.do("$", "sitegate health", 1, "sitegate ticket adopt db")
     holder.run("runuser", "-u", "www-data", "--", "/usr/sbin/sitegate", "holds", "web")
-    lab.network.drop("members", [f"{rule.removesuffix('drop')} ip saddr != {address(lab.desk.place)} drop" for rule in Network.cut_in(holder.place)])
+    lab.network.drop(
+        "members", [f"{rule.removesuffix('drop')} ip saddr != {address(lab.desk.place)} drop" for rule in Network.cut_in(holder.place)]
+    )
     cut_at = time.monotonic()
     reboot(wiki, holder)
     while time.monotonic() < cut_at + 1.5 * FAILOVER_S:

@@ -84,13 +84,15 @@ def slow_start(lab: Engines) -> None:
 
 
 def stopped_service(lab: Engines) -> None:
-    with project(lab, "  web: {<<: *all, command: [/app, app], volumes: [/run:/shared]}\n  init: {<<: *all, command: [sleep, '2']}\n") as (paris, _):
+    with project(lab, "  web: {<<: *all}\n  init: {<<: *all, command: [sleep, '2']}\n") as (paris, _):
         lab.do("$", f"{ADOPT}; sitegate pause app --unmanaged")
         for stop in ("docker stop app-web-1", "systemctl restart docker"):
             shell(paris, stop)
             lab.expect_problem("app, but its service is down")
             shell(paris, "docker start app-web-1")
-            until("the finished job is fine", lambda: all(it["id"] != "service-down" for it in lab.tiebreak.status()["problems"]), PATIENCE_S)
+            until(
+                "the finished job is fine", lambda: all(it["id"] != "service-down" for it in lab.tiebreak.status()["problems"]), PATIENCE_S
+            )
 
 
 def standby_needs(lab: Engines) -> None:
@@ -138,11 +140,11 @@ include: [part.yaml]
         lab.do("$", ADOPT)
         token = lab.tiebreak.ticket("app")["token"]
         shell(paris, "docker compose run --no-deps web sh -c 'exit 1' || true; docker compose down; docker compose up -d")
-        live = """sed -i 's/^{/{"live-restore": true, /' /etc/docker/daemon.json; systemctl reload docker"""
-        shell(paris, live)
+        edit = "sed -i '{}' /etc/docker/daemon.json; systemctl reload docker"
+        shell(paris, edit.format('s/^{/{"live-restore": true, /'))
         for prompt, command in MANUAL.commands("update.sh"):
             lab.do(prompt, command.replace("shop", "app"))
-        shell(paris, """systemctl restart docker; sed -i 's/"live-restore": true/"live-restore": false/' /etc/docker/daemon.json; systemctl reload docker""")
+        shell(paris, "systemctl restart docker; " + edit.format("s/true/false/"))
         lab.expect_healthy()
         expect(lab.tiebreak.ticket("app")["token"] == token and running(paris) == ["db", "part", "web"], "nothing has moved")
         lab.do("$", "sitegate move app --to lyon")

@@ -282,7 +282,10 @@ def lost_standby(lab: Lab) -> None:
     if isinstance(lab, PostgresLab):
         change, question = "pg_conftool set lock_timeout 9999; systemctl restart postgresql", "SHOW lock_timeout"
     else:
-        change, question = r"printf '[mariadbd]\nwait_timeout=9999\n' >/etc/mysql/conf.d/own.cnf; systemctl restart mariadb", "SELECT @@wait_timeout"
+        change, question = (
+            r"printf '[mariadbd]\nwait_timeout=9999\n' >/etc/mysql/conf.d/own.cnf; systemctl restart mariadb",
+            "SELECT @@wait_timeout",
+        )
     shell(paris, change)
     lab.do("$", f"{CREATE} {install_shop(lab, paris)} {WEB} --adopt; sitegate move db --to lyon")
     lab.do("$", "sitegate member add nice --role site --address 127.0.0.1 --dry-run", 1, "exactly two sites")
@@ -292,7 +295,11 @@ def lost_standby(lab: Lab) -> None:
     expect_serving(lab, lyon)
     expect("9999" in (ask(lab, lyon, question) or ""), "lyon has the setting of paris")
     paris.boot()
-    until("paris knows of the removal", lambda: paris.status().get("standing") == "voting" and "[ticket.db]" not in paris.out("sitegate", "config", "show"), PATIENCE_S)
+    until(
+        "paris knows of the removal",
+        lambda: paris.status().get("standing") == "voting" and "[ticket.db]" not in paris.out("sitegate", "config", "show"),
+        PATIENCE_S,
+    )
     expect(not paris.is_active("shop") and ask(lab, paris, NOTE) is None, "paris serves nothing")
     lab.do("$", leave)
     expect(paris.run("pgrep", "^postgres|mariadbd", check=False).returncode, "paris runs no server")

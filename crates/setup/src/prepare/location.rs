@@ -13,7 +13,7 @@ use toml_edit::visit_mut::{VisitMut, visit_inline_table_mut};
 use toml_edit::{Formatted, InlineTable, Value};
 
 use super::change::Change;
-use super::mariadb;
+use super::mariadb::server::data_directory;
 use super::message::Location;
 use super::note::Note;
 use super::record::{Phase, Record};
@@ -40,7 +40,7 @@ fn of_mariadb(fenced: &FenceConfig) -> Option<(PathBuf, Option<PathBuf>)> {
     let (planned, _) = levels(fenced).into_iter().find(|(_, (_, options))| options.recipe == "mariadb")?;
     Some((
         planned.to_owned(),
-        mariadb::data_directory().filter(|it| it.canonicalize().ok() != planned.canonicalize().ok()),
+        data_directory().filter(|it| it.canonicalize().ok() != planned.canonicalize().ok()),
     ))
 }
 

@@ -21,7 +21,7 @@ use crate::rollout::installed::public_part;
 use crate::systemctl::{systemctl, unit_of};
 
 pub(super) mod accounts;
-mod server;
+pub(super) mod server;
 pub(super) mod tls;
 
 use server::{Running, Values};
@@ -78,11 +78,6 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
         }
     }
     Ok(())
-}
-
-/// The data directory that the option files name.
-pub(super) fn data_directory() -> Option<PathBuf> {
-    Some(Path::new(server::configured().ok()?.get("datadir")?).components().collect())
 }
 
 /// The two files that may have sitegate's settings, and the directory for certificates.

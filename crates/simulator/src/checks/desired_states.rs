@@ -30,6 +30,15 @@ pub(crate) struct DesiredStates {
     pub(crate) held: BTreeMap<TicketName, Token>,
     /// Sites that were reported to have given a manual ticket up, until the next command about it.
     pub(super) given_up: BTreeMap<TicketName, MemberId>,
+    pub(super) unleased: Unleased,
+}
+
+/// The services that hosts run under their own units, through any reboot.
+#[derive(Default)]
+pub(super) struct Unleased {
+    pub(super) running: BTreeMap<TicketName, MemberId>,
+    /// When each site has last stopped each service. A hand-back that began earlier starts nothing.
+    pub(super) stopped: BTreeMap<(TicketName, MemberId), Time>,
 }
 
 impl DesiredStates {

@@ -1,19 +1,9 @@
 //! I26: while a site runs a handed-back service, no other site does, and no lease exists.
 
-use std::collections::BTreeMap;
-
-use sitegate_protocol::{Command, HandBackStep, MemberId, TicketName};
+use sitegate_protocol::{Command, HandBackStep, TicketName};
 
 use crate::clock::Time;
 use crate::world::World;
-
-/// The services that hosts run under their own units, through any reboot.
-#[derive(Default)]
-pub(crate) struct Unleased {
-    running: BTreeMap<TicketName, MemberId>,
-    /// When each site has last stopped each service. A hand-back that began earlier starts nothing.
-    stopped: BTreeMap<(TicketName, MemberId), Time>,
-}
 
 impl World {
     /// A site stops the service before it reports that, and an attested one has no power.
@@ -25,7 +15,7 @@ impl World {
             Command::AttestDead(site, Some(ticket), _) => (ticket, *site),
             _ => return,
         };
-        let unleased = &mut self.checks.unleased;
+        let unleased = &mut self.checks.desired_states.unleased;
         unleased.running.retain(|of, at| (of, *at) != (ticket, site));
         unleased.stopped.insert((ticket.clone(), site), self.time);
     }
@@ -33,7 +23,7 @@ impl World {
     /// Site `i` starts the service as soon as its `command` is done.
     pub(crate) fn check_unleased_start(&mut self, i: usize, command: &Command, given: Time) {
         let Command::HandBack(ticket, HandBackStep::Begin) = command else { return };
-        let (site, unleased) = (self.nodes[i].id, &mut self.checks.unleased);
+        let (site, unleased) = (self.nodes[i].id, &mut self.checks.desired_states.unleased);
         if unleased.stopped.get(&(ticket.clone(), site)) > Some(&given) {
             return;
         }
@@ -49,7 +39,7 @@ impl World {
 
     /// A lease of `ticket` begins.
     pub(crate) fn check_not_handed_back(&mut self, ticket: &TicketName) {
-        if let Some(site) = self.checks.unleased.running.get(ticket) {
+        if let Some(site) = self.checks.desired_states.unleased.running.get(ticket) {
             let what = format!("a lease of {ticket} begins while it is handed back to {site:?}");
             self.checks.violate("I26", self.time, what);
         }

@@ -117,6 +117,11 @@ pub(super) fn configured() -> io::Result<Values> {
     options(&["--mariadbd"])
 }
 
+/// The data directory that the option files name.
+pub(in crate::prepare) fn data_directory() -> Option<std::path::PathBuf> {
+    Some(Path::new(configured().ok()?.get("datadir")?).components().collect())
+}
+
 /// The options in the files of the same directory that the server reads after `file`.
 pub(super) fn configured_after(file: &Path) -> io::Result<Values> {
     let mut values = Values::new();
