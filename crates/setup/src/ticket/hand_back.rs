@@ -138,9 +138,10 @@ impl HandBack {
         // A base backup or an upgrade has copied such settings.
         let is_copied = servers.iter().any(|(_, server)| {
             let folder = server.config_file().with_file_name("");
-            let mut edited = record.entries.iter().filter(|it| matches!(it.change, Change::Lines { .. }));
+            let mut edited =
+                record.entries.iter().filter(|it| is_own(it) && matches!(it.change, Change::Lines { .. }));
             folder.starts_with(server.data_dir())
-                || !edited.any(|it| it.change.path().is_some_and(|path| path.starts_with(&folder)))
+                || edited.any(|it| it.change.path().is_some_and(|path| !path.starts_with(&folder)))
         });
         // The recipe still needs its password. The service starts even if a file cannot be restored.
         let mut restored = record

@@ -15,7 +15,7 @@ const VALUE_CHARS_MAX: usize = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     Fails,
-    /// The service could start on other data, or damage its own.
+    /// The service could start on other data, or without a part.
     Endangers,
     LikelyFails,
     /// The service would behave differently.
@@ -67,7 +67,7 @@ impl Pair<'_> {
                 let text = format!(
                     "the {name} at {standby} differs from the one that runs at {holder}; pull or load the same one at both sites"
                 );
-                vec![Difference { effect: Effect::Endangers, ..differs(name, text) }]
+                vec![Difference { effect: Effect::Fails, ..differs(name, text) }]
             }
             (_, Some(Fact::Defect { text })) => vec![differs(name, format!("at {standby}, {text}"))],
             (Some(Fact::Defect { text }), _) => vec![differs(name, format!("at {holder}, {text}"))],
