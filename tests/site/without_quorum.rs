@@ -42,9 +42,9 @@ fn files_of_a_later_version_are_refused_with_that_reason() {
     fs::write(fixture.of("paris", "state/members"), "sitegate formation 2\n").unwrap();
     assert_refused("a later version of sitegate wrote it in format 2");
     let store = fixture.of("paris", "state/store.redb");
-    let later = b"sitegate store\n\x06 and anything at all";
+    let later = b"sitegate store\n\x07 and anything at all";
     fs::write(&store, later).unwrap();
-    assert_refused("has format 6, but this version reads formats up to 5");
+    assert_refused("has format 7, but this version reads formats up to 6");
     assert_eq!(fs::read(store).unwrap(), later);
 }
 

@@ -159,8 +159,8 @@ mod tests {
     fn versions_are_agreed() {
         let of = |oldest, newest| answer_to("1s", "tiebreak", (oldest, newest));
         assert!(matches!(of(1, 1), HelloReply::Welcome { version: 1, .. }));
-        assert!(matches!(of(1, 9), HelloReply::Welcome { version: 6, .. }));
-        assert!(matches!(of(7, 9), HelloReply::Refused(Refused::Version { oldest: 1, newest: 6 })));
+        assert!(matches!(of(1, 9), HelloReply::Welcome { version: 7, .. }));
+        assert!(matches!(of(8, 9), HelloReply::Refused(Refused::Version { oldest: 1, newest: 7 })));
         assert!(matches!(of(0, 0), HelloReply::Refused(Refused::Version { .. })));
     }
 }

@@ -154,8 +154,8 @@ fn unknown_format_is_reported() {
     drop(database);
     let error = open(directory.path(), &paris()).unwrap_err();
     assert!(matches!(error, OpenError::OtherFormat { found: 9, .. }), "{error}");
-    let error = open(directory_with(&[&MAGIC[..], &[6]].concat()).path(), &paris()).unwrap_err();
-    assert!(matches!(error, OpenError::OtherFormat { found: 6, .. }), "{error}");
+    let error = open(directory_with(&[&MAGIC[..], &[7]].concat()).path(), &paris()).unwrap_err();
+    assert!(matches!(error, OpenError::OtherFormat { found: 7, .. }), "{error}");
 }
 
 #[test]
