@@ -1,13 +1,17 @@
 #!/usr/bin/env bash
-# Tests both built-in recipes, one of 0.3.0 without optional verbs, and two with a planted mistake, which must fail:
+# Tests the built-in recipes, one of 0.3.0 without optional verbs, and two with a planted mistake, which must fail:
 # tests/recipes.sh PROGRAMS [OPTION…]
 #
-# Needs root, MariaDB with mariadb-backup, rsync and setfacl. The options are those of `sitegate recipe test`, such as --story.
+# Needs root, MariaDB with mariadb-backup, rsync, setfacl, btrfs-progs, zstd and socat.
+# The options are those of `sitegate recipe test`, such as --story.
 set -euo pipefail
 sitegate=${1:?usage: tests/recipes.sh PROGRAMS [OPTION...]}/sitegate
 shift
 root=$(realpath "$(dirname "$0")/..")
 env --chdir="$root" python3 -B -m tests.files_recipe
+env --chdir="$root" python3 -B -m tests.snapshots_recipe
+# CI, which picks stories, has the lab's suite of that name instead.
+[ "$#" != 0 ] || "$sitegate" recipe test snapshots
 "$sitegate" recipe test files "$@"
 "$sitegate" recipe test mariadb "$@"
 "$sitegate" recipe test "$root/tests/recipe-files-0.3.0" --max-lag 5s "$@"

@@ -23,6 +23,8 @@ def enter_namespaces() -> None:
 
 
 class Site:
+    recipe = ROOT / "conf/recipes/files"
+
     def __init__(self, home: Path) -> None:
         self.data = home / "data"
         self.own = self.data / ".sitegate"
@@ -36,7 +38,7 @@ class Site:
         self.prefix: Sequence[str] = ()
 
     def attempt(self, *words: str) -> subprocess.CompletedProcess[str]:
-        line = [*self.prefix, str(ROOT / "conf/recipes/files"), *words]
+        line = [*self.prefix, str(self.recipe), *words]
         return subprocess.run(line, env=self.variables, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
 
     def run(self, *words: str) -> str:

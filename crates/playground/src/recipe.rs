@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, Subcommand, ValueEnum};
-use sitegate_backend::drivers::replica::{BUILT_IN, Options, is_setting};
+use sitegate_backend::drivers::replica::{BUILT_IN, Options, SNAPSHOTS, is_setting};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::spawn::inspect;
@@ -36,8 +36,8 @@ Examples:
 
 Exit codes: 0 passed, 1 failed, 2 invalid arguments, 7 the test could not be set up.";
 
-/// The lag limit with which the built-in recipe `files` is tested.
-const FILES_MAX_LAG: Period = Period::from_secs(8);
+/// The lag limit with which the built-in recipes that cannot wait for their standby are tested.
+const MAX_LAG: Period = Period::from_secs(8);
 
 /// The commands of `sitegate recipe`.
 #[derive(Debug, Subcommand)]
@@ -50,7 +50,7 @@ pub enum RecipeCommand {
 /// `sitegate recipe test`.
 #[derive(Debug, Args)]
 pub struct TestArgs {
-    /// `mariadb`, `files`, or the path of your own recipe
+    /// `mariadb`, `files`, `snapshots`, or the path of your own recipe
     recipe: String,
     /// Test asynchronous mode with this lag limit
     #[arg(long, value_name = "TIME")]
@@ -95,7 +95,7 @@ impl TestArgs {
             inspect(&path).map_err(|error| Failure::new(Exit::Usage, error.to_string()).hint(hint))?;
             recipe = path.display().to_string();
         }
-        let max_lag = self.max_lag.or((recipe == "files").then_some(FILES_MAX_LAG));
+        let max_lag = self.max_lag.or(["files", SNAPSHOTS].contains(&&*recipe).then_some(MAX_LAG));
         Ok(Options {
             recipe,
             max_lag: max_lag.map(Period::get),

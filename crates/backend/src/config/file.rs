@@ -109,7 +109,8 @@ impl Config {
     pub fn replicated(&self) -> std::collections::BTreeSet<PathBuf> {
         let drivers = self.resources.values().flat_map(Resource::drivers);
         drivers
-            .filter_map(|it| Some(it.settings::<crate::drivers::replica::Replica>()?.directory.clone()))
+            .filter_map(|it| Some(it.settings::<crate::drivers::replica::Replica>()?.replicated()))
+            .flatten()
             .collect()
     }
 

@@ -20,7 +20,13 @@ use crate::{
 /// The program with the hooks and the agent. It is installed beside the daemons.
 pub const PROGRAM: &str = "sitegate-replica";
 /// The names of the recipes that the program contains.
-pub const BUILT_IN: [&str; 2] = ["files", "mariadb"];
+pub const BUILT_IN: [&str; 3] = ["files", "mariadb", SNAPSHOTS];
+/// The recipe that replicates btrfs snapshots.
+pub const SNAPSHOTS: &str = "snapshots";
+/// Below the directory of [`SNAPSHOTS`]: the subvolume that is replicated.
+pub const SUBVOLUME: &str = "data";
+/// Below the directory of [`SNAPSHOTS`]: the read-only copies. At a standby, [`SUBVOLUME`] is a link to the newest.
+pub const COPIES: &str = ".sitegate/snapshots";
 /// The default time that a standby may make no progress before the primary continues without it.
 pub const STANDBY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
@@ -133,6 +139,17 @@ fn settings(keys: &mut Keys<'_>) -> Result<BTreeMap<String, String>, Reported> {
 }
 
 impl Replica {
+    /// The directories whose contents a level replicates. A hook has none.
+    #[must_use]
+    pub fn replicated(&self) -> Vec<PathBuf> {
+        match &self.options {
+            Some(options) if options.recipe == SNAPSHOTS => {
+                [SUBVOLUME, COPIES].map(|name| self.directory.join(name)).into()
+            }
+            options => options.iter().map(|_| self.directory.clone()).collect(),
+        }
+    }
+
     /// Runs a hook of [`PROGRAM`].
     fn call(&self, verb: &str, attempt: Attempt) -> Outcome<Exited> {
         let replica = serde_json::to_string(self).map_err(BackendError::other);

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::Signal;
 use sitegate_api::Status;
 use sitegate_api::postgres::{InSync, ServerRole};
-use sitegate_backend::drivers::replica::{Options, PROGRAM};
+use sitegate_backend::drivers::replica::{Options, PROGRAM, SNAPSHOTS};
 use sitegate_host::errln;
 use sitegate_replica::recipe::Server;
 use tokio::process::Command;
@@ -86,6 +86,9 @@ impl Pair {
                     break;
                 }
             }
+        }
+        for disk in self.disks.iter().filter(|_| Path::new(&self.options.recipe).ends_with(SNAPSHOTS)) {
+            disk.add_btrfs().await?;
         }
         for site in 0..SITES.len() {
             self.verb(site, "test-setup").await?;

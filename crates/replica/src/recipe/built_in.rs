@@ -1,6 +1,6 @@
 //! The recipes that the program contains.
 
-use sitegate_backend::drivers::replica::Options;
+use sitegate_backend::drivers::replica::{Options, SNAPSHOTS};
 use sitegate_host::diagnostic::nearest;
 
 /// The setting that only `recipe test` makes.
@@ -17,6 +17,9 @@ pub(super) fn find(name: &str) -> Option<(&'static str, &'static [&'static str])
             include_str!("../../../../conf/recipes/mariadb"),
             &["ca-file", "key-file", "password-file", "port", "socket", "ssh-port", "unit"],
         )),
+        SNAPSHOTS => {
+            Some((include_str!("../../../../conf/recipes/snapshots"), &["bandwidth", "key-file", "port"]))
+        }
         _ => None,
     }
 }

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
 use sitegate_backend::drivers::postgres::parse_data_dir;
-use sitegate_backend::drivers::replica::{PROGRAM, Replica};
+use sitegate_backend::drivers::replica::{PROGRAM, Replica, SNAPSHOTS};
 use sitegate_backend::report_by;
 use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::diagnostic::Period;
@@ -20,6 +21,9 @@ use crate::program::{self, Answer};
 
 /// The command for which an ssh key's forced `send` only echoes this word.
 pub const PROBE: &str = "sitegate-probe";
+const REQUEST_BYTES_MAX: usize = 1024;
+/// Sending a snapshot holds no lock of the application, and a few compressed bytes can take minutes to unpack.
+const SNAPSHOT_STALL_MAX: Duration = Duration::from_mins(30);
 
 const AFTER_HELP: &str = "\
 The fence daemon also runs this program to promote, demote and fence the primary. See docs/recipes.md.
@@ -43,7 +47,7 @@ enum Arguments {
         #[arg(value_name = "DIR", value_parser = parse_data_dir)]
         directory: PathBuf,
     },
-    /// Write a backup for the other site to standard output; the forced command of its ssh key
+    /// Write a copy for the other site to standard output; the forced command of its ssh key
     Send {
         /// The directory of the data
         #[arg(value_name = "DIR", value_parser = parse_data_dir)]
@@ -101,13 +105,10 @@ pub fn main(version: &'static str) -> ExitCode {
                 hooks::ready(&Instance::published(&directory)?).await.map(Answer::Yes)
             }
             Arguments::Mariadb(helper) => helper.run().map(|()| Answer::Yes(String::new())),
-            Arguments::Send { .. } if std::env::var("SSH_ORIGINAL_COMMAND").is_ok_and(|it| it == PROBE) => {
-                Ok(Answer::Yes(PROBE.to_owned()))
-            }
             Arguments::Send { directory } => {
-                let server = Instance::published(&directory)?.server();
-                server.recipe.stream("send", server.options.standby_timeout).await?;
-                Ok(Answer::Yes(String::new()))
+                send(&directory, &std::env::var("SSH_ORIGINAL_COMMAND").unwrap_or_default())
+                    .await
+                    .map(Answer::Yes)
             }
             Arguments::Processes { kill, directory, names } => {
                 processes(&directory, &names, kill).await.map(Answer::Yes)
@@ -118,6 +119,24 @@ pub fn main(version: &'static str) -> ExitCode {
             }
         }
     })
+}
+
+async fn send(directory: &Path, request: &str) -> Result<String> {
+    if request == PROBE {
+        return Ok(PROBE.to_owned());
+    }
+    let Server { mut recipe, options, .. } = Instance::published(directory)?.server();
+    if is_plain(request) {
+        recipe.set("SITEGATE_REQUEST", &request);
+    }
+    let stall_max = if options.recipe == SNAPSHOTS { SNAPSHOT_STALL_MAX } else { options.standby_timeout };
+    recipe.stream("send", stall_max).await.map(|()| String::new())
+}
+
+/// Whether the other site's `request` is short, and names no path and nothing that a shell would interpret.
+fn is_plain(request: &str) -> bool {
+    request.len() <= REQUEST_BYTES_MAX
+        && request.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" -".contains(&byte))
 }
 
 async fn processes(directory: &Path, names: &[String], kill: bool) -> Result<String> {
@@ -150,5 +169,18 @@ impl Hook {
             Self::Fence => hooks::fence(&server, within.get()).await?,
             Self::Test => hooks::test(&server).await?,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_plain_words_reach_the_recipe() {
+        assert!(is_plain("changes 42 0000000001-0a1b2c3d"));
+        for request in ["changes ../x", "$(id)", "a\nb", "*", &"a".repeat(REQUEST_BYTES_MAX + 1)] {
+            assert!(!is_plain(request), "{request}");
+        }
     }
 }

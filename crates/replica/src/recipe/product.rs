@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use sitegate_api::postgres::{Copied, RECIPE};
+use sitegate_backend::drivers::replica::{SNAPSHOTS, SUBVOLUME};
 use tokio::time::{Instant, sleep};
 
 use super::kept;
@@ -80,6 +81,7 @@ impl Product for Server {
         let names: &[&str] = match &*self.options.recipe {
             "files" => &["."],
             "mariadb" => &["mysql", IDENTIFIER],
+            SNAPSHOTS => &[SUBVOLUME],
             _ => &[IDENTIFIER],
         };
         names.iter().map(|name| self.directory.join(name)).collect()

@@ -152,6 +152,14 @@ impl Server {
         Ok(())
     }
 
+    /// For the recipe `snapshots`: why its directory is unfit, or holds files that would not be replicated.
+    pub async fn volume_obstacle(&self) -> Option<String> {
+        match self.recipe.run("check-volume", &[], QUICK).await {
+            Ok(why) | Err(Error::Verb { why, .. }) => Some(why).filter(|it| !it.is_empty()),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
     /// The warnings of `sitegate check`.
     pub async fn advice(&self) -> Vec<String> {
         let advised =

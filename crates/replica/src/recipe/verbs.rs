@@ -155,7 +155,7 @@ impl Recipe {
                 to.write_all(&chunk[..length]).await?;
                 to.flush().await
             };
-            let stalled = |_| io::Error::other("the other site has read nothing for `standby-timeout`");
+            let stalled = |_| io::Error::other(format!("the other site has read nothing for {stall_max:?}"));
             timeout(stall_max, write).await.map_err(stalled)??;
         }
         group.wait().await

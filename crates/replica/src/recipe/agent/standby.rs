@@ -13,7 +13,7 @@ use crate::promotion;
 use crate::recipe::kept;
 use crate::recipe::policy::{Observed, Step, history, pause_after};
 use crate::recipe::server::{Flag, QUICK, SLOW};
-use crate::recipe::verbs::Role;
+use crate::recipe::verbs::{Recipe, Role};
 use crate::report::Pass;
 use crate::store::View;
 
@@ -116,7 +116,9 @@ impl Standby {
         if let Some(request) = request.filter(|_| can_reply) {
             self.failed = None;
             let result = match Request::of(request) {
-                Request::Reinit if observed.is_peer_holder => self.copy(context, marked).await,
+                Request::Reinit if observed.is_peer_holder => {
+                    self.copy(context, &server.recipe.with("SITEGATE_REINIT", &"yes"), marked).await
+                }
                 Request::Reinit => Err(Error::Blocked(format!("{} does not hold the ticket", pair.peer))),
                 _ => Err(Error::Blocked("its agent does not know this request".to_owned())),
             };
@@ -215,7 +217,7 @@ impl Standby {
             if let Some(at) = self.copied_at {
                 tokio::time::sleep_until(at + COPY_AGAIN_AFTER).await;
             }
-            self.copy(context, data_set).await
+            self.copy(context, &context.server.recipe, data_set).await
         }
         .await;
         let last = self.failed.take().map(|failed| failed.pause).unwrap_or_default();
@@ -227,14 +229,13 @@ impl Standby {
     }
 
     /// Keeps the data aside, and replaces it by a copy of the primary's.
-    async fn copy(&mut self, context: &Context, data_set: Option<u64>) -> Result<()> {
+    async fn copy(&mut self, context: &Context, recipe: &Recipe, data_set: Option<u64>) -> Result<()> {
         let server = &context.server;
         let peer = &context.instance.pair.peer;
         context.reporter.set(Pass::new(ServerRole::Cloning));
         info!("copying the data of {peer}");
         context.marks.withdraw(true).await?;
-        let recipe =
-            server.recipe.with("SITEGATE_DATA_SET", &data_set.map(|it| it.to_string()).unwrap_or_default());
+        let recipe = recipe.with("SITEGATE_DATA_SET", &data_set.map(|it| it.to_string()).unwrap_or_default());
         // Until the data is changed, `force` can still promote it.
         recipe.optional("fetch", SLOW).await?;
         // A copy that has never been in sync has nothing of its own.
