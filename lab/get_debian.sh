@@ -11,7 +11,7 @@ fi
 mirror=$("$(dirname "$0")/debian_mirror.sh")
 host=(systemd-sysv dbus libpam-systemd openssh-server python3 procps iproute2 sudo curl needrestart dpkg-repack)
 workloads=(postgresql mariadb-server mariadb-backup rsync haproxy mediawiki apache2 libapache2-mod-php php-pgsql php-mysql php-apcu)
-containers=(docker.io docker-cli docker-compose podman crun busybox-static)
+containers=(docker.io docker-cli docker-compose podman crun busybox-static btrfs-progs zstd git)
 # The lab creates PostgreSQL's clusters itself. The masked units would configure the kernel, which the hosts share with this machine.
 # shellcheck disable=SC2016 # mmdebstrap passes the directory to each hook.
 unshare --mount --pid --uts --ipc --fork --kill-child --mount-proc mmdebstrap --quiet --mode=root --variant=apt \

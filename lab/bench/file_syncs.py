@@ -4,6 +4,7 @@ Needs root and PostgreSQL. pgbench runs beside a stream of uploads, in turns wit
 """
 
 import argparse
+import contextlib
 import os
 import re
 import shutil
@@ -11,6 +12,7 @@ import statistics
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 from lab.bench.files import fill
@@ -25,6 +27,17 @@ UPLOAD_BYTES = 100_000
 def as_postgres(program: str, *arguments: object) -> list[str]:
     path = max(Path("/usr/lib/postgresql").glob(f"*/bin/{program}"))
     return ["runuser", "-u", "postgres", "--", str(path), *map(str, arguments)]
+
+
+@contextlib.contextmanager
+def database(home: Path) -> Iterator[None]:
+    """A server with pgbench's tables, whose files and socket are in `home`."""
+    shutil.chown(home, "postgres")
+    start = ("pg_ctl", "start", "-D", "db", "-l", "log", "-o", f"-k {home} -h ''")
+    for program, *words in (("initdb", "db"), start, ("pgbench", "-h", str(home), "-i", "-s10")):
+        subprocess.run(as_postgres(program, *words), check=True, capture_output=True, cwd=home)
+    yield
+    subprocess.run(as_postgres("pg_ctl", "stop", "-D", "db"), check=True, capture_output=True, cwd=home)
 
 
 def commits_per_second(home: Path, site: Site, has_passes: bool) -> float:
@@ -47,15 +60,11 @@ def main() -> None:
     enter_namespaces()
     with tempfile.TemporaryDirectory(dir=options.directory.resolve()) as name:
         os.chdir(home := Path(name))
-        shutil.chown(home, "postgres")
         site = Site(home / "files")
         fill(site.data, options.files)
-        start = ("pg_ctl", "start", "-D", "db", "-l", "log", "-o", f"-k {home}")
-        for program, *words in (("initdb", "db"), start, ("pgbench", "-h", name, "-i", "-s10")):
-            subprocess.run(as_postgres(program, *words), check=True, capture_output=True)
-        site.promote()
-        costs = [1 - commits_per_second(home, site, True) / commits_per_second(home, site, False) for _ in range(options.turns)]
-        subprocess.run(as_postgres("pg_ctl", "stop", "-D", "db"), check=True, capture_output=True)
+        with database(home):
+            site.promote()
+            costs = [1 - commits_per_second(home, site, True) / commits_per_second(home, site, False) for _ in range(options.turns)]
     low, median, high = statistics.quantiles(costs)
     print(f"the passes cost {median:.1%} of the commits; the quartiles are {low:.1%} and {high:.1%}")
 

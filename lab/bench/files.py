@@ -1,9 +1,10 @@
 """What a pass over unchanged files costs the standby, beside plain rsync: python3 -m lab.bench.files [--files N…] [--passes N]
 
-Needs root. Both read from an rsync daemon on this machine, and take turns.
+Needs root. Both read from an rsync daemon on this machine, and take turns. The recipe `snapshots` gets the same files on btrfs.
 """
 
 import argparse
+import contextlib
 import os
 import resource
 import statistics
@@ -14,6 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from lab.rig.copied_files import Site, enter_namespaces
+from lab.rig.snapshots import Volume
 
 FILES_PER_FOLDER = 100
 
@@ -38,6 +40,13 @@ def cost(work: Callable[[], object]) -> tuple[float, float]:
     return now()[0] - cpu, now()[1] - clock
 
 
+def follow_snapshots(home: Path, count: int, stack: contextlib.ExitStack) -> Callable[[], object]:
+    primary, standby = Volume.pair(home, "20G", stack)
+    fill(primary.subvolume, count)
+    standby.copy()
+    return lambda: standby.run("follow")
+
+
 def measure(home: Path, count: int, passes: int) -> str:
     primary, standby = Site(home / "primary"), Site(home / "standby")
     fill(primary.data, count)
@@ -45,11 +54,16 @@ def measure(home: Path, count: int, passes: int) -> str:
     daemon = primary.serve()
     standby.run("follow")
     plain = ["rsync", "-aHAX", "--delete", "--exclude=/.sitegate*", "127.0.0.1::data/", f"{standby.data}/"]
-    rounds = [(*cost(lambda: standby.run("follow")), *cost(lambda: subprocess.run(plain, check=True))) for _ in range(passes)]
-    daemon.kill()
-    daemon.wait()
-    cpu, clock, plain_cpu, _ = map(statistics.median, zip(*rounds, strict=True))
-    return f"| {count} | {clock:.2f} | {cpu:.2f} | {plain_cpu:.2f} | {cpu / plain_cpu:.2f} |"
+    with contextlib.ExitStack() as stack:
+        stack.callback(stack.enter_context(daemon).kill)
+        works = {
+            "rsync": lambda: subprocess.run(plain, check=True),
+            "files": lambda: standby.run("follow"),
+            "snapshots": follow_snapshots(home, count, stack),
+        }
+        rounds = [{name: cost(work) for name, work in works.items()} for _ in range(passes)]
+    cpu, clock = ({name: statistics.median(it[name][index] for it in rounds) for name in works} for index in (0, 1))
+    return "\n".join(f"| {count} | {name} | {clock[name]:.2f} | {cpu[name]:.3f} | {cpu[name] / cpu['rsync']:.2f} |" for name in works)
 
 
 def main() -> None:
@@ -58,7 +72,7 @@ def main() -> None:
     parser.add_argument("--passes", type=int, default=5)
     options = parser.parse_args()
     enter_namespaces()
-    print("| Files | Length (s) | CPU (s) | CPU of rsync (s) | Ratio |")
+    print("| Files | With | Length (s) | CPU (s) | Ratio to rsync |")
     for count in options.files:
         with tempfile.TemporaryDirectory() as home:
             print(measure(Path(home), count, options.passes), flush=True)

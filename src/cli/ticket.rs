@@ -155,6 +155,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     if takes_over {
         let mut preparation = sites.preparation(&edit)?;
         let group = Group { tickets: vec![name.to_string()], site: known.filter(|_| leader.is_some()) };
+        preparation.set_leaders(&new);
         preparation.plan(&[group], &args.preparation, change.dry_run)?;
         is_changed |= preparation.has_work();
         site = preparation.sources().remove(name.as_str());

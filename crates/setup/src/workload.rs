@@ -32,7 +32,7 @@ pub use kind::{Gate, Kind, Pace, TicketOptions, quoted};
 pub(crate) const CURL: &str = "/usr/bin/curl";
 
 /// Every kind, in the order of the help.
-pub const KINDS: [&Kind; 8] = [
+pub const KINDS: [&Kind; 9] = [
     &unit::KIND,
     &pacemaker::KIND,
     &command::KIND,
@@ -41,6 +41,7 @@ pub const KINDS: [&Kind; 8] = [
     &replica::MARIADB,
     &replica::FILES,
     &compose::KIND,
+    &replica::SNAPSHOTS,
 ];
 
 impl Kind {

@@ -2,12 +2,12 @@
 
 import contextlib
 import itertools
-import time
 from argparse import Namespace
 from collections.abc import Iterator
 from pathlib import Path
 
 from lab import ROOT
+from lab.rig import docker
 from lab.rig.bare_hosts import INSTALL, InstallLab
 from lab.rig.hosts import PATIENCE_S, Host, Say, expect
 from lab.rig.machine import until
@@ -31,7 +31,6 @@ services:
 """
 # The hosts' root is an overlay, and their control groups may have no controllers.
 FILES = {
-    "/etc/docker/daemon.json": '{"storage-driver": "vfs", "bridge": "none", "iptables": false, "ip6tables": false}',
     "/etc/containers/storage.conf": '[storage]\ndriver = "vfs"\nrunroot = "/run/containers/s"\ngraphroot = "/var/lib/containers/s"\n',
     "/etc/containers/containers.conf": "[containers]\npids_limit = 0\ndefault_ulimits = []\n",
     "/root/image/app": APP,
@@ -50,7 +49,7 @@ class Engines(InstallLab):
         self.expected: dict[str, list[str]] = {}
 
     def set_up(self) -> None:
-        for host, (path, text) in itertools.product(self.sites, FILES.items()):
+        for host, (path, text) in itertools.product(self.sites, [docker.CONFIGURATION, *FILES.items()]):
             host.put(path, text)
         self.boot()
         self.on_each(self.sites, lambda host: host.run("sh", "-ec", BUILD))
@@ -77,11 +76,7 @@ class Engines(InstallLab):
         expect(found == expected, f"{ticket} has written at {expected} in turn, and not at {found[:20]}")
 
     def expect_problem(self, text: str) -> None:
-        def has_it() -> bool:
-            time.sleep(0.5)
-            return any(text in problem["text"] for problem in self.tiebreak.status().get("problems", []))
-
-        until(f"a problem says: {text}", has_it, PATIENCE_S)
+        docker.expect_problem(self, text)
 
     @contextlib.contextmanager
     def cut_off(self, host: Host) -> Iterator[None]:

@@ -114,6 +114,25 @@ volumes: {outer: {external: true}}
             lab.expect_healthy()
         lab.do("$", "sitegate move app --to lyon")
         expect((running(paris), running(lyon)) == ([], ["web"]), "the project starts without its registry")
+        shell(paris, f"docker commit --change 'ENV NEW=1' $(docker create {IMAGE} sh) {IMAGE}")
+        lab.expect_problem("the image of web at paris differs")
+        shell(paris, LOAD)
+        lab.expect_healthy()
+
+
+def image_stores(lab: Engines) -> None:
+    """lyon keeps its images in containerd, where the same image has another id."""
+    paris, lyon = lab.sites
+    if lab.holder_and_standby()[0] is lyon:
+        lab.do("$", "sitegate move shop --to paris")
+        lab.expect_only_at(paris)
+    classic, containerd = '"vfs"', '"native", "features": {"containerd-snapshotter": true}'
+    switch = "docker ps -aq | xargs -r docker rm; sed -i 's/{}/{}/' /etc/docker/daemon.json; systemctl restart docker"
+    shell(lyon, switch.format(classic, containerd) + "; docker import /root/image.tar localhost/app")
+    standby_needs(lab)
+    ids = {shell(host, f"docker image inspect --format '{{{{.Id}}}}' {IMAGE}") for host in lab.sites}
+    expect(len(ids) == 2, "the two stores name the same image differently")
+    shell(lyon, switch.format(containerd, classic))
 
 
 def podman_as_docker(lab: Engines) -> None:
@@ -157,6 +176,7 @@ SCENARIOS = {
     "slow-start": slow_start,
     "stopped-service": stopped_service,
     "standby-needs": standby_needs,
+    "image-stores": image_stores,
     "podman-as-docker": podman_as_docker,
     "features": features,
 }

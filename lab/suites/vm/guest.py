@@ -46,6 +46,7 @@ class Guest:
     def __init__(self, kernel: Path, initramfs: Path, programs: Path, directory: Path) -> None:
         self.kernel, self.initramfs, self.programs, self.directory = kernel, initramfs, programs, directory
         self.boots = 0
+        self.size = ["-m", "768"]
         self.drive = "file=disk,format=raw,if=virtio"
         self.nic = f"user,model=virtio-net-pci,hostfwd=tcp::{PORT}-{ADDRESS}:{PORT}"
         self.qemu: subprocess.Popen[bytes] | None = None
@@ -56,7 +57,7 @@ class Guest:
         self.boots += 1
         (self.shell, shell), (self.monitor, monitor) = socket.socketpair(), socket.socketpair()
         self.shell.settimeout(PATIENCE_S)
-        line = ["qemu-system-x86_64", "-accel", "tcg", "-m", "768", "-nodefaults", "-display", "none", "-no-reboot",
+        line = ["qemu-system-x86_64", "-accel", "tcg", *self.size, "-nodefaults", "-display", "none", "-no-reboot",
                 "-kernel", str(self.kernel), "-initrd", str(self.initramfs), "-append", KERNEL_OPTIONS,
                 "-drive", self.drive, "-nic", self.nic,
                 "-chardev", f"socket,id=shell,fd={shell.fileno()}", "-chardev", f"socket,id=monitor,fd={monitor.fileno()}",

@@ -11,10 +11,11 @@ from pathlib import Path
 from lab.rig.call import OWN_PROCESSES, calling
 from lab.suites.vm import formation as vm_formation
 from lab.suites.vm import image as vm_image
+from lab.suites.vm import snapshots as vm_snapshots
 from lab.suites.vm import stories as vm_stories
 from lab.suites.vm.guest import Guest, Wrong
 
-STORIES = {**vm_stories.STORIES, **vm_formation.STORIES}
+STORIES = {**vm_stories.STORIES, **vm_formation.STORIES, **vm_snapshots.STORIES}
 
 
 def run(options: Namespace, directory: Path, _spawn: object, wait: Callable[..., str | None], say: Callable[[str], None]) -> int:

@@ -28,6 +28,7 @@ pub mod host;
 mod model;
 mod needs;
 mod project;
+pub mod relocated;
 mod verbs;
 mod volumes;
 

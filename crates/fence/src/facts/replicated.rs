@@ -17,7 +17,8 @@ pub(crate) fn leave_out(mut facts: Facts, replicated: &BTreeSet<PathBuf>) -> Fac
 }
 
 /// `path` without links, as far as it exists.
-pub(crate) fn resolved(path: &Path) -> PathBuf {
+#[must_use]
+pub fn resolved(path: &Path) -> PathBuf {
     let found =
         path.ancestors().find_map(|it| Some(it.canonicalize().ok()?.join(path.strip_prefix(it).ok()?)));
     found.as_deref().unwrap_or(path).components().collect()

@@ -87,6 +87,7 @@ fn prepare(
         groups.entry(dependencies.head(ticket)).or_default().tickets.push(ticket.to_string());
     }
     let mut preparation = preparation(args, tried, rehearsal)?;
+    preparation.set_leaders(&tried.formation()?);
     preparation.plan(&Vec::from_iter(groups.into_values()), &args.preparation, args.dry_run)?;
     let deployed = Deployed {
         is_changed: rehearsal.is_changed || preparation.has_work(),

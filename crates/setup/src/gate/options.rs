@@ -82,7 +82,11 @@ impl PerTicket {
             options.is_critical &= !(kind.flag == "unit" && subject.rsplit('.').next() == Some("timer"));
             let misplaced = [
                 (HTTP_CHECK, options.http_check.is_some() && kind.on_nodes.is_some()),
-                (MAX_LAG, options.max_lag.is_some() && kind.flag != replica::FILES.flag),
+                (
+                    MAX_LAG,
+                    options.max_lag.is_some()
+                        && ![replica::FILES.flag, replica::SNAPSHOTS.flag].contains(&kind.flag),
+                ),
             ];
             if let Some((flag, _)) = misplaced.into_iter().find(|(_, is_misplaced)| *is_misplaced) {
                 return Err(Failure::new(Exit::Usage, format!("--{flag} does not apply to --{}", kind.flag)));
@@ -119,7 +123,7 @@ impl Args for PerTicket {
             flag(
                 MAX_LAG,
                 "TIME",
-                "With --files: let the standby take over only with a copy younger than this [default: 30s]",
+                "With --files or --snapshots: let the standby take over only with a copy younger than this [default: 30s]",
             )
             .value_parser(parse_max_lag),
             flag(ACCEPT, "NAME", "Accept a finding, such as a cache that is not replicated; can be repeated"),

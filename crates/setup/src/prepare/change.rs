@@ -10,6 +10,7 @@ use sitegate_host::durable;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 
 use super::host_file::{HostFile, plain};
+use super::relocation::Relocation;
 use super::{block, sshd};
 
 /// A change is recorded before it is made, so its undo must also work if it never happened, or has been undone.
@@ -30,6 +31,8 @@ pub(crate) enum Change {
     Stopped(Vec<String>),
     /// A project of Compose was stopped.
     Containers(sitegate_fence::backends::compose::host::State),
+    /// A folder of a project was moved into a replicated subvolume. A hand-back leaves it there.
+    Relocated(Relocation),
     /// PostgreSQL was stopped. `settings` are the user's lines that the agent replaces.
     Postgres { unit: Option<String>, was_running: bool, was_primary: bool, settings: String },
     /// MariaDB was restarted read-only.

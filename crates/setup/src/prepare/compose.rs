@@ -9,8 +9,13 @@ use super::change::Change;
 use super::plan::Plan;
 use super::record::Phase;
 
+mod relocate;
+
 pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
-    if let Some(obstacle) = host::obstacles(fenced, false).pop() {
+    let relocated = relocate::plan(plan, fenced)?;
+    if !relocated.arrives
+        && let Some(obstacle) = host::obstacles(fenced, false).pop()
+    {
         return Err(io::Error::other(obstacle));
     }
     if plan.is_gated || !fenced.uses("compose") {
@@ -37,5 +42,6 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
             },
         );
     }
+    relocated.finish(plan);
     Ok(())
 }

@@ -62,6 +62,8 @@ pub(super) struct Request {
     pub(super) sites: Vec<Site>,
     /// The source of each ticket. A change of the members has none.
     pub(super) sources: BTreeMap<String, Source>,
+    /// The ticket that each follower runs with.
+    pub(super) leaders: BTreeMap<String, String>,
     /// The secrets that the sites share, by what they are for.
     pub(super) secrets: BTreeMap<String, String>,
 }
@@ -155,6 +157,17 @@ pub(super) struct Service {
     pub(super) mariadb: Option<MariadbFacts>,
     #[serde(default)]
     pub(super) template: Template,
+    pub(super) project: Option<Project>,
+}
+
+/// A Compose project that is in a replicated subvolume, or would move there from this site.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Project {
+    /// The path of its folder in the subvolume.
+    pub(super) home: PathBuf,
+    /// The size of what has to move.
+    pub(super) bytes: u64,
+    pub(super) images: BTreeSet<String>,
 }
 
 /// The configuration of a database that `--adopt` gives a fresh standby.
@@ -211,6 +224,8 @@ pub(super) enum Product {
     Files,
     Mariadb,
     Postgres,
+    /// A Compose project, whose data another ticket is going to replicate.
+    Project,
 }
 
 /// What a data directory holds, the least valuable first.
@@ -219,7 +234,8 @@ pub(super) enum Contents {
     #[default]
     Missing,
     Empty,
-    /// The data of a server whose unit is masked, as after a hand-back at the other site.
+    /// The data of a server whose unit is masked, as after a hand-back at the other site, or a project that Docker does
+    /// not know.
     Retired,
     Filled,
 }

@@ -1,6 +1,6 @@
 //! The steps that a site still lacks, and the means to work them out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
@@ -38,6 +38,8 @@ pub(super) struct Plan<'r> {
     pub(super) moves: Moves,
     /// The directories that any ticket replicates, or is going to.
     pub(super) replicated: BTreeSet<PathBuf>,
+    /// The subvolume of each ticket with the recipe `snapshots`.
+    pub(super) subvolumes: BTreeMap<String, PathBuf>,
     pub(super) reply: Reply,
     pub(super) steps: Vec<Step>,
 }
@@ -68,6 +70,12 @@ impl<'r> Plan<'r> {
             .chain(self.steps.into_iter().map(|step| step.text).filter(|text| !text.is_empty()))
             .collect();
         Reply { steps, ..self.reply }
+    }
+
+    pub(super) fn create_directory(&mut self, path: PathBuf, mode: u32) {
+        self.step(Phase::Configure, format!("create {}", path.display()), move |host| {
+            host.create_directory(&path, mode)
+        });
     }
 
     /// Gives `file` these contents, unless it has them. `what` precedes the path in the list.

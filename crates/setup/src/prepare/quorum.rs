@@ -18,7 +18,7 @@ use sitegate_host::causes::with_causes;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::choice;
-use super::message::{FirstGrant, Request};
+use super::message::{FirstGrant, Product, Request};
 use super::programs::output;
 use super::steps::local;
 use crate::workload::CURL;
@@ -94,7 +94,9 @@ impl Tickets {
         if own.iter().any(|it| it.wanted != Wanted::Revoked) {
             self.obtain(Command::Revoke).await?;
         }
-        let is_replica = |ticket: &String| choice::data(ticket, &request.sites).next().is_some();
+        let is_replica = |ticket: &String| {
+            choice::data(ticket, &request.sites).any(|(_, it)| it.product != Product::Project)
+        };
         // Each read needs a quorum.
         for ticket in self.names.iter().filter(|it| is_replica(it) || Some(*it) == self.names.first()) {
             let stored = retry(VOTE_WITHIN, async || {
@@ -110,7 +112,7 @@ impl Tickets {
                 .map(|it| &*it.name)
                 .filter(|site| stored.at(site).and_then(|it| it.value(IN_SYNC)).is_some());
             let sites = choice::data(ticket, &request.sites).map(|(site, _)| site);
-            for site in BTreeSet::from_iter(sites.chain(marked.filter(|_| is_replica(ticket)))) {
+            for site in BTreeSet::from_iter(sites.chain(marked).filter(|_| is_replica(ticket))) {
                 let mark = if site == request.site { InSync::Yes } else { InSync::No };
                 for (name, value) in [
                     (IN_SYNC, is_reserved.then_some(mark.as_str())),

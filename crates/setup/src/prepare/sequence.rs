@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use sitegate_config::{Address, FENCED_FILE, MemberName};
+use sitegate_config::{Address, FENCED_FILE, Formation, MemberName};
 use sitegate_host::diagnostic;
 use sitegate_host::errln;
 use sitegate_host::few::few;
@@ -97,6 +97,13 @@ impl<'h> Preparation<'h> {
             ..Request::default()
         };
         Ok(Self { hosts, request, scope: None, is_shared: false, served: BTreeSet::new() })
+    }
+
+    /// Tells the sites which tickets follow which in `formation`. Call it before [`plan`](Self::plan).
+    pub fn set_leaders(&mut self, formation: &Formation) {
+        let leader =
+            |name| Some((ToString::to_string(name), formation.dependencies.leader(name)?.to_string()));
+        self.request.leaders = formation.tickets.keys().filter_map(leader).collect();
     }
 
     /// Asks the sites, chooses the source of each group, and lists the changes. It changes nothing.

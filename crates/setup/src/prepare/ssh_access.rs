@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
-use sitegate_backend::drivers::replica::{Options, PROGRAM};
+use sitegate_backend::drivers::replica::{Options, PROGRAM, SNAPSHOTS};
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 use sitegate_replica::recipe::command_line::PROBE;
 
@@ -33,20 +33,28 @@ pub(super) fn key_file(directory: &Path, options: &Options) -> (PathBuf, bool) {
     if options.recipe == "mariadb" {
         return ("/etc/sitegate/mariadb.key".into(), true);
     }
+    let recipe = if options.recipe == SNAPSHOTS { SNAPSHOTS } else { "files" };
     let name = directory.to_string_lossy().replace('/', "-");
     // rsync and ssh would interpret these characters.
     if name.contains(['\'', '%', '$']) {
-        return (format!("/etc/sitegate/files-{}.key", &digest(name.as_bytes())[..12]).into(), false);
+        return (format!("/etc/sitegate/{recipe}-{}.key", &digest(name.as_bytes())[..12]).into(), false);
     }
     // The recipe prefers a directory's own key.
-    let own = PathBuf::from(format!("/etc/sitegate/files{name}.key"));
+    let own = PathBuf::from(format!("/etc/sitegate/{recipe}{name}.key"));
     let is_listed = || {
         Sshd::ask(None)
             .authorized_keys()
             .text()
             .is_ok_and(|text| text.contains(&restriction(directory, options)))
     };
-    (if !own.exists() && Path::new(USUAL_KEY).exists() && is_listed() { USUAL_KEY.into() } else { own }, true)
+    (
+        if recipe != SNAPSHOTS && !own.exists() && Path::new(USUAL_KEY).exists() && is_listed() {
+            USUAL_KEY.into()
+        } else {
+            own
+        },
+        true,
+    )
 }
 
 /// The options of the key that can only copy `directory`.
@@ -104,7 +112,7 @@ pub(super) fn admit(plan: &mut Plan<'_>, directory: &Path, options: &Options) ->
         })?;
     }
 
-    let setting = if options.recipe == "files" { "port" } else { "ssh-port" };
+    let setting = if options.recipe == "mariadb" { "ssh-port" } else { "port" };
     for peer in plan.peers().filter(|peer| !peer.facts.host_keys.is_empty()) {
         let configured = options.settings.get(setting).and_then(|port| port.parse().ok());
         let port = configured.unwrap_or_else(|| if plan.is_gated { USUAL_PORT } else { find_port(peer) });

@@ -17,7 +17,7 @@ use super::message::{Gated, Occasion, Reply, Request, Stage};
 use super::note::Note;
 use super::plan::{Plan, Step};
 use super::record::{Phase, Record, Recorder};
-use super::{compose, files, mariadb, postgres, units};
+use super::{compose, files, mariadb, postgres, snapshots, units};
 use crate::fenced_file::{self, each, resources, withholding};
 use crate::join::{EditMode, Write, edit_site, refresh_agents};
 use crate::systemctl::systemctl;
@@ -37,10 +37,12 @@ pub(super) fn work_out<'r>(
         .map_or_else(|| Source::read(&path), |text| Ok(Source::new(&path, &**text)))?;
     let mut fenced = resources(&offered, |ticket| request.covers(ticket))?;
     let (mut gated, mut moves) = (BTreeSet::new(), Moves::default());
-    let mut replicated = resources(&offered, |_| true)?.replicated();
+    let all = resources(&offered, |_| true)?;
+    let (mut replicated, mut subvolumes) = (all.replicated(), snapshots::subvolumes(&all));
     if let Ok(own) = Source::read(&path) {
         let in_force = parse(&own, &registry())?;
         replicated.append(&mut in_force.replicated());
+        subvolumes.append(&mut snapshots::subvolumes(&in_force));
         if in_force.socket.exists()
             || local(directory).is_ok_and(|it| it.state_dir.join(store::FILE).exists())
         {
@@ -66,6 +68,7 @@ pub(super) fn work_out<'r>(
         is_gated: false,
         moves,
         replicated,
+        subvolumes,
         reply: Reply::default(),
         steps: Vec::new(),
     };
@@ -79,7 +82,9 @@ pub(super) fn work_out<'r>(
         }
     }
     // Services stop before the databases that they use.
-    for part in [units::plan, compose::plan, others, files::plan, mariadb::plan, postgres::plan] {
+    for part in
+        [units::plan, compose::plan, others, files::plan, snapshots::plan, mariadb::plan, postgres::plan]
+    {
         for (ticket, one) in each(&fenced) {
             plan.ticket = ticket.to_owned();
             plan.is_gated = gated.contains(ticket);

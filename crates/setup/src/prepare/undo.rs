@@ -8,6 +8,7 @@ use std::time::Duration;
 use sitegate_api::Command;
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::FENCED_FILE;
+use sitegate_fence::backends::compose;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use sitegate_postgres::installation::Installation;
@@ -61,6 +62,13 @@ pub(super) async fn undo(
     let mut note = |result: io::Result<()>| result.map_err(|error| errors.push(error.to_string())).is_ok();
     let mut services = Vec::new();
     for entry in entries.iter().filter(|it| it.change.path().is_none() && it.change != Change::Plan) {
+        if let Change::Relocated(relocation) = &entry.change {
+            // An earlier undo may have started the project.
+            let project =
+                relocation.is_in_use().then(|| resources(&file()?, |it| it == entry.ticket)).transpose()?;
+            note(project.iter().try_for_each(compose::host::stop).and_then(|()| relocation.undo()));
+            continue;
+        }
         let is_server = !matches!(entry.change, Change::Stopped(_));
         let fenced = is_server.then(|| resources(&file()?, |ticket| ticket == entry.ticket)).transpose()?;
         let mut service = Service { entry, fenced, has_accounts: gated.contains(&entry.ticket) };
@@ -72,6 +80,14 @@ pub(super) async fn undo(
         note(systemctl(&["daemon-reload"]).map(drop));
     }
     services.retain(|service| !note(service.start()));
+    for entry in &entries {
+        match &entry.change {
+            Change::Relocated(relocation) => note(relocation.discard()),
+            // It may have held such a copy.
+            Change::Directory(_) => note(entry.change.undo_file()),
+            _ => continue,
+        };
+    }
     record.entries.retain(|it| {
         !is_meant(it) || it.change.path().is_some() || services.iter().any(|left| left.entry == it)
     });

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_api::postgres::{IN_SYNC, InSync};
 use sitegate_api::{Command, TicketStatus};
 use sitegate_backend::config::{Config as FenceConfig, load};
+use sitegate_backend::drivers::replica::BUILT_IN;
 use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_fence::backends::registry;
 use sitegate_host::diagnostic::Source;
@@ -115,9 +116,7 @@ impl<'d> Group<'d> {
     fn find(directory: &'d Path, names: &BTreeSet<String>) -> Result<Self, Failure> {
         let refuse = |text| Failure::new(Exit::Refused, text);
         let fenced = plans(directory, names)?;
-        if let Some((name, _)) =
-            levels(&fenced).values().find(|(_, it)| !["files", "mariadb"].contains(&&*it.recipe))
-        {
+        if let Some((name, _)) = levels(&fenced).values().find(|(_, it)| !BUILT_IN.contains(&&*it.recipe)) {
             return Err(refuse(format!(
                 "{name} has a recipe of your own, which sitegate could not adopt again"
             )));

@@ -1,15 +1,15 @@
-//! `--mariadb` and `--files`: a primary with its standby at the other site, run by a built-in recipe.
+//! `--mariadb`, `--files` and `--snapshots`: a primary with its standby at the other site, run by a built-in recipe.
 
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::postgres::{PREREQUISITE, parse_data_dir};
-use sitegate_backend::drivers::replica::PROGRAM;
+use sitegate_backend::drivers::replica::{self, PROGRAM};
 use sitegate_host::diagnostic::Period;
 use sitegate_replica::recipe::{Server, levels};
 
 use super::kind::{Gate, Kind, kill_within, quoted};
 
-/// How old a copy of files may be for its site to take over, unless the operator changes it.
-const FILES_MAX_LAG: Period = Period::from_secs(30);
+/// How old an asynchronous copy may be for its site to take over, unless the operator changes it.
+const MAX_LAG: Period = Period::from_secs(30);
 
 pub(super) const MARIADB: Kind = Kind {
     flag: "mariadb",
@@ -39,10 +39,7 @@ pub(crate) const FILES: Kind = Kind {
     flag: "files",
     what: "a directory, which the other site copies with rsync",
     short_outages: "move nothing",
-    level: |gate| {
-        let max_lag = gate.options.max_lag.unwrap_or(FILES_MAX_LAG);
-        level(gate, &format!("recipe = \"files\", max-lag = \"{max_lag}\""))
-    },
+    level: |gate| lagging_level(gate, "files"),
     preparation: |_| {
         "let the sites reach each other with /etc/sitegate/files.key, as in docs/files.md".to_owned()
     },
@@ -50,6 +47,14 @@ pub(crate) const FILES: Kind = Kind {
     obstacles: |_, _| Vec::new(),
     usual_subject: None,
     ..MARIADB
+};
+
+pub(crate) const SNAPSHOTS: Kind = Kind {
+    flag: replica::SNAPSHOTS,
+    what: "a directory on btrfs, whose snapshots the other site fetches",
+    level: |gate| lagging_level(gate, replica::SNAPSHOTS),
+    preparation: |_| "let the sites reach each other over ssh, as in docs/snapshots.md".to_owned(),
+    ..FILES
 };
 
 /// The keys of a replicated ticket in formation.toml.
@@ -81,6 +86,10 @@ fn level(Gate { subject, fence_within, .. }: &Gate<'_>, keys: &str) -> String {
 "#,
         quoted(subject)
     )
+}
+
+fn lagging_level(gate: &Gate<'_>, recipe: &str) -> String {
+    level(gate, &format!("recipe = \"{recipe}\", max-lag = \"{}\"", gate.options.max_lag.unwrap_or(MAX_LAG)))
 }
 
 fn checks(gate: &Gate<'_>) -> String {

@@ -17,7 +17,11 @@ const WITHIN: Duration = Duration::from_secs(14);
 
 pub(crate) fn of(file: &Path) -> io::Result<Facts> {
     let (docker, project) = (Docker::within(WITHIN), Project::at(file));
-    let model = Model::of(docker, &project)?;
+    let mut model = Model::of(docker, &project)?;
+    if project.pass().is_file() {
+        // At the holder, only the links count.
+        model.relocated.clear();
+    }
     let mut images = docker.inspect("image", &model.images())?;
     let mut facts = volumes::hazards(docker, &model, &images)?;
     let services = model.active().map(|(name, _)| (format!("service {name}"), model.image(name)));

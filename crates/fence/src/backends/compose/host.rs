@@ -13,7 +13,7 @@ use sitegate_fence_client::facts::is_accepted;
 use super::docker::Docker;
 use super::model::Model;
 use super::project::Project;
-use super::{containers, drift, needs, verbs, volumes};
+use super::{containers, drift, needs, relocated, verbs, volumes};
 use crate::facts::replicated::leave_out;
 
 /// The file beside `fenced.toml` that lists the projects with a generated override, so that it is removed with
@@ -23,7 +23,9 @@ const LIST: &str = "compose-projects";
 const WITHIN: Duration = Duration::from_secs(20);
 const START_WITHIN: Duration = Duration::from_secs(300);
 
-fn files(config: &Config) -> BTreeSet<&Path> {
+/// The files of the projects of `config`.
+#[must_use]
+pub fn files(config: &Config) -> BTreeSet<&Path> {
     let drivers = config.resources.values().flat_map(Resource::drivers);
     drivers.filter_map(|driver| Some(driver.settings::<Compose>()?.file.as_path())).collect()
 }
@@ -60,7 +62,9 @@ pub fn obstacles(config: &Config, is_new: bool) -> Vec<String> {
         let (docker, project) = (docker(), Project::at(file));
         docker.require_original()?;
         let running = verbs::running(docker, &project)?.filter(|_| is_new);
-        needs::require(docker, &Model::of(docker, &project)?)?;
+        if !project.awaits_copy() {
+            needs::require(docker, &Model::of(docker, &project)?)?;
+        }
         running.map_or(Ok(()), |what| {
             Err(io::Error::other(format!(
                 "{what}, which would be fenced until the ticket is granted: add --adopt, or run `docker compose stop`"
@@ -119,7 +123,9 @@ impl State {
 pub fn start(config: &Config) -> io::Result<()> {
     files(config).into_iter().map(Project::at).try_for_each(|project| {
         let docker = Docker::within(START_WITHIN);
-        project.compose(docker, false, needs::up(docker, &Model::of(docker, &project)?)).map(drop)
+        let model = Model::of(docker, &project)?;
+        relocated::link_volumes(docker, &project, &model)?;
+        project.compose(docker, false, needs::up(docker, &model)).map(drop)
     })
 }
 
@@ -147,7 +153,7 @@ pub fn differences(config: &Config) -> Vec<String> {
             drift::find(docker(), &Project::at(file)).unwrap_or_else(|error| [error.to_string()].into());
         Vec::from_iter(found.iter().map(|text| format!("{}: {text}", file.display())))
     };
-    files(config).into_iter().flat_map(of).collect()
+    files(config).into_iter().filter(|file| !Project::at(file).awaits_copy()).flat_map(of).collect()
 }
 
 /// A line for each writable volume in the projects of `config` that is neither `replicated` nor accepted.
@@ -155,9 +161,12 @@ pub fn differences(config: &Config) -> Vec<String> {
 pub fn unreplicated(config: &Config, replicated: &BTreeSet<PathBuf>) -> Vec<String> {
     let mut found = Vec::new();
     for resource in config.resources.values() {
-        for file in
-            BTreeSet::from_iter(resource.drivers().filter_map(|it| Some(&it.settings::<Compose>()?.file)))
-        {
+        for file in BTreeSet::from_iter(
+            resource
+                .drivers()
+                .filter_map(|it| Some(&it.settings::<Compose>()?.file))
+                .filter(|file| !Project::at(file).awaits_copy()),
+        ) {
             let hazards = Model::of(docker(), &Project::at(file)).and_then(|model| {
                 volumes::hazards(docker(), &model, &docker().inspect("image", &model.images())?)
             });

@@ -2,13 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::docker::Docker;
 use super::project::{Outline, Project};
+use crate::facts::replicated::resolved;
 
+/// The folder at the top of a replicated subvolume that holds the named volumes of its projects.
+pub const VOLUMES: &str = "sitegate-volumes";
 /// The words that print the services of all profiles.
 const CONFIG: [&str; 5] = ["--profile", "*", "config", "--format", "json"];
 
@@ -19,6 +24,9 @@ pub(super) struct Model {
     pub(super) services: BTreeMap<String, Service>,
     pub(super) volumes: Value,
     pub(super) networks: Value,
+    /// The folders of the volumes that are in one subvolume with the project, by Docker's names.
+    #[serde(skip)]
+    pub(super) relocated: BTreeMap<String, PathBuf>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -69,7 +77,21 @@ impl Model {
                 .iter_mut()
                 .for_each(|(name, it)| it.is_inactive = active.lines().all(|line| line != name));
         }
+        let is_roots = |path: &PathBuf| path.symlink_metadata().is_ok_and(|it| it.is_dir() && it.uid() == 0);
+        if let Some(home) = resolved(project.folder()).ancestors().map(|it| it.join(VOLUMES)).find(is_roots) {
+            let folders = model.named_volumes().map(|(_, name)| (name.to_owned(), home.join(name)));
+            model.relocated = folders.filter(|(_, path)| path.is_dir()).collect();
+        }
         Ok(model)
+    }
+
+    /// Each volume's name in the files, and Docker's name for it.
+    pub(super) fn named_volumes(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.volumes
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter_map(|(key, it)| Some((&**key, it["name"].as_str()?)))
     }
 
     /// The services that `up` brings up.

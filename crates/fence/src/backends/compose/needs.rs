@@ -18,7 +18,11 @@ pub(super) fn require(docker: Docker, model: &Model) -> io::Result<()> {
         model.active().flat_map(|(_, it)| it.networks.keys()).filter_map(|it| external(&model.networks[it]));
     for (kind, names, cure) in [
         ("image", model.images(), "`docker compose pull` or `docker compose build`"),
-        ("volume", BTreeSet::from_iter(volumes), "`docker volume create`"),
+        (
+            "volume",
+            BTreeSet::from_iter(volumes.filter(|name| !model.relocated.contains_key(name))),
+            "`docker volume create`",
+        ),
         ("network", BTreeSet::from_iter(networks), "`docker network create`"),
     ] {
         let found = docker.inspect(kind, &names)?;

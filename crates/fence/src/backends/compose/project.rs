@@ -7,8 +7,10 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use sitegate_backend::drivers::replica::{COPIES, SUBVOLUME};
 
 use super::docker::Docker;
+use crate::facts::replicated::resolved;
 
 /// It is in memory, because no ticket is held after a reboot.
 const PASSES: &str = "/run/sitegate/compose";
@@ -70,6 +72,22 @@ impl Project {
         project
     }
 
+    pub(super) fn folder(&self) -> &Path {
+        self.file.parent().unwrap_or(&self.file)
+    }
+
+    /// Whether the files are a standby's read-only snapshot of the holder's.
+    pub(super) fn is_copy(&self) -> bool {
+        resolved(self.folder()).ancestors().any(|it| it.ends_with(COPIES))
+    }
+
+    /// Whether the files are going to arrive with a snapshot.
+    pub(super) fn awaits_copy(&self) -> bool {
+        let home = self.folder().read_link().unwrap_or_else(|_| self.folder().into());
+        !home.exists()
+            && home.ancestors().any(|it| it.ends_with(SUBVOLUME) && it.with_file_name(COPIES).exists())
+    }
+
     pub(super) fn pass(&self) -> PathBuf {
         Path::new(PASSES).join(self.file.to_string_lossy().trim_start_matches('/').replace('/', "+"))
     }
@@ -127,17 +145,14 @@ impl Project {
         if let Some(outline) = outline {
             changes.insert(self.generated.clone(), Some(self.render(outline)));
         }
-        changes.retain(|file, text| fs::read_to_string(file).ok() != *text);
+        changes.retain(|file, text| fs::read_to_string(file).ok() != *text && !self.is_copy());
         changes
     }
 
     /// The command that deploys the project with the mounts.
     pub(super) fn deploy_command(&self) -> String {
         if self.is_found {
-            return format!(
-                "`docker compose up -d` in {}",
-                self.file.parent().unwrap_or(&self.file).display()
-            );
+            return format!("`docker compose up -d` in {}", self.folder().display());
         }
         format!("`docker compose {} up -d`", self.options(true).join(" ".as_ref()).to_string_lossy())
     }

@@ -15,8 +15,8 @@ use super::containers::{self, Container};
 use super::docker::Docker;
 use super::health::{Memory, judge, may_recover};
 use super::model::Model;
-use super::needs;
 use super::project::{Outline, Project};
+use super::{needs, relocated};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -24,6 +24,7 @@ const POLL: Duration = Duration::from_millis(100);
 pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
     docker.require_original()?;
     let model = Model::of(docker, project)?;
+    relocated::link_volumes(docker, project, &model)?;
     write_override(project, &model.outline())?;
     let pass = project.pass();
     remove_pass(&pass)?;
@@ -141,6 +142,8 @@ pub(super) fn test(docker: Docker, project: &Project) -> io::Result<Option<Strin
     match Model::of(docker, project) {
         // A file that is being edited must not keep the holder from giving the ticket up.
         Err(_) if is_holder => {}
+        // The ticket of the snapshots keeps this site from taking over.
+        Err(_) if project.awaits_copy() && runs(&all).is_none() => return Ok(None),
         Err(error) => return Err(error),
         Ok(model) => {
             if project.outline().is_some() {
@@ -151,7 +154,7 @@ pub(super) fn test(docker: Docker, project: &Project) -> io::Result<Option<Strin
             }
         }
     }
-    if project.outline().is_none() {
+    if project.outline().is_none() && !project.is_copy() {
         let file = project.generated.display();
         return Ok(Some(format!(
             "{file} is missing, so new containers would not need the ticket: run `sitegate fence drop-ins`"

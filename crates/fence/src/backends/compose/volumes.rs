@@ -9,6 +9,7 @@ use sitegate_backend::{Fact, Facts};
 
 use super::docker::Docker;
 use super::model::{Model, Mount};
+use super::relocated::is_plain;
 use crate::facts::replicated::resolved;
 
 /// What containers mount to see their host.
@@ -38,6 +39,12 @@ pub(super) fn hazards(docker: Docker, model: &Model, images: &BTreeMap<String, V
                         Some(device) if options["o"].as_str().is_some_and(|it| it.contains("bind")) => {
                             Some(data_at(device)?)
                         }
+                        // A start links such a volume.
+                        _ if let Some(path) = model.relocated.get(model.source(mount))
+                            && found.is_none_or(is_plain) =>
+                        {
+                            Some(path.clone())
+                        }
                         _ => found.and_then(|it| it["Mountpoint"].as_str()).map(PathBuf::from),
                     };
                     Some((format!("volume {}", mount.source), path))
@@ -62,7 +69,7 @@ pub(super) fn hazards(docker: Docker, model: &Model, images: &BTreeMap<String, V
         for (name, path) in mounted.chain(declared.map(|target| anonymous(target))) {
             let shown = name.trim_start_matches("volume ");
             let text = format!(
-                "no ticket replicates the volume {shown}, so {service} would start on other data after a failover; keep it in a replicated directory"
+                "no ticket replicates the volume {shown}, so {service} would start on other data after a failover; keep it in a replicated directory (docs/snapshots.md)"
             );
             facts.entry(name).or_insert(Fact::Hazard { text, path });
         }

@@ -1,0 +1,151 @@
+//! A project whose folder and named volumes are in a replicated subvolume (docs/snapshots.md).
+//!
+//! Links lead there from the old places. Unlike a volume with `driver_opts`, a link needs no new volume or container, and
+//! Docker refuses to prune what is behind it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use serde_json::Value;
+use sitegate_fence_client::facts::is_accepted;
+use sitegate_host::durable;
+
+use super::containers;
+use super::docker::Docker;
+use super::model::Model;
+pub use super::model::VOLUMES;
+use super::project::Project;
+pub use crate::facts::replicated::resolved;
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// What Docker has of a project at this host.
+#[derive(Debug)]
+pub struct Belongings {
+    /// The folders of the named volumes that are still to be moved, by Docker's names.
+    pub volumes: BTreeMap<String, PathBuf>,
+    /// The volumes that a start would create.
+    pub missing: Vec<String>,
+    /// The images of the active services.
+    pub images: BTreeSet<String>,
+    /// Whether it has any container or volume.
+    pub has_run: bool,
+    /// The paths that other running containers mount, each with the container's name.
+    pub others: Vec<(PathBuf, String)>,
+}
+
+impl Belongings {
+    /// Those of the project in `file`, without its `accepted` volumes.
+    ///
+    /// # Errors
+    /// Docker does not answer, or the files are invalid.
+    pub fn of(file: &Path, accepted: &[String]) -> io::Result<Self> {
+        let (docker, project) = (Docker::within(WITHIN), Project::at(file));
+        let model = Model::of(docker, &project)?;
+        let existing =
+            docker.inspect("volume", &model.named_volumes().map(|(_, name)| name.to_owned()).collect())?;
+        let (mut volumes, mut missing) = (BTreeMap::new(), Vec::new());
+        for (key, name) in model.named_volumes() {
+            let mut mounts =
+                model.active().filter(|(_, it)| it.replicas() > 0).flat_map(|(_, it)| &it.volumes);
+            match existing.get(name) {
+                _ if is_accepted(accepted, &format!("volume {key}"))
+                    || model.relocated.contains_key(name) => {}
+                Some(volume) => volumes.extend(folder(volume).map(|path| (name.to_owned(), path))),
+                None => missing.extend(mounts.any(|it| it.source == key).then(|| name.to_owned())),
+            }
+        }
+        let own = containers::list(docker, &project)?;
+        let running = docker.run(&["ps", "--quiet", "--no-trunc"], [""; 0])?;
+        let ids = running.lines().filter(|id| own.iter().all(|it| it.id != *id)).map(str::to_owned).collect();
+        let mut others = Vec::new();
+        for container in docker.inspect("container", &ids)?.values() {
+            let name = container["Name"].as_str().unwrap_or_default().trim_start_matches('/');
+            let sources =
+                container["Mounts"].as_array().into_iter().flatten().filter_map(|it| it["Source"].as_str());
+            others.extend(sources.map(|source| (resolved(source.as_ref()), name.to_owned())));
+        }
+        Ok(Self {
+            volumes,
+            missing,
+            images: model.images(),
+            has_run: !own.is_empty() || !existing.is_empty(),
+            others,
+        })
+    }
+}
+
+/// Those of `images` that this host lacks.
+///
+/// # Errors
+/// Docker does not answer.
+pub fn lacking(images: &BTreeSet<String>) -> io::Result<Vec<String>> {
+    let docker = Docker::within(WITHIN);
+    docker.require_original()?;
+    let found = docker.inspect("image", images)?;
+    Ok(images.iter().filter(|name| !found.contains_key(*name)).cloned().collect())
+}
+
+/// Whether an inspected volume is an ordinary folder of Docker's.
+pub(super) fn is_plain(volume: &Value) -> bool {
+    volume["Driver"] == "local" && volume["Options"].as_object().is_none_or(serde_json::Map::is_empty)
+}
+
+fn folder(volume: &Value) -> Option<PathBuf> {
+    volume["Mountpoint"].as_str().filter(|_| is_plain(volume)).map(PathBuf::from)
+}
+
+/// Makes Docker use the relocated volumes. Every start does so, so a standby needs none of them beforehand.
+pub(super) fn link_volumes(docker: Docker, project: &Project, model: &Model) -> io::Result<()> {
+    if project.is_copy() {
+        let folder = project.folder().display();
+        return Err(io::Error::other(format!(
+            "{folder} is a standby's copy: let this ticket follow that of the snapshots"
+        )));
+    }
+    let mut existing = docker.inspect("volume", &model.relocated.keys().cloned().collect())?;
+    for (key, name) in model.named_volumes() {
+        let Some(target) = model.relocated.get(name) else { continue };
+        if !existing.contains_key(name) {
+            let label = |what, value| format!("--label=com.docker.compose.{what}={value}");
+            docker.run(
+                &["volume", "create"],
+                [&label("project", &*model.name), &label("volume", key), "--", name],
+            )?;
+            existing.append(&mut docker.inspect("volume", &[name.to_owned()].into())?);
+        }
+        if let Some(path) = existing.get(name).and_then(folder).filter(|path| resolved(path) != *target) {
+            // Only an empty folder goes.
+            let _ = fs::remove_dir(&path);
+            replace_by_link(&path, &name_for_original(&path), target)?;
+        }
+    }
+    Ok(())
+}
+
+/// An unused name beside `path`.
+#[must_use]
+pub fn name_for_original(path: &Path) -> PathBuf {
+    let mut name = path.with_added_extension("before-sitegate");
+    let mut number = 1;
+    while name != path && name.symlink_metadata().is_ok() {
+        number += 1;
+        name = path.with_added_extension(format!("before-sitegate-{number}"));
+    }
+    name
+}
+
+/// Renames `path` to `original` if it exists, and links it to `target`.
+///
+/// # Errors
+/// The file system refuses.
+pub fn replace_by_link(path: &Path, original: &Path, target: &Path) -> io::Result<()> {
+    if path.symlink_metadata().is_ok() {
+        fs::rename(path, original)?;
+    }
+    symlink(target, path)?;
+    durable::sync_parent(path).map_err(io::Error::other)
+}

@@ -1,0 +1,206 @@
+"""What happens to the project. Unless a scenario allows for a loss, it must lose nothing."""
+
+import contextlib
+import functools
+import itertools
+import random
+import statistics
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+
+from lab.rig.disks import cut_power
+from lab.rig.docker import expect_problem
+from lab.rig.hosts import PATIENCE_S, Host, expect
+from lab.rig.machine import until
+from lab.suites.snapshots.shop import MANUAL, OWN, SLOW_S, VOLUME, Shop, inside, shell
+from lab.suites.workloads.adoption import UNDONE
+
+MAX_LAG_S = 30
+STEADY_S = 25 * 60
+MB = 10**6
+# Even the small project has 20 MB that cannot be compressed.
+FULL_COPY_BYTES = 20 * MB
+
+
+def refusals(shop: Shop) -> None:
+    paris, lyon, data = shop.holder, shop.standby, f"{VOLUME}/data"
+    other = "docker run -d --name other --network none -v /usr:/usr:ro -v git:/git localhost/shop sleep 999"
+    started = "docker inspect --format '{{.State.StartedAt}}' shop-web-1"
+    before = shell(paris, started)
+    for host, fault, cause, cure in (
+        (lyon, f"umount {VOLUME}", "mount a btrfs file system", f"mount {VOLUME}"),
+        (paris, f"mount -o remount,noflushoncommit {VOLUME}", "remount,flushoncommit", f"mount -o remount,flushoncommit {VOLUME}"),
+        (paris, f"mkdir {data}", "is no subvolume", f"rmdir {data}"),
+        (paris, f"touch {VOLUME}/app.db", "app.db is not replicated", f"rm {VOLUME}/app.db"),
+        (lyon, leave(100 * MB, f"{VOLUME}/.sitegate-filler"), "free some space", f"rm {VOLUME}/.sitegate-filler; sync -f {VOLUME}"),
+        (lyon, "docker rmi localhost/shop", "lacks the image localhost/shop", "docker load </srv/lab/image.tar"),
+        (paris, other, "the container other uses", "docker rm -f other"),
+        (paris, "ln -s ../../etc /opt/shop/up", "would break", "rm /opt/shop/up"),
+        (paris, "mount -m -t tmpfs disk /opt/shop/disk", "the mount /opt/shop/disk", "umount /opt/shop/disk"),
+    ):
+        shell(host, fault)
+        shop.do("$", shop.create, 1, cause)
+        shell(host, cure)
+    shop.do("$", f"{shop.create} --dry-run", says="would copy /opt/shop to")
+    expect(shell(paris, started) == before, "nothing was stopped")
+
+
+def failed_adoption(shop: Shop) -> None:
+    """The project writes to the copy until the check gives up, and the undo must keep that."""
+    shop.do("$", f"{shop.create} --http-check http://localhost:1/", 7, UNDONE, within_s=SLOW_S)
+    traces = rf"find {VOLUME} -mindepth 1; find /opt /var/lib/docker/volumes -maxdepth 2 -type l -o -name '*sitegate*' -o -name '*override*'"
+    for host in shop.disk:
+        expect(not (left := shell(host, traces)), f"nothing is left at {host.name}: {left}")
+
+
+def received(shop: Shop, host: Host) -> int:
+    line = [*shop.network.enter(host.place), "awk", "/eth0/ { print $2 }", "/proc/net/dev"]
+    return int(subprocess.check_output(line))
+
+
+@contextlib.contextmanager
+def way_back(shop: Shop, host: Host) -> Iterator[None]:
+    before = received(shop, host)
+    yield
+    shop.expect_marks("yes", "yes")
+    count = received(shop, host) - before
+    shop.say(f"  the way back sent {count / MB:.1f} MB")
+    expect(count < FULL_COPY_BYTES, "only the difference is sent")
+
+
+def move(shop: Shop) -> None:
+    shop.do(f"root@{shop.standby.name}#", "docker container prune -f; docker volume prune -af")
+    with way_back(shop, shop.holder):
+        shop.swap()
+        shop.do("$", MANUAL.commands("sitegate move")[0][1].replace("lyon", shop.holder.name))
+    shop.do(f"root@{shop.standby.name}#", "cd /opt/shop && docker compose up -d", 1, "/run/sitegate/compose")
+
+
+def at_any_moment(_: Shop) -> None:
+    time.sleep(random.uniform(4, 8))
+
+
+def in_receive(shop: Shop) -> None:
+    scratch, name = inside(shop.standby, f"{OWN}/scratch"), f"large-{time.time():.0f}"
+    shell(shop.holder, f"rm -f /opt/shop/large-*; head -c 100M /dev/urandom >{OWN}/large; mv {OWN}/large /opt/shop/{name}")
+    end = time.monotonic() + PATIENCE_S
+    while time.monotonic() < end:
+        with contextlib.suppress(OSError):
+            if any(0 < path.stat().st_size < 70 * MB for path in scratch.glob(f"*/opt/shop/{name}")):
+                return
+        time.sleep(0.005)
+    raise TimeoutError("no receive was seen")
+
+
+def power_cut(shop: Shop, wait: Callable[[Shop], None] = at_any_moment, hits_both: bool = False) -> None:
+    wait(shop)
+    shop.swap()
+    cut_power([shop.disk[shop.standby]] + [shop.disk[shop.holder]] * hits_both)
+    if hits_both:
+        shop.holder.boot()
+    shop.judge(MAX_LAG_S)
+    with way_back(shop, shop.standby):
+        shop.standby.boot()
+    # The former holder has nothing of its own if the cut came just after a snapshot.
+    if any(inside(shop.standby, OWN).glob("diverged-*")):
+        shop.delete_kept()
+
+
+def shut_down(shop: Shop) -> None:
+    shop.swap()
+    shop.standby.shut_down()
+    shop.standby.expect_off()
+    shop.standby.boot()
+
+
+def reinit(shop: Shop) -> None:
+    before = received(shop, shop.standby)
+    shop.do("$", f"sitegate replica reinit data --site {shop.standby.name}")
+    shop.delete_kept()
+    expect(received(shop, shop.standby) - before > FULL_COPY_BYTES, "everything is sent")
+
+
+def leave(count: int, path: str) -> str:
+    return f"fallocate -l $(($(df -B1 --output=avail {VOLUME} | tail -n 1) - {count})) {path}; sync -f {VOLUME}"
+
+
+def full_standby(shop: Shop) -> None:
+    shell(shop.standby, leave(5 * MB, f"{OWN}/filler"))
+    shell(shop.holder, "head -c 200M /dev/zero >/opt/shop/large-0")
+    shop.expect_marks("no", "yes")
+    expect_problem(shop, "free some space")
+    shell(shop.standby, f"rm {OWN}/filler")
+    shop.expect_marks("yes", "yes")
+    shell(shop.holder, "rm /opt/shop/large-0")
+
+
+def full_holder(shop: Shop) -> None:
+    """Like a growing log, the filler also takes whatever becomes free."""
+    shop.swap()
+    shell(shop.standby, leave(5 * MB, f"{OWN}/filler"))
+    shell(shop.standby, f"systemd-run -u filler timeout 300 sh -c 'until cat /dev/zero >>{OWN}/filler; do sleep 0.2; done 2>/dev/null'")
+    shop.judge(MAX_LAG_S)
+    shell(shop.standby, f"systemctl stop filler; rm {OWN}/filler")
+    shop.expect_marks("yes", "yes")
+    if any(inside(shop.standby, OWN).glob("diverged-*")):
+        shop.delete_kept()
+
+
+def new_volume(shop: Shop) -> None:
+    """An update adds a volume, and the manual's commands bring it onto the snapshots."""
+    edit = "sed -i \"s|'git:/git'|&, 'more:/more'|; s|pg: {}|&, more: {}|\" compose.yaml"
+    shell(shop.holder, f"cd /opt/shop; {edit}; docker compose up -d; docker exec shop-web-1 touch /more/file")
+    expect_problem(shop, "no ticket replicates the volume more")
+    shop.follow(MANUAL, "ticket hand-back")
+    shop.delete_kept()
+    shop.settle()
+    move(shop)
+    shell(shop.holder, "docker exec shop-web-1 ls /more/file")
+
+
+def steady(shop: Shop) -> None:
+    """pgbench updates rows in place, which fragments their files. A pass lasts from the primary's snapshot to the standby's report."""
+    shell(shop.holder, f"docker exec shop-db-1 pgbench -iqs 4; docker exec -d shop-db-1 pgbench -n -R 30 -T {STEADY_S}")
+    (report,) = inside(shop.standby, "/run/sitegate-replica").rglob("copied")
+    medians = []
+    for _ in range(5):
+        passes: dict[int, float] = {}
+        most, end = 0, time.monotonic() + STEADY_S / 5
+        while time.monotonic() < end:
+            position = int(report.read_text().split()[-1])
+            passes.setdefault(position, time.clock_gettime(time.CLOCK_BOOTTIME) - position / 100)
+            most = max(most, *(len(list(inside(host, f"{OWN}/snapshots").iterdir())) for host in shop.disk))
+            time.sleep(0.02)
+        medians.append(statistics.median(itertools.islice(passes.values(), 1, None)))
+        files = shell(shop.holder, f"du -sBMB {VOLUME}/data | cut -f 1")
+        used = [shell(host, f"df -BMB --output=used {VOLUME} | tail -n 1") for host in (shop.holder, shop.standby)]
+        shop.say(f"  {len(passes)} passes of {medians[-1]:.2f} s, at most {most} snapshots; files of {files} use {' and '.join(used)}")
+        expect(most <= 2, "no site has more than two snapshots")
+    expect(medians[-1] < 2 * medians[0], "the passes do not get longer")
+
+
+def remove(shop: Shop) -> None:
+    shop.follow(MANUAL, "ticket remove")
+    shop.is_adopted = False
+    expect(shell(shop.holder, f"ls -A {VOLUME}; readlink /opt/shop").split() == ["data", f"{VOLUME}/data/opt/shop"], "the data stays")
+    for host in shop.disk:
+        host.shut_down()
+        host.expect_off()
+        host.boot()
+
+
+BEFORE_ADOPTION: dict[str, Callable[[Shop], None]] = {"refusals": refusals, "failed-adoption": failed_adoption}
+SCENARIOS = BEFORE_ADOPTION | {
+    "move": move,
+    "power-cut": power_cut,
+    "power-cut-in-receive": functools.partial(power_cut, wait=in_receive),
+    "both-cut-in-receive": functools.partial(power_cut, wait=in_receive, hits_both=True),
+    "shutdown": shut_down,
+    "reinit": reinit,
+    "full-standby": full_standby,
+    "full-holder": full_holder,
+    "new-volume": new_volume,
+    "steady": steady,
+    "remove": remove,
+}
