@@ -159,6 +159,40 @@ def new_volume(shop: Shop) -> None:
     shell(shop.holder, "docker exec shop-web-1 ls /more/file")
 
 
+def second_project(shop: Shop) -> None:
+    """It joins the running snapshots, and the standby has a folder and a volume of its own."""
+    service = "{image: localhost/shop, network_mode: none, init: true, command: sleep 9999, volumes: ['/usr:/usr:ro', 'notes:/notes']}"
+    for host in shop.disk:
+        shell(host, f'mkdir /opt/blog; cd /opt/blog; echo "{{services: {{web: {service}}}, volumes: {{notes: }}}}" >compose.yaml')
+        shell(host, f"cd /opt/blog; docker compose up -d; docker exec blog-web-1 touch /notes/{host.name}")
+    add = "sitegate ticket add blog --compose /opt/blog/compose.yaml --with data --adopt"
+    shop.do("$", add, 1, "--data-from")
+    for _ in range(2):
+        shop.do("$", f"{add} --data-from {shop.holder.name}", says="SITEGATE OK")
+    shop.swap()
+    shop.do("$", f"sitegate move data --to {shop.holder.name}")
+    notes = shell(shop.holder, "docker exec blog-web-1 ls /notes; ls /var/lib/docker/volumes/blog_notes/_data.before-sitegate")
+    expect(notes.split() == [shop.standby.name, shop.holder.name], f"it has the holder's data, and the other is kept: {notes}")
+    shop.do("$", "sitegate revoke blog; sitegate ticket remove blog --ssh")
+
+
+def unit(shop: Shop) -> None:
+    """Its directory is a folder of a mounted subvolume, and it is idle after its start."""
+    directory = "/srv/pool/notes"
+    for host in shop.disk:
+        shell(host, f"btrfs subvolume create {OWN}-pool; mount -m --bind {OWN}-pool /srv/pool; mkdir {directory}")
+        text = f"[Service]\nUser=daemon\nWorkingDirectory={directory}/data\nExecStartPre=touch {host.name}\nExecStart=sleep 9999\n"
+        shop.write(host.name, "/etc/systemd/system/notes.service", text)
+    shell(shop.holder, f"cd {directory}; btrfs subvolume create data; chown daemon data; systemctl start notes")
+    for flags in (f"notes-data --snapshots {directory}", "notes --unit notes --with notes-data"):
+        shop.do("$", f"sitegate ticket add {flags} --adopt", says="SITEGATE OK")
+    before = shell(shop.standby, f"sleep 10; readlink {directory}/data")
+    expect(shell(shop.standby, f"sleep {MAX_LAG_S + 5}; readlink {directory}/data") == before, "idle data causes no snapshot")
+    shop.do("$", f"sitegate health; sitegate move notes-data --to {shop.standby.name}")
+    expect(shell(shop.standby, f"ls {directory}/data").split() == ["lyon", "paris"], "the unit has written at both sites")
+    shop.do("$", "for ticket in notes notes-data; do sitegate revoke $ticket; sitegate ticket remove $ticket --ssh; done")
+
+
 def steady(shop: Shop) -> None:
     """pgbench updates rows in place, which fragments their files. A pass lasts from the primary's snapshot to the standby's report."""
     shell(shop.holder, f"docker exec shop-db-1 pgbench -iqs 4; docker exec -d shop-db-1 pgbench -n -R 30 -T {STEADY_S}")
@@ -201,6 +235,8 @@ SCENARIOS = BEFORE_ADOPTION | {
     "full-standby": full_standby,
     "full-holder": full_holder,
     "new-volume": new_volume,
+    "second-project": second_project,
+    "unit": unit,
     "steady": steady,
     "remove": remove,
 }
