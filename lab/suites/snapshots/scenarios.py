@@ -74,7 +74,7 @@ def move(shop: Shop) -> None:
     with way_back(shop, shop.holder):
         shop.swap()
         shop.do("$", MANUAL.commands("sitegate move")[0][1].replace("lyon", shop.holder.name))
-    shop.do(f"root@{shop.standby.name}#", "cd /opt/shop && docker compose up -d", 1, "/run/sitegate/compose")
+    shop.do(f"root@{shop.standby.name}#", "docker compose --project-directory /opt/shop up -d", 1, "/run/sitegate/compose")
 
 
 def at_any_moment(_: Shop) -> None:

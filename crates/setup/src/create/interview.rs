@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn everything_is_asked_for_and_a_wrong_answer_again() {
         let answers =
-            "acme\nparis\np.test\nlyon\nhttp://l.test\nl.test\n\ntiebreak\nt.test\ndb\n9\n1\nmydb\n";
+            "acme\nparis\np.test\nlyon\nhttp://l.test\nl.test\n\ntiebreak\nt.test\ndb\n99\n1\nmydb\n";
         let (args, asked) = interview("create", answers).unwrap();
         assert_eq!((args.sites.len(), args.arbitrators.len()), (2, 1));
         assert_eq!(args.workloads.0[0].subject, "mydb.service");

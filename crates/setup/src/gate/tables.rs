@@ -148,7 +148,10 @@ pub(crate) fn described(
              `sitegate attest-dead`"
                 .to_owned()
         }),
-        (!kind.replicates).then(|| "Data      sitegate does not replicate it: the other site starts with the files that it has".to_owned()),
+        (!kind.replicates).then(|| match with {
+            Some(_) => "Data      the other site gets only what another ticket replicates".to_owned(),
+            None => "Data      sitegate does not replicate it: the other site starts with the files that it has".to_owned(),
+        }),
     ]
     .into_iter()
     .flatten()
