@@ -9,9 +9,9 @@ use sitegate_api::{
     Client, Command, CommandRequest, DrillRequest, DrillStep, Forecast, HistoryQuery, LocalState,
     StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
 };
-use sitegate_config::{Address, parse_ticket};
+use sitegate_config::{Address, FORMATION_FILE, Formation, parse_ticket};
 use sitegate_host::clock::length;
-use sitegate_host::diagnostic::Period;
+use sitegate_host::diagnostic::{Period, Source};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 use sitegate_protocol::TicketName;
@@ -68,6 +68,7 @@ struct Drill<'a> {
     remote: Option<Vec<Address>>,
     token: u64,
     successor: String,
+    /// How long the holder runs on without a renewal.
     expire_ms: u64,
     /// The forecast of the failover, until the successor has the ticket.
     bound_ms: u64,
@@ -174,6 +175,11 @@ async fn status_of(client: &Client, ticket: &TicketName) -> Result<(Status, Tick
     Ok((status, ticket))
 }
 
+async fn configured_expire_ms(client: &Client, ticket: &TicketName) -> Option<u64> {
+    let file = Source::new(FORMATION_FILE, client.config(None).await.ok()?.text);
+    Formation::parse_candidate(&file).ok()?.tickets.get(ticket)?.expire.as_millis().try_into().ok()
+}
+
 impl<'a> Drill<'a> {
     async fn prepare(args: &'a DrillArgs) -> Result<Self, Failure> {
         let name = &args.ticket;
@@ -220,16 +226,11 @@ impl<'a> Drill<'a> {
             fence::judge(&fence::try_plans(&socket, Some(name)).await?)
                 .map_err(|failure| refusal(failure.text().to_owned(), "see `sitegate fence test`"))?;
         }
-        let drill = Self {
-            args,
-            client,
-            holder,
-            remote,
-            token: ticket.token,
-            successor,
-            expire_ms: ticket.expire_ms,
-            bound_ms,
-        };
+        // After a change, the holder uses a shorter `expire` at once, while the others still wait for the whole lease.
+        let expire_ms =
+            configured_expire_ms(&client, name).await.map_or(ticket.expire_ms, |ms| ms.min(ticket.expire_ms));
+        let drill =
+            Self { args, client, holder, remote, token: ticket.token, successor, expire_ms, bound_ms };
         drill.try_move(&drill.successor).await?;
         Ok(drill)
     }
