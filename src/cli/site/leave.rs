@@ -114,7 +114,9 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
         } else {
             stopped_at = None;
             match answer {
-                Ok(()) => {}
+                // Pacemaker has to stay for as long as it may run something.
+                Ok(()) if Node::of(&host.fenced).is_some() => {}
+                Ok(()) => host.refuse_to_wait_for_spared(&armed).await?,
                 // In a cluster, sitegated is moving between nodes. If not, the deadline passes while
                 // Pacemaker can still stop everything.
                 Err(failure) if failure.exit == Exit::Unreachable && host.fenced.roster.is_shared() => {}

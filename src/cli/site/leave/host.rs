@@ -1,9 +1,10 @@
 //! The daemons of a host that is leaving, as far as they are configured and running.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use sitegate_api::{Client, Command, CommandRequest, Progress, StatusQuery};
+use sitegate_api::{Client, Command, CommandRequest, Problem, ProblemId, Progress, StatusQuery};
 use sitegate_backend::config::{Config, load};
 use sitegate_config::{DEPUTY_FILE, Local, MEMBER_FILE};
 use sitegate_fence::accepted::in_force;
@@ -107,6 +108,31 @@ impl Host {
     pub(super) async fn held(&self) -> usize {
         let status = self.member.status(&StatusQuery::first(1)).await;
         status.ok().and_then(|status| status.summary.held.get(&status.member).copied()).unwrap_or(0)
+    }
+
+    /// Fails if all that is `armed` waits for a stop that keeps failing. The site would try that for ever to spare this
+    /// host a reset (docs/resets.md), and the deadlines stay in force without it.
+    pub(super) async fn refuse_to_wait_for_spared(&self, armed: &Armed) -> Result<(), Failure> {
+        let Ok(status) = self.member.status(&StatusQuery::first(1)).await else { return Ok(()) };
+        let is_own =
+            |it: &&Problem| it.id == ProblemId::StopFails && it.member.as_ref() == Some(&status.member);
+        let mut found = Vec::from_iter(
+            status.problems.iter().flatten().filter(is_own).filter_map(|it| it.ticket.clone()),
+        );
+        let mut stuck = BTreeSet::new();
+        // A leader stops only after its followers.
+        while !found.is_empty() {
+            let tickets = self.member.status(&StatusQuery::matching(&found)).await.map(|it| it.tickets);
+            stuck.extend(found);
+            found = tickets
+                .into_iter()
+                .flatten()
+                .filter_map(|it| it.with)
+                .filter(|it| !stuck.contains(it))
+                .collect();
+        }
+        let is_pointless = armed.leased.iter().all(|(name, _)| stuck.contains(name.as_str()));
+        if is_pointless { Err(armed.unfinished("a stop keeps failing")) } else { Ok(()) }
     }
 
     pub(super) async fn armed(&self) -> Result<Armed, Failure> {
