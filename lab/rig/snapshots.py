@@ -32,7 +32,7 @@ class Volume(Site):
         """An empty primary and a site without a copy, which last as long as `stack`."""
         volumes = [cls(home / f"site{number}", number, size) for number in (1, 2)]
         for volume in volumes:
-            stack.callback(subprocess.run, ["umount", "--lazy", volume.data], check=True)
+            stack.callback(subprocess.check_call, ["umount", "--lazy", str(volume.data)])
             stack.callback(stack.enter_context(volume.serve()).kill)
         volumes[0].promote()
         return volumes

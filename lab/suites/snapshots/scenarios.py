@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from lab.rig.disks import cut_power
 from lab.rig.docker import expect_problem
 from lab.rig.hosts import PATIENCE_S, Host, expect
-from lab.rig.machine import until
 from lab.suites.snapshots.shop import MANUAL, OWN, SLOW_S, VOLUME, Shop, inside, shell
 from lab.suites.workloads.adoption import UNDONE
 
@@ -49,7 +48,7 @@ def refusals(shop: Shop) -> None:
 def failed_adoption(shop: Shop) -> None:
     """The project writes to the copy until the check gives up, and the undo must keep that."""
     shop.do("$", f"{shop.create} --http-check http://localhost:1/", 7, UNDONE, within_s=SLOW_S)
-    traces = rf"find {VOLUME} -mindepth 1; find /opt /var/lib/docker/volumes -maxdepth 2 -type l -o -name '*sitegate*' -o -name '*override*'"
+    traces = f"find {VOLUME} -mindepth 1; find /opt /var/lib/docker/volumes -maxdepth 2 -type l -o -name '*sitegate*' -o -name '*override*'"
     for host in shop.disk:
         expect(not (left := shell(host, traces)), f"nothing is left at {host.name}: {left}")
 
@@ -225,7 +224,8 @@ def remove(shop: Shop) -> None:
 
 
 BEFORE_ADOPTION: dict[str, Callable[[Shop], None]] = {"refusals": refusals, "failed-adoption": failed_adoption}
-SCENARIOS = BEFORE_ADOPTION | {
+SCENARIOS: dict[str, Callable[[Shop], None]] = {
+    **BEFORE_ADOPTION,
     "move": move,
     "power-cut": power_cut,
     "power-cut-in-receive": functools.partial(power_cut, wait=in_receive),

@@ -38,7 +38,8 @@ services:
     <<: *all
     command: [python3, /shared/busy_store.py, write]
     depends_on: {db: {condition: service_healthy}}
-    volumes: ['/usr:/usr:ro', '/etc/hostname:/site:ro', '/srv/lab:/shared', 'socket:/socket', 'lite:/lite', 'git:/git', './uploads:/uploads']
+    volumes: ['/usr:/usr:ro', '/etc/hostname:/site:ro', '/srv/lab:/shared',
+              'socket:/socket', 'lite:/lite', 'git:/git', './uploads:/uploads']
 volumes: {pg: {}, socket: {}, lite: {}, git: {external: true}}
 """
 OLD_FILES = "for n in $(seq {}); do mkdir -p uploads/old/$n; head -c 20000000 /dev/urandom | split -a 3 -b 20000 - uploads/old/$n/; done"
@@ -77,7 +78,8 @@ class Shop(InstallLab):
             host.put(*docker.CONFIGURATION)
         self.boot()
         self.on_each(list(self.disk), lambda host: shell(host, FORMAT.format("5G" if is_large else "1500M")))
-        shell(self.holder, f"{BUILD}; cd /opt/shop; {OLD_FILES.format(100 if is_large else 1)}; docker volume create git; docker compose up -d")
+        shell(self.holder, f"{BUILD}; cd /opt/shop; {OLD_FILES.format(100 if is_large else 1)}")
+        shell(self.holder, "cd /opt/shop; docker volume create git; docker compose up -d")
         shell(self.standby, "docker load </srv/lab/image.tar")
         self.follow(INSTALL, "dpkg --install")
         for disk in self.disk.values():
