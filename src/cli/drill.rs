@@ -175,6 +175,12 @@ async fn status_of(client: &Client, ticket: &TicketName) -> Result<(Status, Tick
     Ok((status, ticket))
 }
 
+/// How long the holder runs on without a renewal. After a change, that shrinks to the configured `expire`, while the others
+/// still wait for the whole lease.
+fn runs_on_ms(lease_ms: u64, configured_ms: Option<u64>, remaining_ms: Option<u64>) -> u64 {
+    configured_ms.map_or(lease_ms, |ms| ms.max(remaining_ms.unwrap_or(0)).min(lease_ms))
+}
+
 async fn configured_expire_ms(client: &Client, ticket: &TicketName) -> Option<u64> {
     let file = Source::new(FORMATION_FILE, client.config(None).await.ok()?.text);
     Formation::parse_candidate(&file).ok()?.tickets.get(ticket)?.expire.as_millis().try_into().ok()
@@ -226,9 +232,10 @@ impl<'a> Drill<'a> {
             fence::judge(&fence::try_plans(&socket, Some(name)).await?)
                 .map_err(|failure| refusal(failure.text().to_owned(), "see `sitegate fence test`"))?;
         }
-        // After a change, the holder uses a shorter `expire` at once, while the others still wait for the whole lease.
-        let expire_ms =
-            configured_expire_ms(&client, name).await.map_or(ticket.expire_ms, |ms| ms.min(ticket.expire_ms));
+        // The deadline may come closer while a question waits for its answer.
+        let remaining_ms =
+            ticket.local.and_then(|it| it.remaining_ms).filter(|_| args.yes && remote.is_none());
+        let expire_ms = runs_on_ms(ticket.expire_ms, configured_expire_ms(&client, name).await, remaining_ms);
         let drill =
             Self { args, client, holder, remote, token: ticket.token, successor, expire_ms, bound_ms };
         drill.try_move(&drill.successor).await?;
@@ -399,6 +406,13 @@ impl Times {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shortened_lease_stops_the_service_sooner() {
+        assert_eq!(runs_on_ms(130, Some(10), Some(90)), 90);
+        assert_eq!(runs_on_ms(130, Some(10), None), 10);
+        assert_eq!(runs_on_ms(10, Some(130), Some(9)), 10);
+    }
 
     #[test]
     fn a_late_takeover_or_start_fails() {
