@@ -11,6 +11,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use sitegate_api::{FenceDaemon, Standing, Status, StatusQuery};
 use sitegate_host::clock::{boot_ns, duration_ns};
+use sitegate_host::diagnostic::Period;
 use sitegate_host::process::Process;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
@@ -309,8 +310,15 @@ impl Harness {
 
     async fn succeeds(&self, mut command: Command, line: &str) -> ScenarioResult {
         command.stdin(Stdio::null()).kill_on_drop(true);
-        let Ok(output) = timeout(COMMAND_MAX, command.output()).await else {
-            return Err(ScenarioError(format!("`{line}` did not finish within {} s", COMMAND_MAX.as_secs())));
+        // A command with a longer limit of its own reports better why it has not finished.
+        let own = line
+            .split(' ')
+            .skip_while(|word| *word != "--timeout")
+            .nth(1)
+            .and_then(|it| it.parse::<Period>().ok());
+        let limit = COMMAND_MAX.max(own.map(Period::get).unwrap_or_default() + WRITE_MAX);
+        let Ok(output) = timeout(limit, command.output()).await else {
+            return Err(ScenarioError(format!("`{line}` did not finish within {} s", limit.as_secs())));
         };
         let output = output?;
         if output.status.success() {

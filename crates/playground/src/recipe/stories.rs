@@ -123,7 +123,10 @@ impl Story {
     async fn strike(self, pair: &mut Pair) -> ScenarioResult {
         let old = pair.primary;
         let new = 1 - old;
-        let move_ticket = ["move", "db", "--to", SITES[new], "--timeout", "15s"];
+        // A move takes several copies, and `max-lag` allows for slow ones.
+        let copies = pair.options.max_lag.filter(|_| self == Self::Move).unwrap_or_default() * 2;
+        let within = format!("{}s", copies.as_secs().max(15));
+        let move_ticket = ["move", "db", "--to", SITES[new], "--timeout", &within];
         match self {
             Self::Move => pair.command(&move_ticket).await?,
             Self::HolderDies => pair.power_off(old).await?,
