@@ -76,10 +76,7 @@ const EXPECTED: [(&str, &[&str]); 9] = [
             "Configure",
         ],
     ),
-    (
-        "fence",
-        &["Interrupted", "Hangs", "Leaves", "KillFails", "FailoverDue", "ResetDue", "CaughtUp", "Tried"],
-    ),
+    ("fence", &["Interrupted", "Hangs", "Leaves", "KillFails", "FailoverDue"]),
     ("disk", &["Wiped", "PutBack", "BeforeBirth", "Unproven"]),
     (
         "note",

@@ -18,7 +18,6 @@ mod fence_link;
 mod fence_request;
 mod fenced;
 pub mod forecast;
-mod groups;
 mod machine;
 mod maintenance;
 #[cfg(sitegate_mutants)]
@@ -26,7 +25,6 @@ pub mod mutants;
 mod network;
 mod node;
 mod plan;
-mod planned_stops;
 mod predictions;
 mod process;
 mod programs;

@@ -16,7 +16,6 @@ use sitegate_types::{Deadline, Now};
 use super::awaited::Presence;
 use super::deadlines;
 use super::drill;
-use super::flapping;
 use super::heartbeats::Heartbeats;
 use super::related::Related;
 use super::takers;
@@ -167,7 +166,7 @@ impl Site<'_> {
         ticket: &TicketName,
         token: Token,
         lost: bool,
-        local: &mut Local,
+        local: &Local,
         soonest: &mut Soonest,
     ) -> State {
         let me = self.cx.me();
@@ -179,9 +178,6 @@ impl Site<'_> {
             soonest.boot(now.boot);
             return State::Idle;
         }
-        local.counted_loss =
-            (lost && !local.lapsed && flapping::is_return_free(self.cx, ticket, local.has_failed()))
-                .then_some(token);
         // After the release another site starts the ticket at once.
         if !self.trusts_receipt(ticket, local) {
             self.keep_from_others(now, ticket, token, local, soonest);

@@ -194,18 +194,7 @@ impl Site<'_> {
             Some(tenancy) if tenancy.site != me => before.another(version),
             Some(tenancy) if local.never_armed != Some(tenancy.token) => {
                 let has_receipt = local.receipt >= Some(tenancy.token) || planted!(TakesOwnUnfenced);
-                has_receipt.then(|| {
-                    flapping::after(
-                        self.cx,
-                        ticket,
-                        before,
-                        version,
-                        !local.lapsed && !flapping::is_return_free(self.cx, ticket, local.has_failed()),
-                    )
-                })?
-            }
-            None if local.counted_loss == Some(found.token()) => {
-                Takeovers { count: before.under(version).count.saturating_sub(1), under: version }
+                has_receipt.then(|| flapping::after(self.cx, ticket, before, version, !local.lapsed))?
             }
             _ => before.under(version),
         };
