@@ -404,7 +404,7 @@ impl EventLoop {
     fn carry_out(&mut self, effects: Effects) -> Result<(), Ended> {
         let now = now();
         let Effects { frames, orders, checks, replies, mut notes, fatal } = effects;
-        let tasks = Vec::from_iter(notes.iter().filter_map(SiteTask::of));
+        let tasks = Vec::from_iter(notes.iter().filter_map(|note| SiteTask::of(note, self.pump.member())));
         notes.retain(|note| !matches!(note, Note::Follows(..)));
         // This comes first, so that a client with a reply can wait for the configuration to catch up.
         notes.iter().for_each(|note| self.follow(note));

@@ -33,8 +33,9 @@ pub enum SiteTask {
     /// The ticket's next lease at this site follows the lease with this token, which has ended with this
     /// proof.
     Predecessor(TicketName, Token, FreeReason),
-    /// The site gives the ticket up. This precedes the orders to stop it and its followers.
-    Leaving(TicketName, GiveUp),
+    /// The site gives the ticket up, for a move with the id of its command. This precedes the orders to stop the
+    /// ticket and its followers.
+    Leaving(TicketName, GiveUp, Option<u64>),
     /// Run the check before acquiring.
     Check(TicketName, CheckId),
     /// The ticket's attributes at this site have changed.
@@ -46,10 +47,13 @@ pub enum SiteTask {
 
 impl SiteTask {
     /// The task that a note gives the site, if any.
-    pub(crate) fn of(note: &Note) -> Option<Self> {
+    pub(crate) fn of(note: &Note, member: &sitegate_protocol::Member) -> Option<Self> {
         match note {
             Note::Follows(ticket, token, proof) => Some(Self::Predecessor(ticket.clone(), *token, *proof)),
-            Note::Relinquishing(ticket, _, why) => Some(Self::Leaving(ticket.clone(), *why)),
+            Note::Relinquishing(ticket, _, why) => {
+                let intent = (*why == GiveUp::Vacate).then(|| member.ticket_view(ticket).intent).flatten();
+                Some(Self::Leaving(ticket.clone(), *why, intent.map(|it| it.request)))
+            }
             _ => None,
         }
     }

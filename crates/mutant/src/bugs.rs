@@ -292,6 +292,8 @@ mutants! {
         FollowerStays = "follower-stays": "a follower is kept while its leader is given up";
         FollowerLosesLease = "follower-loses-lease": "a follower gives up its lease for a restart of its leader, although it can get no other";
         GroupBounces = "group-bounces": "a critical follower that is broken everywhere moves its group again and again";
+        GroupStranded = "group-stranded": "a group that has moved once stays at a broken site to which a failover has brought it";
+        HealthyGroupMoves = "healthy-group-moves": "a group moves although its critical followers run";
         StoppedBeforeFollowers = "stopped-before-followers": "a leader that is given up is stopped while its followers run";
         RestartedUnderFollowers = "restarted-under-followers": "an ill leader is restarted while its followers run";
         ReleasedBeforeFollowers = "released-before-followers": "a lost leader is released before its followers are fenced";

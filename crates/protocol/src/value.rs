@@ -219,6 +219,12 @@ impl Intent {
         self.author.who == Author::AUTOMATIC && [Self::MOVED_BACK, Self::GROUP_MOVED].contains(&&*self.reason)
     }
 
+    /// Whether such a move has chosen `holder`. A reboot or a failover may have taken the ticket elsewhere since.
+    #[must_use]
+    pub fn has_moved_group_to(&self, holder: MemberId) -> bool {
+        self.is_automatic_move() && (self.wanted.preferred() == Some(Some(holder)) || planted!(GroupStranded))
+    }
+
     /// The desired state before the first command.
     #[must_use]
     pub const fn initial() -> Self {
@@ -372,5 +378,24 @@ impl Standby {
     #[must_use]
     pub const fn initial() -> Self {
         Self { version: 0, mode: StandbyMode::Online, author: Author::none(), request: 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stores and other releases have these texts, so rewording one would change the protocol.
+    #[test]
+    fn golden_sentences_that_are_state() {
+        assert_eq!(
+            [Author::AUTOMATIC, Intent::MOVED_BACK, Intent::GROUP_MOVED, Intent::GROUP_SETTLED],
+            [
+                "sitegate",
+                "the start has failed after a move",
+                "a critical follower does not run",
+                "the group has run whole for ten minutes"
+            ]
+        );
     }
 }

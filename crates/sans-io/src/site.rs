@@ -8,17 +8,20 @@ use alloc::vec::Vec;
 pub use sitegate_deadman::ActionError;
 use sitegate_mutant::planted;
 use sitegate_protocol::{
-    Arming, CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Reviews, Settings, Table,
-    TicketName, Token,
+    Arming, Boot, CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Reviews, Settings,
+    Table, TicketName, Token,
 };
 
 mod deadlines;
 mod findings;
+mod planned;
 
 use deadlines::Deadlines;
+use planned::{Output, PlannedStops};
 
 pub use deadlines::{Renewal, Renewed};
 pub use findings::SiteFault;
+pub use planned::{CatchUp, Lease, Leaving, PlanTry, StopAction, StopEvent};
 
 /// Numbers the connections to the fence daemon, so that late replies on an older connection are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,6 +52,8 @@ pub enum SiteAction {
     FailsOver(TicketName),
     /// Log that the fence daemon failed an order, and why.
     Complain(Order, String),
+    /// A step of a planned stop. Answer: [`SitePump::stopping`].
+    Stop(StopAction),
 }
 
 /// The fence daemon's reply to an order.
@@ -84,7 +89,7 @@ pub enum Notice {
 /// # Contract
 ///
 /// - The caller reports each event through its method, in the order of occurrence where there is one.
-/// - After each event, the caller drains [`SitePump::next`].
+/// - After each event, the caller drains [`SitePump::next`], and sets a timer for [`SitePump::next_timeout`].
 /// - Actions may complete in any order and take any time, except that [`SiteAction::Tell`] events are
 ///   delivered in order.
 ///
@@ -105,6 +110,7 @@ pub struct SitePump {
     reviews: Arc<Reviews>,
     /// The failovers that are due, for services that this site does not yet know to have started.
     failovers: Table<TicketName, findings::Due>,
+    planned: PlannedStops,
     actions: VecDeque<SiteAction>,
 }
 
@@ -138,7 +144,52 @@ impl SitePump {
     /// Takes an order from the protocol. Without a connection the order is dropped: after the next
     /// connection, the protocol repeats the orders that still matter.
     pub fn order(&mut self, order: Order) {
+        self.planned.order(order);
+        self.follow_planned();
+    }
+
+    /// Plans the stops of services that the site gives up. Call it before the protocol's orders to stop them.
+    pub fn leave(&mut self, now: Boot, leaving: Leaving) {
+        self.planned.leave(now, leaving);
+        self.follow_planned();
+    }
+
+    /// Takes news for the planned stops.
+    pub fn stopping(&mut self, now: Boot, event: StopEvent) {
+        self.planned.handle(now, event);
+        self.follow_planned();
+    }
+
+    /// When a [`StopEvent::Tick`] is due.
+    #[must_use]
+    pub fn next_timeout(&self) -> Option<Boot> {
+        self.planned.next_timeout()
+    }
+
+    /// The services that still run because they wait for replicas.
+    pub fn catching_up(&self) -> impl Iterator<Item = &TicketName> {
+        self.planned.catching_up()
+    }
+
+    fn follow_planned(&mut self) {
+        while let Some(output) = self.planned.next() {
+            match output {
+                Output::Act(action) => self.actions.push_back(SiteAction::Stop(action)),
+                Output::Order(order) => self.pass_on(order),
+                Output::Stopped((ticket, token), failure) => {
+                    self.answered(
+                        self.line,
+                        Order::Stop(ticket, token),
+                        failure.map_or(OrderOutcome::Ended, OrderOutcome::Failed),
+                    );
+                }
+            }
+        }
+    }
+
+    fn pass_on(&mut self, order: Order) {
         if let Order::Stop(ticket, _) | Order::Fence(ticket, ..) = &order {
+            self.actions.push_back(SiteAction::Stop(StopAction::Drain(ticket.clone())));
             self.unwatch(&ticket.clone());
         }
         if !self.linked {
@@ -231,6 +282,7 @@ impl SitePump {
         }
         self.linked = false;
         self.deadlines.unlinked();
+        self.planned.unlinked();
         if !planted!(LineLossUntold) {
             self.tell(Event::Fence(FenceEvent::Down));
         }
@@ -354,6 +406,7 @@ impl SitePump {
     /// Passes a receipt to the protocol once, although it may arrive both as a reply and as a notice.
     fn receipt(&mut self, ticket: TicketName, token: Token) {
         self.unwatch(&ticket);
+        self.planned.fenced(&ticket, token);
         let newest = self.receipts.or_default(ticket.clone());
         if token > *newest && !(planted!(OneReceiptTold) && *newest != Token::default()) {
             *newest = token;

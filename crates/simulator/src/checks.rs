@@ -26,7 +26,7 @@ mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sitegate_protocol::{Deadline, LeaseView, Now, TicketName, TicketView, Token};
+use sitegate_protocol::{Deadline, LeaseView, MemberId, Now, TicketName, TicketView, Token};
 use sitegate_types::Table;
 
 use crate::clock::{Clocks, Time};
@@ -60,7 +60,7 @@ pub(crate) struct Checks {
     /// For each ticket, the newest token that an operator has attested.
     pub(crate) attested: BTreeMap<TicketName, Token>,
     /// The versions of intents that a holder has written for an automatic move, and when each was first seen.
-    moves: BTreeMap<(TicketName, u64), Time>,
+    moves: BTreeMap<(TicketName, u64), (Time, Option<MemberId>)>,
     /// Whether the current event happens to an old machine whose disk was cloned, while another has its name.
     pub(crate) haunted: bool,
     pub(crate) tenures: u64,

@@ -76,7 +76,10 @@ const EXPECTED: [(&str, &[&str]); 9] = [
             "Configure",
         ],
     ),
-    ("fence", &["Interrupted", "Hangs", "Leaves", "KillFails", "FailoverDue"]),
+    (
+        "fence",
+        &["Interrupted", "Hangs", "Leaves", "KillFails", "FailoverDue", "ResetDue", "CaughtUp", "Tried"],
+    ),
     ("disk", &["Wiped", "PutBack", "BeforeBirth", "Unproven"]),
     (
         "note",

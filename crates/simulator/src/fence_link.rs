@@ -31,6 +31,7 @@ impl World {
                 SiteAction::Ask(line, order) => self.ask(i, line, Request::Order(order)),
                 SiteAction::Renew(line, renewals) => self.ask(i, line, Request::Renew(renewals)),
                 SiteAction::Check(ticket, check) => self.run_check(i, ticket, check),
+                SiteAction::Stop(action) => self.carry_out_stop(i, action),
                 SiteAction::Complain(order, why) => self.trace(i, || format!("{order:?}: {why}")),
                 // The simulated health check asks the pump whether a ticket is watched.
                 SiteAction::Watch(..) | SiteAction::Unwatch(..) | SiteAction::FailsOver(_) => {}
@@ -116,6 +117,7 @@ impl World {
         if matches!(message, Message::Linked(_) | Message::Replanned) {
             self.learn_plans(i);
         }
+        let (message, now) = (self.spare(i, line, message), self.nodes[i].now(self.time).boot);
         let Some(site_pump) = self.nodes[i].process.as_mut().map(|process| &mut process.site_pump) else {
             return;
         };
@@ -128,6 +130,10 @@ impl World {
             Message::Notice(notice) => site_pump.notice(line, notice),
             Message::Checked(ticket, check, result) => site_pump.checked(ticket, check, result),
             Message::Ill(ticket, token) => drop(site_pump.ill(&ticket, token)),
+            Message::Stopping(event) => {
+                site_pump.stopping(now, event);
+                self.set_stop_timer(i);
+            }
             Message::Replanned | Message::Unlinked | Message::Found(_) => {}
         }
         self.work_site_pump(i);

@@ -39,6 +39,7 @@ pub(crate) enum Message {
     Notice(Notice),
     Checked(TicketName, CheckId, CheckResult),
     Ill(TicketName, Token),
+    Stopping(sitegate_sans_io::site::StopEvent),
     Found(Vec<sitegate_sans_io::site::SiteFault>),
 }
 

@@ -18,6 +18,7 @@ mod fence_link;
 mod fence_request;
 mod fenced;
 pub mod forecast;
+mod groups;
 mod machine;
 mod maintenance;
 #[cfg(sitegate_mutants)]
@@ -25,6 +26,7 @@ pub mod mutants;
 mod network;
 mod node;
 mod plan;
+mod planned_stops;
 mod predictions;
 mod process;
 mod programs;

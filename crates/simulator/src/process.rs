@@ -224,6 +224,7 @@ impl World {
         for note in &effects.notes {
             self.trace(i, || format!("* {note:?}"));
             self.checks_note(i, note);
+            self.plan_stops(i, note);
             self.coverage.met("note", note);
             if let Note::Configured(revision) = note {
                 self.apply_revision(i, revision);

@@ -164,7 +164,7 @@ impl World {
         level + 1 == self.plan.fence.levels.len()
     }
 
-    fn is_stuck(&self, i: usize) -> bool {
+    pub(crate) fn is_stuck(&self, i: usize) -> bool {
         !self.calm && self.nodes[i].fence.stuck_until > self.time
     }
 

@@ -192,6 +192,7 @@ impl World {
             self.expect_unchanged(&before, "when a member was replaced");
         }
         self.lose_holder();
+        self.test_group();
         self.test_predictions();
         if self.plan.faults.reshapes && self.rng.percent(15) && !self.checks.is_violated() {
             self.lose_majority();
@@ -201,7 +202,46 @@ impl World {
         if self.rng.percent(10) && self.plan.tickets.len() <= COMMANDS_AT_ONCE && !self.checks.is_violated() {
             self.set_up_again();
         }
+        if self.rng.percent(5) {
+            self.exhaust_takeovers();
+        }
+        self.fail_a_stop();
         self.revoke_all();
+    }
+
+    /// A service fails wherever it runs, up to its `takeover-limit`, and then its host crashes. A command must still get it held.
+    fn exhaust_takeovers(&mut self) {
+        let Some(ticket) = self.plan.tickets.first().cloned() else { return };
+        for _ in 0..5 {
+            let Some((site, token)) = self.holder(&ticket) else { break };
+            self.deliver(site, sitegate_protocol::Event::Unhealthy(ticket.clone(), token));
+            self.until(self.aftermath_within(), |world| {
+                world.holder(&ticket).is_some_and(|(_, next)| next != token)
+            });
+            self.wait(2 * SECOND);
+        }
+        if let Some((site, _)) = self.holder(&ticket).filter(|(site, _)| self.may_lose_power(*site)) {
+            self.power_off(site);
+            self.boot(site);
+            self.wait(20 * SECOND + 2 * self.longest_lease());
+        }
+        self.command_all();
+        self.expect_all_held(self.aftermath_within());
+    }
+
+    /// The level before the reset fails for a revoked ticket, with time left to hand the site's other tickets over.
+    fn fail_a_stop(&mut self) {
+        let second = |i: usize| Some((i, self.nodes[i].fence.running.keys().nth(1)?.clone()));
+        let has_time = self.plan.fence.levels.first().is_some_and(|it| *it > SECOND);
+        let Some((site, ticket)) = (0..self.nodes.len()).find_map(second).filter(|_| has_time) else {
+            return;
+        };
+        self.nodes[site].fence.unstoppable = Some(ticket.clone());
+        self.command(site, Command::Revoke(ticket));
+        self.wait(20 * SECOND);
+        self.nodes[site].fence.unstoppable = None;
+        self.command_all();
+        self.expect_all_held(self.aftermath_within());
     }
 
     /// Takes a holder down and brings it back later. Its tickets must fail over in time, and its return must

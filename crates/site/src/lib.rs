@@ -14,7 +14,6 @@ use sitegate_member::site::SitePort;
 
 mod attributes;
 mod budget;
-mod catch_up;
 mod checks;
 mod comparison;
 mod convert;
@@ -26,16 +25,15 @@ mod hooks;
 mod link;
 mod node;
 mod nodes;
-mod planned_stops;
 mod plans;
 mod predecessors;
+mod receipts;
 mod reload;
 mod requests;
 mod roll;
 mod routes;
 pub mod seat;
 mod site_loop;
-mod spare;
 mod started;
 mod unmanaged;
 

@@ -20,21 +20,21 @@ use sitegate_member::journal::content::{
 use sitegate_member::journal::{Content, Draft, Moment};
 use sitegate_member::site::{Lookout, OwnProblem, SiteFacts, SitePort, SiteTask};
 use sitegate_member::state::settings::late_plans;
-use sitegate_member::state::shared::{CatchUp, TrialCheck};
+use sitegate_member::state::shared::{Preparation, TrialCheck};
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
 use sitegate_sans_io::SitePump;
 use sitegate_sans_io::site::ActionError;
 use sitegate_sans_io::site::{
-    Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction, SiteFault,
+    CatchUp, Lease, Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction, SiteFault,
+    StopEvent,
 };
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{AbortHandle, JoinSet, spawn_blocking, yield_now};
-use tokio::time::{Instant, sleep_until};
+use tokio::task::{JoinSet, spawn_blocking, yield_now};
+use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use super::attributes::{SiteAttributes, forward};
 use super::budget::{self, Errors};
-use super::catch_up::CatchUps;
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
 use super::findings::{DOWN, FenceFindings};
@@ -42,12 +42,12 @@ use super::health_check::Listeners;
 use super::hooks::{Launchers, Run};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
-use super::planned_stops::{Leases, PlannedStops};
 use super::plans::{in_force, replicas, resetting};
 use super::predecessors::Predecessors;
+use super::receipts::Receipts;
+use super::requests;
 use super::started::Started;
 use super::unmanaged::Unmanaged;
-use super::{requests, spare};
 
 mod leaving;
 
@@ -78,14 +78,11 @@ pub(super) struct SiteLoop {
     unmanaged: Unmanaged,
     /// The tickets whose plans reset the host only after a level has failed.
     may_reset: BTreeSet<TicketName>,
-    /// The ends of stops that are held back to spare the host.
-    spared: BTreeMap<TicketName, AbortHandle>,
-    released: Replies<(Line, Order, OrderOutcome)>,
-    planned: PlannedStops,
-    catch_ups: CatchUps,
-    /// The requests to catch up before a move.
-    moves: mpsc::Receiver<CatchUp>,
-    caught_up: Replies<Leases>,
+    stop_events: Replies<StopEvent>,
+    /// The requests to catch up before a move, and the replies that wait for each replica.
+    moves: mpsc::Receiver<Preparation>,
+    preparing: BTreeMap<Lease, Vec<oneshot::Sender<CatchUp>>>,
+    receipts: Receipts,
     started: Started,
     health_listeners: Listeners,
     link: Option<Link>,
@@ -108,7 +105,7 @@ pub(super) struct SiteLoop {
     findings: FenceFindings,
     /// How this site differs from the holders of other tickets.
     differences: watch::Receiver<Vec<OwnProblem>>,
-    /// The fences whose receipt has not been counted. The fence daemon repeats a receipt on every request.
+    /// The fences whose receipt has not been counted.
     fencing: BTreeSet<TicketName>,
     predecessors: Predecessors,
     /// The tickets' attributes at this site.
@@ -160,12 +157,10 @@ impl SiteLoop {
             client,
             unmanaged: Unmanaged::default(),
             may_reset: BTreeSet::new(),
-            spared: BTreeMap::new(),
-            released: mpsc::unbounded_channel(),
-            planned: PlannedStops::default(),
-            catch_ups: CatchUps::default(),
+            stop_events: mpsc::unbounded_channel(),
             moves,
-            caught_up: mpsc::unbounded_channel(),
+            preparing: BTreeMap::new(),
+            receipts: Receipts::default(),
             started,
             health_listeners,
             link: None,
@@ -255,6 +250,9 @@ impl SiteLoop {
             self.carry_out(action);
             done += 1;
         }
+        if !self.port.shared.site().catching_up.is_empty() {
+            self.publish_catching_up();
+        }
         if done >= AT_ONCE / 2 {
             yield_now().await;
         }
@@ -263,7 +261,8 @@ impl SiteLoop {
         }
         let mut work = Vec::new();
         let mut answers = Vec::new();
-        let stop_at = self.planned.next_due();
+        let tick_in =
+            self.pump.next_timeout().map(|at| Duration::from_nanos(at.since(now().boot).as_nanos()));
         tokio::select! {
             told = send_next(&self.events, &mut self.outbox), if !self.outbox.is_empty() => return told,
             count = self.port.work.recv_many(&mut work, AT_ONCE) => {
@@ -293,12 +292,9 @@ impl SiteLoop {
                     self.note_unhealthy(&unhealthy.ticket, &unhealthy.why, Some(unhealthy.running_at_ns));
                 }
             }
-            Some((line, order, answer)) = self.released.1.recv() => self.pump.answered(line, order, answer),
-            Some(request) = self.moves.recv() => self.catch_up_for_move(request),
-            Some(leases) = self.caught_up.1.recv() => self.caught_up(&leases),
-            () = sleep_until(stop_at.unwrap_or_else(Instant::now)), if stop_at.is_some() => {
-                self.planned.take_due(Instant::now()).into_iter().for_each(|stop| self.pass_on(stop));
-            }
+            Some(request) = self.moves.recv() => self.prepare(request),
+            Some(event) = self.stop_events.1.recv() => self.stopping(event),
+            () = sleep(tick_in.unwrap_or_default()), if tick_in.is_some() => self.stopping(StopEvent::Tick),
             () = self.findings.changed() => self.findings_changed(),
             Ok(()) = self.differences.changed() => self.findings_changed(),
             () = self.unmanaged.due() => self.findings_changed(),
@@ -314,8 +310,8 @@ impl SiteLoop {
 
     fn take_on(&mut self, work: SiteTask) {
         match work {
-            SiteTask::Order(order) => self.order(order),
-            SiteTask::Leaving(ticket, why) => self.leaving(&ticket, why),
+            SiteTask::Order(order) => self.pump.order(order),
+            SiteTask::Leaving(ticket, why, request) => self.leaving(&ticket, why, request),
             SiteTask::Predecessor(ticket, token, proof) => self.predecessors.set(ticket, token, proof),
             SiteTask::Check(ticket, check) => self.pump.check(ticket, check),
             SiteTask::Attributes(ticket, attributes) => {
@@ -349,15 +345,13 @@ impl SiteLoop {
                 self.started.end(&ticket);
                 self.checking.remove(&ticket);
             }
+            SiteAction::Stop(action) => self.carry_out_stop(action),
             SiteAction::Complain(order, why) => requests::complain(&order, &why),
         }
     }
 
     /// Sends an order to the fence daemon in the background.
     fn ask(&mut self, line: Line, order: Order) {
-        if let Order::Start(ticket, _) | Order::Stop(ticket, _) | Order::Fence(ticket, ..) = &order {
-            self.spared.remove(ticket).inspect(AbortHandle::abort);
-        }
         let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
         if let Order::Start(ticket, token) = &order {
             self.predecessors.send(&link.client, ticket, *token, &self.port.shared.names);
@@ -434,7 +428,7 @@ impl SiteLoop {
         let client = link.client.clone();
         let compared = self.compared.0.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(after).await;
+            sleep(after).await;
             if let Ok(status) = client.status().await {
                 // The receiver is dropped only when the process ends.
                 let _ = compared.send((line, reloads, status, done)).await;
@@ -572,7 +566,6 @@ impl SiteLoop {
     fn unlinked(&mut self, line: Line) {
         self.link = None;
         self.client.send_replace(None);
-        std::mem::take(&mut self.spared).values().for_each(AbortHandle::abort);
         self.findings.unfollow();
         // The protocol may already have been asked about these tickets.
         self.renew_settings();
@@ -583,8 +576,10 @@ impl SiteLoop {
 
     fn notice(&mut self, line: Line, notice: &Notice) {
         let name = notice.resource().clone();
-        self.record(&name, notice);
-        self.time_fence(notice);
+        if !matches!(notice, Notice::Receipt(it) if !self.receipts.is_new(&name, it.token, it.ended.boot)) {
+            self.record(&name, notice);
+            self.time_fence(notice);
+        }
         if matches!(notice, Notice::Fencing { .. }) {
             self.started.end(&name);
         }
@@ -699,21 +694,13 @@ impl SiteLoop {
             let failed = if let OrderOutcome::Failed(why) = &answer { Some(why.as_str()) } else { None };
             self.port.shared.started(ticket, *token, failed);
         }
-        if let (Order::Stop(ticket, token), Some(link)) = (&order, &self.link)
+        if let Order::Stop(ticket, token) = &order
+            && self.link.as_ref().is_some_and(|link| link.line == line)
             && self.may_reset.contains(ticket)
             && self.lookout.reason_to_spare_host(ticket).is_some()
         {
-            let held = spare::after_stop(
-                (ticket.clone(), *token),
-                answer,
-                link.client.clone(),
-                self.lookout.clone(),
-            );
-            let ticket = ticket.clone();
-            let released = self.released.0.clone();
-            let task = tokio::spawn(async move { released.send((line, order, held.await)) });
-            self.spared.insert(ticket, task.abort_handle()).inspect(AbortHandle::abort);
-            return;
+            let failure = if let OrderOutcome::Failed(why) = answer { Some(why) } else { None };
+            return self.stopping(StopEvent::Spare((ticket.clone(), *token), failure));
         }
         self.pump.answered(line, order, answer);
     }

@@ -13,14 +13,16 @@ use sitegate_api::{CommandRequest, Progress, RefusalCode};
 use sitegate_assess::{Route, Ticket};
 use sitegate_host::few::few;
 use sitegate_protocol::{Command, MemberId, TicketName};
+use sitegate_sans_io::site::CatchUp;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::error::ApiError;
 use super::state::Api;
 use super::stream::{Lines, lines};
 use super::verdict::selection;
+use crate::state::shared::Preparation;
 
 /// The route on which a holder catches up. Other members may POST to it.
 pub(super) const PATH: &str = "/v1/site/catch-up";
@@ -68,7 +70,11 @@ pub(super) async fn before_move(
     let mut has_replica = false;
     for holder in holders {
         let left = until.saturating_duration_since(Instant::now()).saturating_sub(REPLY_TAKES);
-        let asked = CommandRequest { timeout_ms: left.as_millis().try_into().ok(), ..asked.clone() };
+        let asked = CommandRequest {
+            timeout_ms: left.as_millis().try_into().ok(),
+            request: Some(request),
+            ..asked.clone()
+        };
         let mut refusal = None;
         if holder == api.shared.names.me() {
             let show_own = |line| {
@@ -121,24 +127,49 @@ async fn here<Shown: Future<Output = bool>>(
     let mut results = JoinSet::new();
     for name in open.clone() {
         let (reply, result) = oneshot::channel();
-        requests.send((name.clone(), within, reply)).await.ok()?;
-        results.spawn(async { (name, result.await.unwrap_or_default()) });
+        requests
+            .send(Preparation { ticket: name.clone(), within, request: asked.request, reply })
+            .await
+            .ok()?;
+        let late = move |_| CatchUp::Failed(format!("it took longer than {} s", within.as_secs()));
+        results.spawn(async move {
+            (name, timeout(within, result).await.map_or_else(late, |it| it.unwrap_or(CatchUp::Skipped)))
+        });
     }
     let me = api.shared.names.name(api.shared.names.me());
     while !open.is_empty() {
         let text = format!("catching up {} before the move; {me} still serves the clients", few(open.iter()));
         show(Progress::Waiting { text }).await.then_some(())?;
-        let (name, failure) = results.join_next().await?.ok()?;
-        if let Some(why) = failure {
-            return Some(Progress::Refused {
-                code: RefusalCode::Unwilling,
-                text: format!("{name} has not caught up, so nothing was stopped: {why}"),
-                hint:
-                    "try again with fewer writes or a longer --timeout; --force moves it after a bounded wait"
-                        .into(),
-            });
+        let (name, result) = results.join_next().await?.ok()?;
+        if let Some(refusal) = refusal(&name, result) {
+            return Some(refusal);
         }
         open.remove(&name);
     }
     None
+}
+
+fn refusal(replica: &TicketName, result: CatchUp) -> Option<Progress> {
+    let CatchUp::Failed(why) = result else { return None };
+    Some(Progress::Refused {
+        code: RefusalCode::Unwilling,
+        text: format!("{replica} has not caught up, so nothing was stopped: {why}"),
+        hint: "try again with fewer writes or a longer --timeout; --force moves it after a bounded wait"
+            .into(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failed_catch_up_refuses_the_move() {
+        let db = TicketName::new("db").unwrap();
+        assert!(refusal(&db, CatchUp::Done).or(refusal(&db, CatchUp::Skipped)).is_none());
+        let refused = refusal(&db, CatchUp::Failed("too fast".into()));
+        assert!(
+            matches!(refused, Some(Progress::Refused { text, .. }) if text.ends_with("nothing was stopped: too fast"))
+        );
+    }
 }

@@ -64,7 +64,7 @@ pub struct Shared {
     /// Runs `before-acquire` checks for dry runs. Set by a site as it starts.
     pub trial_checks: OnceLock<mpsc::Sender<TrialCheck>>,
     /// Lets replicas catch up before a move. Set by a site as it starts.
-    pub catch_ups: OnceLock<mpsc::Sender<CatchUp>>,
+    pub catch_ups: OnceLock<mpsc::Sender<Preparation>>,
     /// The site's nodes. Set by a site as it starts.
     pub nodes: OnceLock<Arc<dyn SiteNodes>>,
     /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current
@@ -87,8 +87,18 @@ pub struct Shared {
 /// the check fails.
 pub type TrialCheck = (TicketName, oneshot::Sender<Option<String>>);
 
-/// A request to let a ticket's replica catch up within this time. The reply is why it has not.
-pub type CatchUp = (TicketName, Duration, oneshot::Sender<Option<String>>);
+/// A request to let a replica catch up before a move is recorded.
+#[derive(Debug)]
+pub struct Preparation {
+    /// The replica's ticket.
+    pub ticket: TicketName,
+    /// The time that the command has left.
+    pub within: Duration,
+    /// The command's id.
+    pub request: Option<u64>,
+    /// Gets the result.
+    pub reply: oneshot::Sender<sitegate_sans_io::site::CatchUp>,
+}
 
 /// Where this host's configuration lies, and how its daemon checks it.
 #[derive(Clone, Debug)]

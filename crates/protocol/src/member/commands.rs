@@ -482,7 +482,7 @@ impl Commands {
             }
             (Aim::MoveBack(to, token) | Aim::MoveGroup(to, token), Some(current)) => {
                 let is_back = matches!(aim, Aim::MoveBack(..));
-                let is_repeated = !is_back && current.is_automatic_move() && !planted!(GroupBounces);
+                let is_repeated = !is_back && current.has_moved_group_to(cx.me()) && !planted!(GroupBounces);
                 let is_overruled = is_repeated
                     || current.paused
                     || current.wanted.forbids_leases()

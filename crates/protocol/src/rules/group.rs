@@ -66,11 +66,15 @@ impl<'r> Rules<'r> {
         MemberId::new(Ballot::of(vacated).member()).filter(|site| *site != holder)
     }
 
-    /// Whether a critical follower that stays down may move the group of `head`. It may only once, since the way
-    /// back would look just as good.
+    /// Whether a critical follower that stays down may move the group of `head`. It never leaves the site that
+    /// the last such move has chosen, since the way back would look just as good.
     #[must_use]
     pub fn may_move_group(self, head: &TicketName) -> bool {
-        self.registers.intent(head).is_some_and(|it| !it.is_automatic_move() || planted!(GroupBounces))
+        let holder = self.registers.ownership(head).held().map(|it| it.site);
+        self.registers.intent(head).is_some_and(|it| {
+            !holder.map_or_else(|| it.is_automatic_move(), |site| it.has_moved_group_to(site))
+                || planted!(GroupBounces)
+        })
     }
 
     /// Whether an essential follower of `head` may fail to start at `site`, while a third site could run them

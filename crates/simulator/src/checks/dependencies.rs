@@ -1,6 +1,6 @@
 //! I17, I18, I19, I25: tickets that depend on each other run together, start and stop in order, and do not bounce.
 
-use sitegate_protocol::{FenceReason, Intent, Now, Order, Step, TicketName, Token};
+use sitegate_protocol::{Ballot, FenceReason, Intent, MemberId, Now, Order, Step, TicketName, Token};
 
 use crate::clock::SECOND;
 use crate::plan::KINDS_MAX;
@@ -28,12 +28,16 @@ impl World {
         }
     }
 
-    /// I25: after an automatic move, only a command or ten minutes let a critical follower move the group again.
+    /// I25: after an automatic move, only a command or ten minutes let a critical follower move the group away
+    /// from the site that it has chosen.
     pub(super) fn check_bounce(&mut self, ticket: &TicketName, intent: &Intent) {
         let moved_at = self.checks.moves.get(&(ticket.clone(), intent.version.saturating_sub(1)));
         // A clock may run a little fast.
         let is_early = |at: &_| intent.reason == Intent::GROUP_SETTLED && self.time < at + 500 * SECOND;
-        if moved_at.is_some_and(|at| intent.reason == Intent::GROUP_MOVED || is_early(at)) {
+        let leaves = |site: MemberId| {
+            intent.reason == Intent::GROUP_MOVED && intent.vacate.is_some_and(|it| Ballot::of(it).is_of(site))
+        };
+        if moved_at.is_some_and(|(at, chosen)| chosen.is_some_and(leaves) || is_early(at)) {
             self.checks.violate(
                 "I25",
                 self.time,
@@ -41,7 +45,10 @@ impl World {
             );
         }
         if intent.is_automatic_move() {
-            self.checks.moves.entry((ticket.clone(), intent.version)).or_insert(self.time);
+            self.checks
+                .moves
+                .entry((ticket.clone(), intent.version))
+                .or_insert((self.time, intent.wanted.preferred().flatten()));
         }
     }
 

@@ -304,11 +304,20 @@ impl World {
         }
     }
 
-    /// Whether a holder may move the ticket by itself: back to the preferred site, or for a critical follower.
+    /// Whether a holder may move the ticket by itself now: back to the preferred site, or for a critical follower that
+    /// is down.
     pub(crate) fn moves_itself(&self, ticket: &TicketName) -> bool {
-        let settings = &self.plan.settings;
-        let critical = settings.dependencies.critical_followers(settings.dependencies.head(ticket));
-        settings.tickets.get(ticket).is_some_and(|t| t.failback) || !critical.is_empty()
+        let head = self.plan.settings.dependencies.head(ticket);
+        self.fails_back(ticket) || (self.has_critical_follower(head) && !self.runs_whole(head))
+    }
+
+    pub(crate) fn fails_back(&self, ticket: &TicketName) -> bool {
+        self.plan.settings.tickets.get(ticket).is_some_and(|it| it.failback)
+    }
+
+    pub(crate) fn has_critical_follower(&self, ticket: &TicketName) -> bool {
+        let dependencies = &self.plan.settings.dependencies;
+        !dependencies.critical_followers(dependencies.head(ticket)).is_empty()
     }
 
     /// Whether a lease waits for the receipt of a site whose fence daemon has lost all record of it.

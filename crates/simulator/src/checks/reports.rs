@@ -77,7 +77,9 @@ impl World {
     /// Checks that a holder does not give a lease up for a command that preceded the one that reported it as
     /// held.
     pub(super) fn check_kept(&mut self, ticket: &TicketName, token: Token, why: GiveUp) {
-        let commanded = why == GiveUp::Revoked || (why == GiveUp::Vacate && !self.moves_itself(ticket));
+        // A follower may have recovered since its group's move was written.
+        let may_move = self.fails_back(ticket) || self.has_critical_follower(ticket);
+        let commanded = why == GiveUp::Revoked || (why == GiveUp::Vacate && !may_move);
         if commanded
             && self.checks.desired_states.held.get(ticket) == Some(&token)
             && !self.may_be_leased(ticket)

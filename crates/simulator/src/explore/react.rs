@@ -339,6 +339,7 @@ impl<'a> Reacting<'a> {
                 site_pump::SiteAction::Watch(..)
                 | site_pump::SiteAction::Unwatch(..)
                 | site_pump::SiteAction::FailsOver(_)
+                | site_pump::SiteAction::Stop(_)
                 | site_pump::SiteAction::Complain(..) => {}
             }
         }
@@ -356,7 +357,11 @@ impl<'a> Reacting<'a> {
                 Message::Notice(notice) => process.site_pump.notice(line, notice),
                 Message::Unlinked => drop(process.site_pump.unlinked(line)),
                 Message::Found(findings) => process.site_pump.found(findings),
-                Message::Linked(_) | Message::Replanned | Message::Checked(..) | Message::Ill(..) => {}
+                Message::Linked(_)
+                | Message::Replanned
+                | Message::Checked(..)
+                | Message::Ill(..)
+                | Message::Stopping(_) => {}
             }
             self.work_site_pump();
         }

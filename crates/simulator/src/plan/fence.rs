@@ -24,7 +24,13 @@ pub(crate) struct FencePlan {
 }
 
 pub(super) fn draw_fence(rng: &mut Rng) -> FencePlan {
-    let levels = (0..rng.range(1, 3)).map(|_| rng.range(50, 800) * MS).collect();
+    let mut levels = Vec::from_iter((0..rng.range(1, 3)).map(|_| rng.range(50, 800) * MS));
+    // Only a level of more than a second leaves time for a hand-over before a reset.
+    if let [.., before_reset, _] = &mut levels[..]
+        && *before_reset > 500 * MS
+    {
+        *before_reset *= 3;
+    }
     FencePlan {
         kill_within: rng.range(50, 400) * MS,
         levels,

@@ -84,6 +84,28 @@ fn follower_that_is_broken_everywhere_moves_its_group_once_for_each_command() {
 }
 
 #[test]
+fn group_leaves_a_broken_site_after_every_failover_to_it() {
+    let mut s = running_with(group(true), PARIS);
+    s.break_app(PARIS);
+    for _ in 0..4 {
+        s.wait_for(90 * SECOND, "app runs at lyon", |s| runs(s, LYON, &app()));
+        s.world.power_off(LYON);
+        s.wait_for(30 * SECOND, "paris holds db", |s| s.holder() == Some(PARIS));
+        s.world.boot(LYON);
+    }
+}
+
+#[test]
+fn site_that_keeps_handing_the_group_back_gets_it_only_once_more() {
+    let mut s = running_with(group(true), PARIS);
+    s.world.nodes[LYON].broken = Some(db());
+    s.break_app(PARIS);
+    s.run(900 * SECOND);
+    assert_eq!(s.holder(), Some(PARIS));
+    assert!(s.acquisitions_of_db() <= 5, "{}", s.acquisitions_of_db());
+}
+
+#[test]
 fn group_may_move_again_after_ten_whole_minutes() {
     let mut s = running_with(group(true), PARIS);
     s.break_app(PARIS);

@@ -70,3 +70,20 @@ fn model_expects_the_crashed_holder_to_go_first() {
     s.wait_for(60 * SECOND, "the model names a site", |s| predicted(s).is_some());
     assert_eq!((s.holder(), predicted(&s)), (None, Some(id_of(LYON))));
 }
+
+#[test]
+fn site_that_takes_its_own_ticket_back_uses_up_no_takeover() {
+    // The first site keeps its lease, and the second releases it first.
+    for (mut s, site, count) in
+        [(after_power_cut(Takeover::Confirmed), LYON, 1), (Stage::held_with(with_ticket(|_| {})), PARIS, 0)]
+    {
+        for _ in 0..4 {
+            s.wait_for(60 * SECOND, "it runs the service", |s| s.runs_at(site));
+            let member = s.world.nodes[site].process.as_ref().expect("it runs").member();
+            assert!(member.tenancy(&db()).is_some_and(|it| it.takeovers.count <= count));
+            s.run(SECOND);
+            s.world.power_off(site);
+            s.world.boot(site);
+        }
+    }
+}

@@ -26,6 +26,8 @@ pub(crate) struct Awaited {
     pub(crate) askers: BTreeMap<MemberId, (Nonce, Now)>,
     /// The essential followers, if the ticket is the head of a group.
     pub(super) group: Watch,
+    /// The sites to which this one has repeated an automatic move, each with its life and this site's lease at that time.
+    pub(super) returns: BTreeMap<MemberId, (Option<Nonce>, Token)>,
 }
 
 /// The question whether a ticket has started at another site. It is repeated until it is answered.

@@ -42,6 +42,12 @@ pub(crate) fn is_at_limit(cx: &Context, ticket: &TicketName) -> bool {
     cx.ownership(ticket).takeovers().under(version).count >= cx.settings.takeover_limit(ticket)
 }
 
+/// Whether this site may take its own lost ticket back without a count. At the limit, the count costs no failover any
+/// more, and only slows a loop of crashes down.
+pub(crate) fn is_return_free(cx: &Context, ticket: &TicketName, has_failed: bool) -> bool {
+    !has_failed && !is_at_limit(cx, ticket)
+}
+
 /// The count of takeovers under intent `version` after a lease has ended. If that end `counts` for nothing,
 /// it also causes no delay.
 pub(crate) fn after(

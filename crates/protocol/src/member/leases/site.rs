@@ -16,6 +16,7 @@ use sitegate_types::{Deadline, Now};
 use super::awaited::Presence;
 use super::deadlines;
 use super::drill;
+use super::flapping;
 use super::heartbeats::Heartbeats;
 use super::related::Related;
 use super::takers;
@@ -166,7 +167,7 @@ impl Site<'_> {
         ticket: &TicketName,
         token: Token,
         lost: bool,
-        local: &Local,
+        local: &mut Local,
         soonest: &mut Soonest,
     ) -> State {
         let me = self.cx.me();
@@ -178,6 +179,9 @@ impl Site<'_> {
             soonest.boot(now.boot);
             return State::Idle;
         }
+        let is_counted = (lost && !local.lapsed) || local.counted_loss == Some(token);
+        local.counted_loss =
+            (is_counted && flapping::is_return_free(self.cx, ticket, local.has_failed())).then_some(token);
         // After the release another site starts the ticket at once.
         if !self.trusts_receipt(ticket, local) {
             self.keep_from_others(now, ticket, token, local, soonest);

@@ -43,6 +43,10 @@ pub(crate) struct Local {
     /// Whether the service was running when the site lost the lease for lack of quorum or in a drill, and the
     /// register still names this site.
     pub(crate) lapsed: bool,
+    /// The token of a lease whose release counts as a takeover, although the service had not failed. The count goes back if
+    /// this site is the next holder. That next lease inherits the mark until it is armed, so a failover still counts if the
+    /// site turns out to be unable to run the ticket.
+    pub(crate) counted_loss: Option<Token>,
     /// Until when a failed `before-acquire` check does not make the site release a lease from before its crash.
     pub(crate) excused_until: Option<Boot>,
     /// The token of the lease under drill, and the latest time at which this site takes the ticket back.
@@ -157,6 +161,11 @@ pub(crate) struct Waiter {
 }
 
 impl Local {
+    /// Whether the site has given the ticket up because its service has failed.
+    pub(crate) const fn has_failed(&self) -> bool {
+        self.resting.is_some() || self.retreat.is_some()
+    }
+
     /// The token of the last real lease, given the register's `token`. A lease that this process proposed in
     /// vain does not count. `None` if its predecessor is unknown.
     pub(crate) fn last_tenure(&self, token: Token) -> Option<Token> {

@@ -54,6 +54,7 @@ impl Site<'_> {
             return State::Idle; // the fence daemon will report
         }
         local.lapsed &= self.own_tenure(ticket).is_some();
+        local.counted_loss.take_if(|token| *token != self.cx.ownership(ticket).token());
         let inherited = self.cx.ownership(ticket).held().filter(|_| self.has_newest_data(ticket));
         local.excused_until = inherited.map(|it| local.excused_until.unwrap_or(now.boot.plus(it.lease())));
         if let Some(token) =

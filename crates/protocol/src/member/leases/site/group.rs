@@ -1,5 +1,6 @@
 //! Moves a group once if a critical follower stays down (docs/dev/protocol.md, "Groups").
 
+use sitegate_mutant::planted;
 use sitegate_types::{Boot, Now, Span};
 
 use super::Site;
@@ -13,6 +14,7 @@ use crate::member::leases::ticket::Local;
 use crate::member::leases::watch::{Follower, Watch};
 use crate::message::RequestId;
 use crate::timer::Soonest;
+use crate::value::Intent;
 
 /// How long a group has to run whole before it may move again.
 const SETTLED_AFTER: Span = Span::from_secs(600);
@@ -40,11 +42,15 @@ impl Site<'_> {
             |(name, it): &(&TicketName, &Follower)| it.running_since.is_none() && rules.is_essential(name);
         let missing = || watch.followers.iter().filter(is_missing);
         let due = missing().filter_map(|(_, follower)| follower.due).min().filter(|_| may_move);
+        let due = due.or((planted!(HealthyGroupMoves) && may_move).then_some(now.boot));
         let is_whole = may_move && missing().next().is_none();
         watch.whole_since = is_whole.then(|| watch.whole_since.unwrap_or(now.boot));
         let whole_since = watch.whole_since;
         watch.asked.take_if(|_| due.is_none_or(|due| now.boot < due));
         let moved = self.cx.intent(head).filter(|it| it.is_automatic_move()).map(|it| it.version);
+        if moved.is_none() {
+            local.awaited.get_or_insert_default().returns.clear();
+        }
         let (at, version) = match (due, whole_since.zip(moved)) {
             (Some(due), _) if rules.may_move_group(head) => (due, None),
             (_, Some((since, version))) => (since.plus(SETTLED_AFTER), Some(version)),
@@ -72,13 +78,22 @@ impl Site<'_> {
         local: &mut Local,
         (token, due): (Token, Boot),
     ) -> Option<MemberId> {
-        let sites = sites(self.cx, now, head, self.fence_up);
+        let mut sites = sites(self.cx, now, head, self.fence_up);
+        // A site that keeps handing the group back gets it again only after it has restarted.
+        let life = |site| Some(self.cx.peers.get(site)?.life?.nonce);
+        let returns = &local.awaited.get_or_insert_default().returns;
+        sites.retain(|site| {
+            returns.get(site).is_none_or(|(then, under)| *then != life(*site) || *under == token)
+        });
         let &mut Watch { asked, ask_at, .. } = Watch::of(local, token);
         let has_agreed = |(site, id): &(MemberId, RequestId)| {
             sites.contains(site)
                 && local.poll.as_ref().is_some_and(|poll| poll.id == *id && poll.has_agreed(*site))
         };
         if let Some((site, _)) = asked.filter(has_agreed) {
+            if self.cx.intent(head).is_some_and(Intent::is_automatic_move) {
+                local.awaited.get_or_insert_default().returns.insert(site, (life(site), token));
+            }
             return Some(site);
         }
         let is_open = |(site, id): &(MemberId, RequestId)| {

@@ -194,7 +194,18 @@ impl Site<'_> {
             Some(tenancy) if tenancy.site != me => before.another(version),
             Some(tenancy) if local.never_armed != Some(tenancy.token) => {
                 let has_receipt = local.receipt >= Some(tenancy.token) || planted!(TakesOwnUnfenced);
-                has_receipt.then(|| flapping::after(self.cx, ticket, before, version, !local.lapsed))?
+                has_receipt.then(|| {
+                    flapping::after(
+                        self.cx,
+                        ticket,
+                        before,
+                        version,
+                        !local.lapsed && !flapping::is_return_free(self.cx, ticket, local.has_failed()),
+                    )
+                })?
+            }
+            None if local.counted_loss == Some(found.token()) => {
+                Takeovers { count: before.under(version).count.saturating_sub(1), under: version }
             }
             _ => before.under(version),
         };
@@ -286,7 +297,7 @@ impl Site<'_> {
                 ticket,
                 takeovers,
                 version,
-                lost && !local.lapsed && !is_retreat,
+                (lost && !local.lapsed && !is_retreat) || local.counted_loss == Some(token),
             ),
         })
     }

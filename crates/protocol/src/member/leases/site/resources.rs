@@ -42,6 +42,7 @@ impl Site<'_> {
                 local.eligible = None;
                 local.delay = Delay::None;
                 local.lapsed = false;
+                local.counted_loss = local.counted_loss.and(Some(terms.token));
                 rest::end(self.cx, ticket, local);
                 self.cx.note(Note::Acquired(ticket.clone(), terms.token));
                 self.arm(now, ticket, local, terms.clone(), ballot, votes)
@@ -113,6 +114,7 @@ impl Site<'_> {
             State::Arming(mut tenure) if tenure.terms.token == token => {
                 tenure.countdown.acknowledge(deadline);
                 local.refused_since = None;
+                local.counted_loss = None;
                 self.cx.note(Note::Held(ticket.clone(), token, deadline));
                 tenure.progress = progress;
                 if tenure.progress == Progress::Starting {
