@@ -1,8 +1,10 @@
 """What happens to the project. Unless a scenario allows for a loss, it must lose nothing."""
 
 import contextlib
+import fcntl
 import functools
 import itertools
+import os
 import random
 import statistics
 import subprocess
@@ -18,6 +20,7 @@ from lab.suites.workloads.adoption import UNDONE
 MAX_LAG_S = 30
 STEADY_S = 25 * 60
 MB = 10**6
+FITHAW = 0xC0045878
 # Even the small project has 20 MB that cannot be compressed.
 FULL_COPY_BYTES = 20 * MB
 
@@ -92,6 +95,16 @@ def in_receive(shop: Shop) -> None:
     raise TimeoutError("no receive was seen")
 
 
+def delete_any_kept(shop: Shop) -> None:
+    """The former holder has nothing of its own if the fault came just after a snapshot."""
+    if any(inside(shop.standby, OWN).glob("diverged-*")):
+        shop.delete_kept()
+
+
+def uploads(host: Host) -> set[str]:
+    return set(shell(host, rf"find {VOLUME}/data/opt/shop/uploads -maxdepth 1 -type f -size +0 -printf '%f\n'").split())
+
+
 def power_cut(shop: Shop, wait: Callable[[Shop], None] = at_any_moment, hits_both: bool = False) -> None:
     wait(shop)
     shop.swap()
@@ -101,9 +114,38 @@ def power_cut(shop: Shop, wait: Callable[[Shop], None] = at_any_moment, hits_bot
     shop.judge(MAX_LAG_S)
     with way_back(shop, shop.standby):
         shop.standby.boot()
-    # The former holder has nothing of its own if the cut came just after a snapshot.
-    if any(inside(shop.standby, OWN).glob("diverged-*")):
-        shop.delete_kept()
+    delete_any_kept(shop)
+
+
+def reset_holder(shop: Shop) -> None:
+    """It boots again within its lease. It has the newest data, so it goes first, and its crash destroys nothing that the standby had."""
+    copied = uploads(shop.standby)
+    cut_power([shop.disk[shop.holder]])
+    shop.holder.boot()
+    shop.judge(MAX_LAG_S)
+    shop.expect_marks("yes", "yes")
+    for host in shop.disk:
+        lacking = sorted(copied - uploads(host))
+        expect(bool(copied) and not lacking, f"{host.name} has every upload that the standby had, but lacks {lacking[:5]}")
+    delete_any_kept(shop)
+
+
+def hung_holder(shop: Shop) -> None:
+    """The volume stops completing writes. Nothing can stop a process that waits for it, so the host may be reset."""
+    shop.swap()
+    volume = os.open(inside(shop.standby, VOLUME), os.O_RDONLY)
+    try:
+        shell(shop.standby, f"fsfreeze --freeze {VOLUME}")
+        expect_problem(shop, "disk")
+        shop.judge(MAX_LAG_S)
+    finally:
+        fcntl.ioctl(volume, FITHAW)
+        os.close(volume)
+    if not shop.standby.is_running():
+        shop.standby.end()
+        shop.standby.boot()
+    shop.expect_marks("yes", "yes")
+    delete_any_kept(shop)
 
 
 def shut_down(shop: Shop) -> None:
@@ -142,8 +184,7 @@ def full_holder(shop: Shop) -> None:
     shop.judge(MAX_LAG_S)
     shell(shop.standby, f"systemctl stop filler; rm {OWN}/filler")
     shop.expect_marks("yes", "yes")
-    if any(inside(shop.standby, OWN).glob("diverged-*")):
-        shop.delete_kept()
+    delete_any_kept(shop)
 
 
 def new_volume(shop: Shop) -> None:
@@ -230,6 +271,8 @@ SCENARIOS: dict[str, Callable[[Shop], None]] = {
     "power-cut": power_cut,
     "power-cut-in-receive": functools.partial(power_cut, wait=in_receive),
     "both-cut-in-receive": functools.partial(power_cut, wait=in_receive, hits_both=True),
+    "reset-holder": reset_holder,
+    "hung-holder": hung_holder,
     "shutdown": shut_down,
     "reinit": reinit,
     "full-standby": full_standby,
