@@ -3,7 +3,8 @@
     wiki_client.py SECONDS LOG NAME    edits and uploads in turn, and appends each request to LOG as a line of JSON
     wiki_client.py SECONDS LOG         prints the acknowledged edits and uploads of LOG that the wiki no longer has
 
-It gives a request up after SECONDS.
+It gives a request up after SECONDS. The user Slow only edits, with requests that keep the server busy for 5 s, and rests while
+the file `resting` is beside LOG.
 """
 
 import http.client
@@ -49,7 +50,13 @@ def work(log: Path, user: str) -> None:
     end, number = time.monotonic() + LIFE_S, 0
     while (sent := time.monotonic()) < end:
         number += 1
-        if number % 2:
+        if user == "Slow":
+            if log.with_name("resting").exists():
+                time.sleep(EVERY_S)
+                continue
+            name = f"{user}-{number}"
+            error = change("edit", title=user, text=name, summary=name, slow="1")
+        elif number % 2:
             name = f"{user}-{number}"
             error = change("edit", title=user, text=name, summary=name)
         else:

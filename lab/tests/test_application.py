@@ -17,10 +17,11 @@ class Judge(unittest.TestCase):
     def test_health_is_wrong_if_ok_in_an_outage_or_critical_outside(self):
         polls = health(OK, 5, 9.5, 12, 13, 25) + health(CRITICAL, 15, 20.5, 27) + health(1, 3, 16)
         record = Record(requests(range(30), range(10, 20)), polls, {"First-1", "First-2.txt", "First-4.txt"}, ["lyon"])
-        self.assertEqual(measure(record), Figures(10, 11, lost_edits=1, lost_uploads=2, resets=1, health_wrong_s=3))
+        self.assertEqual(measure(record), Figures(10, 11, lost_edits=1, lost_uploads=2, resets=1, health_wrong_s=3, longest_request_s=0.1))
 
     def test_a_stall_without_a_failure_is_an_outage(self):
-        self.assertEqual(measure(Record(requests([0, 1, 9]), health(OK, 5))), Figures(longest_wait_s=8, health_wrong_s=1))
+        record = Record([*requests([0, 1, 9]), Request("Slow-1", 0, 5, "")], health(OK, 5))
+        self.assertEqual(measure(record), Figures(longest_wait_s=8, health_wrong_s=1, longest_request_s=0.1, longest_slow_request_s=5))
 
     def test_the_wiki_is_not_served_while_one_client_waits_or_fails(self):
         for second, expected in ((requests(range(9), [], "Second"), True), (requests(range(9), [7], "Second"), False), ([], False)):

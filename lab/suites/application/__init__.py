@@ -26,7 +26,7 @@ SUITE = Suite(
         switch("--failed-adoptions", "begin with a start that fails, and with commands that are killed while the wiki is down"),
         switch("--real-size", "1 GB in the database, 100 000 files, and a round trip of 30 ms between the sites"),
     ],
-    HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap"},
+    HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap", "chromium": "chromium"},
     [Ci("application", "application", IN_CI + " --package {package} --host-root {scratch}/debian")],
     whole=[f"--host-root {{debian}} --database {name} {part}" for part in PARTS for name in databases.DATABASES],
 )

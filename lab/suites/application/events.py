@@ -15,7 +15,7 @@ from lab.rig.machine import until
 from lab.rig.network import Network, address
 from lab.rig.page import Page
 from lab.suites.application.judge import Figures
-from lab.suites.application.wiki import PAGED_AFTER_S, UPLOADS, Wiki
+from lab.suites.application.wiki import GIVES_UP_S, PAGED_AFTER_S, UPLOADS, Wiki
 
 ROUTINE = Page(ROOT / "docs/routine.md")
 # What `create` promises for a lost site, and its `failover-after` for a unit.
@@ -25,12 +25,14 @@ START_S = 15
 # A real host's firmware and kernel take at least so long.
 BOOT_S = 10
 CUT_S = 5
+# What `create` writes.
+STOP_DELAY_S = 2
 LASTING_S = 270
 LARGE_UPLOAD = f"{UPLOADS}/video"
 MISTAKE = "/etc/apache2/conf-enabled/mistake.conf"
-PLANNED = Figures(longest_wait_s=START_S)
+PLANNED = Figures(longest_wait_s=START_S, longest_request_s=GIVES_UP_S, longest_slow_request_s=GIVES_UP_S)
 # No member can know of a fault before some heartbeats or a status check have failed.
-UNPLANNED = Figures(failed_requests=math.inf, longest_wait_s=FAILOVER_S + START_S, health_wrong_s=10)
+UNPLANNED = Figures(math.inf, FAILOVER_S + START_S, health_wrong_s=10, longest_request_s=math.inf, longest_slow_request_s=math.inf)
 # Files are copied asynchronously, so the last uploads may be lost: three clients make 45 in the 30 s of `max-lag`.
 # The site that has them keeps them for an operator.
 CRASH = UNPLANNED._replace(lost_uploads=45, kept_copies=1)
@@ -46,7 +48,33 @@ class Event(NamedTuple):
 
 
 def move(wiki: Wiki, _: Host, standby: Host) -> None:
-    wiki.lab.do("$", f"sitegate move db --to {standby.name}")
+    wiki.lab.do("$", f"sitegate move db --to {standby.name}", says="db and its followers were down for")
+
+
+def move_cleanly(wiki: Wiki, holder: Host, standby: Host) -> None:
+    began = time.time()
+    move(wiki, holder, standby)
+    wiki.restore_standby()
+    history = wiki.lab.do("$", f"sitegate history --since {math.ceil(time.time() - began)}s", says="db moved")
+    expect("warning:" not in history and "critical:" not in history, f"a healthy move leaves no problem in the history: {history}")
+
+
+def move_quickly(wiki: Wiki, holder: Host, standby: Host) -> None:
+    with wiki.without_slow_requests():
+        move(wiki, holder, standby)
+
+
+def restart_in_place(wiki: Wiki, holder: Host, _: Host) -> None:
+    """The floor for `quick-move`: the same drain, and a restart of Apache alone."""
+
+    def check(port: int) -> None:
+        wiki.shell(wiki.lab.desk, f"echo set server visits/{holder.name} check-port {port} | socat - /run/haproxy/admin.sock")
+
+    with wiki.without_slow_requests():
+        check(1)
+        time.sleep(STOP_DELAY_S)
+        holder.run("systemctl", "restart", "apache2")
+        check(9930)
 
 
 def move_with_large_upload(wiki: Wiki, holder: Host, standby: Host) -> None:
@@ -78,7 +106,21 @@ def reboot_both(wiki: Wiki, holder: Host, standby: Host) -> None:
 def cut_power(wiki: Wiki, holder: Host, _: Host) -> None:
     # If there is no failover, the host returns and the figures show the wait.
     with wiki.off(holder, is_orderly=False), contextlib.suppress(TimeoutError):
+        until("the holder is missed", lambda: wiki.lab.tiebreak.status().get("problems"), PATIENCE_S)
+        expect_one_headline(wiki, holder, "Critical")
         wiki.expect_served(PAGED_AFTER_S)
+        expect_one_headline(wiki, holder, "Warning")
+    wiki.lab.do("$", "sitegate history --since 2m", says="as a result")
+
+
+def expect_one_headline(wiki: Wiki, dead: Host, state: str) -> None:
+    said = wiki.lab.do("$", "sitegate status; sitegate health || true")
+    expect(f"{state.upper()}: {dead.name} " in said.partition("\n")[0], f"the headline names {dead.name}: {said}")
+    causes = [it["text"] for it in wiki.lab.tiebreak.status()["problems"] if "caused_by" not in it]
+    expect(len(causes) == 1, f"all problems follow from one: {causes}")
+    page = wiki.dashboard(state.lower())
+    expect(f"<h2>{state}: {dead.name} is unreachable</h2>" in page, f"the dashboard's headline names {dead.name}: {page[:3000]}")
+    expect(page.count("Runbook for") == 1 and page.count('role="timer"') <= 1, "the dashboard has one problem, and one countdown at most")
 
 
 def reset_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
@@ -159,7 +201,7 @@ def break_web_server(wiki: Wiki, holder: Host, _: Host) -> None:
 
 def break_both_web_servers(wiki: Wiki, holder: Host, standby: Host) -> None:
     with broken_web_servers(wiki, holder, standby):
-        within_s = FAILOVER_S + START_S + wiki.copy_s
+        within_s = FAILOVER_S + START_S
         until("the group has moved", lambda: wiki.lab.tiebreak.ticket("db")["holder"] == standby.name, within_s)
         token = wiki.lab.tiebreak.ticket("db")["token"]
         # As long as the first move was given.
@@ -275,7 +317,9 @@ BLACKOUTS = {
     for order in itertools.permutations(ROLES)
 }
 EVENTS = {
-    "move": Event(move, PLANNED),
+    "move": Event(move_cleanly, PLANNED),
+    "quick-move": Event(move_quickly, PLANNED),
+    "restart-in-place": Event(restart_in_place, PLANNED),
     "move-large-upload": Event(move_with_large_upload, PLANNED),
     "move-dirty-buffers": Event(move_with_dirty_buffers, PLANNED),
     "reboot-holder": Event(lambda wiki, holder, _: reboot(wiki, holder), PLANNED),

@@ -11,6 +11,8 @@ STALL_S = 3
 # Each client sends once a second, so the ends of an outage are known no better.
 MARGIN_S = 1
 SERVED_AFTER_REQUESTS = 4
+# This user's requests take so long. One that ends during a drain does not show that new requests are served.
+SLOW_USER, SLOW_S = "Slow", 5
 
 
 class Request(NamedTuple):
@@ -50,6 +52,8 @@ class Figures(NamedTuple):
     operator_acts: float = 0
     health_wrong_s: float = 0
     kept_copies: float = 0
+    longest_request_s: float = 0
+    longest_slow_request_s: float = 0
 
 
 def is_served(requests: Sequence[Request], users: Collection[str], since: float) -> bool:
@@ -61,7 +65,9 @@ def is_served(requests: Sequence[Request], users: Collection[str], since: float)
 
 def measure(record: Record) -> Figures:
     failed = [it for it in record.requests if it.error]
-    waits = list(itertools.pairwise(sorted(it.ended for it in record.requests if not it.error)))
+    slow = [it for it in record.requests if it.name.startswith(SLOW_USER)]
+    quick = [it for it in record.requests if not it.name.startswith(SLOW_USER)]
+    waits = list(itertools.pairwise(sorted(it.ended for it in quick if not it.error)))
     outages = [(begin, end) for begin, end in waits if end - begin > STALL_S or any(begin < it.ended < end for it in failed)]
 
     def is_wrong(health: Health) -> bool:
@@ -81,7 +87,13 @@ def measure(record: Record) -> Figures:
         operator_acts=len(record.acts),
         health_wrong_s=sum(map(is_wrong, record.health)),
         kept_copies=len(record.kept),
+        longest_request_s=longest(quick),
+        longest_slow_request_s=longest(slow),
     )
+
+
+def longest(requests: Sequence[Request]) -> float:
+    return round(max((it.ended - it.sent for it in requests), default=0), 1)
 
 
 def excesses(figures: Figures, limits: Figures) -> list[str]:

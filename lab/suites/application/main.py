@@ -18,6 +18,7 @@ from lab.suites.application.wiki import Wiki
 
 EVENTS = events.EVENTS | procedures.PROCEDURES
 HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s", "Kept")
+HEADINGS_OF_REQUESTS = ("Longest request, s", "Of 5 s")
 
 
 def play(wiki: Wiki, name: str, kept: Path) -> Figures:
@@ -55,16 +56,15 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     why += [f"a false alarm: {line}" for line in logged if "`accept = [" in line or "crashes in a loop" in line][:1]
     rows = []
     for name, runs in measured.items():
-        limits = EVENTS[name].limits
         for figures in runs:
-            exceeded = excesses(figures, limits._replace(longest_wait_s=limits.longest_wait_s + wiki.copy_s))
+            exceeded = excesses(figures, EVENTS[name].limits)
             why += [f"{name}: {text}" for text in exceeded]
             rows.append({"event": name, **figures._asdict(), "result": "FAILED" if exceeded else "ok"})
     return {"ok": not why, "why": why, "events": rows}
 
 
 def table(rows: list[dict[str, Any]]) -> str:
-    head = ("Event", *HEADINGS, "Result")
+    head = ("Event", *HEADINGS, *HEADINGS_OF_REQUESTS, "Result")
     lines = [head, ["---"] * len(head), *([str(cell) for cell in row.values()] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     return "\n".join(f"| {' | '.join(map(str.ljust, line, widths))} |" for line in lines)

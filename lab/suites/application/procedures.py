@@ -11,15 +11,14 @@ from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import Network, address
 from lab.rig.page import Page
-from lab.suites.application.events import FAILOVER_S, PLANNED, Event, move, reboot
-from lab.suites.application.judge import Figures
+from lab.suites.application.events import FAILOVER_S, PLANNED, UNPLANNED, Event, move, reboot
 from lab.suites.application.wiki import UPLOADS, Wiki
 from lab.suites.workloads.adoption import UNDONE, obstruction
 from lab.suites.workloads.postgres.lab import VERSION, PostgresLab
 
 BACKUPS = Page(ROOT / "docs/backups.md")
 # The administrator stops the wiki, and sitegate does not watch it meanwhile.
-BY_HAND = Figures(failed_requests=math.inf, longest_wait_s=math.inf, health_wrong_s=math.inf, kept_copies=2)
+BY_HAND = UNPLANNED._replace(longest_wait_s=math.inf, health_wrong_s=math.inf, kept_copies=2)
 EXTRACT = "tar -C / --skip-old-files --keep-directory-symlink -xf /srv/lab/old.tar; ldconfig"
 
 

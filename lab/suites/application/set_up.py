@@ -11,6 +11,7 @@ from lab.rig.page import Page
 from lab.rig.text import replaced
 from lab.suites.application.databases import DATABASES
 from lab.suites.application.events import ROUTINE
+from lab.suites.application.judge import SLOW_S
 from lab.suites.application.procedures import begin_with_old_postgres
 from lab.suites.application.wiki import PAGE, UPLOADS, Wiki
 from lab.suites.workloads.adoption import UNDONE, obstruction
@@ -20,7 +21,7 @@ from lab.suites.workloads.tutorial import TUTORIAL
 
 MANUAL = Page(ROOT / "docs/application.md")
 SETTINGS_FILE = "/etc/mediawiki/LocalSettings.php"
-SETTINGS = """
+SETTINGS = f"""
 # Anonymous users upload text files, as fast as they like.
 $wgEnableUploads = true;
 $wgGroupPermissions['*']['upload'] = true;
@@ -34,6 +35,8 @@ $wgMainCacheType = CACHE_ACCEL;
 $wgCacheDirectory = '/var/lib/mediawiki/cache';
 $wgJobRunRate = 0;
 $wgShowExceptionDetails = true;
+# Stands in for a search or an export.
+if (isset($_POST['slow'])) sleep({SLOW_S});
 """
 # Part of a deployment at each host. Otherwise the first requests after the first move build this cache, all at once.
 BUILD_CACHE = "rebuildLocalisationCache --lang en --no-database --skip-message-purge"
@@ -57,7 +60,9 @@ def install(wiki: Wiki) -> None:
         wiki.shell(host, wiki.enlarge_buffers(host))
         # The journal is kept, and shows why a stop was slow or a request was dropped.
         lab.write(host.name, "/etc/apache2/conf-enabled/journal.conf", "ErrorLog syslog\nLogLevel notice\n")
-        lab.write(host.name, "/etc/apache2/conf-enabled/stop.conf", "GracefulShutdownTimeout 1\n")
+        lab.write(host.name, "/etc/apache2/conf-enabled/stop.conf", MANUAL.block("apache", "GracefulShutdownTimeout"))
+        host.put("/etc/systemd/system/apache2.service.d/graceful.conf", MANUAL.block("ini", "KillSignal"))
+        host.run("systemctl", "daemon-reload")
     wiki.shell(paris, wiki.database.create)
     database = f"--dbtype={wiki.database.driver} --dbserver=127.0.0.1 --dbname=wiki --dbuser=wiki --dbpass=wiki"
     site = "--server=http://127.0.0.1 --scriptpath=/mediawiki --confpath=/etc/mediawiki --skins=Vector --pass=a-wiki-in-the-lab"

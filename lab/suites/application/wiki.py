@@ -14,19 +14,22 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from lab import GUEST
+from lab.rig.bare_hosts import DESK
 from lab.rig.disks import Disk, cut_power
 from lab.rig.hosts import PATIENCE_S, Host, Say
 from lab.rig.machine import until
 from lab.rig.ready import is_ready
 from lab.suites.application.databases import DATABASES
-from lab.suites.application.judge import Health, Record, Request, is_served
+from lab.suites.application.judge import SLOW_USER, Health, Record, Request, is_served
 
 UPLOADS = "/var/lib/mediawiki/images"
 PAGE = "http://127.0.0.1/mediawiki/index.php?title=Main_Page&action=raw"
 USERS = ("First", "Second", "Third")
 GIVES_UP_S = 15
-# A hand-over waits for one copy of the files. docs/files.md lets that take a quarter of the default `max-lag`.
-REAL_COPY_S = 7.5
+DASHBOARD = "exec sitegate dashboard --member tiebreak.example.net --cert pki/operator-admin/admin.pem >/run/dashboard"
+# The lab runs as root, for whom Chromium has no sandbox.
+BROWSER = """chromium --headless --no-sandbox --disable-gpu --disable-quic --no-first-run --disable-background-networking
+    --disable-component-update --disable-sync --window-size=1200,1000 --virtual-time-budget=1500 --dump-dom"""
 # An operator steps in when the wiki has been down for so long.
 PAGED_AFTER_S = 60
 
@@ -39,9 +42,7 @@ class Wiki:
         self.disks = {host: Disk(host, 8) for host in self.members}
         # For anything that copies the data.
         self.patience_s = PATIENCE_S * (6 if options.real_size else 2)
-        # How much longer the clients have to wait at this size.
-        self.copy_s = REAL_COPY_S if options.real_size else 0
-        self.client = ("python3", "/srv/lab/wiki_client.py", str(GIVES_UP_S + self.copy_s), "/srv/lab/requests.jsonl")
+        self.client = ("python3", "/srv/lab/wiki_client.py", str(GIVES_UP_S), "/srv/lab/requests.jsonl")
         self.record = Record()
         self.switched_off: set[Host] = set()
         self.lost: set[str] = set()
@@ -74,7 +75,7 @@ class Wiki:
             disk.sync()
         shutil.copy(GUEST / "wiki_client.py", self.lab.shared)
         (self.lab.shared / "requests.jsonl").touch()
-        for user in USERS:
+        for user in (*USERS, SLOW_USER):
             self.lab.desk.run("systemd-run", *self.client, user)
         self.expect_served(PATIENCE_S)
 
@@ -90,6 +91,26 @@ class Wiki:
 
         until("the wiki serves all clients", has_served, within_s)
 
+    def await_slow_request(self) -> None:
+        since = time.monotonic()
+
+        def has_ended() -> bool:
+            time.sleep(0.2)
+            return any(it.ended > since and it.name.startswith(SLOW_USER) for it in self.requests())
+
+        until("the slow request has ended", has_ended, PATIENCE_S)
+
+    @contextlib.contextmanager
+    def without_slow_requests(self) -> Iterator[None]:
+        flag = self.lab.shared / "resting"
+        self.await_slow_request()
+        flag.touch()
+        # The next request has begun by now.
+        self.await_slow_request()
+        yield
+        self.expect_served(PATIENCE_S)
+        flag.unlink()
+
     @contextlib.contextmanager
     def recording(self) -> Iterator[Record]:
         record = self.record = Record()
@@ -102,8 +123,9 @@ class Wiki:
                 is_over.set()
         for watcher in watchers:
             watcher.result()
+        self.await_slow_request()
         requests = self.requests()
-        last_before = max(it.ended for it in requests if it.ended < began and not it.error)
+        last_before = max(it.ended for it in requests if it.ended < began and not it.error and it.name.startswith(USERS))
         record.requests = [it for it in requests if it.ended >= last_before]
         record.lost = self.newly_lost()
 
@@ -152,6 +174,17 @@ class Wiki:
         self.switch_on(host)
 
     # The operator.
+
+    def dashboard(self, name: str) -> str:
+        """The arbitrator's dashboard as Chromium renders it. A picture is kept under that name."""
+        desk, directory = self.lab.desk, self.lab.options.directory
+        desk.run("systemd-run", "--collect", "--unit=dashboard", f"--working-directory={DESK}", "--setenv=HOME=/root", "sh", "-c", DASHBOARD)
+        until("the dashboard listens", lambda: "http" in desk.out("cat", "/run/dashboard", check=False), PATIENCE_S)
+        browser = [*BROWSER.split(), f"--user-data-dir={directory}/chromium", f"--screenshot={directory}/{name}.png"]
+        line = [*self.lab.network.enter(desk.place), *browser, desk.out("cat", "/run/dashboard")]
+        page = subprocess.check_output(line, text=True, stderr=subprocess.DEVNULL, timeout=PATIENCE_S)
+        self.shell(desk, "systemctl stop dashboard; rm /run/dashboard")
+        return page
 
     def intervene(self, prompt: str, command: str) -> None:
         """An act that the event itself does not call for."""
