@@ -21,6 +21,7 @@ pub(crate) mod commit;
 mod completions;
 mod config;
 mod dashboard;
+mod downtime;
 mod drill;
 mod fence;
 mod give;

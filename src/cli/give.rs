@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use sitegate_api::{Client, Command, CommandRequest, EventKind, Starts, StartsQuery, StatusQuery};
-use sitegate_host::clock::length;
+use sitegate_host::clock::{length, unix_ms};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -12,6 +12,7 @@ use wildmatch::WildMatch;
 
 use super::command::{WaitArgs, give_to_site};
 use super::commit;
+use super::downtime;
 use super::look::last_transfer;
 use super::verdict::counted;
 use crate::api::client::client_of;
@@ -56,15 +57,18 @@ pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArg
     let named = request.ticket.clone();
     let is_move = request.command == Command::Move;
     let request = CommandRequest { dry_run: args.dry_run, ..request };
+    let given_ms = unix_ms();
     let holder = give_to_site(request, wait).await?;
     let client = client_of(wait.place.resolve()?);
-    if let Some(ticket) = named.filter(|_| args.dry_run && !wait.json) {
-        return show_last_move(&client, &ticket).await;
+    if let Some(ticket) = named.as_ref().filter(|_| args.dry_run && !wait.json) {
+        return show_last_move(&client, ticket).await;
     }
     // A dry run and `--no-wait` end without a holder.
     let Some(site) = holder else { return Ok(()) };
     let query = StartsQuery { site, ticket: StatusQuery::matching(&tickets).ticket };
-    let start = Start { client, query, with_followers: is_move || args.wait_started || args.wait_commit };
+    let moved = named.filter(|_| is_move && !wait.json).map(|ticket| (ticket, given_ms));
+    let start =
+        Start { client, query, with_followers: is_move || args.wait_started || args.wait_commit, moved };
     // A promotion can be refused after the site has the ticket, and scripts must not take that for a move.
     let is_strict = args.wait_started || (!args.wait_commit && start.is_promotion().await);
     if !is_strict && !args.wait_commit {
@@ -95,7 +99,7 @@ pub(super) async fn until_started(
     query: StartsQuery,
     patience: Duration,
 ) -> Result<(), Failure> {
-    Start { client, query, with_followers: false }.wait(true, patience).await
+    Start { client, query, with_followers: false, moved: None }.wait(true, patience).await
 }
 
 /// Prints how long `ticket` was down if its last change of holder was a move: the best estimate for the next
@@ -116,9 +120,20 @@ struct Start {
     query: StartsQuery,
     /// Whether the tickets' followers count too.
     with_followers: bool,
+    /// For the move of one ticket: its name, and when the command was given, in ms since 1970.
+    moved: Option<(String, u64)>,
 }
 
 impl Start {
+    /// Ends a move with its downtime, once everything has started. Standard output stays as scripts know it.
+    async fn show_downtime(&self, starts: &Starts) {
+        if let Some((ticket, given_ms)) = &self.moved
+            && let Some(line) = downtime::of_move(&self.client, ticket, &starts.followers, *given_ms).await
+        {
+            errln!("{line}");
+        }
+    }
+
     /// Whether one of the tickets gates a primary with a standby.
     async fn is_promotion(&self) -> bool {
         let Ok(status) = self.client.status(&StatusQuery::first(1)).await else { return false };
@@ -138,6 +153,8 @@ impl Start {
                 return Some(starts);
             }
             if starts.starting == 0 {
+                shown.clear();
+                self.show_downtime(&starts).await;
                 return None;
             }
             if Instant::now() >= until {
@@ -163,7 +180,7 @@ impl Start {
                     Ok(starts) if starts.given_up > 0 || (is_strict && starts.failed > 0) => {
                         return Err(Failure::new(Exit::Failed, text(&starts)).hint(self.hint(&starts)));
                     }
-                    Ok(starts) if starts.starting + starts.failed == 0 => return Ok(()),
+                    Ok(starts) if starts.starting + starts.failed == 0 => return Ok(starts),
                     Ok(starts) => text(&starts),
                     Err(error) if is_transient(&error) => Failure::from(error).text().to_owned(),
                     Err(error) => return Err(error.into()),
@@ -173,16 +190,18 @@ impl Start {
             }
         };
         let result = timeout(patience.max(WATCH_FOR), waiting).await;
-        result.unwrap_or_else(|_elapsed| {
+        let starts = result.unwrap_or_else(|_elapsed| {
             Err(Failure::timed_out(patience, &last).hint("check with `sitegate status`"))
-        })
+        })?;
+        shown.clear();
+        self.show_downtime(&starts).await;
+        Ok(())
     }
 
-    /// Fetches the state of the starts. A site's published state can lag behind the vote that gave it a
-    /// ticket, so only a second answer proves that it has given up.
+    /// Fetches the state of the starts. With a site before 0.5.0, only a second answer proves that it has given up.
     async fn poll(&self) -> Result<Starts, sitegate_api::Error> {
         let starts = self.fetch().await?;
-        if starts.given_up == 0 {
+        if starts.given_up == 0 || starts.is_given_up_for_sure {
             return Ok(starts);
         }
         sleep(POLL_EVERY.1).await;

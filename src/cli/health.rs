@@ -8,13 +8,13 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 use sitegate_api::postgres::{Database, InSync};
-use sitegate_api::{Problem, ProblemId, Status, StatusQuery};
+use sitegate_api::{Impact, Problem, Status, StatusQuery};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::message::headline;
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::timeout;
 
-use super::verdict::{FormationHealth, State, counted, counts, held, next_act, reachable};
+use super::verdict::{FormationHealth, State, counted, counts, held, impact, reachable};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use sitegate_terminal::exit::Exit;
@@ -95,27 +95,24 @@ async fn fetch(args: &HealthArgs) -> Result<Status, Failure> {
 /// The number of granted tickets whose service is not running. Held tickets count only if a problem names
 /// them.
 fn not_running(status: &Status, problems: &[Problem]) -> usize {
-    let is_outage = |problem: &&Problem| {
-        matches!(
-            problem.id,
-            ProblemId::TicketNotRunning | ProblemId::ServiceDown | ProblemId::TakeoverUnconfirmed
-        )
-    };
-    let named: BTreeSet<_> = problems.iter().filter(is_outage).map(|problem| &problem.ticket).collect();
+    let named: BTreeSet<_> = problems.iter().filter(|it| it.id.is_outage()).map(|it| &it.ticket).collect();
     status.summary.unserved.max(named.len())
 }
 
 impl Health {
     fn of(status: &Status) -> Self {
         let verdict = FormationHealth::of(status);
-        let next = next_act(status, Timestamp::now()).map(|act| format!("; next: {act}")).unwrap_or_default();
-        let text = match &verdict.problems[..] {
-            [] => verdict.headline(status),
-            [first, rest @ ..] => {
-                let more =
-                    (!rest.is_empty()).then(|| format!(" (and {})", counted(rest.len(), "more problem")));
-                let worst = shortened(&first.text, PROBLEM_CHARS_MAX);
-                format!("{worst}{}{next}; {}", more.unwrap_or_default(), counts(status))
+        let text = match verdict.causes().first() {
+            None => verdict.headline(status),
+            Some(first) => {
+                let others = verdict.problems.len() - 1;
+                let more = (others > 0).then(|| format!(" (and {})", counted(others, "more problem")));
+                let worst = shortened(&first.problem.text, PROBLEM_CHARS_MAX).into_owned()
+                    + &more.unwrap_or_default();
+                let Impact { outage, loss, next } = impact(status, Timestamp::now());
+                let clauses =
+                    [Some(worst), outage, loss, next.map(|it| format!("next: {it}")), Some(counts(status))];
+                Vec::from_iter(clauses.into_iter().flatten()).join("; ")
             }
         };
         let tickets = status.summary.tickets;

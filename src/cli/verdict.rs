@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use serde::Serialize;
-use sitegate_api::{FenceDaemon, Problem, ProblemId, Severity, Status, Vote};
-use sitegate_host::clock::length;
+use sitegate_api::{Cause, FenceDaemon, Impact, Problem, ProblemId, Severity, Status, Vote};
+use sitegate_member::problems::impact::next_step;
 
 /// The states of a monitoring plugin. Their numbers are its exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -25,10 +25,10 @@ impl State {
         }
     }
 
-    /// The state for a problem. An unknown severity of a newer release counts as critical, so that it does
+    /// The state for a severity. An unknown severity of a newer release counts as critical, so that it does
     /// not go unnoticed.
-    pub(super) fn of(problem: &Problem) -> Self {
-        if problem.severity == Severity::Warning { Self::Warning } else { Self::Critical }
+    pub(super) fn of(severity: &Severity) -> Self {
+        if *severity == Severity::Warning { Self::Warning } else { Self::Critical }
     }
 }
 
@@ -47,21 +47,32 @@ impl FormationHealth {
         let mut problems = status.problems.clone().unwrap_or_else(|| infer_problems(status));
         // These explain why no site could take over, so they come before that consequence.
         let causes = [ProblemId::PostgresDegraded, ProblemId::ReplicaDegraded, ProblemId::CannotAcquire];
-        problems
-            .sort_by_key(|problem| (State::of(problem) != State::Critical, !causes.contains(&problem.id)));
+        problems.sort_by_key(|problem| {
+            (State::of(&problem.severity) != State::Critical, !causes.contains(&problem.id))
+        });
         let without_problems = if status.summary.unsettled.is_some() { State::Warning } else { State::Ok };
-        let critical = problems.iter().filter(|problem| State::of(problem) == State::Critical).count();
-        Self { state: problems.first().map_or(without_problems, State::of), problems, critical }
+        let critical =
+            problems.iter().filter(|problem| State::of(&problem.severity) == State::Critical).count();
+        Self {
+            state: problems.first().map_or(without_problems, |it| State::of(&it.severity)),
+            problems,
+            critical,
+        }
     }
 
     pub(super) const fn warnings(&self) -> usize {
         self.problems.len() - self.critical
     }
 
-    /// The gist of the worst problem, or else the counts of tickets and members.
+    /// The problems by cause, most urgent first.
+    pub(super) fn causes(&self) -> Vec<Cause<'_>> {
+        Cause::all(&self.problems)
+    }
+
+    /// The gist of the worst problem's cause, or else the counts of tickets and members.
     pub(super) fn headline(&self, status: &Status) -> String {
         let unsettled = status.summary.unsettled.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
-        self.problems.first().map_or_else(|| unsettled + &counts(status), Problem::headline)
+        self.causes().first().map_or_else(|| unsettled + &counts(status), |it| it.problem.headline())
     }
 }
 
@@ -74,31 +85,13 @@ pub(super) fn counts(status: &Status) -> String {
     format!("{count} of {tickets} {state}, {} of {members} reachable", reachable(status))
 }
 
-/// Sitegate's next automatic step for a ticket that is down, and when it is due.
-pub(super) fn next_act(status: &Status, now: Timestamp) -> Option<String> {
-    let takeovers = status.tickets.iter().filter_map(|ticket| {
-        let forecast =
-            ticket.forecast.as_ref().filter(|forecast| forecast.holder_unreachable_ms.is_some())?;
-        let successor = forecast.successor.as_ref()?;
-        let ms = forecast.within_ms?;
-        Some((ms, format!("{successor} takes {} over within {}", ticket.ticket, length(ms))))
-    });
-    let handovers = status.problems.iter().flatten().filter_map(|problem| {
-        let at: Timestamp = problem.handover_at.as_ref()?.parse().ok()?;
-        let ms = u64::try_from(at.as_millisecond() - now.as_millisecond())
-            .unwrap_or_default()
-            .next_multiple_of(1000);
-        let when = if ms == 0 { "now".to_owned() } else { format!("in about {}", length(ms)) };
-        let (site, name) = problem.member.as_ref().zip(problem.ticket.as_ref())?;
-        let follower = status.tickets.iter().find(|ticket| ticket.ticket == *name && ticket.with.is_some());
-        let act = match follower.map(|ticket| &ticket.moves_group_to) {
-            None => format!("hands {name} over or restarts it"),
-            Some(None) => format!("restarts {name}"),
-            Some(Some(to)) => format!("restarts {name} or moves its group to {to}"),
-        };
-        Some((ms, format!("{site} {act} {when}")))
-    });
-    takeovers.chain(handovers).min().map(|(_, text)| text)
+/// What clients see, what is lost and what happens next. For an older member, only the last is known.
+pub(super) fn impact(status: &Status, now: Timestamp) -> Impact {
+    let problems = status.problems.as_deref().unwrap_or_default();
+    status
+        .impact
+        .clone()
+        .unwrap_or_else(|| Impact { next: next_step(&status.tickets, problems, now), ..Impact::default() })
 }
 
 /// How many tickets have a holder.
@@ -132,6 +125,7 @@ fn infer_problems(status: &Status) -> Vec<Problem> {
             runbook,
             occurrence,
             handover_at: None,
+            caused_by: None,
         });
     };
     let me = &status.member;

@@ -263,6 +263,9 @@ pub struct SiteVerdict {
     /// Whether the site would overlook a copy of one of those services that is started by hand.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sees_only_own_starts: bool,
+    /// For a forced move: why the start of a ticket or of a critical follower is sure to fail at the site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sure_to_fail: Option<String>,
 }
 
 /// The query of `GET /v1/starts`.
@@ -291,6 +294,12 @@ pub struct Starts {
     pub ticket: Option<String>,
     /// The state of the reported ticket, in a sentence; empty if there is none.
     pub text: String,
+    /// Whether `given_up` is certain. A site before 0.5.0 may count a ticket that it is just acquiring.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_given_up_for_sure: bool,
+    /// The first 100 followers that are counted too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub followers: Vec<String>,
 }
 
 open_enum! {

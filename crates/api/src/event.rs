@@ -31,15 +31,15 @@ pub struct Event {
     /// or `problem` is an example.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folded: Option<Folded>,
-    /// In a story: set if followers have changed holders with this ticket.
+    /// In a story: set if followers have changed holders with this ticket, or if other problems follow from this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Box<Incident>>,
-    /// In a story: the ID of the event whose `incident` covers this one.
+    /// The ID of the event that covers this one: in a story, an event with `incident`; live, an `incident-began`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_of: Option<String>,
 }
 
-/// A change of a whole group's holder.
+/// A change of a whole group's holder, or a problem with its consequences.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Incident {
@@ -97,6 +97,21 @@ pub struct Transfer {
     /// time as `21:30:41 UTC`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_since: Option<String>,
+    /// In a story: how long the steps took, as far as the sites have recorded them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steps: Option<Box<Steps>>,
+}
+
+/// The steps of a change of holder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Steps {
+    /// From the beginning of `down_ms` until the ticket's `stop-delay` was over.
+    pub drained_ms: Option<u64>,
+    /// From the beginning of `down_ms` until the previous holder released the ticket.
+    pub released_ms: Option<u64>,
+    /// From the end of `down_ms` until the service had started.
+    pub start_ms: Option<u64>,
 }
 
 /// `GET /v1/story`: the events of all reachable members, merged.
@@ -180,7 +195,7 @@ pub struct Delivery {
 }
 
 open_enum! {
-    /// The kinds of events. Notifications and `GET /v1/events` have only changes of holders, problems and tests.
+    /// The kinds of events. Notifications and `GET /v1/events` have only changes of holders, problems, incidents and tests.
     EventKind {
         /// A site acquired a ticket that was not granted before.
         Granted = "granted",
@@ -194,6 +209,10 @@ open_enum! {
         ProblemBegan = "problem-began",
         /// A problem ended.
         ProblemEnded = "problem-ended",
+        /// A cause of problems appeared, or became critical. Only with `events = "incidents"` in `[notify]`.
+        IncidentBegan = "incident-began",
+        /// The problems of an `incident-began` ended.
+        IncidentEnded = "incident-ended",
         /// A site lost a ticket and acquired it again.
         Reacquired = "reacquired",
         /// A grant, move or revoke that has not changed the holder.

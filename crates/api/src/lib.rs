@@ -6,6 +6,7 @@
 //! does not know as `Other`.
 
 mod attributes;
+mod cause;
 #[cfg(feature = "client")]
 mod client;
 mod command;
@@ -27,6 +28,7 @@ mod status;
 pub mod tls_errors;
 
 pub use attributes::{AttributeWrite, AttributesQuery, SiteAttributes, TicketAttributes, WriteOutcome};
+pub use cause::Cause;
 #[cfg(feature = "client")]
 pub use client::{BoxError, Call, Client, Connect, Connecting, Connection, Error, Lines};
 pub use command::{Command, CommandRequest, Progress, RefusalCode, SiteVerdict, Starts, StartsQuery};

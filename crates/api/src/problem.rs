@@ -28,6 +28,21 @@ pub struct Problem {
     /// For a service that is down: about when its site hands the ticket over, or else restarts the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover_at: Option<String>,
+    /// The `occurrence` of the problem from which this one follows. That problem has no cause itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caused_by: Option<String>,
+}
+
+/// What the current problems mean for the services. Each field is a clause for people.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Impact {
+    /// The granted tickets that are not running; null if all are.
+    pub outage: Option<String>,
+    /// The data that a lost site's failover loses; null if that is not known, or there is no such site.
+    pub loss: Option<String>,
+    /// What sitegate does next, and when; null if nothing is due.
+    pub next: Option<String>,
 }
 
 /// `GET /v1/problems`.
@@ -167,6 +182,18 @@ open_enum! {
 }
 
 impl ProblemId {
+    /// Whether a member is unreachable. The kind changes when its last ticket has failed over.
+    #[must_use]
+    pub const fn is_absence(&self) -> bool {
+        matches!(self, Self::HolderUnreachable | Self::MemberUnreachable)
+    }
+
+    /// Whether a granted ticket is not running.
+    #[must_use]
+    pub const fn is_outage(&self) -> bool {
+        matches!(self, Self::TicketNotRunning | Self::ServiceDown | Self::TakeoverUnconfirmed)
+    }
+
     /// The usual severity. Some critical problems are warnings while no service is affected.
     #[must_use]
     pub const fn severity(&self) -> Severity {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::open_enum::open_enum;
 use crate::postgres::Database;
-use crate::problem::Problem;
+use crate::problem::{Impact, Problem};
 
 /// `GET /v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,6 +56,10 @@ pub struct Status {
     /// The formation's problems, the most urgent first. Null from an older member, which has only `warnings`.
     #[serde(default)]
     pub problems: Option<Vec<Problem>>,
+    /// What the problems mean for the services. Omitted without problems, by a member that does not vote, and by older
+    /// members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<Impact>,
     /// All members, by number.
     pub members: Vec<MemberStatus>,
     /// The nodes of this site's cluster; empty if it has only one.

@@ -1,6 +1,10 @@
 //! The pairs of PostgreSQL and of recipes, from the attributes that their agents keep.
 
-use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server, size};
+use std::sync::Arc;
+
+use sitegate_api::postgres::{
+    Database, IN_SYNC, InSync, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server, ServerRole, size,
+};
 use sitegate_api::{Loss, ProblemId};
 use sitegate_protocol::{Attributes, Hindrance, MemberId, Tenancy, TicketName};
 
@@ -83,6 +87,19 @@ pub(crate) fn loss(ticket: &Ticket, tenancy: &Tenancy, successor: MemberId) -> O
         }
         None => Loss { at_most_ms: None, at_most_bytes: Some(limit) },
     })
+}
+
+/// The site that replicated `ticket` asynchronously as its primary when it fell silent, if another site has taken over.
+pub fn lost_primary(ticket: &Ticket, prospects: &Prospects) -> Option<MemberId> {
+    let holder = ticket.view.ownership.held()?.site;
+    let was_primary = |(site, attributes): &&(MemberId, Arc<Attributes>)| {
+        let server = Server::of("", true, |name| value(attributes, name));
+        *site != holder
+            && prospects.member(*site).is_some_and(|it| !it.is_reachable)
+            && server.is_some_and(|it| it.role == Some(ServerRole::Primary))
+            && !matches!(mode(attributes), Some(Mode::Sync | Mode::Strict))
+    };
+    ticket.view.attributes.iter().find(was_primary).map(|(site, _)| *site)
 }
 
 /// How long the standby at `site` would need to apply what it has received, in milliseconds.

@@ -7,6 +7,7 @@
 //!
 //! Nothing here does I/O or reads a clock, so the simulator checks the same code that the daemons run.
 
+mod causes;
 mod commands;
 mod databases;
 pub mod example;
@@ -26,6 +27,7 @@ mod symptom;
 mod words;
 
 pub use commands::{Objection, Stop};
+pub use databases::lost_primary;
 pub use facts::{Change, Facts};
 pub use formation::{Formation, expiry, timestamp, unix_seconds};
 pub use outlook::{Outlook, OwnServices, ReportedServices};

@@ -12,7 +12,7 @@ use crate::prospects::Prospects;
 use crate::report::Runs;
 use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
-use crate::symptom::OwnProblem;
+use crate::symptom::{OwnProblem, TicketSample};
 
 /// One state of the members, from which each ticket's service state and forecast are derived.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,6 +104,17 @@ impl Outlook {
         holder.is_some_and(|it| {
             it.is_reachable && (!it.reports || self.service(name, ticket) == Some(ServiceState::Running))
         })
+    }
+
+    /// The tickets that are held or granted, and not known to run.
+    pub fn not_running(&self, snapshot: &Snapshot) -> TicketSample {
+        let mut sample = TicketSample::default();
+        for (name, ticket) in snapshot.tickets.into_iter().filter(|(_, it)| it.view.listed) {
+            if (ticket.is_granted() || self.is_holder_unreachable(ticket)) && !self.runs(name, ticket) {
+                sample.add(name);
+            }
+        }
+        sample
     }
 
     /// The first reason why a granted ticket does not run, or could not fail over, at this moment. Unlike a

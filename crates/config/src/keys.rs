@@ -204,6 +204,9 @@ pub const NOTIFY: Table<Notify> = Table {
             "A file with the URL, in place of `webhook`, for a URL that is a secret.",
             []
         ),
+        key!("events", "`\"all\"`",
+            "`\"incidents\"` sends [one message per incident](monitoring.md#one-message-per-incident), and one at its end.",
+            [], it => it.events => ToString::to_string),
         key!("format", "`\"json\"`",
             "The [body](monitoring.md#the-webhook) for the webhook: `\"json\"`, `\"slack\"`, `\"teams\"` or `\"google-chat\"`.",
             [], it => it.webhook.as_ref().map(|it| it.format).unwrap_or_default() => ToString::to_string),

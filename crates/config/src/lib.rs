@@ -40,7 +40,7 @@ pub use in_force::effective::{Effective, Outdated};
 pub use in_force::rewrite::with_members;
 pub use local::{
     AttributeWriters, BodyFormat, Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket,
-    Notify, SocketGroup, Target, TlsFiles, Url, Webhook, attribute_socket,
+    Notified, Notify, SocketGroup, Target, TlsFiles, Url, Webhook, attribute_socket,
 };
 pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
 pub use names::{

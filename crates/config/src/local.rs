@@ -27,7 +27,7 @@ use hooks::LocalTicketEntry;
 pub use hooks::{Check, Hook, LocalTicket};
 use known::KnownTickets;
 use notify::NotifySection;
-pub use notify::{BodyFormat, Notify, Target, Url, Webhook};
+pub use notify::{BodyFormat, Notified, Notify, Target, Url, Webhook};
 use writers::WriterEntry;
 pub use writers::{AttributeWriters, attribute_socket};
 

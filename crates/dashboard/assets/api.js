@@ -2,7 +2,8 @@
 
 /**
  * @typedef {{id: string, severity: string, ticket: ?string, member: ?string, started_at: string, text: string, runbook: string,
- *   occurrence: string, handover_at?: string}} Problem
+ *   occurrence: string, handover_at?: string, caused_by?: string}} Problem
+ * @typedef {{outage: ?string, loss: ?string, next: ?string}} Impact
  * @typedef {{member: string, reachable: boolean, round_trip_ms: ?number}} Link
  * @typedef {{fence: string, links: Link[], standing: ?string, bar: ?string, fence_failing: number, refusal: ?string}} Report
  * @typedef {{name: string, role: string, membership: string, reachable: boolean, heard_ago_ms: ?number, quarantined: boolean,
@@ -10,7 +11,7 @@
  * @typedef {{tickets: number, held: Record<string, number>, running?: number, free: number, unserved: number, paused: number}} Summary
  * @typedef {{ticket: string, text: string}} Database
  * @typedef {{member: string, formation: string, version: string, warnings: string[], problems: ?Problem[], members: Member[],
- *   summary: Summary, databases?: Database[], config_version: number}} Status
+ *   summary: Summary, databases?: Database[], config_version: number, impact?: Impact}} Status
  * @typedef {{holder_unreachable_ms: ?number, successor: ?string, within_ms: ?number, obstacle: ?string}} Forecast
  * @typedef {{ticket: string, wanted: string, preferred: ?string, paused: boolean, intent_by: string, intent_reason: string,
  *   intent_version: number,

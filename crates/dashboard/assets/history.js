@@ -14,8 +14,8 @@ function tone({ kind, problem }) {
   return ["problem-ended", "granted", "moved"].includes(kind) ? "ok" : "neutral";
 }
 
-/** Identifies an occurrence of a problem. @param {Problem} problem */
-const keyOf = ({ id, ticket, member, occurrence }) => `${id} ${ticket} ${member} ${occurrence}`;
+/** Identifies an occurrence of a problem. An unreachable member's changes its kind with the failover. @param {Problem} problem */
+const keyOf = ({ id, ticket, member, occurrence }) => (id.endsWith("-unreachable") ? `${member}` : `${id} ${ticket} ${member} ${occurrence}`);
 
 /**
  * `events`, oldest first, with the end of each problem as `endedAt` of its beginning.

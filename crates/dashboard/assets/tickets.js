@@ -15,6 +15,11 @@ export function countdown({ forecast, takeover }, ageMs) {
   return leftMs > 0 ? `Failover to ${forecast.successor} in ${seconds(leftMs)}` : `${forecast.successor} is taking over`;
 }
 
+/** Whether one of `others` already has the countdown of this follower. @param {Ticket} ticket @param {Ticket[]} others */
+export function failsOverWithLeader({ with: leader, holder, forecast }, others) {
+  return others.some((it) => it.ticket === leader && it.holder === holder && it.forecast?.successor === forecast?.successor);
+}
+
 /** @param {Ticket} ticket @param {Status} status */
 export function isStranded({ holder }, { members }) {
   return members.some((member) => member.name === holder && !member.reachable);
@@ -44,6 +49,7 @@ export function replication({ ticket }, { databases }) {
 /** @param {Ticket} ticket @param {Status} status @param {number} ageMs */
 function outlook(ticket, status, ageMs) {
   const { forecast, holder, paused } = ticket;
+  if (isStranded(ticket, status) && ticket.with && forecast?.successor) return `Follows ${ticket.with} to ${forecast.successor}`;
   if (isStranded(ticket, status)) return h("strong", { class: "critical" }, countdown(ticket, ageMs));
   if (holder && forecast?.successor && forecast.within_ms !== null) {
     return `${forecast.successor} would take over within ${seconds(forecast.within_ms)}`;

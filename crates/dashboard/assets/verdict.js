@@ -1,7 +1,7 @@
 // The top of the page: whether all is well, the countdown of a failover, the problems, and where the data comes from.
 
 import { action, count, h, icon, notice, prose, show, state, svg } from "./dom.js";
-import { countdown } from "./tickets.js";
+import { countdown, failsOverWithLeader } from "./tickets.js";
 import { clock, seconds } from "./time.js";
 
 /** @import { Feed, Overview, Problem, Status, Ticket } from "./api.js" */
@@ -31,6 +31,7 @@ export function showVerdict(overview, allProblems) {
       "div",
       { class: `verdict ${tone}` },
       h("div", { class: "headline" }, icon(tone), h("div", {}, h("h2", {}, title), h("p", {}, detail))),
+      live && impact(live),
       live && live.stranded.length > 0 && failovers(live, ageMs),
       live && handovers(live),
       value && problems(value.status, allProblems),
@@ -99,6 +100,15 @@ function fallback({ status, chosen, is_host_certificate }) {
   return `${asked} does not answer, so this page shows the view of ${status.member}.${readOnly}`;
 }
 
+/** What clients see, what is lost and what happens next. @param {Overview} overview */
+function impact({ status, stranded }) {
+  if (!status.impact) return null;
+  const { outage, loss, next } = status.impact;
+  const hasCountdown = stranded.length > 0 || status.problems?.some((problem) => problem.handover_at);
+  const rows = Object.entries({ Clients: outage ?? "all granted tickets are running", Data: loss, Next: hasCountdown ? null : next });
+  return h("dl", { class: "impact", "data-key": "impact" }, rows.flatMap(([label, text]) => (text ? [h("dt", {}, label), h("dd", {}, prose(text))] : [])));
+}
+
 /** @param {Overview} overview @param {number} ageMs */
 function failovers({ stranded, status }, ageMs) {
   const holders = [...new Set(stranded.map((ticket) => ticket.holder ?? ""))];
@@ -109,7 +119,7 @@ function failovers({ stranded, status }, ageMs) {
   return h(
     "div",
     { class: "failovers" },
-    stranded.map((ticket) => failover(ticket, ageMs)),
+    stranded.filter((ticket) => !failsOverWithLeader(ticket, stranded)).map((ticket) => failover(ticket, ageMs)),
     more,
   );
 }
@@ -149,27 +159,45 @@ function timer(name, text, pastMs, leftMs, since) {
 
 /** @param {Status} status @param {boolean} all */
 function problems({ problems, warnings }, all) {
-  const rows = problems?.map(problem) ?? warnings.map((text) => h("li", {}, state("warning", "Warning"), h("span", {}, text)));
-  const toggle = all ? "Show fewer problems" : `Show all ${count(rows.length, "problem")}`;
+  const every = problems?.length ?? warnings.length;
+  const causes = byCause(problems ?? []).map(([cause, ...consequences]) => [
+    problem(cause, consequences),
+    all ? consequences.map((it) => problem(it, [])) : [],
+  ]);
+  const rows = problems ? causes.flat(2) : warnings.map((text) => h("li", {}, state("warning", "Warning"), h("span", {}, text)));
+  const toggle = all ? "Show fewer problems" : `Show all ${count(every, "problem")}`;
   return (
     rows.length > 0 &&
     h(
       "ul",
       { class: "problems", "aria-label": "Problems" },
       all ? rows : rows.slice(0, PROBLEMS_SHOWN),
-      rows.length > PROBLEMS_SHOWN &&
+      every > Math.min(PROBLEMS_SHOWN, problems ? causes.length : every) &&
         h("li", { "data-key": "toggle", class: "more" }, h("button", { class: "link", ...action("problems") }, toggle)),
     )
   );
 }
 
-/** @param {Problem} problem */
-function problem({ id, severity, ticket, text, started_at, occurrence }) {
+/** Lists of a cause and its consequences, in the order of their most urgent problems. @param {Problem[]} problems */
+function byCause(problems) {
+  /** @type {Map<string, Problem[]>} */
+  const groups = new Map();
+  for (const it of problems) {
+    const key = it.caused_by ?? it.occurrence;
+    groups.set(key, [...(groups.get(key) ?? []), it]);
+  }
+  return [...groups.values()].map((group) => group.sort((one, other) => Number(!!one.caused_by) - Number(!!other.caused_by)));
+}
+
+/** @param {Problem} problem @param {Problem[]} consequences */
+function problem({ id, severity, ticket, text, started_at, occurrence, caused_by }, consequences) {
+  const isCritical = [severity, ...consequences.map((it) => it.severity)].includes("critical");
+  const more = consequences.length > 0 && h("span", { class: "quiet" }, ` · causes ${count(consequences.length, "more problem")}`);
   return h(
     "li",
-    { "data-key": occurrence },
-    severity === "critical" ? state("critical", "Critical") : state("warning", "Warning"),
-    h("span", {}, prose(text)),
+    { "data-key": occurrence, class: caused_by && "consequence" },
+    isCritical ? state("critical", "Critical") : state("warning", "Warning"),
+    h("span", {}, prose(text), more),
     h("time", { class: "quiet", datetime: started_at }, `since ${clock(Date.parse(started_at))}`),
     h("button", { "aria-label": `Runbook for ${id}`, ...action("runbook", `${id} ${ticket ?? ""}`) }, "Runbook"),
   );

@@ -79,9 +79,10 @@ fn asset(name: &str) -> Result<Response, RequestError> {
 
 async fn overview(State(shared): App) -> Json<Value> {
     let Latest { reply, chosen, has_fallback, failure } = shared.latest.borrow().clone();
+    let causes = sitegate_api::Cause::all(reply.status.problems.as_deref().unwrap_or_default());
     let overview = json!({
         "status": reply.status,
-        "headline": reply.status.problems.iter().flatten().next().map(sitegate_api::Problem::headline),
+        "headline": causes.first().map(|it| it.problem.headline()),
         "stranded": reply.stranded,
         "now_ms": unix_ms(),
         "failure": failure,

@@ -128,6 +128,9 @@ pub struct Finding {
     /// For a failover that is due: whether it would lose data, so that the site restarts the service first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restarts_here: bool,
+    /// For a resource that is not ready: whether its start is sure to fail. Otherwise a level has failed its test.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fails_start: bool,
 }
 
 impl Finding {
@@ -137,7 +140,14 @@ impl Finding {
     /// A finding with these fields.
     #[must_use]
     pub fn new(why: String, token: Option<Token>) -> Self {
-        Self { why, token, failover_after_ms: None, running_at_ns: None, restarts_here: false }
+        Self {
+            why,
+            token,
+            failover_after_ms: None,
+            running_at_ns: None,
+            restarts_here: false,
+            fails_start: false,
+        }
     }
 }
 

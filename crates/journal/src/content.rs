@@ -159,6 +159,10 @@ contents! {
     "host-reset" HostReset(TokenDetail),
     /// The replicas of a ticket's group have caught up, or their time is over. The ticket's stop begins only now.
     "caught-up" CaughtUp(TokenDetail),
+    /// The ticket's `stop-delay` is over.
+    "drained" Drained(TokenDetail),
+    /// The ticket's resources have started.
+    "running" Running(TokenDetail),
     /// The fence daemon no longer answers.
     "fence-down" FenceDown(Nothing),
     /// The fence daemon has begun to fence.

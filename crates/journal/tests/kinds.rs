@@ -170,12 +170,15 @@ fn all() -> Vec<Content> {
     all.push(Content::Drilled(Drilled { token: TOKEN, passed: true, recovered_ms: Some(29_400) }));
     let (command, by, reason) = ("grant".into(), "alice".into(), String::new());
     all.push(Content::CommandRefused(Command { command, by, reason, request: 7 }));
-    all.push(Content::CaughtUp(TokenDetail { token: TOKEN }));
+    all.extend(
+        [Content::CaughtUp, Content::Drained, Content::Running].map(|it| it(TokenDetail { token: TOKEN })),
+    );
     all
 }
 
 fn problem() -> Problem {
     Problem {
+        caused_by: None,
         id: "holder-unreachable".into(),
         occurrence: "paris/4".into(),
         runbook: "runbooks.md#holder-unreachable".into(),

@@ -301,6 +301,7 @@ impl EventLoop {
             }
             Request::Departing(departing) => self.offer(Event::Departing(departing)),
             Request::Drill(ticket, token, on) => self.offer(Event::Drill(ticket, token, on)),
+            Request::CheckRecovered(ticket) => self.offer(Event::CheckRecovered(ticket)),
             Request::Stop => self.stopping = true,
         }
     }

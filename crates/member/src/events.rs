@@ -12,6 +12,8 @@ use sitegate_host::clock::unix_ms;
 use tokio::sync::{Mutex, Notify, watch};
 
 mod account;
+mod alarms;
+mod consequences;
 mod fold;
 mod holders;
 mod incident;
@@ -25,6 +27,7 @@ pub mod time;
 mod transfer;
 
 pub use account::Account;
+pub(crate) use alarms::Alarms;
 pub(crate) use fold::{example, fold, retell};
 pub(crate) use holders::{Change, Holders};
 pub use log::EVENTS_MAX;
@@ -78,6 +81,16 @@ impl Events {
             false
         });
         events
+    }
+
+    /// Gives access to the open incidents. Changes are saved with the next event.
+    pub(crate) fn with_alarms<T: Default>(&self, access: impl FnOnce(&mut Alarms) -> T) -> T {
+        let mut result = None;
+        self.log.send_if_modified(|log| {
+            result = log.as_mut().map(|log| access(&mut log.alarms));
+            false
+        });
+        result.unwrap_or_default()
     }
 
     /// The starting point for a reader at `cursor`, or for a new one, and whether it has missed events.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use sitegate_api::{Delivery, Event, EventKind, ProblemId};
-use sitegate_config::{Notify, Webhook};
+use sitegate_config::{Notified, Notify, Webhook};
 use sitegate_host::clock::unix_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -116,6 +116,17 @@ pub(crate) fn reloaded(shared: &Shared, old: &Notify) {
     shared.events.retry.notify_waiters();
 }
 
+fn is_wanted(notified: Notified, event: &Event) -> bool {
+    let is_incident = matches!(event.kind, EventKind::IncidentBegan | EventKind::IncidentEnded);
+    match notified {
+        Notified::All => !is_incident,
+        // A failover can be over before it has become an incident.
+        Notified::Incidents => {
+            is_incident || (event.kind == EventKind::FailedOver && event.part_of.is_none())
+        }
+    }
+}
+
 impl Slot {
     fn of(self, notify: &Notify) -> Option<Receiver> {
         match self {
@@ -152,7 +163,9 @@ impl Slot {
                         saved.save(cursor).await;
                         is_saved = true;
                     }
-                    self.deliver(shared, &event).await;
+                    if is_wanted(shared.configuration.get().local.notify.events, &event) {
+                        self.deliver(shared, &event).await;
+                    }
                     next
                 }
                 Next::Missed(oldest, _) if self.receiver(shared).is_none() => oldest,

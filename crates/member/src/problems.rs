@@ -9,9 +9,10 @@
 //! 3. That package and `own` find *symptoms*: the faults at this moment.
 //! 4. `tracker` turns symptoms that outlast their grace into problems, with a start time and an occurrence.
 //! 5. Problems that only this member can see go into its report, and the reports of the others are merged
-//!    into the list.
+//!    into the list. Each problem that follows from another names that cause.
 
 mod disk_probe;
+pub mod impact;
 mod members;
 mod monitor;
 mod own;
@@ -22,5 +23,5 @@ mod tracker;
 pub use disk_probe::DiskProbe;
 pub(crate) use members::Sighting;
 pub use monitor::Monitor;
-pub(crate) use monitor::{ASSESS_EVERY, Inputs};
+pub(crate) use monitor::{ASSESS_EVERY, Inputs, Running};
 pub(crate) use own::Host;

@@ -47,6 +47,9 @@ pub enum Event {
     Departing(bool),
     /// Begins or cancels a drill, which simulates the loss of this lease. Drills are not stored.
     Drill(TicketName, Token, bool),
+    /// The ticket's `before-acquire` check has passed in a trial. An earlier failure no longer stands, so the next
+    /// question runs the check again.
+    CheckRecovered(TicketName),
     /// The shell has detected that this machine was resumed from a snapshot. No state in memory can be
     /// trusted.
     Suspect,

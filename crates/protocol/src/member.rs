@@ -209,6 +209,9 @@ impl Member {
             }
             Event::Reload(settings) => self.on_reload(now, settings),
             Event::Departing(departing) => self.on_departing(now, departing),
+            Event::CheckRecovered(ticket) => {
+                self.tickets.get_mut(&ticket).into_iter().for_each(leases::readiness::forget_failure);
+            }
             Event::Drill(ticket, token, on) => {
                 if let Some(local) = self.tickets.get_mut(&ticket) {
                     leases::drill::set(&mut self.cx, now, &ticket, local, token, on);

@@ -37,7 +37,7 @@ impl World {
 
     pub(crate) fn carry_out_stop(&mut self, i: usize, action: StopAction) {
         let event = match action {
-            StopAction::Drain(_) | StopAction::MayStop(_) => return,
+            StopAction::Drain(_) | StopAction::Drained(_) | StopAction::MayStop(_) => return,
             StopAction::CatchUp(lease, _) => StopEvent::CaughtUp(
                 lease,
                 if self.rng.percent(80) { CatchUp::Done } else { CatchUp::Failed(String::new()) },

@@ -329,6 +329,10 @@ impl SiteLoop {
             SiteAction::Renew(line, renewals) => self.renew(line, renewals),
             SiteAction::Check(ticket, check) => self.check(ticket, check),
             SiteAction::Watch(ticket, token) => {
+                if self.started.get(&ticket).is_none_or(|run| run.token != token) {
+                    let text = format!("{ticket} has started (token {token})");
+                    self.note(Some(&ticket), text, Content::Running(TokenDetail { token }));
+                }
                 self.started.begin(&ticket, token);
                 self.begin_checking(&ticket, token);
             }

@@ -287,6 +287,8 @@ impl Read {
             | Content::FenceReloaded(_)
             | Content::HostReset(_)
             | Content::CaughtUp(_)
+            | Content::Drained(_)
+            | Content::Running(_)
             | Content::FenceDown(_)
             | Content::Fencing(_)
             | Content::FenceLevelFailed(_)

@@ -48,10 +48,11 @@ pub(super) fn with_ends_folded(events: Vec<Event>) -> Vec<Event> {
     let mut kept = Vec::<Event>::new();
     let mut open = BTreeMap::<_, Vec<usize>>::new();
     for event in events {
-        let key = event
-            .problem
-            .as_ref()
-            .map(|it| (it.id.to_string(), it.ticket.clone(), it.member.clone(), it.occurrence.clone()));
+        // An unreachable member's problem changes its kind with the failover.
+        let key = event.problem.as_ref().map(|it| {
+            let occurrence = (!it.id.is_absence()).then(|| (it.id.to_string(), it.occurrence.clone()));
+            (occurrence, it.ticket.clone(), it.member.clone())
+        });
         let began = match (&event.kind, key) {
             (EventKind::ProblemEnded, Some(key)) => open.remove(&key),
             (EventKind::ProblemBegan, Some(key)) => {
@@ -113,6 +114,7 @@ mod tests {
             cause: String::new(),
             down_ms: None,
             silent_since,
+            steps: None,
         });
         let shown = |hours| line_in(&event, &TimeZone::fixed(offset(hours)), false);
         assert_eq!(

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use jiff::{Timestamp, Zoned};
 use sitegate_api::postgres::{Database, ServerRole, size, unreplayed};
 use sitegate_api::{
-    Aim, FenceDaemon, LocalState, MemberStatus, NodeStatus, Problem, ProblemId, Role, ServiceState, Standby,
-    Standing, Status, TicketStatus, Vote, Wanted,
+    Aim, Cause, FenceDaemon, Forecast, Impact, LocalState, MemberStatus, NodeStatus, Problem, ProblemId,
+    Role, ServiceState, Severity, Standby, Standing, Status, TicketStatus, Vote, Wanted,
 };
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 
-use crate::cli::verdict::{FormationHealth, State, counted, counts, next_act};
+use crate::cli::verdict::{FormationHealth, State, counted, counts, impact};
 use sitegate_terminal::style::Style;
 use sitegate_terminal::table::Table;
 
@@ -37,7 +37,11 @@ pub(super) fn render(status: &Status, layout: &Layout) -> String {
     if !verdict.problems.is_empty() {
         text.push_str(&format!("{}, {}\n", counts(status), counted(verdict.problems.len(), "problem")));
     }
-    text.extend(next_act(status, layout.now.timestamp()).map(|act| format!("Next: {}\n", one_line(&act))));
+    let Impact { outage, loss, next } = impact(status, layout.now.timestamp());
+    let unaffected = || status.impact.is_some().then(|| "all granted tickets are running".to_owned());
+    for (label, clause) in [("Clients", outage.or_else(unaffected)), ("Data", loss), ("Next", next)] {
+        text.extend(clause.map(|clause| format!("{label}: {}\n", one_line(&clause))));
+    }
     text.push('\n');
     let problems = problems(&verdict, layout);
     if !problems.is_empty() {
@@ -64,26 +68,45 @@ fn coloured(state: State, text: &str, style: Style) -> String {
     }
 }
 
+/// Each cause in full, and its consequences in short unless all problems are asked for.
 fn problems(verdict: &FormationHealth, layout: &Layout) -> String {
     let mut text = String::new();
-    for problem in verdict.problems.iter().take(layout.problems_max) {
-        let severity =
-            coloured(State::of(problem), &format!("{:8}", one_line(problem.severity.as_str())), layout.style);
-        text.push_str(&format!("{severity}  {}\n", one_line(&problem.text)));
-        if !problem.runbook.is_empty() {
-            text.push_str(&format!(
-                "{:8}  {}see {}\n",
-                "",
-                since(problem, &layout.now),
-                one_line(&(layout.locate)(&problem.runbook))
-            ));
+    let causes = verdict.causes();
+    for cause in causes.iter().take(layout.problems_max) {
+        text.push_str(&problem(cause.problem, cause.severity(), "", layout));
+        if layout.problems_max == usize::MAX {
+            text.extend(cause.consequences.iter().map(|it| problem(it, &it.severity, "  ", layout)));
+        } else if !cause.consequences.is_empty() {
+            text.push_str(&format!("{:8}  {}\n", "", one_line(&consequences(cause))));
         }
     }
-    if verdict.problems.len() > layout.problems_max {
-        let more = verdict.problems.len() - layout.problems_max;
+    let more: usize = causes.iter().skip(layout.problems_max).map(|it| it.problems().count()).sum();
+    if more > 0 {
         text.push_str(&format!("and {more} more; `sitegate status --all` lists every problem\n"));
     }
     text
+}
+
+fn problem(problem: &Problem, severity: &Severity, indent: &str, layout: &Layout) -> String {
+    let severity = coloured(State::of(severity), &format!("{:8}", one_line(severity.as_str())), layout.style);
+    let mut text = format!("{indent}{severity}  {}\n", one_line(&problem.text));
+    if !problem.runbook.is_empty() {
+        let runbook = (layout.locate)(&problem.runbook);
+        text.push_str(&format!(
+            "{indent}{:8}  {}see {}\n",
+            "",
+            since(problem, &layout.now),
+            one_line(&runbook)
+        ));
+    }
+    text
+}
+
+fn consequences(cause: &Cause<'_>) -> String {
+    let mut ids = Vec::from_iter(cause.consequences.iter().map(|it| it.id.as_str()));
+    ids.dedup();
+    let count = counted(cause.consequences.len(), "more problem");
+    format!("it causes {count} ({}); --all shows the details", ids.join(", "))
 }
 
 fn since(problem: &Problem, now: &Zoned) -> String {
@@ -352,6 +375,11 @@ fn held_state(ticket: &TicketStatus, holder: &str, status: &Status) -> String {
         && holder == status.member;
     match (&ticket.forecast, lost) {
         _ if is_ending => "held".to_owned(),
+        (Some(forecast), Some(_))
+            if let Some(leader) = ticket.with.as_ref().filter(|it| fails_over_with(forecast, it, status)) =>
+        {
+            format!("{holder} unreachable; follows {leader}")
+        }
         (Some(forecast), _) if forecast.holder_unreachable_ms.is_some() => forecast.describe(holder),
         (_, Some(member)) => {
             let silent = member.heard_ago_ms.map(|ms| format!(" for {}", length(ms))).unwrap_or_default();
@@ -361,6 +389,14 @@ fn held_state(ticket: &TicketStatus, holder: &str, status: &Status) -> String {
         (Some(forecast), None) => format!("{service}; {}", forecast.describe(holder)),
         (None, None) => service.to_owned(),
     }
+}
+
+/// Whether the row of `leader` already has the countdown of a follower's `forecast`.
+fn fails_over_with(forecast: &Forecast, leader: &str, status: &Status) -> bool {
+    let leader =
+        status.tickets.binary_search_by_key(&leader, |it| &it.ticket).map(|index| &status.tickets[index]);
+    let theirs = leader.ok().and_then(|it| it.forecast.as_ref());
+    theirs.is_some_and(|it| it.holder_unreachable_ms.is_some() && it.successor == forecast.successor)
 }
 
 fn desired(ticket: &TicketStatus) -> String {
@@ -517,6 +553,30 @@ web/front  -       -      never granted  stopped; PAUSED; paris cannot take it: 
         let opening = "CRITICAL: paris holds db, but its service is down\n0 of 2 tickets running, 2 of 3 members reachable, 1 problem\n\
                        Next: paris hands db over or restarts it in about 18 s\n";
         assert!(dead.starts_with(opening), "{dead}");
+    }
+
+    #[test]
+    fn the_cause_leads_although_its_consequence_is_more_urgent() {
+        let shown = shown(|answer| {
+            let cause = answer["problems"][0].clone();
+            let mut effect = cause.clone();
+            (effect["id"], effect["severity"]) = (json!("ticket-not-running"), json!("critical"));
+            (effect["occurrence"], effect["caused_by"]) = (json!("1"), cause["occurrence"].clone());
+            answer["problems"] = json!([effect, cause]);
+            answer["impact"] = json!({ "outage": "db is down", "loss": "db loses nothing", "next": null });
+        });
+        let opening = "\
+CRITICAL: lyon is unreachable
+1 of 2 tickets held, 2 of 3 members reachable, 2 problems
+Clients: db is down
+Data: db loses nothing
+
+critical  lyon is unreachable
+          since 21:30:41 (62 s ago); see docs/runbooks.md#member-unreachable
+          it causes 1 more problem (ticket-not-running); --all shows the details
+
+";
+        assert!(shown.starts_with(opening), "{shown}");
     }
 
     #[test]

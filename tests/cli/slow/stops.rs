@@ -112,3 +112,73 @@ fn a_replacement_mentions_the_standby_and_is_not_repeated_for_a_dead_host() {
     formation.wait_until("paris", "the loss", |status| member(status, "lyon")["reachable"] == false);
     formation.fails("paris", &replace, 1, &["member readmit lyon"]);
 }
+
+#[test]
+fn a_move_ends_with_the_downtime_of_its_group() {
+    let formation = with_tickets("[ticket.web]\nwith = \"db\"\n");
+    formation.ok("paris", "grant web --site paris --wait-started");
+    let said = formation.run("paris", "move db --to lyon").err;
+    let last = said.lines().last().unwrap_or_default();
+    assert!(
+        last.starts_with("db and its followers were down for ") && last.contains(" s for the st"),
+        "{said}"
+    );
+}
+
+#[test]
+fn force_stops_nothing_for_a_start_that_is_sure_to_fail() {
+    let tickets = TICKETS.to_owned() + "[ticket.web]\nwith = \"db\"\ncritical = true\n";
+    let formation = Formation::start_with(Setup { tickets, ..Setup::default() });
+    formation.ok("paris", "grant web --site paris --wait-started");
+    let held = formation.db("paris");
+    let (file, program) = (formation.path("lyon/fenced.toml"), formation.path("lyon/start"));
+    let original = fs::read_to_string(&file).unwrap();
+    for ticket in ["db", "web"] {
+        std::os::unix::fs::symlink("/bin/true", &program).unwrap();
+        let table = format!("[resource.{ticket}]\n");
+        fs::write(
+            &file,
+            original.replace(
+                &table,
+                &format!("{table}start = {{ command = [\"{}\"], within = \"1s\" }}\n", program.display()),
+            ),
+        )
+        .unwrap();
+        formation.ok("lyon", "reload");
+        fs::remove_file(&program).unwrap();
+        formation.wait_for_warning("paris", &format!("lyon could not start {ticket}"));
+        formation.fails("paris", "move db --to lyon --force", 1, &["nothing was stopped", "lyon/start"]);
+        formation.fails("paris", "move db --to lyon --force --dry-run", 1, &["sure to fail"]);
+        assert_eq!(formation.db("paris"), held);
+    }
+}
+
+#[test]
+fn a_dead_holder_of_a_group_has_one_headline_and_two_notifications() {
+    let tickets = TICKETS.to_owned() + "[ticket.web]\nwith = \"db\"\n";
+    let command = r#"["/bin/sh", "-c", "echo $SITEGATE_EVENT $SITEGATE_TEXT >>{host}/sent"]"#;
+    let member = format!("[notify]\nevents = \"incidents\"\ncommand = {command}\n");
+    let mut formation = Formation::start_with(Setup { tickets, member, ..Setup::default() });
+    formation.ok("paris", "grant web --site paris --wait-started");
+    let file = formation.path("tiebreak/sent");
+    let sent = |kind: &str| wait_for(kind, || fs::read_to_string(&file).ok().filter(|it| it.contains(kind)));
+    formation.kill("paris");
+    sent("incident-began");
+    formation.wait_until("tiebreak", "the failover", |it| it["summary"]["held"]["lyon"] == 2);
+    formation.wait_for_warning("tiebreak", "no site could take db over from lyon");
+    let status = formation.run("tiebreak", "status").out;
+    assert!(
+        status.starts_with("WARNING: paris is unreachable\n") && status.matches("; see ").count() == 1,
+        "{status}"
+    );
+    formation.boot("paris");
+    let sent = sent("incident-ended");
+    let [began, ended] = Vec::from_iter(sent.lines())[..] else { panic!("{sent}") };
+    assert!(
+        began.contains("critical: paris holds db, web ") && began.contains("next: lyon takes db over"),
+        "{sent}"
+    );
+    assert!(ended.contains("resolved after"), "{sent}");
+    let history = formation.ok("tiebreak", "history");
+    assert!(history.matches("critical:").count() == 1 && history.contains("as a result"), "{history}");
+}

@@ -26,6 +26,28 @@ pub struct Notify {
     pub webhook: Option<Webhook>,
     /// The time limit of one attempt.
     pub within: Duration,
+    /// What the receivers get.
+    pub events: Notified,
+}
+
+/// The events that receivers get.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Notified {
+    /// Each change of a holder, and the beginning and the end of each problem.
+    #[default]
+    All,
+    /// The beginning and the end of each incident.
+    Incidents,
+}
+
+impl fmt::Display for Notified {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::All => "all",
+            Self::Incidents => "incidents",
+        })
+    }
 }
 
 /// A webhook. Its files are read for each attempt, so that secrets can be replaced without a reload.
@@ -174,6 +196,8 @@ pub(super) struct NotifySection {
     #[serde(default)]
     format: BodyFormat,
     within: Option<Spanned<Period>>,
+    #[serde(default)]
+    events: Notified,
 }
 
 impl NotifySection {
@@ -220,6 +244,7 @@ impl NotifySection {
                 format: self.format,
             }),
             within: bounded(self.within.as_ref(), WITHIN_DEFAULT, WITHIN_MAX, source, diagnostics),
+            events: self.events,
         }
     }
 }

@@ -348,4 +348,7 @@ pub struct Problem {
     pub started_at: String,
     /// The problem in one sentence.
     pub text: String,
+    /// The occurrence of the problem from which this one follows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caused_by: Option<String>,
 }

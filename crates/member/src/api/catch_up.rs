@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::response::Response;
 use sitegate_api::{CommandRequest, Progress, RefusalCode};
-use sitegate_assess::{Route, Ticket};
+use sitegate_assess::{Route, Stop, Ticket};
 use sitegate_host::few::few;
 use sitegate_protocol::{Command, MemberId, TicketName};
 use sitegate_sans_io::site::CatchUp;
@@ -46,28 +46,39 @@ pub(super) async fn catch_up(
     Ok(response)
 }
 
-/// The sites that would hand tickets over for `commands`.
-pub(super) async fn holders(api: &Api, commands: &[&Command]) -> Result<BTreeSet<MemberId>, ApiError> {
+/// The sites that would hand tickets over for `commands`, if `asked` waits for their replicas. There are none if the move
+/// is expected to be refused, so that the refusal comes at once.
+pub(super) async fn holders(
+    api: &Api,
+    asked: &CommandRequest,
+    commands: &[&Command],
+) -> Result<BTreeSet<MemberId>, ApiError> {
+    if asked.command != sitegate_api::Command::Move || asked.force || asked.dry_run {
+        return Ok(BTreeSet::new());
+    }
     let observed = api.look().await?;
     let outlook = api.outlook(&observed)?;
-    let mut facts = outlook.facts(&observed.snapshot);
-    let holder = |command: &&Command| match facts.give(command, |_| false) {
+    let before = outlook.facts(&observed.snapshot);
+    let mut after = before.clone();
+    let holder = |command: &&Command| match after.give(command, |_| false) {
         Ok(Route::Receipt(holder)) => Some(holder).filter(|site| outlook.prospects.is_reachable(*site)),
         _ => None,
     };
-    Ok(commands.iter().filter_map(holder).collect())
+    let holders = commands.iter().filter_map(holder).collect();
+    let dependencies = &outlook.prospects.settings.dependencies;
+    let stopped = commands.iter().filter_map(|it| it.ticket()).flat_map(|it| dependencies.with_followers(it));
+    Ok(if before.stops(&after, stopped).iter().all(Stop::is_safe) { holders } else { BTreeSet::new() })
 }
 
-/// Lets `holders` catch up for the move `asked`, and shows their progress as that of the command `request`. Returns
-/// whether any had a replica, or the refusal. A holder that cannot be asked catches up once it learns of the move.
+/// Lets `holders` catch up for the move `asked`, and shows their progress as that of the command `request`. Fails with
+/// the refusal. A holder that cannot be asked catches up once it learns of the move.
 pub(super) async fn before_move(
     api: &Api,
     asked: &CommandRequest,
     holders: BTreeSet<MemberId>,
     until: Instant,
     (lines, request): (&Lines, u64),
-) -> Result<bool, Progress> {
-    let mut has_replica = false;
+) -> Result<(), Progress> {
     for holder in holders {
         let left = until.saturating_duration_since(Instant::now()).saturating_sub(REPLY_TAKES);
         let asked = CommandRequest {
@@ -77,16 +88,11 @@ pub(super) async fn before_move(
         };
         let mut refusal = None;
         if holder == api.shared.names.me() {
-            let show_own = |line| {
-                has_replica = true;
-                show(lines, Some(request), line)
-            };
-            refusal = here(api, &asked, show_own).await;
+            refusal = here(api, &asked, |line| show(lines, Some(request), line)).await;
         } else if let Some(peer) = api.clients().of(holder)
             && let Ok(mut theirs) = peer.catch_up(&asked).await
         {
             while let Ok(Some(line)) = theirs.next().await {
-                has_replica = true;
                 match line {
                     Progress::Refused { .. } => refusal = Some(line),
                     line => drop(show(lines, Some(request), line).await),
@@ -95,7 +101,7 @@ pub(super) async fn before_move(
         }
         refusal.map_or(Ok(()), Err)?;
     }
-    Ok(has_replica)
+    Ok(())
 }
 
 /// Writes a line of progress, after the first line of the command `request`. False once the client has gone.

@@ -35,6 +35,7 @@ use crate::state::settings::Names;
 
 mod conditional;
 mod first_grant;
+mod forced;
 mod many;
 mod messages;
 mod other;
@@ -112,17 +113,26 @@ pub(super) async fn give(
     lines.keep_alive_if_asked(&headers);
     let all: Vec<&Command> =
         if many.is_empty() { vec![&command] } else { many.iter().map(|(_, it)| it).collect() };
-    let caller = Caller { overrides_unready: stops::overrides_unready(&api, &asked, &all).await?, ..caller };
-    let refusal = unmanaged::before(&api, &asked, &all, (&caller, until)).await?;
-    let notes = match refusal.map_or(stops::judge(&api, &asked, &all).await?, Err) {
+    let forced = forced::ask_target(&api, &asked, &all).await?;
+    let caller = Caller { overrides_unready: matches!(forced, Ok(true)), ..caller };
+    let doomed = forced.err();
+    if let Some(refusal) = unmanaged::before(&api, &asked, &all, (&caller, until)).await?.or(doomed) {
+        lines.write(&refusal).await;
+        return Ok(response);
+    }
+    let holders = catch_up::holders(&api, &asked, &all).await?;
+    if !holders.is_empty() {
+        let moves = (command, many);
+        tokio::spawn(catch_up_and_submit(api, lines, (asked, holders), moves, caller, until));
+        return Ok(response);
+    }
+    let notes = match stops::judge(&api, &asked, &all).await? {
         Ok(notes) => notes,
         Err(refusal) => {
             lines.write(&refusal).await;
             return Ok(response);
         }
     };
-    let catches_up = asked.command == Kind::Move && !asked.force && !asked.dry_run;
-    let holders = if catches_up { catch_up::holders(&api, &all).await? } else { BTreeSet::new() };
     if asked.dry_run {
         let one = command.ticket().map(|ticket| (ticket.clone(), command.clone()));
         let commands = if many.is_empty() { Vec::from_iter(one) } else { many };
@@ -141,28 +151,20 @@ pub(super) async fn give(
         });
     } else if let Some(refusal) = conditional::needs_upgrade(&api, &asked).await? {
         tokio::spawn(async move { lines.write(&refusal).await });
-    } else if holders.is_empty() {
-        submit(api, lines, (command, many), (caller, notes), until).await?;
     } else {
-        tokio::spawn(catch_up_and_submit(
-            api,
-            lines,
-            (asked, holders),
-            (command, many),
-            (caller, notes),
-            until,
-        ));
+        submit(api, lines, (command, many), (caller, notes), until).await?;
     }
     Ok(response)
 }
 
-/// Like [`submit`], once the replicas of `holders` have caught up for the move `asked`.
+/// Like [`submit`], once the replicas of `holders` have caught up for the move `asked`. That can take minutes, so the
+/// move is judged afterwards.
 async fn catch_up_and_submit(
     api: Arc<Api>,
     lines: Lines,
     (asked, holders): (CommandRequest, BTreeSet<MemberId>),
     (command, many): (Command, Vec<(TicketName, Command)>),
-    (caller, notes): (Caller, Vec<Progress>),
+    caller: Caller,
     until: Instant,
 ) {
     let all = Vec::from_iter(many.iter().map(|(_, it)| it).chain(many.is_empty().then_some(&command)));
@@ -170,16 +172,16 @@ async fn catch_up_and_submit(
         caught_up = catch_up::before_move(&api, &asked, holders, until, (&lines, caller.request)) => caught_up,
         () = lines.closed() => return,
     };
+    let shutting_down =
+        || Progress::Timeout { text: "this member is shutting down; nothing was changed".into() };
     let notes = match caught_up {
-        // Much may have changed meanwhile.
-        Ok(true) => stops::judge(&api, &asked, &all).await.unwrap_or(Ok(notes)),
-        Ok(false) => Ok(notes),
+        Ok(()) => stops::judge(&api, &asked, &all).await.unwrap_or_else(|_| Err(shutting_down())),
         Err(refusal) => Err(refusal),
     };
     let last = match notes {
         Ok(notes) => match submit(api, lines.clone(), (command, many), (caller, notes), until).await {
             Ok(()) => return,
-            Err(_) => Progress::Timeout { text: "this member is shutting down; nothing was changed".into() },
+            Err(_) => shutting_down(),
         },
         Err(refusal) => refusal,
     };

@@ -1,18 +1,20 @@
 //! Feeds the monitor with this member's state, and publishes the problems that it finds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use sitegate_api::Problem;
-use sitegate_assess::Outlook;
+use sitegate_api::{Impact, Problem, ProblemId};
+use sitegate_assess::{Outlook, Ticket, lost_primary, timestamp};
 use sitegate_host::clock::unix_ms;
+use sitegate_protocol::{StandingView, TicketName};
 use tokio::time::sleep;
 
 use super::error::ApiError;
 use super::standing::{standing, suspension};
 use super::state::{Api, Observed};
 use crate::event_loop::now;
+use crate::problems::impact::Situation;
 use crate::problems::{ASSESS_EVERY, Host, Inputs, Sighting};
 
 /// How old an assessment may be when a request shows it.
@@ -20,6 +22,9 @@ const AGE_MAX: Duration = Duration::from_millis(20);
 /// How long a failed `before-acquire` check counts against this site. The hook runs only when the site is
 /// asked to take the ticket.
 const CHECK_COUNTS_FOR: Duration = Duration::from_secs(60);
+
+/// How many tickets of unreachable holders the impact is made from. Replicas come first.
+const FORECASTS_MAX: usize = 20;
 
 /// Assesses the formation until the process ends.
 pub(crate) async fn keep_assessing(api: Arc<Api>) {
@@ -43,6 +48,43 @@ impl Api {
         self.problems(observed);
         let unknown = || ApiError::unavailable("this member is starting".into(), "try again in a moment");
         self.monitor.outlook().ok_or_else(unknown)
+    }
+
+    /// What `problems` mean for the services. `None` if there are none, or if this member's state may be stale.
+    pub(crate) fn impact(&self, observed: &Observed, problems: &[Problem]) -> Option<Impact> {
+        let snapshot = &observed.snapshot;
+        if problems.is_empty() || snapshot.view.standing != StandingView::Voting {
+            return None;
+        }
+        let outlook = self.monitor.outlook()?;
+        let running = self.monitor.running(snapshot)?;
+        let databases = self.monitor.databases();
+        let named = |name: &String| {
+            let name = TicketName::new(name).ok()?;
+            snapshot.tickets.get(&name).map(|ticket| (name, ticket))
+        };
+        let down =
+            problems.iter().filter(|it| it.handover_at.is_some()).filter_map(|it| named(it.ticket.as_ref()?));
+        let is_stranded = |(_, ticket): &(_, &Arc<Ticket>)| outlook.is_holder_unreachable(ticket);
+        let replicas = databases.iter().filter_map(|it| named(&it.ticket));
+        let searched =
+            if problems.iter().any(|it| it.id == ProblemId::HolderUnreachable) { usize::MAX } else { 0 };
+        let stranded = snapshot.tickets.into_iter().take(searched).map(|(name, it)| (name.clone(), it));
+        let stranded = replicas.clone().chain(stranded).filter(is_stranded).take(FORECASTS_MAX);
+        let tickets: BTreeMap<_, _> = down.chain(stranded).collect();
+        let tickets =
+            Vec::from_iter(tickets.iter().map(|(name, ticket)| self.ticket(name, ticket, observed)));
+        let behind = Vec::from_iter(replicas.filter_map(|(name, ticket)| {
+            Some((name.to_string(), self.shared.names.name(lost_primary(ticket, &outlook.prospects)?)))
+        }));
+        let situation = Situation {
+            problems,
+            not_running: &running.others,
+            tickets: &tickets,
+            databases: &databases,
+            behind: &behind,
+        };
+        Some(situation.impact(timestamp(unix_ms())))
     }
 
     fn assess(&self, observed: &Observed) {

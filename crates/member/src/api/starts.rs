@@ -18,6 +18,9 @@ use super::selection::Selection;
 use super::state::Api;
 use super::who::Who;
 
+/// How many followers an answer names.
+const FOLLOWERS_MAX: usize = 100;
+
 pub(super) async fn starts(
     State(api): State<Arc<Api>>,
     Extension(who): Extension<Who>,
@@ -47,7 +50,13 @@ async fn at_site(
     };
     let site = names.id(&query.site).ok_or_else(unknown)?;
     if site == names.me() {
-        return api.own_starts(query, with_followers).await.map(Json);
+        let starts = api.own_starts(query, with_followers).await?;
+        if starts.given_up == 0 || api.handle.flush().await.is_err() {
+            return Ok(Json(starts));
+        }
+        // The published state may have lagged behind the vote that gave this site the ticket.
+        let starts = api.own_starts(query, with_followers).await?;
+        return Ok(Json(Starts { is_given_up_for_sure: starts.given_up > 0, ..starts }));
     }
     // A request is forwarded only once, so that members with different configurations cannot pass it in a
     // circle.
@@ -80,6 +89,7 @@ impl Api {
             .iter()
             .flat_map(|facts| named.iter().flat_map(move |name| facts.awaited_followers(name, names.me())));
         let all: BTreeSet<&TicketName> = followers.chain(named.iter().copied()).collect();
+        starts.followers = all.difference(&named).take(FOLLOWERS_MAX).map(ToString::to_string).collect();
         for (name, ticket) in all.into_iter().filter_map(|name| Some((name, snapshot.tickets.get(name)?))) {
             // The result of a start is recorded before its end, so it is read after the end.
             let is_starting = self.shared.manual_start(name) == Some(ticket.view.ownership.token());

@@ -25,6 +25,7 @@ use super::standing::{standing, suspension};
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
 use crate::peers::{LinkState, Version};
+use crate::problems::Running;
 use crate::state::settings::Names;
 use crate::tls::Validity;
 use crate::wire::{Extras, VERSION_NEWEST};
@@ -127,6 +128,7 @@ impl Api {
             bar: view.suspension.map(suspension),
             warnings: problems.iter().map(|problem| problem.text.clone()).collect(),
             problems: Some(problems.to_vec()),
+            impact: self.impact(observed, &problems),
             members,
             nodes: nodes.unwrap_or_default(),
             summary: summary(&observed.snapshot, names, self.monitor.running(&observed.snapshot)),
@@ -338,8 +340,8 @@ impl Api {
     }
 }
 
-fn summary(snapshot: &Snapshot, names: &Names, running: Option<(usize, Option<String>)>) -> Summary {
-    let (running, unsettled) = running.unzip();
+fn summary(snapshot: &Snapshot, names: &Names, running: Option<Running>) -> Summary {
+    let (running, unsettled) = running.map(|it| (it.count, it.unsettled)).unzip();
     let Counts { holders, armed, paused, failing, .. } = &snapshot.counts;
     let held: BTreeMap<String, usize> = holders
         .iter()

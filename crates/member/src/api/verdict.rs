@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use sitegate_api::{Command as Kind, CommandRequest, Progress, RefusalCode, SiteVerdict};
 use sitegate_assess::{Change, Obstacle};
-use sitegate_protocol::{
-    CHECK_AGAIN, CheckState, Command, CommandRefusal, MemberId, TicketName, TicketRefusal,
-};
+use sitegate_protocol::{Command, CommandRefusal, MemberId, TicketName, TicketRefusal};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::error::ApiError;
 use super::refusal::refused;
 use super::selection::Selection;
 use super::state::Api;
+use crate::event_loop::Request;
 
 /// The most `before-acquire` checks that one dry run starts.
 const CHECKS_MAX: usize = 32;
@@ -100,6 +99,19 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
         if !is_new_site || ticket.view.local.is_none() {
             continue;
         }
+        if asked.force && asked.command == Kind::Move && snapshot.holder(ticket).is_some() {
+            // The group would come straight back if a critical follower failed.
+            let is_held =
+                |it: &TicketName| snapshot.ticket(it).is_some_and(|it| it.ownership.held().is_some());
+            let critical = settings.dependencies.critical_followers(name);
+            let is_needed = |it: &TicketName| it == name || (critical.contains(it) && is_held(it));
+            let mut fatal = facts.findings.iter().filter(|it| it.fails_start);
+            if let Some(finding) = fatal.find(|it| it.ticket.as_ref().is_some_and(is_needed)) {
+                verdict.refusals.push(sure_to_fail(&finding.text).of_ticket(name));
+                verdict.sure_to_fail.get_or_insert_with(|| finding.text.clone());
+                continue;
+            }
+        }
         let has_check = settings.local.get(name).is_some_and(|local| local.check.is_some());
         let is_final = |why: &TicketRefusal| match why {
             // A grant or a move ends the rest that follows a failed health check.
@@ -119,32 +131,26 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
     }
 
     let until = Instant::now() + CHECKS_WITHIN;
-    let mut passed = Vec::new();
     for (name, result) in checks {
         match timeout_at(until, result).await {
-            Ok(Ok(None)) => passed.push(name),
+            // Otherwise a command that follows at once would be refused for the protocol's own last check.
+            Ok(Ok(None)) => drop(api.handle.ask(Request::CheckRecovered(name.clone())).await),
             Ok(Ok(Some(error))) => {
                 verdict.refusals.push(declined(api, name, TicketRefusal::CheckFailed, Some(&error)));
             }
             Ok(Err(_)) | Err(_) => verdict.unchecked += 1,
         }
     }
-    outwait_failures(api, &passed).await?;
     Ok(verdict)
 }
 
-/// The protocol goes by its own last check for a moment. If that has failed for a ticket whose check has now
-/// `passed`, a command that follows the verdict at once would still be refused.
-async fn outwait_failures(api: &Api, passed: &[&TicketName]) -> Result<(), ApiError> {
-    if passed.is_empty() {
-        return Ok(());
+/// The refusal of a forced move whose start is sure to fail for this reason.
+pub(super) fn sure_to_fail(why: &str) -> Progress {
+    Progress::Refused {
+        code: RefusalCode::Unwilling,
+        text: format!("nothing was stopped, because the start is sure to fail: {why}"),
+        hint: "repair that first; --force does not override it".into(),
     }
-    let snapshot = api.look().await?.snapshot;
-    let mut locals = passed.iter().filter_map(|name| snapshot.ticket(name)?.local.as_ref());
-    if locals.any(|local| local.check == CheckState::Failed) {
-        sleep(Duration::from_millis(CHECK_AGAIN.as_millis())).await;
-    }
-    Ok(())
 }
 
 /// Starts the `before-acquire` check of `ticket`; `None` if the site has no room for another.

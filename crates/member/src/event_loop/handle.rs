@@ -33,6 +33,8 @@ pub enum Request {
     Departing(bool),
     /// Begins or cancels a drill of this lease.
     Drill(sitegate_protocol::TicketName, sitegate_protocol::Token, bool),
+    /// The ticket's `before-acquire` check has passed outside the protocol.
+    CheckRecovered(sitegate_protocol::TicketName),
     /// Ends the loop, between two commits.
     Stop,
 }

@@ -66,6 +66,9 @@ pub(super) struct Begin {
     /// The time since the previous lease was released.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) free: Option<Gap>,
+    /// From the beginning of the lease until its resources had started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) starting_ms: Option<u64>,
 }
 
 /// How a member knows that a lease began, weakest first.
@@ -111,6 +114,9 @@ pub(super) struct End {
     /// From when the holder began to stop the resources until the ticket was free.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stopping_ms: Option<u64>,
+    /// The first part of `stopping_ms`, in which the holder waited for `stop-delay`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) draining_ms: Option<u64>,
 }
 
 /// Why a holder lost a ticket or gave it up. Mostly, only that site knows.
@@ -189,6 +195,7 @@ impl Lease {
             attestation: best.attestation.or(rest.attestation),
             freed_at_ms: best.freed_at_ms.into_iter().chain(rest.freed_at_ms).min(),
             stopping_ms: best.stopping_ms,
+            draining_ms: best.draining_ms,
         };
     }
 }

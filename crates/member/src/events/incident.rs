@@ -50,6 +50,11 @@ fn stopped_ms(event: &Event) -> Option<u64> {
     Some(at_ms(event).saturating_sub(event.transfer.as_ref()?.down_ms?))
 }
 
+/// When the ticket of a change of holder ran again, or else when it was acquired.
+fn started_ms(event: &Event) -> u64 {
+    at_ms(event) + event.transfer.as_ref().and_then(|it| it.steps.as_ref()?.start_ms).unwrap_or_default()
+}
+
 /// Marks the incident around `events[change]`. The other events are those between the head's previous change of
 /// holder and its next.
 fn mark_one(events: &mut [&mut Event], change: usize) {
@@ -57,7 +62,7 @@ fn mark_one(events: &mut [&mut Event], change: usize) {
     let mut followers = BTreeSet::new();
     let mut parts = BTreeSet::new();
     let mut began_ms = stopped_ms(&head).unwrap_or(at_ms(&head));
-    let mut ended_ms = at_ms(&head);
+    let mut ended_ms = started_ms(&head);
     for (index, event) in events.iter().enumerate().skip(change + 1) {
         let is_alike = (event.kind == EventKind::Granted) == (head.kind == EventKind::Granted);
         let follows =
@@ -65,7 +70,7 @@ fn mark_one(events: &mut [&mut Event], change: usize) {
         if follows && followers.insert(event.ticket.clone().unwrap_or_default()) {
             parts.insert(index);
             began_ms = began_ms.min(stopped_ms(event).unwrap_or(began_ms));
-            ended_ms = at_ms(event);
+            ended_ms = ended_ms.max(started_ms(event));
         }
     }
     if followers.is_empty() {
@@ -129,6 +134,7 @@ mod tests {
             cause: String::new(),
             down_ms: Some(down_ms),
             silent_since: None,
+            steps: None,
         };
         let event =
             Event::new(format!("{ticket}@{second}"), time::format(second * 1000), EventKind::Moved, text);

@@ -14,6 +14,8 @@ use sitegate_host::modes::{PRIVATE_DIRECTORY, PRIVATE_FILE, ensure_directory};
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
+use super::alarms::Alarms;
+
 /// How many events are kept. This also bounds the queue of each receiver of notifications.
 pub const EVENTS_MAX: usize = 1000;
 
@@ -67,11 +69,13 @@ pub(crate) struct Log {
     events: Queue,
     /// The problems whose beginning was announced, and whose end was not.
     pub(crate) open: Vec<Problem>,
+    #[serde(default, skip_serializing_if = "Alarms::is_empty")]
+    pub(crate) alarms: Alarms,
 }
 
 impl Default for Log {
     fn default() -> Self {
-        Self { origin: Cursor::new(0), events: VecDeque::new(), open: Vec::new() }
+        Self { origin: Cursor::new(0), events: VecDeque::new(), open: Vec::new(), alarms: Alarms::default() }
     }
 }
 

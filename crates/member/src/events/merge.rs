@@ -9,6 +9,7 @@ use sitegate_protocol::{Ballot, Dependencies, Token};
 use wildmatch::WildMatch;
 
 use super::account::{Account, Evidence, Lease, Note};
+use super::consequences;
 use super::fold::fold;
 use super::incident;
 use super::time;
@@ -156,6 +157,7 @@ impl Merger {
         events.retain(is_selected);
         events.sort_by_cached_key(|event| time::parse(&event.at));
         incident::mark(&mut events, &self.dependencies);
+        consequences::mark(&mut events);
         if selection.folds {
             events = fold(events, ONE_BY_ONE_MAX);
         }

@@ -8,7 +8,7 @@ use crate::journal::content::Problem as Detail;
 use crate::journal::{Content, Draft, Entry};
 
 /// Identifies an occurrence of a problem among all others.
-fn key(problem: &Problem) -> String {
+pub(super) fn key(problem: &Problem) -> String {
     let Problem { id, ticket, member, occurrence, .. } = problem;
     let ticket = ticket.as_deref().unwrap_or_default();
     let member = member.as_deref().unwrap_or_default();
@@ -42,11 +42,11 @@ pub(super) fn event(problem: Problem, has_ended: bool, at: String) -> Event {
 
 /// The journal's entry for `event`, if it is about a problem.
 pub(crate) fn draft(event: &Event) -> Option<Draft> {
-    let Problem { id, severity, ticket, member, started_at, text, runbook, occurrence, .. } =
+    let Problem { id, severity, ticket, member, started_at, text, runbook, occurrence, caused_by, .. } =
         event.problem.clone()?;
     let id = id.to_string();
     let severity = severity.to_string();
-    let detail = Detail { id, occurrence, runbook, severity, started_at, text };
+    let detail = Detail { id, occurrence, runbook, severity, started_at, text, caused_by };
     let content = match event.kind {
         EventKind::ProblemEnded => Content::ProblemEnded(detail),
         _ => Content::ProblemBegan(detail),
@@ -56,10 +56,39 @@ pub(crate) fn draft(event: &Event) -> Option<Draft> {
 
 /// The problem of an entry that [`draft`] made.
 pub(super) fn read(entry: &Entry, detail: Detail) -> Problem {
-    let Detail { id, occurrence, runbook, severity, started_at, text } = detail;
+    let Detail { id, occurrence, runbook, severity, started_at, text, caused_by } = detail;
     let id = id.as_str().into();
     let severity = severity.as_str().into();
     let ticket = entry.ticket.clone();
     let member = entry.member.clone();
-    Problem { id, severity, ticket, member, started_at, text, runbook, occurrence, handover_at: None }
+    Problem {
+        id,
+        severity,
+        ticket,
+        member,
+        started_at,
+        text,
+        runbook,
+        occurrence,
+        handover_at: None,
+        caused_by,
+    }
+}
+
+/// A problem of `db` at `member`, whose text and occurrence are its kind.
+#[cfg(test)]
+pub(super) fn example(kind: &str, member: &str, cause: Option<&Problem>) -> Problem {
+    let id = sitegate_api::ProblemId::from(kind);
+    Problem {
+        severity: id.severity(),
+        ticket: (!id.is_absence()).then(|| "db".into()),
+        id,
+        member: Some(member.into()),
+        started_at: String::new(),
+        text: kind.into(),
+        runbook: String::new(),
+        occurrence: kind.into(),
+        handover_at: None,
+        caused_by: cause.map(|it| it.occurrence.clone()),
+    }
 }

@@ -22,7 +22,8 @@ pub fn in_text(unix_ms: u64) -> String {
 }
 
 /// A downtime: to a tenth of a second for up to ten minutes.
-pub(super) fn downtime(ms: u64) -> String {
+#[must_use]
+pub fn downtime(ms: u64) -> String {
     let tenths = ms.div_ceil(100).max(1);
     if ms < 600_000 { format!("{}.{} s", tenths / 10, tenths % 10) } else { length(ms) }
 }

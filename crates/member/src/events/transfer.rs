@@ -1,6 +1,6 @@
 //! Changes of holders as events: their kind, cause and downtime.
 
-use sitegate_api::{Event, EventKind, Transfer};
+use sitegate_api::{Event, EventKind, Steps, Transfer};
 use sitegate_protocol::Token;
 
 use super::account::{Begin, Cause, Gap, Lease};
@@ -33,6 +33,7 @@ pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site
         cause: String::new(),
         down_ms: None,
         silent_since: None,
+        steps: None,
     };
     let Some(previous) = previous.filter(|previous| !is_grant(previous, begin)) else {
         let author = begin.grant.as_ref().map_or("", |grant| &grant.author);
@@ -49,7 +50,11 @@ pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site
     };
     let text = format!("{ticket} {what}: {cause}{}", down_clause(down_ms));
     let silent_since = silent_since_ms.map(time::format);
-    let transfer = Transfer { from: Some(from), cause, down_ms, silent_since, ..transfer };
+    let end = &previous.end;
+    let steps =
+        Steps { drained_ms: end.draining_ms, released_ms: end.stopping_ms, start_ms: begin.starting_ms };
+    let steps = (steps != Steps::default()).then(|| steps.into());
+    let transfer = Transfer { from: Some(from), cause, down_ms, silent_since, steps, ..transfer };
     event(Event::new(id, time::format(begin.at_ms), kind, text), ticket, transfer)
 }
 
@@ -78,6 +83,7 @@ pub(super) fn released(lease: &Lease, at_ms: u64, site_of: SiteOf<'_>) -> Event 
         cause,
         down_ms: None,
         silent_since: None,
+        steps: None,
     };
     event(Event::new(id, time::format(at_ms), EventKind::Released, text), ticket, transfer)
 }

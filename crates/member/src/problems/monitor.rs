@@ -7,8 +7,9 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use sitegate_api::postgres::Database;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
 use sitegate_assess::{
-    Formation, Outlook, OwnServices, PeerReport, Prospects, REPORTED_MAX, Readiness, ReportedLink,
-    ReportedProblem, ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom, digest, timestamp,
+    Facts, Formation, Outlook, OwnServices, PeerReport, Prospects, REPORTED_MAX, Readiness, ReportedLink,
+    ReportedProblem, ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom, TicketSample,
+    digest, timestamp,
 };
 use sitegate_config::Configuration;
 use sitegate_protocol::{Date, MemberId, Now, Reviews, Settings, StandingView, TicketName};
@@ -48,8 +49,15 @@ const ROUND_TRIP_STEP_US: u32 = 5000;
 /// How many earlier outlooks are kept for watches that resume, and for how long.
 const OUTLOOKS_KEPT: (usize, Duration) = (16, Duration::from_secs(30));
 
-/// How many tickets run, and the result of [`Outlook::why_unsettled`].
-type Running = (usize, Option<String>);
+/// Which tickets run.
+#[derive(Clone, Debug)]
+pub(crate) struct Running {
+    pub(crate) count: usize,
+    /// See [`Outlook::not_running`].
+    pub(crate) others: TicketSample,
+    /// See [`Outlook::why_unsettled`].
+    pub(crate) unsettled: Option<String>,
+}
 
 /// Assesses the formation. See the module `problems`.
 #[derive(Debug, Default)]
@@ -148,7 +156,11 @@ impl Monitor {
         let kept = self.memory().running.take();
         let count = || {
             let running = snapshot.tickets.into_iter().filter(|(name, ticket)| outlook.runs(name, ticket));
-            (running.count(), outlook.why_unsettled(snapshot))
+            Running {
+                count: running.count(),
+                others: outlook.not_running(snapshot),
+                unsettled: outlook.why_unsettled(snapshot),
+            }
         };
         let running = kept.filter(|(of, _)| *of == key).map_or_else(count, |(_, running)| running);
         self.memory().running = Some((key, running.clone()));
@@ -216,7 +228,7 @@ impl Monitor {
             members.iter().zip(&inputs.members).filter(|(seen, _)| seen.id != view.me && seen.is_reachable);
         let elsewhere =
             reachable.filter_map(|(_, site)| Some((site.id, memory.services_at(site)?))).collect();
-        self.publish(memory, prospects, elsewhere, now.at);
+        self.publish(memory, Arc::clone(&prospects), elsewhere, now.at);
         let symptoms = memory.symptoms(inputs, &members, &me, &lately);
         let mut tracked = memory.tracker.update(symptoms.into_iter(), now, view.life.nonce.0);
         tracked.sort_by_key(|(problem, _)| urgency(problem));
@@ -236,7 +248,8 @@ impl Monitor {
             ..report
         });
         memory.report = Some(Arc::clone(&report));
-        let problems = merged(tracked.iter().map(|(problem, _)| problem), &members, view.me);
+        let facts = Facts::new(&prospects, inputs.snapshot);
+        let problems = merged(tracked.iter().map(|(problem, _)| problem), &members, view.me, &facts);
         Some(Assessment { problems, report, doubts_dns: lately.dns.is_some() })
     }
 
@@ -466,7 +479,7 @@ impl Memory {
             ProblemId::ServiceDown
                 if let (Some(ticket), Some(prospects)) = (&symptom.ticket, &self.prospects) =>
             {
-                let cure = sitegate_assess::Facts::new(prospects, inputs.snapshot).cure(ticket);
+                let cure = Facts::new(prospects, inputs.snapshot).cure(ticket);
                 Symptom { text: symptom.text.clone() + &cure, ..symptom.clone() }
             }
             _ => symptom.clone(),
@@ -484,6 +497,7 @@ fn merged<'p>(
     own: impl Iterator<Item = &'p ReportedProblem>,
     members: &'p [Seen<'_>],
     me: MemberId,
+    facts: &Facts<'_>,
 ) -> Vec<Problem> {
     let reports =
         members.iter().filter(|member| member.id != me).filter_map(|member| member.report.as_deref());
@@ -492,7 +506,8 @@ fn merged<'p>(
         (urgency(problem), problem.ticket.is_none(), &problem.ticket, problem.member, &problem.text)
     });
     let name = |id| members.iter().find(|member| member.id == id).map(|member| member.name().to_owned());
-    let problem = |problem: &ReportedProblem| Problem {
+    let occurrence = |problem: &ReportedProblem| format!("{:016x}", problem.occurrence);
+    let problem = |(problem, cause): (&&ReportedProblem, Option<usize>)| Problem {
         id: problem.id.clone(),
         severity: problem.severity.clone(),
         ticket: problem.ticket.as_ref().map(ToString::to_string),
@@ -500,12 +515,13 @@ fn merged<'p>(
         started_at: timestamp(problem.started_ms).to_string(),
         text: problem.text.clone(),
         runbook: format!("docs/runbooks.md#{}", problem.id),
-        occurrence: format!("{:016x}", problem.occurrence),
+        occurrence: occurrence(problem),
+        caused_by: cause.map(|index| occurrence(all[index])),
         handover_at: problem
             .handover_after_ms
             .map(|after| timestamp(problem.started_ms.saturating_add(after)).to_string()),
     };
-    all.into_iter().map(problem).collect()
+    all.iter().zip(facts.causes(&all)).map(problem).collect()
 }
 
 /// The sort key of a problem. Lower is more urgent.

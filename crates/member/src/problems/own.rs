@@ -301,7 +301,7 @@ pub(super) fn fence_daemon_down(me: &Seen<'_>, here: &TicketSample) -> Symptom {
 /// The findings of the site `me`, a few of each kind.
 pub(super) fn of_findings(findings: &[OwnProblem], me: MemberId) -> Vec<Symptom> {
     let mut kinds: BTreeMap<&str, Folded> = BTreeMap::new();
-    for OwnProblem { id, ticket, text, detail, handover_after_ms } in findings {
+    for OwnProblem { id, ticket, text, detail, handover_after_ms, .. } in findings {
         kinds.entry(id.as_str()).or_default().add(|| {
             let symptom = Symptom {
                 ticket: ticket.clone(),

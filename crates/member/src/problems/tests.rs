@@ -670,7 +670,13 @@ fn a_host_resets_only_if_another_site_would_take_over() {
 #[test]
 fn a_ticket_between_two_sites_is_unsettled_before_it_is_a_problem() {
     let mut world = World::new();
-    let running = |world: &World| world.nodes[LYON].monitor.running(&world.nodes[LYON].snapshot).unwrap();
+    let running = |world: &World| {
+        world.nodes[LYON]
+            .monitor
+            .running(&world.nodes[LYON].snapshot)
+            .map(|it| (it.count, it.unsettled))
+            .unwrap()
+    };
     world.after(5);
     assert_eq!(running(&world), (1, None));
     world.put(&free(granted()));
@@ -796,4 +802,43 @@ fn a_follower_is_no_problem_while_its_leader_hands_over() {
     }
     assert!(!world.after(20)[TIEBREAK].contains("ticket-not-running"));
     assert!(world.after(20)[TIEBREAK].contains("ticket-not-running"));
+}
+
+/// Each cause that lyon sees, with its consequences in brackets.
+fn causes(world: &World) -> String {
+    let of_cause = |cause: sitegate_api::Cause<'_>| {
+        let consequences = Vec::from_iter(cause.consequences.iter().map(|it| it.id.as_str()));
+        format!("{} [{}]", cause.problem.id, consequences.join(" "))
+    };
+    Vec::from_iter(sitegate_api::Cause::all(&world.nodes[LYON].problems).into_iter().map(of_cause)).join(", ")
+}
+
+#[test]
+fn a_dead_host_is_one_cause_before_and_after_the_failover() {
+    let mut world = World::new();
+    world.dead = Some(PARIS);
+    world.after(65);
+    assert_eq!(causes(&world), "holder-unreachable [ticket-not-running quorum-at-risk]");
+    world.put(&held(Tenancy { site: id(LYON), token: Token(514), ..example::tenancy() }));
+    world.after(6);
+    assert_eq!(causes(&world), "member-unreachable [no-failover-target quorum-at-risk]");
+    world.nodes[LYON].find(ProblemId::ServiceDown, Some(db()));
+    world.after(1);
+    assert_eq!(causes(&world), "service-down [], member-unreachable [no-failover-target quorum-at-risk]");
+}
+
+#[test]
+fn an_earlier_problem_or_a_lost_arbitrator_explains_no_degraded_replica() {
+    for (dead, head_start_s, expected) in [
+        (PARIS, 0, "holder-unreachable [quorum-at-risk replica-degraded]"),
+        (PARIS, 30, "holder-unreachable [quorum-at-risk], replica-degraded []"),
+        (TIEBREAK, 0, "replica-degraded [no-failover-target], member-unreachable [quorum-at-risk]"),
+    ] {
+        let mut world = World::new();
+        world.nodes[LYON].find(ProblemId::ReplicaDegraded, Some(db()));
+        world.after(head_start_s);
+        world.dead = Some(dead);
+        world.after(10);
+        assert!(causes(&world).contains(expected), "{}", causes(&world));
+    }
 }

@@ -48,6 +48,7 @@ impl Lane {
             | Event::Dated(_)
             | Event::Departing(_)
             | Event::Drill(..)
+            | Event::CheckRecovered(_)
             | Event::Pulse
             | Event::Tick => Self::Requests,
         }

@@ -56,6 +56,8 @@ pub enum StopAction {
     MayStop(Lease),
     /// Fail the ticket's health check for load balancers.
     Drain(TicketName),
+    /// Note that the load balancers have had their time.
+    Drained(Lease),
     /// Try the plan if the host is still to be spared. Always answer with [`StopEvent::Tried`].
     TryPlan {
         /// The lease that has stopped.
@@ -266,7 +268,10 @@ impl PlannedStops {
                 self.outputs.push_back(Output::Act(StopAction::MayStop(lease.clone())));
                 self.drain(now, &lease, delay, is_ordered);
             }
-            Some(State::Draining { is_ordered }) => self.drain(now, &lease, None, is_ordered),
+            Some(State::Draining { is_ordered }) => {
+                self.outputs.push_back(Output::Act(StopAction::Drained(lease.clone())));
+                self.drain(now, &lease, None, is_ordered);
+            }
             Some(State::Sparing { failure }) => self.try_plan(lease, failure),
             Some(State::Stopping) | None => {}
         }

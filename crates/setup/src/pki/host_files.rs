@@ -148,6 +148,7 @@ key = "pki/{name}.key"
 
 # Sends an event when a ticket changes its holder, and when a problem begins or ends. Try it with `sitegate notify test`.
 # [notify]
+# events = "incidents"
 # webhook = "https://alerts.example.net/sitegate"
 "#
     )

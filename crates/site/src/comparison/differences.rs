@@ -15,6 +15,8 @@ const VALUE_CHARS_MAX: usize = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     Fails,
+    /// The start may succeed, but with another version of the service.
+    RunsOtherImage,
     /// The service could start on other data, or without a part.
     Endangers,
     LikelyFails,
@@ -67,7 +69,7 @@ impl Pair<'_> {
                 let text = format!(
                     "the {name} at {standby} differs from the one that runs at {holder}; pull or load the same one at both sites"
                 );
-                vec![Difference { effect: Effect::Fails, ..differs(name, text) }]
+                vec![Difference { effect: Effect::RunsOtherImage, ..differs(name, text) }]
             }
             (_, Some(Fact::Defect { text })) => vec![differs(name, format!("at {standby}, {text}"))],
             (Some(Fact::Defect { text }), _) => vec![differs(name, format!("at {holder}, {text}"))],

@@ -91,7 +91,7 @@ impl Ledger {
         found: Result<Vec<Difference>, Unmade>,
         now: Instant,
     ) {
-        let fails = found.iter().flatten().any(|it| it.effect == Effect::Fails);
+        let fails = found.iter().flatten().any(|it| it.effect <= Effect::RunsOtherImage);
         self.due.insert(ticket.clone(), if fails { now } else { now + EVERY });
         let before = self.open.remove(ticket);
         let dated = |new: Difference| {
@@ -124,7 +124,7 @@ impl Ledger {
         for (ticket, Open { seen_at, differences }) in &self.open {
             for (Difference { name, effect, text }, since) in differences {
                 let (id, grace, lead) = match effect {
-                    Effect::Fails => {
+                    Effect::Fails | Effect::RunsOtherImage => {
                         (ProblemId::CannotAcquire, Duration::ZERO, format!("{site} could not start {ticket}"))
                     }
                     Effect::Endangers => {
@@ -143,6 +143,7 @@ impl Ledger {
                 let text = format!("{lead}: {text}{}", if name.is_empty() { "" } else { &accept });
                 problems.extend((*seen_at - *since >= grace).then(|| OwnProblem {
                     detail: name.clone(),
+                    fails_start: *effect == Effect::Fails,
                     ..OwnProblem::new(id, Some(ticket.clone()), text)
                 }));
             }

@@ -84,6 +84,10 @@ impl SiteLoop {
                 let text = format!("the catch-up has ended, and {ticket} may stop (token {token})");
                 self.note(Some(&ticket), text, Content::CaughtUp(TokenDetail { token }));
             }
+            StopAction::Drained((ticket, token)) => {
+                let text = format!("the stop-delay of {ticket} is over (token {token})");
+                self.note(Some(&ticket), text, Content::Drained(TokenDetail { token }));
+            }
             StopAction::CatchUp(lease, within) => {
                 let result = catch_up(client, lease.clone(), within);
                 tokio::spawn(async move { events.send(StopEvent::CaughtUp(lease, result.await)) });

@@ -50,7 +50,8 @@ impl Findings {
         self.set((resource.cloned(), kind), Finding::new(why.to_owned(), token))
     }
 
-    fn set(&mut self, key: Key, mut finding: Finding) -> bool {
+    /// Like [`restate`](Self::restate), for a finding with further fields.
+    pub(crate) fn set(&mut self, key: Key, mut finding: Finding) -> bool {
         finding.why = shortened(&one_line(&finding.why), WHY_CHARS_MAX).into_owned();
         let has_changed = self.current.insert(key.clone(), finding.clone()) != Some(finding);
         self.changed.extend(has_changed.then_some(key));

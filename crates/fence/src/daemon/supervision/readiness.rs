@@ -9,7 +9,7 @@ use sitegate_backend::config::{Config, Resource};
 use sitegate_backend::program::Role;
 use sitegate_backend::{Verb, off_loop};
 use sitegate_deadman::State;
-use sitegate_fence_client::findings::Kind;
+use sitegate_fence_client::findings::{Finding, Kind};
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Activity, Name, Notice};
 use sitegate_host::clock::boot_ns;
@@ -97,7 +97,9 @@ impl Readiness {
     pub(crate) fn end(&mut self, tested: Vec<Tested>, pump: &Pump, findings: &mut Findings) {
         let round = self.round.take().unwrap_or_default();
         let counts = |it: &Tested| round.contains(&it.ticket) && is_at_rest(pump, &it.ticket);
-        for Tested { ticket, failure: why, unproven, fragile } in tested.into_iter().filter(counts) {
+        for Tested { ticket, failure: why, fails_start, unproven, fragile } in
+            tested.into_iter().filter(counts)
+        {
             for (kind, risk) in RISKS.into_iter().zip([unproven, fragile]) {
                 match risk {
                     Some(why) if findings.restate(kind, Some(&ticket), None, &why) => warn!(%ticket, "{why}"),
@@ -108,7 +110,9 @@ impl Readiness {
             let kind = if is_unarmed(pump, &ticket) { Kind::NotReady } else { Kind::PlanWouldFail };
             // A dead service has its own problem, and nothing may keep an operator from moving it.
             if let Some(why) = why.filter(|_| !findings.has(Kind::ServiceDown, Some(&ticket))) {
-                if findings.restate(kind, Some(&ticket), None, &why) {
+                let mut finding = Finding::new(why.clone(), None);
+                finding.fails_start = fails_start;
+                if findings.set((Some(ticket.clone()), kind), finding) {
                     warn!(%ticket, "this site is not ready for the ticket: {why}");
                 }
                 self.unready.insert(ticket);
@@ -152,6 +156,7 @@ async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<Te
     let hooks = off_loop("readiness", move || round.into_iter().map(of_hooks).collect::<Vec<_>>()).await;
     let mut tested = Vec::new();
     for (name, resource, mut why, mut unproven) in hooks.unwrap_or_default() {
+        let fails_start = why.is_some();
         let mut fragile = None;
         for level in Vec::from_iter(resource.plan.drivers().filter(|it| it.descriptor().is_tested_regularly))
         {
@@ -168,7 +173,7 @@ async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<Te
                 _ => {}
             }
         }
-        tested.push(Tested { ticket: name, failure: why, unproven, fragile });
+        tested.push(Tested { ticket: name, failure: why, fails_start, unproven, fragile });
     }
     tested
 }

@@ -21,6 +21,8 @@ pub(crate) struct Tested {
     pub(crate) ticket: Name,
     /// Why its start or its fence would fail.
     pub(crate) failure: Option<String>,
+    /// Whether that failure is its start's.
+    pub(crate) fails_start: bool,
     /// Why it could run without its ticket. That refuses nothing, because no other site is better.
     pub(crate) unproven: Option<String>,
     /// Why a crash of its service could end in a reset. That refuses nothing either.

@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 
 use sitegate_api::{CommandRequest, Problem, ProblemId, Progress, RefusalCode, ServiceState};
 use sitegate_assess::{Change, Objection, Obstacle, Outlook, Snapshot, Stop};
-use sitegate_protocol::{Command, Hindrance, Occasion, StandbyMode, TicketName};
-use tokio::time::{Instant, sleep};
+use sitegate_protocol::{Command, StandbyMode, TicketName};
+use tokio::time::{Instant, timeout_at};
 
 use crate::api::error::ApiError;
 use crate::api::gate::{self, REPORTS_TRAIL};
 use crate::api::refusal::refused_with_cause;
 use crate::api::stand_down;
 use crate::api::state::Api;
-use crate::api::verdict::verdict_of;
 
 /// The notes about `commands`, or their refusal.
 pub(super) async fn judge(
@@ -80,7 +79,19 @@ pub(super) async fn judge(
             let text = if asked.dry_run { format!("dry run: {text}") } else { text };
             return Ok(Err(Progress::Refused { code, text, hint }));
         }
-        sleep(REPORTS_TRAIL / 4).await;
+        drop(timeout_at(until, news(api, &outlook, snapshot)).await);
+    }
+}
+
+/// Waits until this member knows more than `outlook` and `snapshot`.
+async fn news(api: &Api, outlook: &Outlook, snapshot: &Snapshot) {
+    let mut outlooks = api.monitor.outlook.subscribe();
+    let report = outlooks.wait_for(|it| it.as_ref().is_some_and(|it| it.generation > outlook.generation));
+    let mut handle = api.handle.clone();
+    let vote = async { while handle.next().await.is_ok_and(|it| it.position <= snapshot.position) {} };
+    tokio::select! {
+        _ = report => {}
+        () = vote => {}
     }
 }
 
@@ -110,36 +121,6 @@ fn predicted_refusal(
     let mut facts = outlook.facts(snapshot).with(Change::Checked(BTreeSet::new()));
     let Err(Objection::Refused(why)) = facts.give(command, |_| false) else { return None };
     Some(refused_with_cause(command, &why, &api.shared.names, &facts))
-}
-
-/// Whether `asked` forces a move even if its site is not ready. To the protocol, such a site answers like one whose
-/// `before-acquire` check fails. The service would stop for nothing in that case, so the site runs its check first.
-/// Its last report may be out of date, and decides only if the verdict is incomplete.
-pub(super) async fn overrides_unready(
-    api: &Api,
-    asked: &CommandRequest,
-    commands: &[&Command],
-) -> Result<bool, ApiError> {
-    let (&Command::Move(_, site), true) = (commands[0], asked.force && !asked.dry_run) else {
-        return Ok(false);
-    };
-    let reported: Vec<Option<Hindrance>> = {
-        let observed = api.look().await?;
-        let outlook = api.outlook(&observed)?;
-        let facts = outlook.facts(&observed.snapshot);
-        let tickets = commands.iter().filter_map(|command| command.ticket());
-        let leased = tickets.filter(|it| !outlook.prospects.settings.is_manual(it));
-        leased.map(|it| facts.hindrance(it, site, Occasion::Held)).collect()
-    };
-    if reported.iter().all(|why| *why == Some(Hindrance::Unreachable)) {
-        return Ok(false);
-    }
-    let asked = CommandRequest { site: Some(api.shared.names.name(site)), ..asked.clone() };
-    Ok(match verdict_of(api, site, &asked).await {
-        Ok(verdict) if !verdict.refusals.is_empty() => false,
-        Ok(verdict) if verdict.unchecked == 0 => true,
-        _ => reported.iter().flatten().any(|why| !why.is_firm()),
-    })
 }
 
 /// Whether the service of a ticket has not started yet.

@@ -55,6 +55,7 @@ fn a_healthy_ticket_has_a_forecast_and_no_alarm() {
 fn the_problems_of_the_ticket_come_first() {
     let problem = |id, ticket: Option<&str>, member: Option<&str>| Problem {
         handover_at: None,
+        caused_by: None,
         id,
         severity: Severity::Critical,
         ticket: ticket.map(str::to_owned),

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_api::{Event, EventKind, Severity, StoryQuery};
+use sitegate_api::{Event, EventKind, Problem, Severity, StoryQuery};
+use sitegate_config::Notified;
 use sitegate_host::clock::unix_ms;
 use sitegate_host::few::ONE_BY_ONE_MAX;
 use sitegate_host::text::one_line;
@@ -13,11 +14,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::story::tell;
-use crate::api::state::Api;
+use crate::api::state::{Api, Observed};
 use crate::event_loop::now;
 use crate::events::{Change, Holders, Log, Saved, example, fold, problems, retell};
 use crate::journal::Moment;
 use crate::notify;
+use crate::problems::ASSESS_EVERY;
 
 /// More alike events than this are folded into one.
 const SINGLE_MAX: usize = 20;
@@ -60,7 +62,7 @@ async fn follow_problems(api: &Api, has_open_problems: bool) {
         let mut outlook = api.monitor.outlook.subscribe();
         let known = outlook.wait_for(|it| it.as_ref().is_some_and(|it| it.prospects.knows_all_members()));
         drop(timeout(MEMBERS_KNOWN_WITHIN, known).await);
-        sleep(2 * crate::problems::ASSESS_EVERY).await;
+        sleep(2 * ASSESS_EVERY).await;
     }
     let shared = &api.shared;
     let mut current = api.shared.problems.subscribe();
@@ -72,11 +74,28 @@ async fn follow_problems(api: &Api, has_open_problems: bool) {
             shared.metrics.journal_lost.add(api.journal.write(drafts, Moment::new(now())));
             fold(events.clone(), ONE_BY_ONE_MAX).iter().for_each(log_problem);
             shared.events.publish(fold(events, SINGLE_MAX));
+            shared.events.publish(incidents(api, &assessed));
         }
-        if current.changed().await.is_err() {
-            return;
+        let is_waiting = shared.events.with_alarms(|alarms| !alarms.is_empty());
+        tokio::select! {
+            changed = current.changed() => if changed.is_err() { return },
+            () = sleep(ASSESS_EVERY), if is_waiting => {}
+            // A reload may have changed `events`.
+            () = shared.events.retry.notified() => {}
         }
     }
+}
+
+/// The beginnings and ends of incidents that are due, if this member's receivers want those.
+fn incidents(api: &Api, problems: &[Problem]) -> Vec<Event> {
+    let events = &api.shared.events;
+    if api.shared.configuration.get().local.notify.events != Notified::Incidents {
+        events.with_alarms(std::mem::take);
+        return Vec::new();
+    }
+    let impact =
+        api.handle.latest().and_then(|snapshot| api.impact(&Observed { snapshot, now: now() }, problems));
+    events.with_alarms(|alarms| alarms.update(problems, impact.as_ref(), unix_ms()))
 }
 
 fn log_problem(event: &Event) {
@@ -124,7 +143,10 @@ async fn follow_holders(api: &Arc<Api>, mut holders: Holders) {
         }
         let quiet = if gathered.len() > SINGLE_MAX { BURST_QUIET } else { QUIET };
         if !gathered.is_empty() && (last_at.elapsed() >= quiet || first_at.elapsed() >= GATHER_MAX) {
-            api.shared.events.publish(explained(api, std::mem::take(&mut gathered)).await);
+            let outage = api.shared.events.with_alarms(|alarms| alarms.outage().cloned());
+            let mut events = explained(api, std::mem::take(&mut gathered)).await;
+            events.iter_mut().for_each(|event| event.part_of.clone_from(&outage));
+            api.shared.events.publish(events);
         }
         if pause >= Duration::from_millis(1) {
             sleep(pause).await;

@@ -43,6 +43,12 @@ impl Context {
         Ballot::of(token).member() == self.id
     }
 
+    /// The time since `mark` in ms, if that is about the lease `token`.
+    fn since(&self, mark: Option<Mark>, token: Token) -> Option<u64> {
+        mark.filter(|(of, _)| *of == token)
+            .map(|(_, boot_ns)| self.boot_ns.saturating_sub(boot_ns) / NS_PER_MS)
+    }
+
     /// The time since `mark`, if that is about a lease before `token`.
     fn gap(&self, mark: Option<Mark>, token: Token) -> Option<Gap> {
         let (after, boot_ns) = mark.filter(|(after, _)| *after < token)?;
@@ -81,6 +87,7 @@ pub(super) struct Ticket {
     renewed: Option<Mark>,
     freed: Option<Mark>,
     stopping: Option<Mark>,
+    starting: Option<Mark>,
     /// The lease that the current process holds.
     held: Option<Token>,
     /// The lease whose loss is rehearsed.
@@ -110,8 +117,17 @@ impl Ticket {
                 self.held = Some(of.token);
                 self.failure = None;
                 self.has_failed_to_start = false;
+                self.starting = Some((of.token, cx.boot_ns));
                 self.begin(of.token, Evidence::Acquired, cx);
             }
+            Content::Running(of) => {
+                if let Some(ms) = cx.since(self.starting.take(), of.token)
+                    && let Some(begin) = &mut self.lease(of.token).begin
+                {
+                    begin.starting_ms = Some(ms);
+                }
+            }
+            Content::Drained(of) => self.lease(of.token).end.draining_ms = cx.since(self.stopping, of.token),
             Content::Resumed(of) => {
                 self.held = Some(of.token);
                 self.lease(of.token).end.cause = None;
@@ -184,6 +200,7 @@ impl Ticket {
             self.renewed = None;
             self.freed = None;
             self.stopping = None;
+            self.starting = None;
         }
     }
 
@@ -284,11 +301,11 @@ impl Ticket {
     }
 
     fn free(&mut self, token: Token, cx: &Context) {
-        let stopping = self.stopping.filter(|(of, _)| *of == token);
+        let stopping_ms = cx.since(self.stopping, token);
         let end = &mut self.lease(token).end;
         if end.freed_at_ms.is_none() {
             end.freed_at_ms = Some(cx.at_ms);
-            end.stopping_ms = stopping.map(|(_, since_ns)| cx.boot_ns.saturating_sub(since_ns) / NS_PER_MS);
+            end.stopping_ms = stopping_ms;
             self.freed = Some((token, cx.boot_ns));
         }
     }

@@ -52,3 +52,10 @@ pub(crate) fn forget_old_pass(now: Now, local: &mut Local) {
         local.readiness = Readiness::Unknown;
     }
 }
+
+/// Discards a failure that a later trial has overtaken.
+pub(crate) fn forget_failure(local: &mut Local) {
+    if matches!(local.readiness, Readiness::Failed(_)) {
+        local.readiness = Readiness::Unknown;
+    }
+}

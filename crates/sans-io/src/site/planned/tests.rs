@@ -102,7 +102,13 @@ fn clients_are_served_until_the_catch_up_ends_and_then_drained() {
         site.play("behind"),
         [StopAction::MayStop(lease("web")), StopAction::Drain(lease("web").0)].map(Output::Act)
     );
-    assert_eq!((site.play("wait"), site.now), (vec![Output::Order(stop())], Boot::default().plus(DELAY)));
+    assert_eq!(
+        (site.play("wait"), site.now),
+        (
+            vec![Output::Act(StopAction::Drained(lease("web"))), Output::Order(stop())],
+            Boot::default().plus(DELAY)
+        )
+    );
 }
 
 #[test]

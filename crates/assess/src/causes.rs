@@ -1,0 +1,103 @@
+//! Which problem follows from which, so that people read one headline for one incident.
+//!
+//! A problem of safety, such as a split brain or a failing fence, never counts as a consequence. In doubt, a problem stands
+//! alone: one that is wrongly folded away could be overlooked.
+
+use sitegate_api::ProblemId as Id;
+use sitegate_protocol::{Ballot, MemberId, Registers, TicketName};
+
+use crate::facts::Facts;
+use crate::report::ReportedProblem;
+
+/// By how much a consequence may be noticed before its cause, in ms. This includes the difference of two members' clocks.
+const NOTICED_EARLIER_MS: u64 = 10_000;
+
+impl Facts<'_> {
+    /// For each of `problems`, the index of its root cause. Among several causes, the first wins.
+    #[must_use]
+    pub fn causes(&self, problems: &[&ReportedProblem]) -> Vec<Option<usize>> {
+        let direct =
+            |effect: &ReportedProblem| problems.iter().position(|cause| self.explains(cause, effect));
+        // A summary names no ticket, and goes with the listed problems of its kind.
+        let example = |summary: &ReportedProblem| {
+            problems.iter().rfind(|it| !it.is_summary && it.id == summary.id && it.member == summary.member)
+        };
+        let direct: Vec<Option<usize>> =
+            problems.iter().map(|it| if it.is_summary { direct(example(it)?) } else { direct(it) }).collect();
+        let root = |first: &Option<usize>| {
+            let chain = std::iter::successors(*first, |index| direct[*index]);
+            chain.take(problems.len()).last().filter(|index| direct[*index].is_none())
+        };
+        direct.iter().map(root).collect()
+    }
+
+    fn explains(&self, cause: &ReportedProblem, effect: &ReportedProblem) -> bool {
+        // This member may be the one that is cut off.
+        if cause.id == Id::QuorumLost && effect.id.is_absence() {
+            return true;
+        }
+        if effect.started_ms.saturating_add(NOTICED_EARLIER_MS) < cause.started_ms {
+            return false;
+        }
+        let is_dead = cause.id.is_absence() || cause.id == Id::DiskFails;
+        let is_own = cause.member.is_some() && cause.member == effect.member;
+        match (&effect.id, &effect.ticket) {
+            (Id::QuorumAtRisk, _) => is_dead || cause.id == Id::MemberNotVoting,
+            (Id::MemberNotVoting, _) => is_own && cause.id == Id::DiskFails,
+            (Id::CannotAcquire, None) => is_own && matches!(cause.id, Id::DiskFails | Id::FenceDaemonDown),
+            (Id::RenewalsSuspended, _) => {
+                is_own && matches!(cause.id, Id::DiskFails | Id::FenceDaemonDown | Id::QuorumLost)
+            }
+            (Id::PostgresDegraded | Id::ReplicaDegraded, Some(ticket)) => {
+                (is_dead || cause.id == Id::SiteDeparted) && self.may_run(ticket, cause.member)
+            }
+            (Id::NoFailoverTarget, Some(ticket)) => self.takes_target(cause, ticket),
+            (Id::ServiceDown, Some(ticket)) => {
+                (is_own && cause.id == Id::DiskFails) || (cause.id.is_outage() && self.needs(ticket, cause))
+            }
+            (Id::TicketNotRunning | Id::TakeoverUnconfirmed, Some(ticket)) => {
+                let holder = MemberId::new(Ballot::of(self.ownership(ticket).token()).member());
+                let stops_all = is_dead || matches!(cause.id, Id::FenceDaemonDown | Id::RenewalsSuspended);
+                cause.id == Id::QuorumLost
+                    || (stops_all && cause.member == holder)
+                    || (cause.id.is_outage() && self.needs(ticket, cause))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether `cause` keeps a site from taking `ticket` over.
+    fn takes_target(&self, cause: &ReportedProblem, ticket: &TicketName) -> bool {
+        let dependencies = &self.settings.dependencies;
+        let is_of_group =
+            cause.ticket.as_ref().is_none_or(|it| dependencies.head(it) == dependencies.head(ticket));
+        let is_at_target = self.may_run(ticket, cause.member)
+            && cause.member != self.ownership(ticket).held().map(|it| it.site);
+        match cause.id {
+            Id::QuorumLost => true,
+            Id::PostgresDegraded | Id::ReplicaDegraded => is_of_group && !cause.is_summary,
+            Id::NoFailoverTarget => self.needs(ticket, cause),
+            Id::HolderUnreachable
+            | Id::MemberUnreachable
+            | Id::MemberNotVoting
+            | Id::SiteDeparted
+            | Id::DiskFails
+            | Id::FenceDaemonDown
+            | Id::WatchdogFails
+            | Id::CannotAcquire
+            | Id::StartFailed => is_at_target && is_of_group,
+            _ => false,
+        }
+    }
+
+    fn may_run(&self, ticket: &TicketName, site: Option<MemberId>) -> bool {
+        site.is_some_and(|site| self.settings.is_site(site) && !self.settings.excludes(ticket, site))
+    }
+
+    /// Whether `ticket` depends on the ticket of `problem`.
+    fn needs(&self, ticket: &TicketName, problem: &ReportedProblem) -> bool {
+        let dependencies = &self.settings.dependencies;
+        let mut needed = dependencies.needs(ticket).all().chain(dependencies.leaders(ticket));
+        problem.ticket.as_ref().is_some_and(|other| needed.any(|it| it == other))
+    }
+}

@@ -1,0 +1,76 @@
+use super::*;
+use crate::events::problems::example;
+
+/// The texts that are sent while each list of problems lasts for so many seconds. The member restarts between two lists.
+fn sent(story: &[(u64, &[&Problem])]) -> Vec<String> {
+    let impact = Impact { next: Some("lyon takes over".into()), ..Impact::default() };
+    let (mut alarms, mut now_ms, mut texts) = (Alarms::default(), 0, Vec::new());
+    for (seconds, problems) in story.iter().chain([&(60, &[][..])]) {
+        let problems = Vec::from_iter(problems.iter().copied().cloned());
+        for _ in 0..*seconds {
+            texts.extend(alarms.update(&problems, Some(&impact), now_ms).into_iter().map(|it| it.text));
+            now_ms += 1000;
+        }
+        alarms = serde_json::from_value(serde_json::to_value(alarms).unwrap()).unwrap();
+    }
+    assert!(alarms.is_empty());
+    texts
+}
+
+const DEAD: &str = "critical: holder-unreachable; next: lyon takes over";
+
+#[test]
+fn a_dead_holder_is_announced_once_and_resolved_once() {
+    let holder = example("holder-unreachable", "paris", None);
+    let member = example("member-unreachable", "paris", None);
+    let degraded = |cause| example("replica-degraded", "lyon", cause);
+    let texts = sent(&[
+        (2, &[&degraded(None)]),
+        (20, &[&holder, &degraded(Some(&holder))]),
+        (10, &[&example("ticket-not-running", "paris", Some(&holder)), &holder]),
+        (10, &[&member, &example("no-failover-target", "lyon", Some(&member))]),
+        (2, &[]),
+        (15, &[&example("member-restarted", "paris", None), &degraded(None)]),
+    ]);
+    assert_eq!(texts, [DEAD, "resolved after 58 s: holder-unreachable"]);
+}
+
+#[test]
+fn a_second_fault_is_an_incident_of_its_own() {
+    let member = example("member-unreachable", "paris", None);
+    for kind in ["service-down", "fencing-fails"] {
+        let texts =
+            sent(&[(20, &[&member]), (5, &[&example(kind, "paris", None), &member]), (20, &[&member])]);
+        let starts =
+            ["warning: member-unreachable".to_owned(), format!("critical: {kind}; next: lyon takes over")];
+        assert!(texts.starts_with(&starts) && texts.len() == 4, "{texts:?}");
+    }
+}
+
+#[test]
+fn a_warning_that_turns_into_an_outage_is_announced_again_each_time() {
+    let disk = example("disk-fails", "paris", None);
+    let down = example("service-down", "paris", Some(&disk));
+    let texts = sent(&[
+        (20, &[&disk]),
+        (5, &[&down, &disk]),
+        (5, &[&disk]),
+        (5, &[&down, &disk]),
+        (40, &[&disk]),
+        (5, &[&down, &disk]),
+    ]);
+    let states = Vec::from_iter(texts.iter().map(|it| &it[..7]));
+    assert_eq!(states, ["warning", "critica", "critica", "resolve"]);
+}
+
+#[test]
+fn a_problem_that_outlasts_its_cause_is_not_hidden_for_good() {
+    let holder = example("holder-unreachable", "paris", None);
+    let texts = sent(&[(11, &[&holder]), (400, &[&example("replica-degraded", "paris", None)])]);
+    assert_eq!(texts[..3], [DEAD, "resolved after 10 s: holder-unreachable", "warning: replica-degraded"]);
+}
+
+#[test]
+fn a_short_warning_is_not_announced() {
+    assert!(sent(&[(9, &[&example("no-failover-target", "lyon", None)])]).is_empty());
+}
