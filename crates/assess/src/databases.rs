@@ -15,6 +15,8 @@ use crate::symptom::{Folded, Symptom};
 
 /// The most databases in a status. Problems are found in all of them.
 const LISTED_MAX: usize = 100;
+/// How long after its promotion a primary may still be taking the former one's mark away, in ms.
+const MARKED_WITHIN_MS: u64 = 2000;
 
 /// Adds the ticket's database, if it has one, and its agents' problems.
 pub(crate) fn survey(
@@ -86,6 +88,22 @@ pub(crate) fn loss(ticket: &Ticket, tenancy: &Tenancy, successor: MemberId) -> O
             Loss { at_most_ms: Some(limit.saturating_add(tenancy.lease().as_millis())), at_most_bytes: None }
         }
         None => Loss { at_most_ms: None, at_most_bytes: Some(limit) },
+    })
+}
+
+/// Whether a reachable standby of `ticket` has not been in sync since the holder became the primary. After a move, the former
+/// primary needs a moment for that.
+pub(crate) fn is_rejoining(ticket: &Ticket, prospects: &Prospects) -> bool {
+    let Some(holder) = ticket.view.ownership.held().map(|it| it.site) else { return false };
+    let Some(role) = ticket.view.attributes_at(holder).and_then(|it| it.of.get(names(it)?.role)) else {
+        return false;
+    };
+    let is_primary = *role.value == *ServerRole::Primary.as_str();
+    ticket.view.attributes.iter().any(|(site, attributes)| {
+        let mark = attributes.of.get(IN_SYNC).filter(|it| *it.value == *InSync::No.as_str());
+        *site != holder
+            && prospects.is_reachable(*site)
+            && mark.is_some_and(|it| !is_primary || it.at.0 <= role.at.0.saturating_add(MARKED_WITHIN_MS))
     })
 }
 

@@ -31,6 +31,8 @@ const STRANDED_GRACE: Duration = Duration::from_secs(1);
 /// How long a ticket may lack a failover target: a site that restarts, or a new configuration, takes a
 /// moment.
 const TARGET_GRACE: Duration = Duration::from_secs(3);
+/// The same while a former primary becomes the standby.
+const REJOIN_GRACE: Duration = Duration::from_secs(30);
 /// How long two claims may overlap: when a manual ticket moves, they reach a third member in any order.
 const TWICE_GRACE: Duration = Duration::from_secs(1);
 
@@ -413,7 +415,15 @@ impl Surveyor<'_> {
                 let why = databases::why_no_failover(ticket, &obstacle, self.prospects);
                 let holder = self.prospects.name(holder);
                 let text = format!("no site could take {name} over from {holder} now: {why}");
-                let symptom = of_lease(ProblemId::NoFailoverTarget, text, name, ticket).after(TARGET_GRACE);
+                let mut needed = self.prospects.settings.dependencies.leaders(name).chain([name]);
+                let is_rejoining = needed.any(|it| {
+                    self.snapshot
+                        .tickets
+                        .get(it)
+                        .is_some_and(|it| databases::is_rejoining(it, self.prospects))
+                });
+                let grace = if is_rejoining { REJOIN_GRACE } else { TARGET_GRACE };
+                let symptom = of_lease(ProblemId::NoFailoverTarget, text, name, ticket).after(grace);
                 if is_mine { Symptom { scope: Scope::Reported, ..symptom } } else { symptom }
             });
         }

@@ -553,6 +553,30 @@ fn an_unready_standby_is_no_successor_and_its_agent_names_the_cause() {
 }
 
 #[test]
+fn only_a_former_primary_gets_time_to_rejoin() {
+    let names = &sitegate_api::postgres::Names::POSTGRES;
+    let attributes = |written: &[(&str, &str)], at_ms| {
+        let of = written
+            .iter()
+            .map(|(name, it)| ((*name).to_owned(), Attribute { value: (*it).into(), at: Date(at_ms) }));
+        Arc::new(Attributes { of: of.collect(), ..Attributes::default() })
+    };
+    for (primary_for_ms, quiet_s) in [(0, 30), (60_000, 3)] {
+        let mut world = World::new();
+        let standby = [(sitegate_protocol::UNREADY, "yes"), (sitegate_api::postgres::IN_SYNC, "no")];
+        let attributes = vec![
+            (id(PARIS), attributes(&[(names.role, "primary")], BEGAN_MS - primary_for_ms)),
+            (id(LYON), attributes(&standby, BEGAN_MS)),
+        ];
+        world.put(&TicketView { attributes, ..held(example::tenancy()) });
+        assert_eq!(
+            [world.after(quiet_s)[PARIS].as_str(), &world.after(2)[PARIS]],
+            ["", "no-failover-target"]
+        );
+    }
+}
+
+#[test]
 fn the_forecast_includes_the_backlog_of_the_standby() {
     let within_ms = |backlog_ms: &str| {
         let mut world = World::new();
