@@ -159,10 +159,32 @@ fn of_sites(api: &mut Document) {
     .reply::<String>(TEXT);
 }
 
+/// An open enum as a plain string, with its known values in the description and as `examples`. Generators of clients
+/// fail on a union of constants and a string, and with `enum` their clients would reject a later release's values.
+fn as_string(schema: &Value) -> Option<Value> {
+    let (other, known) = schema["anyOf"].as_array()?.split_last()?;
+    let known: Vec<(&str, &str)> =
+        known.iter().map(|it| it["const"].as_str().zip(it["description"].as_str())).collect::<Option<_>>()?;
+    (other["type"] == "string" && !known.is_empty()).then_some(())?;
+    let listed = Vec::from_iter(known.iter().map(|(value, meaning)| format!("- `{value}`: {meaning}")));
+    let description = format!(
+        "{}\n\n{}\n\nLater releases may add values.",
+        schema["description"].as_str()?,
+        listed.join("\n")
+    );
+    Some(
+        json!({"type": "string", "description": description, "examples": Vec::from_iter(known.iter().map(|it| it.0))}),
+    )
+}
+
 /// Joins the lines of each description, and removes the markup of rustdoc's links.
 fn tidy(value: &mut Value) {
     match value {
         Value::Object(fields) => {
+            // This means the same, and generators of clients accept it.
+            if let Some(items @ Value::Bool(true)) = fields.get_mut("items") {
+                *items = json!({});
+            }
             if let Some(Value::String(text)) = fields.get_mut("description") {
                 *text =
                     text.replace('\n', " ").replace("](crate::CommandRequest)", "]").replace(['[', ']'], "");
@@ -189,6 +211,13 @@ fn document() -> Value {
         "components": {"schemas": api.schemas.take_definitions(true), "responses": {"Error": error}},
     });
     tidy(&mut document);
+    for schema in
+        document["components"]["schemas"].as_object_mut().into_iter().flat_map(|all| all.values_mut())
+    {
+        if let Some(plain) = as_string(schema) {
+            *schema = plain;
+        }
+    }
     document.sort_all_objects();
     document
 }
