@@ -31,6 +31,7 @@ mod files;
 mod node_tickets;
 mod pairs;
 mod render;
+mod selinux;
 
 use checked::millis;
 pub use checked::{Checked, CheckedFencing, CheckedRenewal, CheckedTicket, Topic};
@@ -106,6 +107,13 @@ pub fn check_on_host(
 ) -> Result<Checked, ConfigError> {
     let files = Files::load(path, backends)?;
     let mut checked = check_files(&files);
+    if let Some(local) = files.local.as_ref().filter(|local| is_installed(local)) {
+        checked.warnings.extend(selinux::warnings(
+            Path::new("/"),
+            local,
+            files.fence.as_ref().map(|it| &it.0),
+        ));
+    }
     let Some((fence, source)) = &files.fence else { return Ok(checked) };
     checked.problems.extend(check_kernel().err().map(|error| error.to_string()));
     if let Some(local) = files.local.as_ref().filter(|local| is_installed(local)) {

@@ -10,8 +10,7 @@ use super::names::WrittenTicket;
 
 /// The most tickets in one `after`. Each is visited whenever the ticket is.
 const AFTER_MAX: usize = 16;
-/// The longest chain of leaders through `with`. Each renewal checks all their leases.
-const LEADERS_MAX: usize = 8;
+const LEADERS_MAX: usize = Dependencies::LEADERS_MAX;
 /// The most tickets of a cycle that an error names.
 const CYCLE_SHOWN_MAX: usize = 8;
 /// The most unknown names for which a similar one is suggested. Each search goes through all tickets.
@@ -180,6 +179,15 @@ mod tests {
         assert_ne!(digest(""), digest("with = \"b\""));
         assert_eq!(digest("with = \"b\""), digest("with = \"b\"\ncritical = false"));
         assert_ne!(digest("with = \"b\""), digest("with = \"b\"\ncritical = true"));
+    }
+
+    #[test]
+    fn a_long_chain_of_critical_followers_takes_little_memory() {
+        let name = |n: usize| TicketName::new(&format!("t{n}")).unwrap();
+        let follower =
+            |n| (name(n), Needs { with: Some(name(n - 1)), is_critical: true, ..Needs::default() });
+        let dependencies = Dependencies::new((1..1000).map(follower)).unwrap();
+        assert_eq!(dependencies.critical_followers(&name(0)).len(), LEADERS_MAX);
     }
 
     #[test]

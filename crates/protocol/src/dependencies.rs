@@ -56,6 +56,9 @@ impl Needs {
 }
 
 impl Dependencies {
+    /// The longest chain of leaders through `with`. Each renewal checks all their leases.
+    pub const LEADERS_MAX: usize = 8;
+
     /// Builds the graph, in time proportional to the number of dependencies.
     ///
     /// # Errors
@@ -75,7 +78,8 @@ impl Dependencies {
         dependencies.measure_depths()?;
         let critical = dependencies.of.iter().filter(|(_, links)| links.needs.is_critical);
         for ticket in Vec::from_iter(critical.map(|(ticket, _)| ticket.clone())) {
-            for leader in Vec::from_iter(dependencies.leaders(&ticket).cloned()) {
+            // The configuration refuses a longer chain, whose lists would grow with the square of its length.
+            for leader in Vec::from_iter(dependencies.leaders(&ticket).take(Self::LEADERS_MAX).cloned()) {
                 dependencies.of.or_default(leader).critical.push(ticket.clone());
             }
         }

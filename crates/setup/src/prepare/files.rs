@@ -16,7 +16,7 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
     for (directory, (_, options)) in
         levels(fenced).into_iter().filter(|(_, (_, options))| options.recipe == "files")
     {
-        require(&[("rsync", "rsync"), ("rrsync", "rsync"), ("python3", "python3")])
+        require(&[("rsync", "rsync"), ("rrsync", "rsync; on RHEL: rsync-rrsync"), ("python3", "python3")])
             .unwrap_or_else(|why| plan.obstacle(why));
         if options.settings.get("user").is_some_and(|user| user != "root") {
             return Err(io::Error::other("only root's ssh is prepared: follow docs/files.md"));
