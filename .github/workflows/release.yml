@@ -9,7 +9,10 @@ permissions:
 
 jobs:
   build:
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     # The packages need the glibc of this image at most.
     container: rust:1.95-bookworm
@@ -25,7 +28,7 @@ jobs:
       - run: .ci/release "$GITHUB_REF_NAME" release
       - uses: actions/upload-artifact@v4
         with:
-          name: release
+          name: ${{ matrix.runner }}
           path: release
 
   publish:
@@ -36,9 +39,19 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: release
+          path: built
+      # Both builds have the manual, and the packages without programs.
+      - name: Merge the builds
+        run: |
+          mkdir release
+          cp built/ubuntu-24.04-arm/* release
+          cp built/ubuntu-24.04/* release
+          cd release
+          rm SHA256SUMS
+          files=(*)
+          sha256sum -- "${files[@]}" >SHA256SUMS
       - name: Draft the release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
-        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "$GITHUB_REF_NAME" --notes "See CHANGELOG.md." ./*
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "$GITHUB_REF_NAME" --notes "See CHANGELOG.md." release/*
