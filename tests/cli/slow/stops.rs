@@ -117,12 +117,15 @@ fn a_replacement_mentions_the_standby_and_is_not_repeated_for_a_dead_host() {
 fn a_move_ends_with_the_downtime_of_its_group() {
     let formation = with_tickets("[ticket.web]\nwith = \"db\"\n");
     formation.ok("paris", "grant web --site paris --wait-started");
-    let said = formation.run("paris", "move db --to lyon").err;
-    let last = said.lines().last().unwrap_or_default();
-    assert!(
-        last.starts_with("db and its followers were down for ") && last.contains(" s for the st"),
-        "{said}"
-    );
+    // The member that is asked learns of the release in another way when it is the target.
+    for site in ["lyon", "paris", "lyon", "paris"] {
+        let said = formation.run("paris", &format!("move db --to {site}")).err;
+        let last = said.lines().last().unwrap_or_default();
+        assert!(
+            last.starts_with("db and its followers were down for ") && last.contains(" s for the st"),
+            "{said}"
+        );
+    }
 }
 
 #[test]

@@ -13,6 +13,8 @@ const NS_PER_MS: u64 = 1_000_000;
 /// A process that wakes from a freeze suspends its renewals and loses its leases within this time, in ns. The
 /// first is no cause of the second.
 const SAME_MOMENT_NS: u64 = 100_000_000;
+/// The two phases of one round of votes lie within this time, in ns.
+const SAME_ROUND_NS: u64 = 1_000_000_000;
 /// How much of a failed check's output the story quotes.
 const FAILURE_CHARS_MAX: usize = 160;
 
@@ -84,6 +86,8 @@ pub(super) struct Ticket {
     has_votes: bool,
     commands: Vec<Note>,
     takeovers: u32,
+    /// The time of the last entry about a vote on the holder.
+    voted_ns: Option<u64>,
     renewed: Option<Mark>,
     freed: Option<Mark>,
     stopping: Option<Mark>,
@@ -121,10 +125,10 @@ impl Ticket {
                 self.begin(of.token, Evidence::Acquired, cx);
             }
             Content::Running(of) => {
-                if let Some(ms) = cx.since(self.starting.take(), of.token)
-                    && let Some(begin) = &mut self.lease(of.token).begin
-                {
-                    begin.starting_ms = Some(ms);
+                let measured = cx.since(self.starting.take(), of.token);
+                // Another thread writes this entry, so it may even precede that of the acquisition.
+                if let Some(begin) = &mut self.lease(of.token).begin {
+                    begin.starting_ms.get_or_insert(measured.unwrap_or(cx.at_ms.saturating_sub(begin.at_ms)));
                 }
             }
             Content::Drained(of) => self.lease(of.token).end.draining_ms = cx.since(self.stopping, of.token),
@@ -244,8 +248,14 @@ impl Ticket {
                 self.renewed = Some((renewal.token, renewal.boot_ns));
             }
         }
-        if let Some(token) = vote.freed {
-            self.lease(token).end.freed_at_ms.get_or_insert(cx.at_ms);
+        // This member's vote for a release has no entry if the successor's round has followed at once.
+        let last_ns = self.voted_ns.replace(cx.boot_ns);
+        let has_just_voted =
+            last_ns.and_then(|ns| cx.boot_ns.checked_sub(ns)).is_some_and(|ns| ns < SAME_ROUND_NS);
+        match vote.freed {
+            Some(token) if has_just_voted => self.free(token, cx),
+            Some(token) => _ = self.lease(token).end.freed_at_ms.get_or_insert(cx.at_ms),
+            None => {}
         }
         let evidence = if vote.accepted.is_some() { Evidence::Voted } else { Evidence::Learnt };
         let Some(proposal) = vote.accepted.or(vote.learnt) else { return };
