@@ -4,22 +4,22 @@ import re
 from pathlib import Path
 
 from playwright.sync_api import expect
-from stage import stage
+from stage import Group, stage
 
 
 def run(programs: Path, file: Path) -> None:
-    with stage(programs, ["db", "web"], expire_s=20, acquire_after_s=5) as scene:
+    with stage(programs, ["db", "files", "web"], expire_s=20, acquire_after_s=5, kind=Group) as scene:
         page = scene.page
-        page.set_viewport_size({"width": 1200, "height": 1000})
-        scene.grant("db", "paris")
-        scene.grant("web", "paris")
+        page.set_viewport_size({"width": 1400, "height": 1000})
+        for ticket in scene.crowd.tickets:
+            scene.grant(ticket, "lyon")
         page.goto(scene.start_dashboard())
         # Lets the timeline grow, so that the move can be seen on it.
         page.wait_for_timeout(8000)
-        scene.crowd.wish("move", "web", "--to", "lyon", "--reason", "kernel update")
+        scene.crowd.wish("move", "db", "--to", "paris", "--reason", "kernel update")
         page.wait_for_timeout(8000)
         scene.crowd.end(["paris"])
         expect(page.get_by_role("timer")).to_have_text(re.compile(r"Failover to lyon in 1[0-4] s"))
         members = page.locator("#members-card").bounding_box()
-        page.screenshot(path=file, clip={"x": 0, "y": 0, "width": 1200, "height": members["y"] + members["height"] + 12})
+        page.screenshot(path=file, clip={"x": 0, "y": 0, "width": 1400, "height": members["y"] + members["height"] + 12})
     print(f"{file}: {file.stat().st_size // 1024} KiB")

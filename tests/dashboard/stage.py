@@ -1,5 +1,6 @@
 """A formation of real daemons, a dashboard that asks paris with an operator's certificate, and a browser."""
 
+import itertools
 import json
 import shutil
 import subprocess
@@ -16,12 +17,23 @@ from lab.rig.crowd import Crowd
 from lab.rig.loopback import MEMBERS
 from lab.rig.machine import until
 from lab.rig.ready import is_ready
+from lab.rig.text import replaced
 
 # Generous, for a loaded machine. Nothing waits this long unless it fails.
 PATIENCE_S = 90
 LAPTOP = {"width": 1280, "height": 800}
 PHONE = {"width": 390, "height": 844}
 CHROMIUM_FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
+
+
+class Group(Crowd):
+    """Each ticket follows the one before it."""
+
+    def formation(self, addresses):
+        text = super().formation(addresses).replace('"crowd"', '"acme"')
+        for leader, ticket in itertools.pairwise(self.tickets):
+            text = replaced(text, f'[ticket.{ticket}]\norder = ["paris", "lyon"]', f'[ticket.{ticket}]\nwith = "{leader}"\ncritical = true')
+        return text
 
 
 @dataclass
@@ -47,7 +59,7 @@ class Stage:
 
 
 @contextmanager
-def stage(programs: Path, tickets: list[str], expire_s: int, acquire_after_s: int) -> Iterator[Stage]:
+def stage(programs: Path, tickets: list[str], expire_s: int, acquire_after_s: int, kind: type[Crowd] = Crowd) -> Iterator[Stage]:
     """No ticket is granted yet. A script error or a violation of the Content-Security-Policy fails the run."""
     with ExitStack() as cleanup:
         ground = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="sitegate-dashboard.")))
@@ -60,7 +72,7 @@ def stage(programs: Path, tickets: list[str], expire_s: int, acquire_after_s: in
         page.on("pageerror", lambda error: errors.append(str(error.stack)))
         page.on("console", lambda line: errors.append(line.text) if line.type == "error" and "Failed to load" not in line.text else None)
 
-        crowd = Crowd(programs, ground, tickets, 500, expire_s, acquire_after_s)
+        crowd = kind(programs, ground, tickets, 500, expire_s, acquire_after_s)
         cleanup.callback(crowd.remove)
         cleanup.callback(crowd.end, ["dashboard", *MEMBERS])
         crowd.prepare()
