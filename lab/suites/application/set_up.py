@@ -61,7 +61,8 @@ def install(wiki: Wiki) -> None:
         # The journal is kept, and shows why a stop was slow or a request was dropped.
         lab.write(host.name, "/etc/apache2/conf-enabled/journal.conf", "ErrorLog syslog\nLogLevel notice\n")
         lab.write(host.name, "/etc/apache2/conf-enabled/stop.conf", MANUAL.block("apache", "GracefulShutdownTimeout"))
-        host.put("/etc/systemd/system/apache2.service.d/graceful.conf", MANUAL.block("ini", "KillSignal"))
+        host.run("mkdir", "/etc/systemd/system/apache2.service.d")
+        lab.write(host.name, "/etc/systemd/system/apache2.service.d/graceful.conf", MANUAL.block("ini", "KillSignal"))
         host.run("systemctl", "daemon-reload")
     wiki.shell(paris, wiki.database.create)
     database = f"--dbtype={wiki.database.driver} --dbserver=127.0.0.1 --dbname=wiki --dbuser=wiki --dbpass=wiki"

@@ -178,7 +178,7 @@ class Wiki:
     def dashboard(self, name: str) -> str:
         """The arbitrator's dashboard as Chromium renders it. A picture is kept under that name."""
         desk, directory = self.lab.desk, self.lab.options.directory
-        desk.run("systemd-run", "--collect", "--unit=dashboard", f"--working-directory={DESK}", "--setenv=HOME=/root", "sh", "-c", DASHBOARD)
+        desk.run("systemd-run", "--collect", "--unit=dashboard", f"--working-directory={DESK}", "sh", "-c", DASHBOARD)
         until("the dashboard listens", lambda: "http" in desk.out("cat", "/run/dashboard", check=False), PATIENCE_S)
         browser = [*BROWSER.split(), f"--user-data-dir={directory}/chromium", f"--screenshot={directory}/{name}.png"]
         line = [*self.lab.network.enter(desk.place), *browser, desk.out("cat", "/run/dashboard")]

@@ -23,7 +23,7 @@ SUITE = Suite(
         HOST_ROOT,
         path("--postgres", "run the PostgreSQL in PATH/bin instead of Debian's"),
         option("--megabytes", "how large `random-faults` makes the database", type=int, default=0),
-        path("--patroni", "the program for `beside-patroni`, `availability` and `patroni-…`"),
+        path("--patroni", "the program for `beside-patroni`, `availability`, `dead-host` and `patroni-…`"),
     ],
     HOST_NEEDS | SSH_NEEDS | SERVERS,
     [Ci("workloads", "workloads", "--runs 1 --scenarios move,with-move --package {package}")],
@@ -41,6 +41,7 @@ SUITE = Suite(
         "--parallel 2 --host-root {debian} --scenarios tutorial,mariadb-manual,mariadb-exact,files-manual",
         *in_parts(scenarios("replicas"), 1),
         "--patroni {patroni} --scenarios availability",
+        "--patroni {patroni} --scenarios dead-host",
         "--scenarios rabbitmq",
     ],
 )

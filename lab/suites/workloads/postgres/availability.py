@@ -1,6 +1,7 @@
 """The benchmark `availability`: one series of outages, played to sitegate and to Patroni, each in two set-ups."""
 
 import itertools
+import random
 import time
 from collections.abc import Callable
 from functools import partial
@@ -21,6 +22,8 @@ SETTLE_S = 12
 # How long the standby has been down when the third host is patched, and how long that takes.
 STANDBY_DOWN_S, PATCHING_S = 40, 30
 TUNED = "10s"
+# The time of a failover depends on when the holder last renewed, which Patroni does every 10 s.
+DEATHS, RENEWS_WITHIN_S = 5, 10
 
 
 class Series:
@@ -49,6 +52,19 @@ class Series:
             down[name] = self.down_s(began)
             self.lab.say(f"  {name}: {down[name]} s")
         return {"down_s": round(sum(down.values()), 1), "events": down, "resets": resets}
+
+    def deaths(self) -> list[float]:
+        down = []
+        for _ in range(DEATHS):
+            primary, _standby = self.heal()
+            self.expect_writes()
+            time.sleep(SETTLE_S + random.uniform(0, RENEWS_WITHIN_S))
+            began = time.monotonic()
+            self.power_off(primary)
+            self.expect_writes()
+            down.append(self.down_s(began))
+            self.lab.say(f"  host-dies: {down[-1]} s")
+        return sorted(down)
 
     def expect_writes(self) -> None:
         since = time.monotonic()
@@ -110,3 +126,19 @@ def availability(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
             columns[name] = Series(lab, patroni.client, patroni.heal).play() | patroni.harm()
     ratio, sync_ratio = (round(columns["sitegate"]["down_s"] / columns[name]["down_s"], 2) for name in ("patroni", "patroni-sync"))
     return {**columns, "ratio": ratio, "sync_ratio": sync_ratio}
+
+
+def dead_host(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """The primary's host dies at random moments, with the defaults of each system."""
+
+    def heal() -> tuple[Host, Host]:
+        hosts = lab.heal()
+        # The failovers would add up to `takeover-limit`.
+        lab.do("$", "ssh root@tiebreak sitegate resume db")
+        return hosts
+
+    figures = {"sitegate": Series(lab, lab.writing, heal).deaths()}
+    if lab.options.patroni:
+        with Patroni(lab, {}) as patroni:
+            figures["patroni"] = Series(lab, patroni.client, patroni.heal).deaths()
+    return {**figures}

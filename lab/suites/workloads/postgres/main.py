@@ -16,7 +16,7 @@ from lab.suites.workloads.postgres import operations as postgres_operations
 from lab.suites.workloads.postgres import scenarios as postgres_scenarios
 from lab.suites.workloads.postgres import setups as postgres_setups
 from lab.suites.workloads.postgres import takeovers as postgres_takeovers
-from lab.suites.workloads.postgres.availability import availability
+from lab.suites.workloads.postgres.availability import availability, dead_host
 from lab.suites.workloads.postgres.lab import MANUAL, PostgresLab
 from lab.suites.workloads.postgres.patroni import beside_patroni
 from lab.suites.workloads.postgres.random_faults import random_faults
@@ -24,9 +24,9 @@ from lab.suites.workloads.postgres.random_faults import random_faults
 MODULES = (postgres_scenarios, postgres_setups, postgres_archives, postgres_operations, postgres_takeovers)
 SCENARIOS = {
     each.__name__.replace("_", "-"): each
-    for each in (*(scenario for module in MODULES for scenario in module.SCENARIOS), random_faults, beside_patroni, availability)
+    for each in (*(scenario for module in MODULES for scenario in module.SCENARIOS), random_faults, beside_patroni, availability, dead_host)
 }
-ON_REQUEST = ("beside-patroni", "availability")
+ON_REQUEST = ("beside-patroni", "availability", "dead-host")
 # `expire` and `acquire-after` in seconds. The first pair leaves a busy machine more time to fence.
 TIMERS, MEASURED_TIMERS = (4, 4), (3, 2)
 FAILURES = (RuntimeError, TimeoutError, subprocess.SubprocessError, Failed)
@@ -39,7 +39,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     try:
         with scene.setting():
             lab.prepare()
-            if names not in (["manual"], ["availability"]):
+            if names not in (["manual"], ["availability"], ["dead-host"]):
                 lab.shorten(*(MEASURED_TIMERS if "beside-patroni" in names else TIMERS))
             lab.start()
         for lab.run_number in range(1, options.runs + 1):
