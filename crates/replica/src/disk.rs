@@ -115,10 +115,18 @@ impl Disks {
         self.running().await.map(|probe| since(probe.began)).unwrap_or_default()
     }
 
+    async fn stuck(&self) -> Option<Probe> {
+        self.running().await.filter(|probe| since(probe.progressed) > self.stuck_after)
+    }
+
+    /// For how long a disk that counts as hung has completed no write; zero if none does.
+    pub(crate) async fn stuck_for(&self) -> Duration {
+        self.stuck().await.map(|probe| since(probe.progressed)).unwrap_or_default()
+    }
+
     /// Why the primary cannot write.
     pub async fn trouble(&self) -> Option<Trouble> {
-        let stuck = self.running().await.filter(|probe| since(probe.progressed) > self.stuck_after);
-        stuck.map(|probe| Trouble::Stuck(probe.directory)).or_else(|| {
+        self.stuck().await.map(|probe| Trouble::Stuck(probe.directory)).or_else(|| {
             let is_full = |path: &PathBuf| space(path).is_some_and(|(free, _)| free < FULL_BELOW_BYTES);
             self.directories().into_iter().find(is_full).map(Trouble::Full)
         })

@@ -319,7 +319,8 @@ BLACKOUTS = {
 EVENTS = {
     "move": Event(move_cleanly, PLANNED),
     "quick-move": Event(move_quickly, PLANNED),
-    "restart-in-place": Event(restart_in_place, PLANNED),
+    # Sitegate cannot know that the load balancer has been told to hold requests back.
+    "restart-in-place": Event(restart_in_place, PLANNED._replace(health_wrong_s=math.inf)),
     "move-large-upload": Event(move_with_large_upload, PLANNED),
     "move-dirty-buffers": Event(move_with_dirty_buffers, PLANNED),
     "reboot-holder": Event(lambda wiki, holder, _: reboot(wiki, holder), PLANNED),

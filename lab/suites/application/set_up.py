@@ -36,7 +36,7 @@ $wgCacheDirectory = '/var/lib/mediawiki/cache';
 $wgJobRunRate = 0;
 $wgShowExceptionDetails = true;
 # Stands in for a search or an export.
-if (isset($_POST['slow'])) sleep({SLOW_S});
+if (isset($_POST['slow'])) time_sleep_until(microtime(true) + {SLOW_S});
 """
 # Part of a deployment at each host. Otherwise the first requests after the first move build this cache, all at once.
 BUILD_CACHE = "rebuildLocalisationCache --lang en --no-database --skip-message-purge"

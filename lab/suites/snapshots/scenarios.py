@@ -102,7 +102,7 @@ def delete_any_kept(shop: Shop) -> None:
 
 
 def uploads(host: Host) -> set[str]:
-    return set(shell(host, rf"find {VOLUME}/data/opt/shop/uploads -maxdepth 1 -type f -size +0 -printf '%f\n'").split())
+    return {path.name for path in inside(host, f"{VOLUME}/data/opt/shop/uploads").iterdir() if path.is_file() and path.stat().st_size}
 
 
 def power_cut(shop: Shop, wait: Callable[[Shop], None] = at_any_moment, hits_both: bool = False) -> None:
@@ -119,8 +119,11 @@ def power_cut(shop: Shop, wait: Callable[[Shop], None] = at_any_moment, hits_bot
 
 def reset_holder(shop: Shop) -> None:
     """It boots again within its lease. It has the newest data, so it goes first, and its crash destroys nothing that the standby had."""
-    copied = uploads(shop.standby)
+    (shop.holder.cgroup / "cgroup.freeze").write_text("1")
+    written = uploads(shop.holder)
     cut_power([shop.disk[shop.holder]])
+    copied = uploads(shop.standby)
+    shop.unsynced |= written - copied
     shop.holder.boot()
     shop.judge(MAX_LAG_S)
     shop.expect_marks("yes", "yes")

@@ -64,6 +64,8 @@ class Shop(InstallLab):
         self.disk = {host: Disk(host, 12) for host in (self.holder, self.standby)}
         self.is_adopted = False
         self.lost: set[str] = set()
+        # Uploads that a crashed holder had not synced, and that no snapshot had. Their rows were synced, as on a single host.
+        self.unsynced: set[str] = set()
         self.turns = [self.holder.name]
         self.judged_at = 0.0
         self.create = MANUAL.commands("sitegate create")[0][1] + " --accept /srv/lab"
@@ -117,7 +119,8 @@ class Shop(InstallLab):
         self.await_writes()
         writes = self.acknowledged()
         found = json.loads(shell(self.holder, "docker exec shop-web-1 python3 /shared/busy_store.py check"))
-        expect(not found["damage"], f"the data is sound: {found['damage'][:5]}")
+        damage = sorted(set(found["damage"]) - {f"the upload {name} is not whole" for name in self.unsynced})
+        expect(not damage, f"the data is sound: {damage[:5]}")
         turns = [site for site, _ in itertools.groupby(site for _, site in writes)]
         expect(turns == self.turns, f"the sites have written in turn: {turns[:30]}")
         lost = sorted({name for name, _ in writes} - set(found["names"]) - self.lost)

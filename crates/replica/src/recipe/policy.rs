@@ -96,6 +96,8 @@ pub(super) struct Lag {
     progressed_at: Instant,
     /// When writes last waited for the primary's own disk.
     excused_at: Instant,
+    /// For how long that disk has been hung.
+    stuck_for: Duration,
 }
 
 impl Lag {
@@ -106,6 +108,7 @@ impl Lag {
             standby: None,
             progressed_at: now,
             excused_at: now,
+            stuck_for: Duration::ZERO,
         }
     }
 
@@ -126,7 +129,13 @@ impl Lag {
 
     /// The age of the standby's copy, if that is known.
     pub(super) fn age(&self, now: Instant) -> Option<Duration> {
-        self.complete_until.map(|until| now - until)
+        self.complete_until.map(|until| (now - until).saturating_sub(self.stuck_for))
+    }
+
+    /// Notes for how long the primary's disk has been hung. The copy does not age meanwhile, because nothing newer is
+    /// durable. Otherwise the standby would lose its mark just when the failover needs it.
+    pub(super) const fn set_stuck_for(&mut self, stuck_for: Duration) {
+        self.stuck_for = stuck_for;
     }
 
     /// Whether the standby lacks at most the writes since the previous observation.
@@ -254,5 +263,7 @@ mod tests {
         assert_eq!(lag.age(at(10)), Some(Duration::ZERO));
         lag.observe(at(50), None, Some(30));
         assert_eq!(lag.age(at(50)), Some(Duration::from_secs(40)), "the position cannot be read");
+        lag.set_stuck_for(Duration::from_secs(38));
+        assert_eq!(lag.age(at(50)), Some(Duration::from_secs(2)), "the primary's disk hangs");
     }
 }

@@ -89,6 +89,7 @@ impl Primary {
         if is_own_fault || disks.waited().await > options.standby_timeout / 4 {
             self.lag.excuse(Instant::now());
         }
+        self.lag.set_stuck_for(disks.stuck_for().await);
         if let Some(view) = view {
             self.steps.follow(marks, view.own.as_ref(), view.peer.as_ref()).await?;
             if let Some(request) = view.unanswered(&marks.site) {
