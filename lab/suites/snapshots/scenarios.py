@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from lab.rig.disks import cut_power
 from lab.rig.docker import expect_problem
 from lab.rig.hosts import PATIENCE_S, Host, expect
+from lab.rig.machine import until
 from lab.suites.snapshots.shop import MANUAL, OWN, SLOW_S, VOLUME, Shop, inside, shell
 from lab.suites.workloads.adoption import UNDONE
 
@@ -134,7 +135,7 @@ def reset_holder(shop: Shop) -> None:
 
 
 def hung_holder(shop: Shop) -> None:
-    """The volume stops completing writes. Nothing can stop a process that waits for it, so the host may be reset."""
+    """The volume stops completing writes. Nothing can stop a process that waits for it, so the host is reset."""
     shop.swap()
     volume = os.open(inside(shop.standby, VOLUME), os.O_RDONLY)
     try:
@@ -144,9 +145,11 @@ def hung_holder(shop: Shop) -> None:
     finally:
         fcntl.ioctl(volume, FITHAW)
         os.close(volume)
-    if not shop.standby.is_running():
-        shop.standby.end()
-        shop.standby.boot()
+    until("the reset has ended", lambda: not shop.standby.is_running(), PATIENCE_S)
+    shop.standby.end()
+    shop.standby.boot()
+    until("the host is up", shop.standby.is_well, PATIENCE_S)
+    shop.do(f"root@{shop.standby.name}#", "sitegate fence test shop")
     shop.expect_marks("yes", "yes")
     delete_any_kept(shop)
 

@@ -19,6 +19,9 @@ use super::project::{Outline, Project};
 use super::{needs, relocated};
 
 const POLL: Duration = Duration::from_millis(100);
+/// `docker stop` ends with a kill. A container that has survived that for so long waits for a hung disk, and the rest of the
+/// hook's time would only prolong the outage.
+const UNKILLABLE_AFTER: Duration = Duration::from_secs(20);
 
 /// Starts the containers, and waits until they are healthy.
 pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
@@ -66,20 +69,22 @@ pub(super) fn stop(docker: Docker, project: &Project) -> io::Result<String> {
         // Without a file, Compose goes by the labels. What it misses is stopped below.
         drop(docker.run(&["compose", "--project-name", name, "stop"], [""; 0]));
     }
-    stop_all(docker, project, &["stop"]).map(|()| "stopped the project's containers".to_owned())
+    stop_all(docker, project, &["stop"], UNKILLABLE_AFTER)
+        .map(|()| "stopped the project's containers".to_owned())
 }
 
 /// Makes certain that no container runs, and that none with the mount can start.
 pub(super) fn fence(docker: Docker, project: &Project) -> io::Result<String> {
     remove_pass(&project.pass())?;
-    stop_all(docker, project, &["stop", "-t", "0"])?;
+    stop_all(docker, project, &["stop", "-t", "0"], Duration::MAX)?;
     Ok(format!("Docker reports that no container of {} runs", project.file.display()))
 }
 
 /// Repeats `verb` until no container runs. It names the stopped containers too: Docker lists one that is starting
-/// as stopped, but lets the verb wait for that start.
-fn stop_all(docker: Docker, project: &Project, verb: &[&str]) -> io::Result<()> {
+/// as stopped, but lets the verb wait for that start. It gives up once the verb has failed for as long as `patience`.
+fn stop_all(docker: Docker, project: &Project, verb: &[&str], patience: Duration) -> io::Result<()> {
     let mut all = containers::list(docker, project)?;
+    let mut failing_since = Instant::now();
     while !all.is_empty() {
         let stopped = docker.run(verb, all.iter().map(|it| &it.id));
         if stopped.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
@@ -89,8 +94,11 @@ fn stop_all(docker: Docker, project: &Project, verb: &[&str]) -> io::Result<()> 
         match (stopped, runs(&all)) {
             (Ok(_), None) => break,
             (Err(error), _) if Instant::now() + 3 * POLL >= docker.until => return Err(error),
-            _ => thread::sleep(POLL),
+            (Err(error), Some(_)) if failing_since.elapsed() >= patience => return Err(error),
+            (Ok(_), Some(_)) => failing_since = Instant::now(),
+            (Err(_), _) => {}
         }
+        thread::sleep(POLL);
     }
     Ok(())
 }
