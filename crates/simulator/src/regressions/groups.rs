@@ -106,6 +106,25 @@ fn site_that_keeps_handing_the_group_back_gets_it_only_once_more() {
 }
 
 #[test]
+fn follower_that_waits_for_the_slow_start_of_another_does_not_move_the_group() {
+    let job = TicketName::new("job").unwrap();
+    let mut plan = plan(vec![app(), db(), job.clone()], 5 * MS, MS);
+    let critical = |after| Needs { with: Some(db()), after, is_critical: true };
+    plan.settings.dependencies = Arc::new(
+        Dependencies::new([(app(), critical(vec![])), (job.clone(), critical(vec![app()]))]).unwrap(),
+    );
+    plan.settings.local.values_mut().for_each(|local| local.failover_after = Some(Span::from_secs(5)));
+    let mut s = running_with(plan, PARIS);
+    s.finish(TIEBREAK, Command::Grant(job.clone(), id_of(PARIS)));
+    s.finish(TIEBREAK, Command::Move(db(), id_of(LYON)));
+    let starts_app = |s: &Stage| s.world.nodes[LYON].fence.starting.iter().any(|(_, it, _)| *it == app());
+    s.wait_for(10 * SECOND, "app is being started", starts_app);
+    s.world.nodes[LYON].fence.starting.clear();
+    s.run(20 * SECOND);
+    assert_eq!((s.holder(), s.acquisitions_of_db()), (Some(LYON), 2));
+}
+
+#[test]
 fn group_may_move_again_after_ten_whole_minutes() {
     let mut s = running_with(group(true), PARIS);
     s.break_app(PARIS);

@@ -36,7 +36,16 @@ pub(super) fn report(
     let Some(State::Held(led)) = tickets.get(&head).map(|local| &local.state) else { return };
     let token = led.terms.token;
     let Some(local) = tickets.get(ticket) else { return };
-    let condition = condition(cx, now, ticket, local, has_leader_started);
+    // An essential ticket that has to start first has its own time. This one's begins after that start.
+    let is_awaited = |needed: &TicketName| {
+        let runs =
+            |it: &Local| matches!(&it.state, State::Held(tenure) if tenure.progress == Progress::Running);
+        *dependencies.head(needed) == head
+            && cx.rules(now).is_essential(needed)
+            && !tickets.get(needed).is_some_and(runs)
+    };
+    let may_start = has_leader_started && !dependencies.needs(ticket).after.iter().any(is_awaited);
+    let condition = condition(cx, now, ticket, local, may_start);
     let counts = led.progress == Progress::Running && cx.rules(now).is_essential(ticket);
     let patience = cx.settings.local.get(ticket).and_then(|it| it.failover_after);
     // The attributes that the last holder has written may still be on their way.
@@ -57,24 +66,18 @@ pub(super) fn report(
     }
 }
 
-fn condition(
-    cx: &Context,
-    now: Now,
-    ticket: &TicketName,
-    local: &Local,
-    has_leader_started: bool,
-) -> Condition {
+fn condition(cx: &Context, now: Now, ticket: &TicketName, local: &Local, may_start: bool) -> Condition {
     match &local.state {
         State::Held(tenure) => match tenure.progress {
             Progress::Running => Condition::Runs,
             _ if tenure.is_overdue => Condition::Overdue,
             _ if tenure.has_failed_start => Condition::Failed,
             Progress::Waiting | Progress::Starting => Condition::Starts,
-            _ if !has_leader_started => Condition::Starts,
+            _ if !may_start => Condition::Starts,
             _ => Condition::Failed,
         },
         State::Arming(_) | State::Resuming { .. } => Condition::Starts,
-        _ if !has_leader_started => Condition::Starts,
+        _ if !may_start => Condition::Starts,
         _ => {
             let last = cx.ownership(ticket).token();
             let occasion =
