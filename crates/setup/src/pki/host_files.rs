@@ -146,10 +146,10 @@ key = "pki/{name}.key"
 # Revoked certificates, from `sitegate pki revoke`:
 # crl = "pki/crl.pem"
 
-# Sends an event when a ticket changes its holder, and when a problem begins or ends. Try it with `sitegate notify test`.
+# Sends one message when an incident begins, and one when it ends. Try it with `sitegate notify test`.
 # [notify]
-# events = "incidents"
 # webhook = "https://alerts.example.net/sitegate"
+# events = "incidents"
 "#
     )
 }
