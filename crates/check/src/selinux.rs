@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::config::{Config as FenceConfig, Resource};
 use sitegate_backend::drivers::postgres::Postgres;
 use sitegate_config::Local;
 
 /// The warnings for the host whose files are below `root`. There are none unless SELinux is enforcing.
 pub(crate) fn warnings(root: &Path, local: &Local, fence: Option<&FenceConfig>) -> Vec<String> {
-    let mut drivers = fence.into_iter().flat_map(|it| it.resources.values()).flat_map(|it| it.drivers());
+    let mut drivers = fence.into_iter().flat_map(|it| it.resources.values()).flat_map(Resource::drivers);
     let has_postgres = drivers.any(|it| it.settings::<Postgres>().is_some());
     of_host(root, fence.is_none() || !local.health_listen.is_empty(), has_postgres)
 }
