@@ -174,6 +174,9 @@ def failover_ends(scene: Stage) -> None:
 
 def runbook(scene: Stage) -> None:
     page = scene.page
+    expect(verdict(page)).to_have_text("Warning: paris is unreachable")
+    expect(page.get_by_role("button", name="Runbook for")).to_have_count(1)
+    page.get_by_role("button", name=re.compile(r"Show all \d problems")).press("Enter")
     page.get_by_role("button", name="Runbook for quorum-at-risk").press("Enter")
     expect(page.get_by_role("dialog", name="Runbook: quorum-at-risk").locator("#sheet-body > div").first).to_be_visible()
 
