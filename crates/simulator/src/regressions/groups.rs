@@ -125,6 +125,28 @@ fn follower_that_waits_for_the_slow_start_of_another_does_not_move_the_group() {
 }
 
 #[test]
+fn group_leaves_a_broken_site_although_a_ticket_of_after_cannot_be_held_there() {
+    let [cache, job] = ["cache", "job"].map(|name| TicketName::new(name).unwrap());
+    let mut plan = plan(vec![app(), cache.clone(), db(), job.clone()], 5 * MS, MS);
+    let critical = |leader, after| Needs { with: Some(leader), after, is_critical: true };
+    let needs = [
+        (app(), critical(db(), vec![])),
+        (cache.clone(), Needs { with: Some(app()), ..Needs::default() }),
+        (job.clone(), critical(db(), vec![cache.clone()])),
+    ];
+    plan.settings.dependencies = Arc::new(Dependencies::new(needs).unwrap());
+    let mut s = running_with(plan, PARIS);
+    for ticket in [cache, job.clone()] {
+        s.finish(TIEBREAK, Command::Grant(ticket, id_of(PARIS)));
+    }
+    s.world.nodes[LYON].broken = Some(app());
+    s.world.power_off(PARIS);
+    s.wait_for(30 * SECOND, "lyon holds db", |s| s.holder() == Some(LYON));
+    s.world.boot(PARIS);
+    s.wait_for(90 * SECOND, "job runs at paris", |s| runs(s, PARIS, &job));
+}
+
+#[test]
 fn group_may_move_again_after_ten_whole_minutes() {
     let mut s = running_with(group(true), PARIS);
     s.break_app(PARIS);

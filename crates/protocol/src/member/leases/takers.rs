@@ -24,11 +24,24 @@ pub(crate) fn may_hand_over(
     site: MemberId,
     fence_up: bool,
 ) -> bool {
-    let is_held = |needed: &TicketName| cx.ownership(needed).held().is_some();
+    let dependencies = &cx.settings.dependencies;
+    let is_held = |needed| cx.ownership(needed).held().is_some();
+    let is_due = |name| cx.intent(name).is_some_and(|it| !it.wanted.forbids_leases() && !it.paused);
+    // A follower that cannot run here, because it needs a broken one, starts at the new site.
+    let moves_along = |needed| {
+        let mut chain = dependencies.leaders(needed).take_while(|it| *it != ticket).chain([needed]);
+        dependencies.leaders(needed).any(|it| it == ticket)
+            && chain.all(|it| is_due(it) && could_take(cx, now, it, site))
+    };
+    let is_available = |needed| {
+        is_held(needed)
+            || (moves_along(needed)
+                && dependencies.needs(needed).after.iter().all(|it| is_held(it) || moves_along(it)))
+    };
     cx.rules(now).group(ticket, cx.me()).all(|name| {
         (cx.own_state(name, fence_up).no_receipt().is_none() || planted!(LeavesWithoutReceipt))
             && could_take(cx, now, name, site)
-            && cx.settings.dependencies.needs(name).after.iter().all(is_held)
+            && dependencies.needs(name).after.iter().all(is_available)
     })
 }
 
