@@ -18,9 +18,10 @@ class Page:
 
     def expect_shown(self, has: str, said: str) -> None:
         """Each line of output in that block is in `said`, apart from numbers, the width of columns, and what `...` leaves out."""
+        number = r"\d[\d.:]*(?: [kMG]?B\b)?"  # A size includes its unit.
         lines = self.block("console", has).replace("\\\n", "").splitlines()
         for line in (it for it in lines if it.strip() and not re.match(r"[$>]|(root@\w+)?# ", it)):
-            parts = (r"\d[\d.:]*".join(map(re.escape, re.split(r"\d[\d.:]*", " ".join(part.split())))) for part in line.split("..."))
+            parts = (number.join(map(re.escape, re.split(number, " ".join(part.split())))) for part in line.split("..."))
             if not re.search(".*".join(parts), re.sub(r"[ \t]+", " ", said)):
                 raise RuntimeError(f"{self.name} shows `{line}`, but the commands have printed: {said[-2000:]}")
 
