@@ -79,7 +79,10 @@ class InstallLab(HostsLab):
         return command
 
     def follow(self, page: Page, has: str, changes: dict[str, str] | None = None) -> str:
-        """Types the commands of a block, with `changes` to their text. Consecutive `join`s each get a terminal."""
+        """Types the commands of a block, with `changes` to their text, and otherwise expects the output that it shows.
+
+        Consecutive `join`s each get a terminal.
+        """
         said: list[str] = []
         joins: dict[Host, str] = {}
 
@@ -101,6 +104,8 @@ class InstallLab(HostsLab):
                 join_all()
                 said.append(self.do(prompt, command))
         join_all()
+        if not changes:
+            page.expect_shown(has, "".join(said))
         return "".join(said)
 
     def write(self, host: str, path: str, text: str) -> None:

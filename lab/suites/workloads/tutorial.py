@@ -33,7 +33,7 @@ def switched_off(lab: PostgresLab, name: str) -> Iterator[None]:
 def tutorial(lab: PostgresLab) -> dict[str, Any]:
     def follow(has: str) -> float:
         began = time.monotonic()
-        TUTORIAL.expect_shown(has, lab.follow(TUTORIAL, has))
+        lab.follow(TUTORIAL, has)
         return round(time.monotonic() - began, 1)
 
     lab.boot()
