@@ -14,7 +14,7 @@ const CLOCK_OFF_MS: u64 = 1000;
 const STEPS_SHOWN: usize = 4;
 
 /// The line for the move of `head` and its `followers`, whose command was given at `given_ms`. `None` if nothing has moved
-/// since, or if the sites have not recorded all steps, as before 0.5.0.
+/// since, or if the member is too old to tell.
 pub(super) async fn of_move(
     client: &Client,
     head: &str,
@@ -27,13 +27,20 @@ pub(super) async fn of_move(
         limit: None,
         ..StoryQuery::last_transfer(&tickets.join(","))
     };
-    let events = timeout(TOLD_WITHIN, client.story(&query)).await.ok()?.ok()?.events;
-    describe(&events[events.iter().rposition(|it| it.ticket.as_deref() == Some(head))?..])
+    let Ok(story) = timeout(TOLD_WITHIN, client.story(&query)).await else {
+        return Some(format!("the journals are slow to read; `sitegate history {head}` shows the downtime"));
+    };
+    let events = story.ok()?.events;
+    let events = &events[events.iter().rposition(|it| it.ticket.as_deref() == Some(head))?..];
+    let unknown = || {
+        format!("the downtime of {head} is unknown: a site is unreachable, or has not recorded every step")
+    };
+    (events[0].kind == EventKind::Moved).then(|| describe(events).unwrap_or_else(unknown))
 }
 
-/// Describes the changes of holder of a group, its head's first.
+/// Describes the changes of holder of a group, its head's first. `None` if a step is missing, as before 0.5.0.
 fn describe(events: &[Event]) -> Option<String> {
-    let head = events.first().filter(|it| it.kind == EventKind::Moved)?;
+    let head = events.first()?;
     let mut began_ms = u64::MAX;
     // The moments at which steps ended, by the new holder's clock.
     let mut ends = vec![(time::parse(&head.at)?, "the hand-over".to_owned())];

@@ -206,6 +206,14 @@ impl End {
     }
 }
 
+impl Gap {
+    /// The gap after the later lease, or else `best`. A member that has missed the end of a lease measures
+    /// from an earlier one.
+    fn newest(best: Option<Self>, other: Option<Self>) -> Option<Self> {
+        if other.map(|gap| gap.after) > best.map(|gap| gap.after) { other } else { best }
+    }
+}
+
 impl Begin {
     fn merged(self, other: Self) -> Self {
         let is_better = (other.evidence, self.at_ms) > (self.evidence, other.at_ms);
@@ -213,11 +221,11 @@ impl Begin {
         // A member that lost the holder before the others did measures too long a silence.
         let silent = match (best.silent, rest.silent) {
             (Some(one), Some(other)) if one.after == other.after && other.ms + 1000 < one.ms => Some(other),
-            (one, other) => one.or(other),
+            (one, other) => Gap::newest(one, other),
         };
         Self {
             silent,
-            free: best.free.or(rest.free),
+            free: Gap::newest(best.free, rest.free),
             is_takeover: best.is_takeover || rest.is_takeover,
             ..best
         }

@@ -185,6 +185,24 @@ fn a_handover_has_its_cause_and_a_downtime_that_no_wrong_clock_changes() {
     }
 }
 
+/// A release needs only a majority, and a vote has no entry if it shares a commit with the next round.
+#[test]
+fn a_move_has_its_downtime_whichever_member_missed_the_vote_on_the_release() {
+    let all = [PARIS, LYON, TIEBREAK];
+    let free = json!({ "holder": null, "token": 770, "proof": "Receipt" });
+    let learnt = json!({ "register": "ownership/db", "promised": "4.2", "learnt": { "ballot": "4.2", "value": free } });
+    let promise = json!({ "register": "ownership/db", "promised": "5.1", "freed": 770 });
+    for (late, entry) in all.into_iter().flat_map(|late| [(late, &learnt), (late, &promise)]) {
+        let mut world = World::with(&["db"]);
+        world.hand_over("Vacate", 12_300);
+        world.all(&[LYON], 20_000, "db", "relinquishing", &json!({ "token": 770, "why": "Vacate" }));
+        world.vote(&Vec::from_iter(all.into_iter().filter(|it| *it != late)), 23_000, "db", 1026, &free);
+        world.all(&[late], 23_000, "db", "vote", entry);
+        world.acquire(&all, 23_400, "db", 1281);
+        assert_eq!(world.db(&all)[1], "db moved lyon → paris: requested; down for 3.4 s", "{late}: {entry}");
+    }
+}
+
 #[test]
 fn a_ticket_that_stays_free_has_a_line_for_its_stop() {
     let mut world = World::with(&["db"]);

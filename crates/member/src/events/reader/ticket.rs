@@ -252,10 +252,8 @@ impl Ticket {
         let last_ns = self.voted_ns.replace(cx.boot_ns);
         let has_just_voted =
             last_ns.and_then(|ns| cx.boot_ns.checked_sub(ns)).is_some_and(|ns| ns < SAME_ROUND_NS);
-        match vote.freed {
-            Some(token) if has_just_voted => self.free(token, cx),
-            Some(token) => _ = self.lease(token).end.freed_at_ms.get_or_insert(cx.at_ms),
-            None => {}
+        if let Some(token) = vote.freed {
+            self.see_release(token, has_just_voted, cx);
         }
         let evidence = if vote.accepted.is_some() { Evidence::Voted } else { Evidence::Learnt };
         let Some(proposal) = vote.accepted.or(vote.learnt) else { return };
@@ -271,13 +269,21 @@ impl Ticket {
                     self.settle_grant();
                 }
             }
-            ChosenValue::Free { token, .. } if token.0 > 0 && evidence == Evidence::Voted => {
-                self.free(token, cx);
-            }
             ChosenValue::Free { token, .. } if token.0 > 0 => {
-                self.lease(token).end.freed_at_ms.get_or_insert(cx.at_ms);
+                self.see_release(token, evidence == Evidence::Voted, cx);
             }
             _ => {}
+        }
+    }
+
+    /// Only the voters and the holder, which proposes a release, know its time. The others may learn of it
+    /// much later.
+    fn see_release(&mut self, token: Token, has_voted: bool, cx: &Context) {
+        let is_holder = self.stopping.is_some_and(|(stopped, _)| stopped == token);
+        if has_voted || is_holder {
+            self.free(token, cx);
+        } else {
+            self.lease(token).end.freed_at_ms.get_or_insert(cx.at_ms);
         }
     }
 
