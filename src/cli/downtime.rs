@@ -38,6 +38,13 @@ pub(super) async fn of_move(
     (events[0].kind == EventKind::Moved).then(|| describe(events).unwrap_or_else(unknown))
 }
 
+/// How long one ticket was down in a change of holder, in ms. That includes its start, unless the new holder
+/// is older than 0.5.0.
+pub(super) fn of_ticket(event: &Event) -> Option<u64> {
+    let transfer = event.transfer.as_ref()?;
+    Some(transfer.down_ms? + transfer.steps.as_ref().and_then(|steps| steps.start_ms).unwrap_or(0))
+}
+
 /// Describes the changes of holder of a group, its head's first. `None` if a step is missing, as before 0.5.0.
 fn describe(events: &[Event]) -> Option<String> {
     let head = events.first()?;
@@ -85,6 +92,13 @@ mod tests {
         let at = time::format(60_000 + down_ms);
         serde_json::from_value(json!({ "id": "", "at": at, "kind": "moved", "text": "", "ticket": ticket, "transfer": transfer }))
             .unwrap()
+    }
+
+    #[test]
+    fn a_dry_run_recalls_the_downtime_that_the_move_has_shown() {
+        let db = moved("db", 600, &json!({ "released_ms": 500, "start_ms": 300 }));
+        assert_eq!(of_ticket(&db), Some(900));
+        assert!(describe(&[db]).unwrap().starts_with("db was down for 0.9 s"));
     }
 
     #[test]

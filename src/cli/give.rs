@@ -106,7 +106,7 @@ pub(super) async fn until_started(
 /// one.
 async fn show_last_move(client: &Client, ticket: &str) -> Result<(), Failure> {
     let last = last_transfer(client, ticket).await.filter(|event| event.kind == EventKind::Moved);
-    match last.and_then(|event| event.transfer?.down_ms) {
+    match last.and_then(|event| downtime::of_ticket(&event)) {
         Some(ms) => {
             print(&format!("For comparison, {ticket} was down for {} in its last move.\n", length(ms)))
         }
