@@ -11,11 +11,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lab import GUEST
+from lab import GUEST, ROOT
 from lab.rig.bare_hosts import INSTALL, OPERATIONS, SITES, InstallLab
 from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, expect, start_parts
 from lab.rig.machine import until
 from lab.rig.network import Network
+from lab.rig.page import Page
 from lab.rig.text import replaced
 from lab.suites.install.clusters import NODES, node_tickets
 from lab.suites.install.deploys import bad_deploy
@@ -31,6 +32,10 @@ CREATE, COPY, JOIN, GRANT = "sitegate create acme", "scp $host.bundle", "join ly
 UNIT = "--unit mydb.service"
 SHORT = {UNIT: f"{UNIT} --expire 8s --fence-within 2s"}
 PARIS = "root@paris#"
+DAILY = (
+    (Page(ROOT / "docs/resets.md"), "fence test"),
+    *((OPERATIONS, has) for has in ("--dry-run", "new disks", "revoke db", "standby paris", "tune db")),
+)
 
 
 def prepare(lab: InstallLab, changes: dict[str, str] | None) -> str:
@@ -49,7 +54,14 @@ def two_commands(lab: InstallLab, changes: dict[str, str] | None) -> None:
 
 
 def verbatim(lab: InstallLab) -> None:
+    """With the default timers, and then the daily commands whose output the manual shows."""
     two_commands(lab, None)
+    lab.expect_healthy()
+    lab.do("$", "sitegate move db --to paris")
+    for page, has in DAILY:
+        lab.expect_healthy()
+        lab.follow(page, has)
+    OPERATIONS.expect_shown("config apply", lab.follow(OPERATIONS, "config apply", {"$EDITOR": "sed -i /^expire/s/13s/20s/"}))
 
 
 def quick(lab: InstallLab) -> None:
