@@ -31,8 +31,8 @@ const STRANDED_GRACE: Duration = Duration::from_secs(1);
 /// How long a ticket may lack a failover target: a site that restarts, or a new configuration, takes a
 /// moment.
 const TARGET_GRACE: Duration = Duration::from_secs(3);
-/// The same while a former primary becomes the standby.
-const REJOIN_GRACE: Duration = Duration::from_secs(30);
+/// The same while a primary stops, and then becomes the standby.
+const HAND_OVER_GRACE: Duration = Duration::from_secs(30);
 /// How long two claims may overlap: when a manual ticket moves, they reach a third member in any order.
 const TWICE_GRACE: Duration = Duration::from_secs(1);
 
@@ -422,7 +422,10 @@ impl Surveyor<'_> {
                         .get(it)
                         .is_some_and(|it| databases::is_rejoining(it, self.prospects))
                 });
-                let grace = if is_rejoining { REJOIN_GRACE } else { TARGET_GRACE };
+                // An asynchronous standby is out of sync from the holder's stop until it has the last write.
+                let is_stopping =
+                    ticket.view.local.as_ref().is_some_and(|it| it.state == LocalState::Stopping);
+                let grace = if is_stopping || is_rejoining { HAND_OVER_GRACE } else { TARGET_GRACE };
                 let symptom = of_lease(ProblemId::NoFailoverTarget, text, name, ticket).after(grace);
                 if is_mine { Symptom { scope: Scope::Reported, ..symptom } } else { symptom }
             });

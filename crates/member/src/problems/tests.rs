@@ -553,7 +553,7 @@ fn an_unready_standby_is_no_successor_and_its_agent_names_the_cause() {
 }
 
 #[test]
-fn only_a_former_primary_gets_time_to_rejoin() {
+fn a_standby_gets_time_to_catch_up_only_in_a_hand_over() {
     let names = &sitegate_api::postgres::Names::POSTGRES;
     let attributes = |written: &[(&str, &str)], at_ms| {
         let of = written
@@ -561,7 +561,9 @@ fn only_a_former_primary_gets_time_to_rejoin() {
             .map(|(name, it)| ((*name).to_owned(), Attribute { value: (*it).into(), at: Date(at_ms) }));
         Arc::new(Attributes { of: of.collect(), ..Attributes::default() })
     };
-    for (primary_for_ms, quiet_s) in [(0, 30), (60_000, 3)] {
+    for (primary_for_ms, state, quiet_s) in
+        [(0, LocalState::Held, 30), (60_000, LocalState::Stopping, 30), (60_000, LocalState::Held, 3)]
+    {
         let mut world = World::new();
         let standby = [(sitegate_protocol::UNREADY, "yes"), (sitegate_api::postgres::IN_SYNC, "no")];
         let attributes = vec![
@@ -569,6 +571,7 @@ fn only_a_former_primary_gets_time_to_rejoin() {
             (id(LYON), attributes(&standby, BEGAN_MS)),
         ];
         world.put(&TicketView { attributes, ..held(example::tenancy()) });
+        world.nodes[PARIS].change_local(|local| local.state = state);
         assert_eq!(
             [world.after(quiet_s)[PARIS].as_str(), &world.after(2)[PARIS]],
             ["", "no-failover-target"]
