@@ -36,7 +36,9 @@ DATABASES = {
         f"--postgres /var/lib/postgresql/{VERSION}/main",
         create=f"""{PSQL} -c "CREATE USER wiki PASSWORD 'wiki'" -c "CREATE DATABASE wiki OWNER wiki" """,
         adapt_schema="true",
-        add_gigabyte=f'{PSQL} wiki -c "CREATE TABLE old_text AS SELECT id, repeat(md5(id::text), 31) FROM generate_series(1, 1000000) id"',
+        # Old rows were vacuumed long ago. Otherwise autovacuum writes 1 GB of WAL during the first event.
+        add_gigabyte=f'{PSQL} wiki -c "CREATE TABLE old_text AS SELECT id, repeat(md5(id::text), 31) FROM generate_series(1, 1000000) id" '
+        '-c "VACUUM (FREEZE, ANALYZE) old_text"',
         kill_backend=rf"printf '%s\n' 'SELECT pg_backend_pid() AS pid \gset' '\setenv PID :pid' '\! kill -KILL $PID' | {PSQL}",
         dirty=f'{PSQL} wiki -c "DROP TABLE IF EXISTS dirty; CREATE TABLE dirty (id int) WITH (fillfactor = 10)" '
         '-c "INSERT INTO dirty SELECT generate_series(1, 22 * 64000)"',
