@@ -84,7 +84,7 @@ impl PlannedStop {
         let last = product.last_position().await?;
         let until = Instant::now() + product.terms().hand_over_within;
         let has_last_write = async || await_position(product, last, Some(until), ASK_AGAIN_AFTER).await;
-        marks.qualify_peer(self.token, has_last_write).await?;
+        tokio::join!(product.announce_last(last), marks.qualify_peer(self.token, has_last_write)).1?;
         product.set_replicated(true)
     }
 }

@@ -85,6 +85,9 @@ pub trait Product {
     /// The position of a demoted primary's last write.
     async fn last_position(&self) -> Result<u64, Self::Error>;
 
+    /// Tells a standby that copies in passes that the demoted primary waits for `position`.
+    async fn announce_last(&self, _position: u64) {}
+
     /// Whether the standby has received everything up to `position`, by a new query.
     async fn has_received(&self, position: u64) -> Result<bool, Self::Error>;
 

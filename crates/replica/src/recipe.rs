@@ -3,6 +3,7 @@
 //! The recipe knows the product and nothing of tickets. This module decides when each verb may run.
 
 mod agent;
+mod awaited;
 mod built_in;
 pub mod command_line;
 mod hooks;

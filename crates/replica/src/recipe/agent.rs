@@ -12,14 +12,14 @@ use sitegate_config::Configuration;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info_span, warn};
 
-use super::hooks::AWAITED;
+use super::awaited;
 use super::product::PAUSE;
 use super::server::{Instance, levels};
 use crate::error::{Error, Result};
 use crate::pair::Pair;
 use crate::report::{self, Reporter};
 use crate::service::{self, Loaded, Tended};
-use crate::store::{View, value};
+use crate::store::View;
 
 mod context;
 mod primary;
@@ -138,9 +138,7 @@ impl Context {
             marks: view.map(|view| [view.own.clone(), view.peer.clone()]).unwrap_or_default(),
             is_peer_primary: view.and_then(|view| self.peer_role(view)) == Some(ServerRole::Primary),
             request: view.and_then(|view| view.unanswered(&self.instance.pair.site)).map(str::to_owned),
-            awaited: view
-                .and_then(|view| value(&view.ticket, &self.instance.pair.peer, AWAITED))
-                .map(str::to_owned),
+            awaited: view.and_then(|view| awaited::of(view, &self.instance.pair.peer)).map(str::to_owned),
         }
     }
 

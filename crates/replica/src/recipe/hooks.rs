@@ -8,6 +8,7 @@ use sitegate_backend::{Fact, Facts};
 use sitegate_host::clock::length;
 use tokio::time::{Instant, sleep};
 
+use super::awaited;
 use super::product::POLL_EVERY;
 use super::server::{Instance, QUICK, SLOW, Server};
 use super::verbs::Role;
@@ -26,9 +27,6 @@ use crate::store::{View, value};
 /// How long `ready` waits for the standby to be in sync: a ticket may come straight back to the site that has
 /// stopped it.
 const READY_WITHIN: Duration = Duration::from_secs(5);
-
-/// The attribute with the position for which a primary waits. A new value starts the standby's next pass.
-pub(super) const AWAITED: &str = "replica-awaited";
 
 /// Makes this the only site that is in sync, and promotes its server.
 pub(super) async fn start(instance: &Instance, token: u64, within: Duration) -> Result<String> {
@@ -72,8 +70,7 @@ pub(super) async fn catch_up(instance: &Instance) -> Result<String> {
     let limits = Limits { short: SHORT, tolerable: server.terms().hand_over_within };
     let round = async || {
         let position = server.last_position().await?;
-        // Without a quorum, the round waits for the standby's regular pass.
-        let report = marks.store.report(AWAITED, Some(position.to_string()));
+        let report = awaited::announce(&marks, position, false);
         tokio::join!(report, await_position(&server, position, None, 2 * POLL_EVERY)).1
     };
     let outcome = limits.converge(round).await?;

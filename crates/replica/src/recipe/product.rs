@@ -6,9 +6,9 @@ use sitegate_api::postgres::{Copied, RECIPE};
 use sitegate_backend::drivers::replica::{SNAPSHOTS, SUBVOLUME};
 use tokio::time::{Instant, sleep};
 
-use super::kept;
-use super::server::{Flag, IDENTIFIER, QUICK, SLOW, Server};
+use super::server::{Flag, IDENTIFIER, Instance, QUICK, SLOW, Server};
 use super::verbs::Role;
+use super::{awaited, kept};
 use crate::error::{Error, Result};
 use crate::product::{Product, Surroundings, Terms};
 use crate::store::{View, fitted};
@@ -70,6 +70,15 @@ impl Product for Server {
 
     async fn last_position(&self) -> Result<u64> {
         self.recipe.number("position", QUICK).await
+    }
+
+    /// Only a pass over files takes long although little has changed.
+    async fn announce_last(&self, position: u64) {
+        if self.options.recipe == "files"
+            && let Ok(instance) = Instance::published(&self.directory)
+        {
+            awaited::announce(&instance.marks(), position, true).await;
+        }
     }
 
     async fn has_received(&self, position: u64) -> Result<bool> {

@@ -3,17 +3,19 @@
 use std::time::Duration;
 
 use sitegate_api::postgres::{InSync, Request, ServerRole};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::context::Context;
 use crate::backlog::Backlog;
 use crate::error::{Error, Result};
+use crate::product::Product;
 use crate::promotion;
-use crate::recipe::kept;
 use crate::recipe::policy::{Observed, Step, history, pause_after};
+use crate::recipe::product::POLL_EVERY;
 use crate::recipe::server::{Flag, QUICK, SLOW};
 use crate::recipe::verbs::{Recipe, Role};
+use crate::recipe::{awaited, kept};
 use crate::report::Pass;
 use crate::store::View;
 
@@ -159,7 +161,12 @@ impl Standby {
                     .unready(&format!("{directory} holds other data; {advice}")));
             }
             Step::Copy | Step::Rejoin => self.repair(context, step, marked, token).await?,
-            Step::Follow => return self.follow(context, &observed).await,
+            Step::Follow => tokio::select! {
+                pass = self.follow(context, &observed) => return pass,
+                () = outdated(context, view), if server.options.max_lag.is_some() => {
+                    info!("{} has stopped; starting the copy again to get its last write", pair.peer);
+                }
+            },
             Step::Wait if role == Role::Held => {
                 let why = "the server stays stopped until this site is promoted, or can follow the primary";
                 return Ok(Pass::new(ServerRole::Stopped).failing(&why));
@@ -261,6 +268,18 @@ impl Standby {
         context.marks.set_own(None, InSync::No).await?;
         server.set(Flag::WasPrimary, false)?;
         server.set(Flag::Copying, false)
+    }
+}
+
+/// Ends when the pass that has begun with `view` should make way for the next.
+async fn outdated(context: &Context, view: Option<&View>) {
+    let peer = &context.instance.pair.peer;
+    let before = view.and_then(|view| awaited::of(view, peer));
+    while !context.marks.view().await.is_ok_and(|now| awaited::is_outdated(before, awaited::of(&now, peer))) {
+        sleep(POLL_EVERY).await;
+    }
+    if !awaited::is_cheap_to_cancel(context.server.copied().await.map(|copied| copied.bytes)) {
+        std::future::pending::<()>().await;
     }
 }
 
