@@ -132,9 +132,10 @@ pub(super) fn has_ended_by_itself(docker: Docker, container: &Container) -> io::
 }
 
 impl Container {
-    /// An unknown state counts as running.
+    /// An unknown state counts as running. Docker reports `removing` only once the processes have ended, even
+    /// in `rm --force` (`StateString` in Moby).
     pub(super) fn runs(&self) -> bool {
-        !matches!(self.state.as_str(), "created" | "exited" | "dead")
+        !matches!(self.state.as_str(), "created" | "exited" | "removing" | "dead")
     }
 
     fn has_mount(&self, pass: &Path) -> bool {
@@ -153,5 +154,17 @@ impl Container {
     /// Whether Docker restarts it even after an exit with 0.
     pub(super) fn is_permanent(&self) -> bool {
         matches!(self.details.restart.as_str(), "always" | "unless-stopped")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removing_a_stopped_container_does_not_make_it_run() {
+        let runs = |state: &str| Container { state: state.into(), ..Container::default() }.runs();
+        assert_eq!(["created", "exited", "removing", "dead"].map(runs), [false; 4]);
+        assert_eq!(["running", "paused", "restarting", "stopping", ""].map(runs), [true; 5]);
     }
 }
