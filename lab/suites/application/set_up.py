@@ -19,7 +19,7 @@ from lab.suites.workloads.postgres.lab import PostgresLab
 from lab.suites.workloads.prepared import reboot
 from lab.suites.workloads.tutorial import TUTORIAL
 
-MANUAL = Page(ROOT / "docs/application.md")
+MANUAL, README = Page(ROOT / "docs/application.md"), Page(ROOT / "README.md")
 SETTINGS_FILE = "/etc/mediawiki/LocalSettings.php"
 SETTINGS = f"""
 # Anonymous users upload text files, as fast as they like.
@@ -115,7 +115,10 @@ def adopt(wiki: Wiki, create: str) -> None:
         fail_to_adopt(wiki, create)
     watch = f"for n in $(seq 9000); do curl -fso /dev/null '{PAGE}' && date +%s.%N; sleep 0.5; done >{ANSWERS}"
     paris.run("systemd-run", "--unit=watch-wiki", "sh", "-c", watch)
-    lab.do("$", create, says=MANUAL.block("console", "sitegate create").splitlines()[-1], within_s=2 * wiki.patience_s)
+    said = lab.do("$", create, says=MANUAL.block("console", "sitegate create").splitlines()[-1], within_s=2 * wiki.patience_s)
+    if isinstance(lab, PostgresLab) and not lab.options.failed_adoptions:
+        for page in (README, MANUAL, Page(ROOT / "docs/adoption.md")):
+            page.expect_shown("paris: serves", said)
     expect(wiki.answers_at(paris), "the wiki answers")
     paris.run("systemctl", "stop", "watch-wiki")
     answered = [*map(float, paris.out("cat", ANSWERS).split()), time.time()]
@@ -125,7 +128,7 @@ def adopt(wiki: Wiki, create: str) -> None:
 
 def protect(wiki: Wiki) -> None:
     lab = wiki.lab
-    expect(MANUAL.commands("sitegate create") == Page(ROOT / "README.md").commands("sitegate create"), "the README shows the same command")
+    expect(MANUAL.commands("sitegate create") == README.commands("sitegate create"), "the README shows the same command")
     [(_, create)] = MANUAL.commands("sitegate create")
     create = lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option))
     for host in lab.sites:

@@ -63,7 +63,7 @@ class Team:
         create = replaced(self.lab.adapted(commands[0]), "/health", "/hostname")
         self.type("ann", create, "^C", exit_code=130)
         self.type("ann", create + " --dry-run", "wrong", PASSWORDS["ann"], says="sudo has refused")
-        self.with_sudo("ann", create, says="does not replicate")
+        self.with_sudo("ann", create, says="gets only what another ticket replicates")
         for command in commands[1:]:
             self.type("ann", command)
         self.lab.expect_at("paris", "app")
