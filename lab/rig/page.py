@@ -1,5 +1,6 @@
 """The blocks of commands and files in a page of the manual."""
 
+import copy
 import re
 from pathlib import Path
 
@@ -24,6 +25,12 @@ class Page:
             parts = (number.join(map(re.escape, re.split(number, " ".join(part.split())))) for part in line.split("..."))
             if not re.search(".*".join(parts), re.sub(r"[ \t]+", " ", said)):
                 raise RuntimeError(f"{self.name} shows `{line}`, but the commands have printed: {said[-2000:]}")
+
+    def with_holder(self, site: str) -> "Page":
+        """The page for a formation in which this site has the role of paris."""
+        page, swapped = copy.copy(self), {"paris": site, site: "paris"}
+        page.blocks = [(kind, re.sub(f"paris|{site}", lambda found: swapped[found[0]], text)) for kind, text in self.blocks]
+        return page
 
     def commands(self, has: str) -> list[list[str]]:
         """Each with its prompt."""

@@ -17,7 +17,7 @@ from lab.rig.page import Page
 from lab.suites.application.judge import Figures
 from lab.suites.application.wiki import GIVES_UP_S, PAGED_AFTER_S, UPLOADS, Wiki
 
-ROUTINE = Page(ROOT / "docs/routine.md")
+ROUTINE, MONITORING = Page(ROOT / "docs/routine.md"), Page(ROOT / "docs/monitoring.md")
 # What `create` promises for a lost site, and its `failover-after` for a unit.
 FAILOVER_S = 30
 # For the services to start and the load balancer to notice.
@@ -116,6 +116,7 @@ def cut_power(wiki: Wiki, holder: Host, _: Host) -> None:
 def expect_one_headline(wiki: Wiki, dead: Host, state: str) -> None:
     said = wiki.lab.do("$", "sitegate status; sitegate health || true")
     expect(f"{state.upper()}: {dead.name} " in said.partition("\n")[0], f"the headline names {dead.name}: {said}")
+    MONITORING.with_holder(dead.name).expect_shown(f"{state.upper()}: ", said)
     causes = [it["text"] for it in wiki.lab.tiebreak.status()["problems"] if "caused_by" not in it]
     expect(len(causes) == 1, f"all problems follow from one: {causes}")
     page = wiki.dashboard(state.lower())

@@ -22,14 +22,11 @@ BY_HAND = UNPLANNED._replace(longest_wait_s=math.inf, health_wrong_s=math.inf, k
 EXTRACT = "tar -C / --skip-old-files --keep-directory-symlink -xf /srv/lab/old.tar; ldconfig"
 
 
-def follow(wiki: Wiki, has: str, holder: Host, standby: Host) -> None:
+def follow(wiki: Wiki, has: str, holder: Host) -> None:
     """Types a block, and expects the output that it shows."""
     lab, said = wiki.lab, ""
-    names = {"paris": holder.name, "lyon": standby.name}
-    for written in BACKUPS.block("console", has).splitlines():
-        line = written.replace("paris", "{paris}").replace("lyon", "{lyon}").format(**names)
-        if isinstance(lab, PostgresLab):
-            line = line.replace(VERSION, lab.version)
+    for written in BACKUPS.with_holder(holder.name).block("console", has).splitlines():
+        line = written.replace(VERSION, lab.version) if isinstance(lab, PostgresLab) else written
         prompt, _, command = line.partition(" ")
         if prompt.endswith(("$", "#")):
             # A file may vanish while rsync runs.
@@ -49,16 +46,16 @@ def restore(is_told: bool, wiki: Wiki, holder: Host, standby: Host) -> None:
     is_postgres = isinstance(lab, PostgresLab)
     wiki.shell(holder, f"rm -rf /srv/backup /srv/damaged-*; mkdir -m 777 /srv/backup; touch {UPLOADS}/precious")
     for has in ("pg_basebackup" if is_postgres else "--backup", "rsync"):
-        follow(wiki, has, holder, standby)
+        follow(wiki, has, holder)
     holder.run("rm", f"{UPLOADS}/precious")
     wiki.expect_served(PATIENCE_S)
     if is_told:
-        follow(wiki, "hand-back", holder, standby)
+        follow(wiki, "hand-back", holder)
     else:
         lab.do("$", "sitegate pause db web --unmanaged")
         wiki.shell(holder, "pkill -INT -ox postgres && pidwait -x postgres || true")
     for has in ("damaged-images", "stop postgresql" if is_postgres else "--copy-back"):
-        follow(wiki, has, holder, standby)
+        follow(wiki, has, holder)
     if is_told:
         wiki.expect_served(PATIENCE_S)
     else:
@@ -66,7 +63,7 @@ def restore(is_told: bool, wiki: Wiki, holder: Host, standby: Host) -> None:
         time.sleep(FAILOVER_S)
         lab.do("$", "sitegate status", says="as by a restore")
         expect(lab.tiebreak.ticket("db")["holder"] != standby.name, "the old data has not taken over")
-    follow(wiki, "$ sitegate ticket adopt", holder, standby)
+    follow(wiki, "$ sitegate ticket adopt", holder)
     wiki.expect_served(PATIENCE_S)
     undone = wiki.newly_lost()
     expect(undone, "the restore has undone the last edits")
@@ -89,15 +86,15 @@ def begin_with_old_postgres(lab: PostgresLab) -> None:
 
 def upgrade_postgres(wiki: Wiki, holder: Host, standby: Host) -> None:
     """The first upgrade is given up. The second finds the empty cluster that a package leaves."""
-    follow(wiki, "hand-back", holder, standby)
+    follow(wiki, "hand-back", holder)
     wiki.shell(holder, f"systemctl stop apache2; pg_upgradecluster -m link {VERSION} main")
-    follow(wiki, "--data-from", holder, standby)
+    follow(wiki, "--data-from", holder)
     wiki.expect_served(PATIENCE_S)
     wiki.newly_lost()
     wiki.shell(holder, "pg_dropcluster 17 main; pg_createcluster 17 main --locale=C.UTF-8 --start")
     wiki.restore_standby()
     for has in ("pg_upgradecluster", "pg_dropcluster"):
-        follow(wiki, has, standby, holder)
+        follow(wiki, has, standby)
     finish(wiki)
     expect(holder.out("runuser", "-u", "postgres", "--", "psql", "-Atc", "SHOW server_version").startswith("17"), "17 serves")
 
@@ -106,7 +103,7 @@ def outlast_faults(wiki: Wiki, holder: Host, standby: Host) -> None:
     """The standby is dead at the hand-back. The holder reboots, is cut off from the members, and fails its first adoption."""
     lab = wiki.lab
     with wiki.off(standby, is_orderly=False):
-        follow(wiki, "hand-back", holder, standby)
+        follow(wiki, "hand-back", holder)
     reboot(wiki, holder)
     wiki.expect_served(PATIENCE_S)
     lab.do("$", "sitegate health", 1, "sitegate ticket adopt db")
@@ -129,18 +126,18 @@ def outlast_faults(wiki: Wiki, holder: Host, standby: Host) -> None:
     wiki.expect_served(PATIENCE_S)
     expect(lab.tiebreak.ticket("db").get("handed_back"), "the undo ends in the hand-back")
     wiki.shell(holder, repair)
-    follow(wiki, "$ sitegate ticket adopt", holder, standby)
+    follow(wiki, "$ sitegate ticket adopt", holder)
     finish(wiki)
 
 
 def lose_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
     """The handed-back host dies, and returns after the other site has taken over."""
     lab = wiki.lab
-    follow(wiki, "hand-back", holder, standby)
+    follow(wiki, "hand-back", holder)
     with wiki.off(holder, is_orderly=False):
         lab.do("$", f"sitegate ticket adopt db --data-from {standby.name}", 1, "attest-dead")
         lab.do("$", f"sitegate attest-dead {holder.name} --reason off --yes-i-have-seen-it-dead", says="OFF THE NETWORK")
-        follow(wiki, "--data-from", holder, standby)
+        follow(wiki, "--data-from", holder)
         wiki.expect_served(PATIENCE_S)
     until("the host has stopped its services", lambda: not holder.out("ls", "/etc/sitegate/handed-back"), PATIENCE_S)
     expect(holder.run("pgrep", "apache2|^postgres|mariadbd", check=False).returncode, "nothing runs there")
@@ -156,7 +153,7 @@ def change_address(wiki: Wiki, holder: Host, standby: Host) -> None:
     wiki.shell(standby, f"ip address replace {new}/24 dev eth0{routes}")
     lab.do("$", "sed -i " + shlex.quote(rf's/"\({standby.name}.example.net\|{old}\)\b/"{new}/') + " formation.toml")
     token = lab.tiebreak.ticket("db")["token"]
-    follow(wiki, "config apply", holder, standby)
+    follow(wiki, "config apply", holder)
     lab.network.drop(old, [f"ip daddr {old} ip saddr != {address(lab.desk.place)} drop"])
     expect(lab.tiebreak.ticket("db")["token"] == token, "the repair restarts nothing")
     lab.do("$", "sitegate ticket adopt db", says="nothing was changed")

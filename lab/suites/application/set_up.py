@@ -151,7 +151,7 @@ def protect(wiki: Wiki) -> None:
 def leave(wiki: Wiki) -> None:
     """The wiki is handed back, and outlives sitegate and a reboot."""
     lab, (holder, other) = wiki.lab, wiki.holder_and_standby()
-    lab.follow(ROUTINE, "--hand-back")
+    lab.follow(ROUTINE.with_holder(holder.name), "--hand-back")
     for host in (holder, other):
         left = host.out("sh", "-c", LEFT, check=False)
         expect(not left, f"no setting, key or password is left at {host.name}: {left}")
