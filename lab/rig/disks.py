@@ -30,6 +30,12 @@ class Disk:
     def sync(self) -> None:
         run(["sync", "--file-system", str(self.host.disk)])
 
+    def add_btrfs(self, path: str, size: str) -> None:
+        """For a host that runs. The volume is an image on this disk, so a power cut drops what btrfs has not flushed."""
+        entry = f"/btrfs.img {path} btrfs loop,noatime,flushoncommit"
+        make = f"truncate -s {size} /btrfs.img; mkfs.btrfs -q /btrfs.img; mkdir {path}; echo '{entry}' >>/etc/fstab"
+        self.host.run("sh", "-ec", f"{make}; systemctl daemon-reload; mount {path}", timeout=PATIENCE_S)
+
     def forget(self) -> None:
         """Ends the host. The abort comes first, because the end of its overlay would sync the disk."""
         run(["mount", "-o", "remount,abort", str(self.host.disk)])

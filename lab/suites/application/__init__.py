@@ -25,6 +25,7 @@ SUITE = Suite(
         option("--database", "the wiki's database", choices=list(databases.DATABASES), default="postgresql"),
         switch("--failed-adoptions", "begin with a start that fails, and with commands that are killed while the wiki is down"),
         switch("--real-size", "1 GB in the database, 100 000 files, and a round trip of 30 ms between the sites"),
+        switch("--snapshots", "keep the uploads on btrfs; for moves and reboots only"),
     ],
     HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap", "chromium": "chromium"},
     [Ci("application", "application", IN_CI + " --package {package} --host-root {scratch}/debian")],

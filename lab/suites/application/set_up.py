@@ -42,6 +42,7 @@ if (isset($_POST['slow'])) time_sleep_until(microtime(true) + {SLOW_S});
 BUILD_CACHE = "rebuildLocalisationCache --lang en --no-database --skip-message-purge"
 ADD_FILES = "for n in $(seq 100); do mkdir -p old/$n; head -c 2000000 /dev/urandom | split -a 3 -b 2000 - old/$n/; done"
 ROUND_TRIP_MS = 30
+VOLUME = "/srv/uploads"
 API = "http://127.0.0.1/mediawiki/api.php"
 EDIT = "action=edit&format=json&title=Adoption&token=%2B%5C&text="
 LEFT = """exec 2>/dev/null; grep -rl sitegate /etc/postgresql /etc/mysql /root/.ssh
@@ -76,6 +77,10 @@ def install(wiki: Wiki) -> None:
     if lab.options.real_size:
         wiki.shell(paris, wiki.database.add_gigabyte)
         wiki.shell(paris, f"cd {UPLOADS}; {ADD_FILES}; chown -R www-data: old")
+    if lab.options.snapshots:
+        for host in (paris, lyon):
+            wiki.disks[host].add_btrfs(VOLUME, "3G")
+        lab.follow(MANUAL, "btrfs subvolume create")
 
 
 def expect_editable(wiki: Wiki) -> None:
@@ -116,7 +121,7 @@ def adopt(wiki: Wiki, create: str) -> None:
     watch = f"for n in $(seq 9000); do curl -fso /dev/null '{PAGE}' && date +%s.%N; sleep 0.5; done >{ANSWERS}"
     paris.run("systemd-run", "--unit=watch-wiki", "sh", "-c", watch)
     said = lab.do("$", create, says=MANUAL.block("console", "sitegate create").splitlines()[-1], within_s=2 * wiki.patience_s)
-    if isinstance(lab, PostgresLab) and not lab.options.failed_adoptions:
+    if isinstance(lab, PostgresLab) and not lab.options.failed_adoptions and not lab.options.snapshots:
         for page in (README, MANUAL, Page(ROOT / "docs/adoption.md")):
             page.expect_shown("paris: serves", said)
     expect(wiki.answers_at(paris), "the wiki answers")
@@ -131,6 +136,8 @@ def protect(wiki: Wiki) -> None:
     expect(MANUAL.commands("sitegate create") == README.commands("sitegate create"), "the README shows the same command")
     [(_, create)] = MANUAL.commands("sitegate create")
     create = lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option))
+    if lab.options.snapshots:
+        create = replaced(create, f"--files {UPLOADS}", f"--snapshots {VOLUME}")
     for host in lab.sites:
         host.run("systemctl", "enable", "--now", "apache2")
     if "upgrade" in lab.options.events:

@@ -43,10 +43,6 @@ services:
 volumes: {pg: {}, socket: {}, lite: {}, git: {external: true}}
 """
 OLD_FILES = "for n in $(seq {}); do mkdir -p uploads/old/$n; head -c 20000000 /dev/urandom | split -a 3 -b 20000 - uploads/old/$n/; done"
-# Btrfs is in an image on the host's ext4 disk, so a power cut drops what it has not flushed.
-FORMAT = f"""truncate -s {{}} /shop.img; mkfs.btrfs -q /shop.img; mkdir {VOLUME}
-echo '/shop.img {VOLUME} btrfs loop,noatime,flushoncommit' >>/etc/fstab; systemctl daemon-reload; mount {VOLUME}
-systemctl enable --now containerd docker.socket docker"""
 
 
 def shell(host: Host, line: str) -> str:
@@ -79,7 +75,9 @@ class Shop(InstallLab):
         for host in self.disk:
             host.put(*docker.CONFIGURATION)
         self.boot()
-        self.on_each(list(self.disk), lambda host: shell(host, FORMAT.format("5G" if is_large else "1500M")))
+        for disk in self.disk.values():
+            disk.add_btrfs(VOLUME, "5G" if is_large else "1500M")
+        self.on_each(list(self.disk), lambda host: shell(host, "systemctl enable --now containerd docker.socket docker"))
         shell(self.holder, f"{BUILD}; cd /opt/shop; {OLD_FILES.format(100 if is_large else 1)}")
         shell(self.holder, "cd /opt/shop; docker volume create git; docker compose up -d")
         shell(self.standby, "docker load </srv/lab/image.tar")
