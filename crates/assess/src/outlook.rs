@@ -122,6 +122,10 @@ impl Outlook {
     pub fn why_unsettled(&self, snapshot: &Snapshot) -> Option<String> {
         let facts = self.facts(snapshot);
         let granted = || snapshot.tickets.into_iter().filter(|(_, it)| it.is_granted() && it.view.listed);
+        let of_holder = |(name, ticket): (&TicketName, &Arc<Ticket>)| {
+            let holder = ticket.view.ownership.held().filter(|_| self.is_holder_unreachable(ticket))?.site;
+            Some(format!("{} holds {name}, and is unreachable", self.prospects.name(holder)))
+        };
         let of_running = |(name, ticket): (&TicketName, &Arc<Ticket>)| match facts.settle(name) {
             Outcome::Runs(_) if self.runs(name, ticket) => None,
             Outcome::Runs(site) if self.service(name, ticket) == Some(ServiceState::Starting) => {
@@ -145,7 +149,8 @@ impl Outlook {
         let of_fencing = |(name, _)| self.prospects.members.iter().find_map(|it| it.why_fencing(name));
         let settling = self.prospects.members.iter().find(|it| it.is_settling && granted().next().is_some());
         granted()
-            .find_map(of_running)
+            .find_map(of_holder)
+            .or_else(|| granted().find_map(of_running))
             .or_else(|| granted().find_map(of_failover))
             .or_else(|| granted().find_map(of_fencing))
             .or_else(|| Some(format!("{} has only just connected", settling?.name)))

@@ -103,10 +103,11 @@ def reboot_both(wiki: Wiki, holder: Host, standby: Host) -> None:
     reboot(wiki, standby)
 
 
-def cut_power(wiki: Wiki, holder: Host, _: Host) -> None:
+def cut_power(wiki: Wiki, holder: Host, standby: Host) -> None:
     # If there is no failover, the host returns and the figures show the wait.
     with wiki.off(holder, is_orderly=False), contextlib.suppress(TimeoutError):
-        until("the holder is missed", lambda: wiki.lab.tiebreak.status().get("problems"), PATIENCE_S)
+        # The workstation may ask either member, and each counts from the last heartbeat that it has received.
+        until("the holder is missed", lambda: all(it.status().get("problems") for it in (standby, wiki.lab.tiebreak)), PATIENCE_S)
         expect_one_headline(wiki, holder, "Critical")
         wiki.expect_served(PAGED_AFTER_S)
         expect_one_headline(wiki, holder, "Warning")

@@ -712,6 +712,16 @@ fn a_ticket_between_two_sites_is_unsettled_before_it_is_a_problem() {
 }
 
 #[test]
+fn a_lost_holder_is_named_before_it_is_a_problem() {
+    let mut world = World::new();
+    world.dead = Some(PARIS);
+    assert_eq!(world.after(4)[LYON], "");
+    let Node { monitor, snapshot, .. } = &world.nodes[LYON];
+    let unsettled = monitor.running(snapshot).unwrap().unsettled;
+    assert_eq!(unsettled.as_deref(), Some("paris holds db, and is unreachable"));
+}
+
+#[test]
 fn no_attestation_is_asked_for_unless_a_site_could_then_take_over() {
     let mut world = World::new();
     world.put(&held(Tenancy { takeover: Takeover::Confirmed, ..example::tenancy() }));
