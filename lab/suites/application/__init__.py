@@ -10,6 +10,7 @@ PARTS = (
     "--failed-adoptions --scenarios move",
     *in_parts(ORDINARY, 3, "--real-size"),
     "--real-size --scenarios upgrade",
+    "--real-size --snapshots --scenarios move,quick-move,move-large-upload,move-dirty-buffers,reboot-holder",
 )
 IN_CI = "--database mariadb --scenarios move,reboot-holder,reset-holder"
 
