@@ -22,6 +22,7 @@ use crate::helper::exit_with;
 mod containers;
 mod docker;
 mod drift;
+mod events;
 pub(crate) mod facts;
 mod health;
 pub mod host;

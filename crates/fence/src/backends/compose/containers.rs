@@ -9,8 +9,9 @@ use serde_json::Value;
 use sitegate_host::clock::unix_ms;
 
 use super::docker::Docker;
+use super::events::last_ends;
 use super::project::Project;
-use crate::backends::crash_loop::{CRASHES, End, HISTORY_S, is_looping};
+use crate::backends::crash_loop::{CRASHES, is_looping};
 
 const LISTED: &str = concat!(
     r#"{"id": {{json .ID}}, "name": {{json .Names}}, "state": {{json .State}}, "mounts": {{json .Mounts}}, "#,
@@ -101,34 +102,6 @@ pub(super) fn inspect(docker: Docker, project: &Project) -> io::Result<Vec<Conta
         Ok(all)
     };
     (1..INSPECTIONS_MAX).fold(attempt(), |last, _| last.or_else(|_: io::Error| attempt()))
-}
-
-/// Docker resets the exit code at each start, but keeps its last few hundred events.
-fn last_ends(docker: Docker, id: &str) -> Vec<End> {
-    let options = [format!("--since={HISTORY_S}s"), format!("--filter=container={id}")];
-    let events: Vec<Value> = docker
-        .read(&["events", "--until=0s", "--filter=event=die", "--format={{json .}}"], options)
-        .unwrap_or_default();
-    let read = |event: &Value| {
-        Some(End {
-            unix_ms: event["timeNano"].as_u64()? / 1_000_000,
-            has_failed: event["Actor"]["Attributes"]["exitCode"].as_str()? != "0",
-        })
-    };
-    events.iter().filter_map(read).collect()
-}
-
-/// Whether the last run of `container` has ended without a signal from Docker. `None` if Docker has restarted since.
-pub(super) fn has_ended_by_itself(docker: Docker, container: &Container) -> io::Result<Option<bool>> {
-    let options = [
-        format!("--since={}", container.details.state.started_at),
-        format!("--filter=container={}", container.id),
-    ];
-    let events = docker.run(
-        &["events", "--until=0s", "--filter=event=die", "--filter=event=kill", "--format={{.Action}}"],
-        options,
-    )?;
-    Ok(events.lines().next().map(|first| first == "die"))
 }
 
 impl Container {

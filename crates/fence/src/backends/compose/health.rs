@@ -36,7 +36,7 @@ impl Memory {
         Self { starting: all.iter().map(|it| (it.id.clone(), until_ms)).collect(), ..Self::default() }
     }
 
-    /// Takes up the containers as they are now. `by_itself` is `containers::has_ended_by_itself`.
+    /// Takes up the containers as they are now. `by_itself` is `events::has_ended_by_itself`.
     pub(super) fn update(
         &mut self,
         all: &[Container],
@@ -72,7 +72,7 @@ impl Memory {
     }
 }
 
-fn millis(time: &str) -> u64 {
+pub(super) fn millis(time: &str) -> u64 {
     time.parse::<jiff::Timestamp>().ok().and_then(|it| it.as_millisecond().try_into().ok()).unwrap_or(0)
 }
 

@@ -13,7 +13,8 @@ use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 
 use super::containers::{self, Container};
 use super::docker::Docker;
-use super::health::{Memory, judge, may_recover};
+use super::events::has_ended_by_itself;
+use super::health::{Memory, judge, may_recover, millis};
 use super::model::Model;
 use super::project::{Outline, Project};
 use super::{needs, relocated};
@@ -125,7 +126,9 @@ pub(super) fn health(docker: Docker, project: &Project) -> io::Result<Health> {
     let before: Memory =
         serde_json::from_slice(&fs::read(memory_file(project)).unwrap_or_default()).unwrap_or_default();
     let mut memory = before.clone();
-    memory.update(&all, |it| containers::has_ended_by_itself(docker, it), unix_ms())?;
+    let by_itself =
+        |it: &Container| has_ended_by_itself(docker, &it.id, millis(&it.details.state.started_at));
+    memory.update(&all, by_itself, unix_ms())?;
     if memory != before {
         remember(project, &memory);
     }
