@@ -17,6 +17,8 @@ const SCENES: &[&str] = &["regressions::", "scenes::"];
 const SIMULATOR: &str = "sitegate-simulator";
 /// The limit on a world's states, since a bug may make them infinite.
 const STATES: &str = "200000";
+/// How many seeds are tried before the scenes. So many take about as long as all scenes, and kill most bugs.
+const FIRST_SEEDS: u64 = 100;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -217,32 +219,37 @@ impl Programs {
         Err(Error::ViolationWithoutMutant(String::from_utf8_lossy(&told).into_owned()))
     }
 
-    /// Tries to kill one bug: first with seeds, then with the deadman's quick worlds, the scenes, and the
-    /// explorer's other worlds.
+    /// Tries to kill one bug, with the cheapest checks first.
     fn fate(&self, name: &str, runs: u64) -> Result<Fate, Error> {
+        let mut fate = self.swept(name, runs.min(FIRST_SEEDS))?;
+        if fate.by.is_none() {
+            fate.by = self.explored(name, &["--deadman"])?;
+        }
+        if fate.by.is_none() {
+            fate.by = self.scenes.killer_in(Scope::Unit, name)?;
+        }
+        if fate.by.is_none() && runs > FIRST_SEEDS {
+            fate = self.swept(name, runs)?;
+        }
+        if fate.by.is_none() {
+            fate.by = self.explored(name, &[])?;
+        }
+        if fate.by.is_none() {
+            fate.by = self.scenes.killer_in(Scope::All, name)?;
+        }
+        Ok(fate)
+    }
+
+    /// What the first `runs` seeds make of a bug.
+    fn swept(&self, name: &str, runs: u64) -> Result<Fate, Error> {
         let swept = self.sweep(Some(name), runs)?;
         let told = String::from_utf8_lossy(&swept.stdout).into_owned();
         let events =
             after(&told, "\"events\":").map_or("", |rest| rest.split([',', '}']).next().unwrap_or(""));
-        let events = events.parse().unwrap_or(0);
         let stderr = String::from_utf8_lossy(&swept.stderr).into_owned();
-        let violation = |line: &str| line.strip_prefix("violation of ").map(str::to_owned);
-        let seen =
-            stderr.lines().find_map(violation).and_then(|rest| rest.split(' ').next().map(str::to_owned));
-        if let Some(invariant) = seen {
-            return Ok(Fate { name: name.to_owned(), by: Some(format!("seeds, {invariant}")), events });
-        }
-        if let Some(by) = self.explored(name, &["--deadman"])? {
-            return Ok(Fate { name: name.to_owned(), by: Some(by), events });
-        }
-        let mut by = self.scenes.killer_in(Scope::Unit, name)?;
-        if by.is_none() {
-            by = self.explored(name, &[])?;
-        }
-        if by.is_none() {
-            by = self.scenes.killer_in(Scope::All, name)?;
-        }
-        Ok(Fate { name: name.to_owned(), by, events })
+        let violation = stderr.lines().find_map(|line| line.strip_prefix("violation of "));
+        let by = violation.and_then(|rest| rest.split(' ').next()).map(|seen| format!("seeds, {seen}"));
+        Ok(Fate { name: name.to_owned(), by, events: events.parse().unwrap_or(0) })
     }
 
     /// The violation that the explorer finds in the small worlds that `which` selects, with the world's name.
