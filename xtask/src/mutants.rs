@@ -17,7 +17,7 @@ const SCENES: &[&str] = &["regressions::", "scenes::"];
 const SIMULATOR: &str = "sitegate-simulator";
 /// The limit on a world's states, since a bug may make them infinite.
 const STATES: &str = "200000";
-/// How many seeds are tried before the scenes. So many take about as long as all scenes, and kill most bugs.
+/// How many seeds are tried before the scenes. They take about as long as all scenes.
 const FIRST_SEEDS: u64 = 100;
 
 #[derive(Debug, clap::Args)]
