@@ -73,6 +73,7 @@ async fn at_a_site(client: Client, drill: DrillRequest, starts: StartsQuery) -> 
     let _: Starts = client.starts(&starts).await?;
     let _: Starts = client.group_starts(&starts).await?;
     let _: Lines<Progress> = client.catch_up(&CommandRequest::new(Command::Move)).await?;
+    let _: sitegate_fence_client::facts::Report = client.facts("db").await?;
     let _: Departure = client.set_departing(true).await?;
     let _: SiteIdentity = client.site_identity().await?;
     let _: Option<String> = client.stand_down().await?;
