@@ -64,6 +64,18 @@ pub fn answer(question: &str, from: &mut impl BufRead, to: &mut impl Write) -> R
     Ok(line.trim().to_owned())
 }
 
+/// On a terminal, prints `statement` and asks for a `yes`. Elsewhere it does nothing.
+///
+/// # Errors
+/// The user declines.
+pub fn confirm(statement: &str) -> Result<(), Failure> {
+    if !is_interactive() {
+        return Ok(());
+    }
+    let questions = vec![("Type `yes` to continue: ".to_owned(), "yes".to_owned())];
+    Questions { statement: statement.to_owned(), questions }.ask()
+}
+
 impl Questions {
     /// Asks on the terminal.
     ///

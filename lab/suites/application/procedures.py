@@ -87,6 +87,8 @@ def begin_with_old_postgres(lab: PostgresLab) -> None:
 def upgrade_postgres(wiki: Wiki, holder: Host, standby: Host) -> None:
     """The first upgrade is given up. The second finds the empty cluster that a package leaves."""
     follow(wiki, "hand-back", holder)
+    wiki.lab.do("$", f"echo no | script -qec 'sitegate ticket adopt db --data-from {standby.name}' /dev/null", 1, "not confirmed")
+    holder.run("systemctl", "is-active", "apache2")
     wiki.shell(holder, f"systemctl stop apache2; pg_upgradecluster -m link {VERSION} main")
     follow(wiki, "--data-from", holder)
     wiki.expect_served(PATIENCE_S)

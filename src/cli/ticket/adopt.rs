@@ -15,6 +15,7 @@ use sitegate_replica::store::value;
 use sitegate_setup::prepare::site_with_data;
 use sitegate_setup::ticket::edit::SiteEdit;
 use sitegate_setup::ticket::handed_back::{Action, Order};
+use sitegate_terminal::ask::confirm;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -87,12 +88,24 @@ pub(in crate::cli) async fn adopt(
         };
         Failure::new(failure.exit, format!("{}; if the host is dead, run {way} first", failure.text()))
     })?;
-    if args.dry_run && (goes_back || is_stopped || (is_handed_back && group.handed_back().is_none())) {
+    let restarts = goes_back || is_stopped || (is_handed_back && group.handed_back().is_none());
+    if restarts {
         group.order(&sites, site, Action::Check)?;
+    }
+    if restarts && args.dry_run {
         let text = format!(
             "dry run: {all} would restart at {site} without sitegate, and only then be checked and adopted; nothing was changed"
         );
         return finish(&wait, &text, true, &[]);
+    }
+    // The adoption can list its changes only once the services run at `site`, which is too late to ask.
+    if goes_back {
+        confirm(&format!(
+            "This stops {all} at {first}, and serves the data at {site}, which lacks all changes since the hand-back. \
+             The data at {first} is moved aside."
+        ))?;
+    } else if restarts {
+        confirm(&format!("This starts {all} at {site} without sitegate, and then adopts the data there."))?;
     }
     if goes_back {
         group.go_back(&sites, &first, site)?;
@@ -100,6 +113,9 @@ pub(in crate::cli) async fn adopt(
         group.order(&sites, site, if data_from.is_some() { Action::Insist } else { Action::Start })?;
     }
     let mut preparation = sites.preparation(&SiteEdit::default())?;
+    if restarts {
+        preparation.set_confirmed();
+    }
     preparation.adopt_again(group.names().collect(), &source.name, is_handed_back, args.dry_run)?;
     match (preparation.has_work(), args.dry_run) {
         (false, _) => {
@@ -201,7 +217,6 @@ impl<'a> Group<'a> {
 
     /// Passes the hand-back on from the `first` site. If the services do not start at `site`, it returns.
     fn go_back(&self, sites: &Sites<'_>, first: &str, site: &str) -> Result<(), Failure> {
-        self.order(sites, site, Action::Check)?;
         if sites.hosts.iter().all(|host| host.member().as_str() != first) {
             return self.order(sites, site, Action::Insist);
         }

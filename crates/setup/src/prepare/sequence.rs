@@ -17,7 +17,7 @@ use crate::fenced_file::with_keys;
 use crate::join::{Write, failed};
 use crate::pki::SetupDirectory;
 use crate::ssh::Host;
-use sitegate_terminal::ask::{Questions, answer, is_interactive};
+use sitegate_terminal::ask::{answer, confirm, is_interactive};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -34,6 +34,8 @@ pub struct Preparation<'h> {
     is_shared: bool,
     /// The tickets that may be running under sitegate. No undo starts another copy of them.
     served: BTreeSet<String>,
+    /// Whether the user has already agreed to the whole command.
+    is_confirmed: bool,
 }
 
 struct Planned<'h> {
@@ -96,7 +98,19 @@ impl<'h> Preparation<'h> {
             sites: sites.iter().map(site).collect(),
             ..Request::default()
         };
-        Ok(Self { hosts, request, scope: None, is_shared: false, served: BTreeSet::new() })
+        Ok(Self {
+            hosts,
+            request,
+            scope: None,
+            is_shared: false,
+            served: BTreeSet::new(),
+            is_confirmed: false,
+        })
+    }
+
+    /// Keeps [`plan`](Self::plan) from asking, because the command has asked before its first change.
+    pub fn set_confirmed(&mut self) {
+        self.is_confirmed = true;
     }
 
     /// Tells the sites which tickets follow which in `formation`. Call it before [`plan`](Self::plan).
@@ -274,7 +288,7 @@ impl<'h> Preparation<'h> {
                 "note: only the real run can try the members' vote and the ssh keys; it does so before it stops anything"
             );
         }
-        if dry_run || !self.has_work() || !is_interactive() {
+        if dry_run || !self.has_work() || self.is_confirmed {
             return Ok(());
         }
         let statement = if self.request.is_again() && self.by_source(|it| it.is_new).is_empty() {
@@ -284,11 +298,7 @@ impl<'h> Preparation<'h> {
         } else {
             "A service that is stopped stays down until you grant its ticket."
         };
-        Questions {
-            statement: statement.to_owned(),
-            questions: vec![("Type `yes` to continue: ".to_owned(), "yes".to_owned())],
-        }
-        .ask()
+        confirm(statement)
     }
 
     /// Whether a site lacks anything.
