@@ -32,7 +32,7 @@ class Disk:
 
     def add_btrfs(self, path: str, size: str) -> None:
         """For a host that runs. The volume is an image on this disk, so a power cut drops what btrfs has not flushed."""
-        entry = f"/btrfs.img {path} btrfs loop,noatime,flushoncommit"
+        entry = f"/btrfs.img {path} btrfs loop,noatime,flushoncommit,nofail"
         make = f"truncate -s {size} /btrfs.img; mkfs.btrfs -q /btrfs.img; mkdir {path}; echo '{entry}' >>/etc/fstab"
         self.host.run("sh", "-ec", f"{make}; systemctl daemon-reload; mount {path}", timeout=PATIENCE_S)
 

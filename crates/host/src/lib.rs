@@ -17,6 +17,7 @@ pub mod lock;
 pub mod log;
 pub mod message;
 pub mod modes;
+pub mod mounts;
 pub mod output;
 pub mod process;
 pub mod program;

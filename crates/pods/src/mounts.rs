@@ -5,6 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use sitegate_host::mounts::points_in;
+
 use crate::error::Error;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -34,8 +36,8 @@ pub(crate) fn first_mounted(directories: &[PathBuf]) -> Result<Option<String>, E
 }
 
 fn first_in(mountinfo: &str, directories: &[PathBuf]) -> Option<String> {
-    let mut points = mountinfo.lines().filter_map(|line| Some(line.split(' ').nth(4)?.replace("\\040", " ")));
-    points.find(|point| directories.iter().any(|directory| Path::new(point).starts_with(directory)))
+    let point = points_in(mountinfo).find(|point| directories.iter().any(|it| point.starts_with(it)));
+    point.map(|point| point.display().to_string())
 }
 
 #[cfg(test)]

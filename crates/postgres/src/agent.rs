@@ -10,6 +10,7 @@ use std::time::Duration;
 use sitegate_api::postgres::{Request, ServerRole};
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::Configuration;
+use sitegate_replica::disk::Disks;
 use sitegate_replica::report::{self, Pass, Reporter};
 use sitegate_replica::service::{self, Loaded, Tended};
 use tokio::time::sleep;
@@ -75,6 +76,10 @@ impl Tended for Database {
             let _span = info_span!("postgres", ticket = server.instance.pair.ticket).entered();
             tend(&server, &password).await;
         })?)
+    }
+
+    fn disks(&self) -> Option<Disks> {
+        Server::new(self.instance.clone()).ok().map(|server| server.disks())
     }
 
     async fn leave(&self, is_stopped: bool) -> Result<()> {

@@ -82,7 +82,7 @@ impl Disks {
         }
     }
 
-    fn directories(&self) -> Vec<PathBuf> {
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
         files::read(&self.runtime.join(DIRECTORIES)).ok().flatten().unwrap_or_default()
     }
 

@@ -15,7 +15,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info};
 
+use crate::disk::Disks;
 use crate::error::Error;
+use crate::mounts;
 
 const WATCH_FILES_EVERY: Duration = Duration::from_secs(1);
 const RETRY_CONFIGURATION_AFTER: Duration = Duration::from_secs(10);
@@ -34,6 +36,9 @@ pub trait Tended: PartialEq + Sized {
 
     /// Starts the thread that looks after the server, and never ends.
     fn spawn(&self) -> Result<JoinHandle<()>, Self::Error>;
+
+    /// The disks that the server writes to.
+    fn disks(&self) -> Option<Disks>;
 
     /// Called before the agent exits. Unless it `is_stopped`, systemd starts it again at once.
     fn leave(&self, is_stopped: bool) -> impl Future<Output = Result<(), Self::Error>>;
@@ -99,6 +104,10 @@ pub async fn run<T: Tended>(directory: &Path) -> Result<(), T::Error> {
     let mut loaded = Loaded::<T>::read(directory).await;
     let running = std::mem::take(&mut loaded.servers);
     let threads = running.iter().map(T::spawn).collect::<Result<Vec<_>, _>>()?;
+    // Without a watchdog, the agent is no unit of systemd, as in `recipe test`.
+    if manager.watchdog().is_some() {
+        mounts::keep(running.iter().filter_map(T::disks).collect(), directory).map_err(no_thread)?;
+    }
     manager.ready();
     let mut stamps = loaded.modified();
     let mut loaded_at = Instant::now();
@@ -134,7 +143,11 @@ pub async fn run<T: Tended>(directory: &Path) -> Result<(), T::Error> {
 
 /// Starts a thread with a runtime of its own for `work`.
 pub fn thread(work: impl AsyncFnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {
-    let failed = |error| Error::Blocked(format!("cannot start a thread: {error}"));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-    std::thread::Builder::new().spawn(move || runtime.block_on(work())).map_err(failed)
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_thread)?;
+    std::thread::Builder::new().spawn(move || runtime.block_on(work())).map_err(no_thread)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+fn no_thread(error: std::io::Error) -> Error {
+    Error::Blocked(format!("cannot start a thread: {error}"))
 }

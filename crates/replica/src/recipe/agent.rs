@@ -15,6 +15,7 @@ use tracing::{info_span, warn};
 use super::awaited;
 use super::product::PAUSE;
 use super::server::{Instance, levels};
+use crate::disk::Disks;
 use crate::error::{Error, Result};
 use crate::pair::Pair;
 use crate::report::{self, Reporter};
@@ -62,6 +63,10 @@ impl Tended for Instance {
                 context.reporter.run(&context.server, &context.marks)
             );
         })
+    }
+
+    fn disks(&self) -> Option<Disks> {
+        Some(self.server().disks())
     }
 
     async fn leave(&self, is_stopped: bool) -> Result<()> {
