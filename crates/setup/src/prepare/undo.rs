@@ -37,7 +37,7 @@ pub(super) enum Others {
     Unknown,
 }
 
-/// Undoes the changes of `attempt`. After an error it can be repeated.
+/// Undoes the changes of `attempt`. A change whose undo fails stays in the record, so that the undo can be repeated.
 pub(super) async fn undo(
     directory: &Path,
     record: &mut Record,
@@ -61,36 +61,45 @@ pub(super) async fn undo(
     // Each part goes on after a failure of another, since the service may start all the same.
     let mut note = |result: io::Result<()>| result.map_err(|error| errors.push(error.to_string())).is_ok();
     let mut services = Vec::new();
+    let mut failed_entries = Vec::new();
     for entry in entries.iter().filter(|it| it.change.path().is_none() && it.change != Change::Plan) {
         if let Change::Relocated(relocation) = &entry.change {
             // An earlier undo may have started the project.
             let project =
                 relocation.is_in_use().then(|| resources(&file()?, |it| it == entry.ticket)).transpose()?;
-            note(project.iter().try_for_each(compose::host::stop).and_then(|()| relocation.undo()));
+            if !note(project.iter().try_for_each(compose::host::stop).and_then(|()| relocation.undo())) {
+                // The next undo stops the project again, so it must also start it again.
+                let is_project =
+                    |it: &&Entry| it.ticket == entry.ticket && matches!(it.change, Change::Containers(_));
+                failed_entries.extend(entries.iter().filter(is_project).chain([entry]));
+            }
             continue;
         }
         let is_server = !matches!(entry.change, Change::Stopped(_));
         let fenced = is_server.then(|| resources(&file()?, |ticket| ticket == entry.ticket)).transpose()?;
         let mut service = Service { entry, fenced, has_accounts: gated.contains(&entry.ticket) };
-        note(service.let_go());
+        if !note(service.let_go()) {
+            failed_entries.push(entry);
+        }
         services.push(service);
     }
     note(record.undo_files(is_meant));
     if entries.iter().any(|it| it.phase > Phase::Configure) {
         note(systemctl(&["daemon-reload"]).map(drop));
     }
-    services.retain(|service| !note(service.start()));
+    failed_entries.extend(services.iter().filter(|service| !note(service.start())).map(|it| it.entry));
     for entry in &entries {
-        match &entry.change {
-            Change::Relocated(relocation) => note(relocation.discard()),
+        let discarded = match &entry.change {
+            Change::Relocated(relocation) => relocation.discard(),
             // It may have held such a copy.
-            Change::Directory(_) => note(entry.change.undo_file()),
+            Change::Directory(_) => entry.change.undo_file(),
             _ => continue,
         };
+        if !note(discarded) {
+            failed_entries.push(entry);
+        }
     }
-    record.entries.retain(|it| {
-        !is_meant(it) || it.change.path().is_some() || services.iter().any(|left| left.entry == it)
-    });
+    record.entries.retain(|it| !is_meant(it) || it.change.path().is_some() || failed_entries.contains(&it));
     if !entries.is_empty() {
         note(record.save());
     }
@@ -195,4 +204,32 @@ pub(crate) fn start_unit(verb: &str, unit: &str) -> io::Result<()> {
     // This fails for a unit that is not loaded, and so has not failed.
     let _ = systemctl(&["reset-failed", "--", unit]);
     systemctl(&[verb, "--", unit]).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::relocation::Relocation;
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_undo_keeps_its_entry_and_can_be_repeated() {
+        let host = tempfile::tempdir().unwrap();
+        let [path, target, original] = ["app/data", "volume", "original"].map(|it| host.path().join(it));
+        std::fs::create_dir(&original).unwrap();
+        let relocation = Relocation { path: path.clone(), target, original, is_copied: true };
+        let mut record = Record::open(host.path()).unwrap();
+        record.entries.push(Entry {
+            ticket: "web".to_owned(),
+            attempt: "1".to_owned(),
+            phase: Phase::Configure,
+            change: Change::Relocated(relocation),
+        });
+        // The folder cannot return while its parent is missing.
+        assert!(undo(host.path(), &mut record, "1", Others::Withheld).await.is_err());
+        drop(record);
+        std::fs::create_dir(host.path().join("app")).unwrap();
+        let mut record = Record::open(host.path()).unwrap();
+        undo(host.path(), &mut record, "1", Others::Withheld).await.unwrap();
+        assert!(path.is_dir() && record.entries.is_empty());
+    }
 }
