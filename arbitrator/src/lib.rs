@@ -15,6 +15,7 @@ pub fn main(version: &'static str) -> ExitCode {
         what: "Run an arbitrator: a lightweight member that votes but never holds a ticket",
         role: Role::Arbitrator,
         check: nothing_to_check,
+        refusal: |_, _| None,
         attach: None,
     })
 }

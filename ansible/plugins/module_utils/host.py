@@ -17,7 +17,6 @@ WEBHOOK_PATH = re.compile(r"""(\bwebhook["']?\s*=\s*["']\w+://[^/?"']*[/?])(?!<h
 # In the order in which they restart safely: the fence daemon must understand the daemons that connect to it.
 DAEMONS = ("sitegate-fenced", "sitegate-deputy", "sitegated", "sitegate-arbitrator")
 # The clone that runs sitegated at a site with several nodes.
-SITE_AGENT = "primitive[@provider='sitegate'][@type='site']"
 
 
 def call(module: AnsibleModule, program: str, *arguments: str, data: str | None = None) -> str:

@@ -5,7 +5,7 @@ DOCUMENTATION = r"""
 module: role_pacemaker
 short_description: Internal to the role; adds what sitegate needs to a cluster's CIB
 description:
-  - Adds the constraints and the resource that are missing. It uses C(cibadmin), so it needs neither pcs nor crmsh.
+  - Adds the constraints that are missing. It uses C(cibadmin), so it needs neither pcs nor crmsh.
   - It never changes or deletes anything, because a resource without its constraint starts at every site.
 author: The sitegate contributors
 options:
@@ -14,7 +14,7 @@ options:
     type: dict
     required: true
   clustered:
-    description: Also add C(ocf:sitegate:site), and keep gated resources off nodes that do not track the deadlines.
+    description: Also keep gated resources off nodes that do not track the deadlines.
     type: bool
     default: false
   timeout:
@@ -32,21 +32,9 @@ from xml.etree.ElementTree import Element, SubElement, fromstring, tostring
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.cli import Failure, Json, run_module
-from ..module_utils.host import SITE_AGENT, call
+from ..module_utils.host import call
 
 READY = "sitegate-ready"
-SITE_CLONE = """<clone id="sitegate-clone">
-  <meta_attributes id="sitegate-clone-meta">
-    <nvpair id="sitegate-clone-promotable" name="promotable" value="true"/>
-    <nvpair id="sitegate-clone-notify" name="notify" value="true"/>
-  </meta_attributes>
-  <primitive id="sitegate" class="ocf" provider="sitegate" type="site">
-    <operations>
-      <op id="sitegate-monitor-promoted" name="monitor" interval="5s" timeout="10s" role="Promoted"/>
-      <op id="sitegate-monitor-unpromoted" name="monitor" interval="6s" timeout="10s" role="Unpromoted"/>
-    </operations>
-  </primitive>
-</clone>"""
 
 
 class Cib:
@@ -111,16 +99,13 @@ def missing_constraints(cib: Cib, gates: Json, clustered: bool) -> list[Element]
 def work(module: AnsibleModule) -> Json:
     options = module.params
     cib = Cib(call(module, "cibadmin", "--query", "--scope=configuration"))
-    needs_clone = options["clustered"] and cib.root.find(f"resources//{SITE_AGENT}") is None
     constraints = missing_constraints(cib, options["gates"], options["clustered"])
-    sections = {"resources": [SITE_CLONE] if needs_clone else [], "constraints": [tostring(each, "unicode") for each in constraints]}
-    added = {section: "\n".join(elements) + "\n" for section, elements in sections.items() if elements}
+    added = "".join(f"{tostring(each, 'unicode')}\n" for each in constraints)
     if added and not module.check_mode:
-        for section, xml in added.items():
-            call(module, "cibadmin", "--create", f"--scope={section}", "--xml-pipe", data=f"<{section}>{xml}</{section}>")
+        call(module, "cibadmin", "--create", "--scope=constraints", "--xml-pipe", data=f"<constraints>{added}</constraints>")
         # A resource that ran before it was gated must have stopped here before another site is granted its ticket.
         call(module, "crm_resource", "--wait", f"--timeout={options['timeout']}s")
-    return {"changed": bool(added), "diff": {"after_header": "additions to the CIB", "before": "", "after": "".join(added.values())}}
+    return {"changed": bool(added), "diff": {"after_header": "additions to the CIB", "before": "", "after": added}}
 
 
 def main() -> None:

@@ -6,7 +6,7 @@ module: role_restart
 short_description: Internal to the role; restarts a host's daemons and keeps its tickets
 description:
   - Restarts the daemons whose programs were replaced, after C(sitegate check) has passed with the new programs.
-  - If Pacemaker runs C(sitegated), the active role moves to another node.
+  - At a site of several nodes, the active role moves to another node.
 author: The sitegate contributors
 options:
   also:

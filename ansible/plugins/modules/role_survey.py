@@ -25,7 +25,9 @@ from pathlib import Path
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.cli import Failure, Json, Sitegate, holders, run_module
-from ..module_utils.host import CONFIG, SITE_AGENT, answer, daemons, text_of
+from ..module_utils.host import CONFIG, answer, daemons, text_of
+
+SITE_AGENT = "primitive[@provider='sitegate'][@type='site']"
 
 PACKAGES = ("sitegate", "sitegate-arbitrator", "sitegate-booth")
 MANAGERS = {"apt": "apt-get", "dnf": "dnf", "zypper": "zypper"}

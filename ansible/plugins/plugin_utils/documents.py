@@ -98,7 +98,7 @@ def host_files(inventory: Inventory, member: Member, created: dict[str, Json], h
             for name, ticket in tickets.items()
         }
         if member.is_clustered:
-            fenced["pacemaker"] = {"nodes": [host.node for host in member.hosts]}
+            fenced["pacemaker"] = {"nodes": [host.node for host in member.hosts], "choose-active": True}
         files["fenced.toml"] = with_settings(fenced, settings["fenced"])
     return files
 

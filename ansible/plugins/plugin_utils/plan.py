@@ -57,8 +57,8 @@ def check_host(inventory: Inventory, member: Member, host: Host) -> None:
             f"{host.name} runs {member.name} as a site with one host, but the inventory has several. Convert the site first: "
             'see "Clusters of several nodes" in docs/pacemaker.md.'
         )
-    if not member.is_clustered and survey["has_site_resource"]:
-        raise Failure(f"Pacemaker runs {member.name} on several nodes, but the inventory has only {host.name}. List all of its nodes.")
+    if not member.is_clustered and (survey["has_site_resource"] or survey["daemons"]["sitegate-deputy"]["enabled"]):
+        raise Failure(f"{member.name} runs on several nodes, but the inventory has only {host.name}. List all of its nodes.")
 
 
 def check_bootstrap(inventory: Inventory) -> None:
@@ -90,10 +90,17 @@ def host_steps(inventory: Inventory, running: Running | None, member: Member, ho
         "has_store": survey["has_store"],
         # The other nodes get the site's identity from this one.
         "founds_site": not with_store and len(member.present) == len(member.hosts) and host is member.hosts[0],
-        "starts_site": not any(node.survey["has_site_resource"] for node in member.present) and host is (with_store or member.hosts)[0],
+        "starts_site": needs_first_start(member) and host is (with_store or member.hosts)[0],
         "edits_cib": host is in_cluster[0],
         "gates": gates(inventory, member, host) if member.role == "site" and host is in_cluster[0] else {},
     }
+
+
+def needs_first_start(member: Member) -> bool:
+    """Whether a node needs the site's identity from a sitegated that neither a deputy nor Pacemaker would start."""
+    surveys = [node.survey for node in member.present]
+    is_managed = any(survey["has_site_resource"] or survey["daemons"]["sitegate-deputy"]["active"] for survey in surveys)
+    return not is_managed and not all(survey["has_store"] for survey in surveys)
 
 
 def gates(inventory: Inventory, member: Member, host: Host) -> Json:

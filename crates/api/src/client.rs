@@ -354,6 +354,11 @@ impl Client {
         self.call(Request::post("/v1/departure", &Departure { departing }))
     }
 
+    /// `POST /v1/site/successor`. Only for the site's own hosts.
+    pub fn name_successor(&self, request: &crate::Successor) -> Call<'_, crate::Successor> {
+        self.call(Request::post("/v1/site/successor", request))
+    }
+
     /// `GET /v1/site/identity`. Only for the site's own hosts.
     pub fn site_identity(&self) -> Call<'_, SiteIdentity> {
         self.call(Request::get("/v1/site/identity"))

@@ -47,7 +47,7 @@ pub use query::{
 };
 #[cfg(feature = "fence")]
 pub use site::FenceHistory;
-pub use site::{Departure, DrillReply, DrillRequest, DrillStep, SiteIdentity};
+pub use site::{Departure, DrillReply, DrillRequest, DrillStep, SiteIdentity, Successor};
 #[cfg(feature = "client")]
 pub use sitegate_journal::History;
 pub use status::*;

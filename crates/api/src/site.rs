@@ -11,6 +11,17 @@ pub struct Departure {
     pub departing: bool,
 }
 
+/// The request and the reply of `POST /v1/site/successor`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Successor {
+    /// The node that is to run `sitegated` next. In a request, null leaves the choice to the site. In a reply, it
+    /// means that no node qualifies.
+    pub node: Option<String>,
+    /// The node's deputy must report a higher fitness than this: 3 if Pacemaker runs there, 2 if not, 1 during a shutdown.
+    pub fitter_than: u8,
+}
+
 /// `POST /v1/drill`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -24,6 +24,9 @@ pub struct Status {
     pub standing: Standing,
     /// `standing` in a sentence.
     pub standing_detail: String,
+    /// Whether the member knows that its store is stale, and has yet to recover. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub store_is_stale: bool,
     /// The epoch of identities: 0, and one more with each readmission or step of a change of members.
     pub epoch: u64,
     /// How often this member has started.

@@ -64,6 +64,8 @@ pub fn view() -> View {
         lsn: Lsn(1),
         epoch: Epoch(0),
         standing: StandingView::Voting,
+        is_stale: false,
+        may_trust_disk: false,
         suspension: None,
         fence_up: true,
         reviews: Default::default(),

@@ -17,6 +17,8 @@ pub struct CheckContext<'a> {
     pub source: &'a Source,
     /// The nodes that keep deadlines.
     pub roster: &'a Roster,
+    /// `choose-active`.
+    pub choose_active: bool,
     /// `[watchdog]`.
     pub watchdog: Option<&'a WatchdogConfig>,
 }

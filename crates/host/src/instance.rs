@@ -14,6 +14,12 @@ pub fn name(directory: &Path) -> Option<String> {
     (directory.parent()? == Path::new(DIRECTORY)).then(|| name.to_owned())
 }
 
+/// The end of the units' names for the configuration in `directory`: `@NAME`, or nothing.
+#[must_use]
+pub fn unit_suffix(directory: &Path) -> String {
+    name(directory).map(|name| format!("@{name}")).unwrap_or_default()
+}
+
 /// The default of a path, such as `/run/sitegate`, for the configuration in `directory`. A named instance
 /// gets `/run/sitegate@NAME`, so that it never shares state or sockets with another instance by accident.
 #[must_use]

@@ -11,7 +11,7 @@ use sitegate_protocol::MemberId;
 use crate::net::{Resolver, first_success};
 use crate::peers::tcp::for_slow_links;
 use crate::state::shared::Shared;
-use crate::tls::{Service, call, explain};
+use crate::tls::{Credentials, Service, call, explain};
 
 /// How long a member may take to accept a connection.
 const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
@@ -38,15 +38,24 @@ impl PeerClients {
 
     /// A client of `member`, at `addresses`.
     pub(crate) fn at(&self, member: &Member, addresses: Vec<Address>) -> Client {
-        let peer = Peer {
-            name: member.name.to_string(),
-            addresses,
-            tls: self.shared.tls.get().credentials.client_to(&member.name, Service::Api),
-            resolver: self.resolver.clone(),
-            accept_within: for_slow_links(ACCEPT_WITHIN, &self.shared.configuration.get().formation),
-        };
-        Client::new(peer).with_reply_limit(REPLY_BYTES_MAX)
+        let accept_within = for_slow_links(ACCEPT_WITHIN, &self.shared.configuration.get().formation);
+        member_client(member, addresses, &self.shared.tls.get().credentials, &self.resolver, accept_within)
     }
+}
+
+/// A client of `member` at `addresses`, which may take `accept_within` to accept a connection.
+#[must_use]
+pub fn member_client(
+    member: &Member,
+    addresses: Vec<Address>,
+    credentials: &Credentials,
+    resolver: &Resolver,
+    accept_within: Duration,
+) -> Client {
+    let tls = credentials.client_to(&member.name, Service::Api);
+    let peer =
+        Peer { name: member.name.to_string(), addresses, tls, resolver: resolver.clone(), accept_within };
+    Client::new(peer).with_reply_limit(REPLY_BYTES_MAX)
 }
 
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use crate::state::shared::Shared;
 
 pub(crate) mod facts;
 
-pub use crate::peer_clients::PeerClients;
+pub use crate::peer_clients::{PeerClients, member_client};
 pub use facts::{NoReceipt, SiteFacts, SiteNodes};
 pub use sitegate_assess::OwnProblem;
 

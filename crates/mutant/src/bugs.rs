@@ -313,6 +313,11 @@ mutants! {
         SilentNodeCounts = "silent-node-counts": "a node that is silent counts as fenced";
         ReceiptWhileFencing = "receipt-while-fencing": "a node hands in its receipt when its fence begins";
         LongerNodePlanIgnored = "longer-node-plan-ignored": "a node keeps the seat's deadline, although its plan is longer";
+        // The choice of the active node.
+        HeardSiteReplaced = "heard-site-replaced": "a node starts a second daemon, although another member still reaches the first";
+        StaleNodeBlocksRole = "stale-node-blocks-role": "a node takes the role with a stale store that it cannot recover";
+        ClaimNotAwaited = "claim-not-awaited": "a node takes a vacant role without a claim";
+        TwinsStay = "twins-stay": "two daemons with one identity both keep running";
     }
     tested {
         // A cluster of Pacemaker.

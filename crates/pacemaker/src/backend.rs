@@ -73,7 +73,7 @@ impl Backend for PacemakerBackend {
     }
 
     fn warnings(&self, usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_>) -> Vec<String> {
-        check::warnings(usages, context.roster)
+        check::warnings(usages, context)
     }
 
     fn join_cluster(&self, setup: &ClusterSetup) -> Option<Arc<dyn Cluster>> {

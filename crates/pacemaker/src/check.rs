@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use sitegate_backend::drivers::pacemaker::Pacemaker;
-use sitegate_backend::{Roster, Usage};
+use sitegate_backend::{CheckContext, Roster, Usage};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::few::few;
 
@@ -14,6 +14,7 @@ use crate::agents::Agent;
 use crate::cib::Cib;
 use crate::constraints::{Constraint, Gated, READY};
 use crate::error::ToolError;
+use crate::started::NONE_READY;
 use crate::stops::Stops;
 use crate::tools::Tools;
 use crate::version;
@@ -31,7 +32,8 @@ pub fn forbids_start(warning: &str) -> bool {
 
 /// Checks all tickets of a configuration against the cluster, and blocks for about five seconds at most. Does
 /// nothing without tickets.
-pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<String> {
+pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_>) -> Vec<String> {
+    let CheckContext { roster, choose_active, .. } = context;
     let tickets: BTreeMap<Name, Name> =
         usages.iter().map(|usage| (usage.resource.clone(), usage.settings.ticket.clone())).collect();
     if tickets.is_empty() {
@@ -76,6 +78,7 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<
         .chain(without_probes(&cib))
         .chain(unseen_remotes(&cib))
         .chain(nodes(&cib, roster))
+        .chain(site_agent(&cib, choose_active))
         .chain(tickets.iter().flat_map(of_one))
         .chain(together(&cib, &stops, levels))
         .collect()
@@ -103,6 +106,21 @@ fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
     })
 }
 
+/// Warns of the clone that runs `sitegated`.
+fn site_agent(cib: &Cib, choose_active: bool) -> Option<String> {
+    let cure = if choose_active {
+        "When all nodes have `choose-active`, delete the clone"
+    } else {
+        "Set `choose-active = true` in [pacemaker] on all nodes, and then delete the clone"
+    };
+    cib.has_site_agent.then(|| {
+        format!(
+            "a clone of ocf:sitegate:site runs sitegated. Its promotion waits behind any slow action, so maintenance of the active node \
+             can cost the tickets and reset the nodes. {cure}: see docs/pacemaker.md, `Replace the clone`"
+        )
+    })
+}
+
 /// Warns if gated resources may start on a node that has just joined the cluster, and keeps no deadline yet.
 fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
     let gates = &cib.gated.get(ticket.as_str())?.gates;
@@ -111,8 +129,8 @@ fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
     let first = free.first()?;
     if !cib.has_ready_node() {
         return Some(format!(
-            "Pacemaker may start {} on a node that does not enforce deadlines yet, and no node reports that it does: check that this release's agent \
-             ocf:sitegate:site is installed and running, then run the check again",
+            "Pacemaker may start {} on a node that does not enforce deadlines yet, and no node reports that it does: {NONE_READY}, \
+             then run the check again",
             free.join(", ")
         ));
     }
@@ -243,7 +261,8 @@ mod tests {
             |level| together(&cib, &stops, [(&u, &u, level), (&t, &t, Duration::from_secs(40))].into_iter());
         assert_eq!(with(Duration::from_secs(40)), None);
         assert!(with(Duration::from_secs(39)).unwrap().contains("`pacemaker` of U is shorter"));
-        assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("this release's agent"));
+        assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("choose-active"));
+        assert_eq!(site_agent(&cib, false), None);
         let mut ready = cib;
         ready.nodes[0].online = true;
         ready.nodes[0].ready = true;
@@ -264,6 +283,9 @@ mod tests {
         }
         let renamed = Cib::parse(&CIB.replace("stonith-enabled", "fencing-enabled")).unwrap();
         assert!(of_cluster(&renamed).unwrap().contains("set fencing-enabled=true"));
+        let clone =
+            CIB.replace("<resources>", "<resources><primitive id='s' provider='sitegate' type='site'/>");
+        assert!(site_agent(&Cib::parse(&clone).unwrap(), false).unwrap().contains("choose-active = true"));
         let mut cib = Cib::parse(CIB).unwrap();
         assert_eq!(unseen_remotes(&cib), None);
         cib.agents.insert("far".to_owned(), Agent::Remote);

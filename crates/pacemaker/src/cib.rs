@@ -39,6 +39,8 @@ pub(crate) struct Cib {
     /// `enable-startup-probes` is off: Pacemaker shows a resource without history as stopped, and never
     /// checks.
     pub(crate) skips_probes: bool,
+    /// Whether a resource of `ocf:sitegate:site` runs `sitegated`.
+    pub(crate) has_site_agent: bool,
 }
 
 /// `admin_epoch` and `epoch`. When two halves of a cluster rejoin, the higher one wins.
@@ -90,7 +92,7 @@ pub(crate) struct NodeState {
     pub(crate) remote: bool,
     /// Whether Pacemaker knows that the node is down: it left cleanly, or its fencing was confirmed.
     pub(crate) expected_down: bool,
-    /// Whether the node keeps the deadlines, according to the site's resource agent.
+    /// Whether the node keeps the deadlines, according to its deputy.
     pub(crate) ready: bool,
     pub(crate) history: Vec<History>,
 }
@@ -180,6 +182,9 @@ impl Cib {
             nodes: seen.chain(unseen).collect(),
             agents: agents(&index),
             skips_probes: !index.property("enable-startup-probes").all(is_true),
+            has_site_agent: index.all("primitive").any(|(_, it)| {
+                it.attribute("provider") == Some("sitegate") && it.attribute("type") == Some("site")
+            }),
         };
         Ok((parsed, more(&index)))
     }

@@ -6,6 +6,10 @@ use crate::gates::Gates;
 use crate::proof::{runs, shown};
 use crate::view::View;
 
+/// The advice for a cluster in which no node has `sitegate-ready`.
+pub(crate) const NONE_READY: &str =
+    "check that sitegate-deputy is running, and that [pacemaker] has `choose-active = true`";
+
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Started {
     Up(String),
@@ -37,9 +41,9 @@ pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
         && gates.primitives.keys().any(|id| view.cib.waiting.of(id).is_some())
         && !view.cib.has_ready_node()
     {
-        return Started::Coming(
-            "no online node enforces deadlines, so nothing may start: check that sitegate-deputy is running, and that ocf:sitegate:site is from this release".to_owned(),
-        );
+        return Started::Coming(format!(
+            "no online node enforces deadlines, so nothing may start: {NONE_READY}"
+        ));
     }
     Started::Up(if up.is_empty() {
         format!("ticket {ticket} is granted, but none of its resources is running")

@@ -30,6 +30,10 @@ pub struct View {
     pub epoch: Epoch,
     /// Whether the member votes.
     pub standing: StandingView,
+    /// Whether the member knows that its disk is stale. It then never trusts the disk, and helps no peer to recover.
+    pub is_stale: bool,
+    /// Whether the member votes from its own disk if too few peers answer within `recovery-wait`.
+    pub may_trust_disk: bool,
     /// Why the member has suspended its renewals, if it has.
     pub suspension: Option<Suspension>,
     /// Whether the member's fence daemon answers.

@@ -25,7 +25,7 @@ const USERS: [&str; 3] = ["sitegate-handover", "sitegate-postgres", "sitegate-re
 /// Follows the directories of `servers` for ever, on a thread of its own because a disk may hang. `configuration`
 /// is the agent's directory.
 pub(crate) fn keep(servers: Vec<Disks>, configuration: &Path) -> io::Result<()> {
-    let suffix = instance::name(configuration).map(|name| format!("@{name}")).unwrap_or_default();
+    let suffix = instance::unit_suffix(configuration);
     let users = USERS.map(|unit| format!("{unit}{suffix}.service")).join(" ");
     let work = move || {
         let mut ordered = BTreeSet::new();

@@ -8,6 +8,7 @@
 
 extern crate alloc;
 
+pub mod active;
 pub mod deputy;
 pub mod fence;
 pub mod member;

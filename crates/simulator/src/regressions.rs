@@ -1,6 +1,7 @@
 //! Regression scenes: situations that once failed, or easily could. They are staged step by step, so that
 //! changes to the protocol or the random draws do not alter them. The observer checks each like any run.
 
+mod active_node;
 mod administrators;
 mod alone;
 mod attributes;

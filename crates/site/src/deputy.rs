@@ -1,10 +1,10 @@
 //! `sitegate-deputy`: enforces the deadlines of a site's tickets on each cluster node that does not run
 //! `sitegated` (docs/pacemaker.md, "Clusters of several nodes").
 //!
-//! It does not vote or decide. It polls the node that runs `sitegated` (the *seat*) for its fence daemon's
+//! It does not vote. It polls the node that runs `sitegated` (the *seat*) for its fence daemon's
 //! status, and arms, extends and fences this node's fence daemon to match. If the seat dies, this node's
-//! deadlines pass too, unless `sitegated` starts on another node in time. On the seat itself the deputy is
-//! idle.
+//! deadlines pass too, unless `sitegated` starts on another node in time. With `choose-active`, the deputies
+//! also choose the seat, and start and stop `sitegated`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,6 +30,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{error, info, warn};
 
+mod choice;
 mod cluster;
 mod error;
 #[cfg(test)]
@@ -42,6 +43,7 @@ mod reload;
 mod successor;
 mod vouch;
 
+use choice::{Choice, Contact};
 pub use cluster::{Cluster, Topic};
 use error::DeputyError;
 use line::Line;
@@ -49,10 +51,11 @@ use orders::{Orders, Renewal, is_in_step, orders, time_left};
 use successor::succeed;
 use vouch::Voucher;
 
+use crate::active::Fitness;
 use crate::seat::ADDRESSES_FILE;
 
 const AFTER_HELP: &str = "\
-Under Pacemaker, run the deputy on every node; it idles on the active node. Each node needs sitegate-fenced with the same \
+Under Pacemaker, run the deputy on every node. With `choose-active`, the deputies start and stop sitegated. Each node needs sitegate-fenced with the same \
 fenced.toml. SIGHUP or `sitegate reload` reloads the configuration.
 
 Without a cluster manager, give each node a deputy.toml (docs/nodes.md). A restart applies changes, and disturbs nothing.
@@ -123,6 +126,9 @@ struct Lasting {
     successor: JoinSet<()>,
     current: watch::Sender<Configuration>,
     stores: Arc<Mutex<()>>,
+    /// The last reply of the seat, for the choice of the active node.
+    contact: watch::Sender<Option<Contact>>,
+    fitness: watch::Receiver<Option<Fitness>>,
 }
 
 /// Keeps the deadlines, and starts over with the new configuration after each reload.
@@ -137,8 +143,13 @@ async fn serve(
     let (sender, mut current) = watch::channel(configuration);
     let reloader = reload::Reloader::new(directory, sender.clone(), filter, resolver.clone());
     tokio::spawn(reloader.map_err(DeputyError::Signal)?.serve());
+    let (stores, contact) = (Arc::<Mutex<()>>::default(), watch::Sender::new(None));
+    let choice =
+        Choice::new(cluster.clone(), directory, resolver.clone(), Arc::clone(&stores), contact.subscribe());
+    let fitness = choice.fitness();
+    tokio::spawn(choice.run(sender.subscribe()));
     let mut lasting =
-        Lasting { resolver, line, successor: JoinSet::new(), current: sender, stores: Arc::default() };
+        Lasting { resolver, line, successor: JoinSet::new(), current: sender, stores, contact, fitness };
     loop {
         let configuration = current.borrow_and_update().clone();
         lasting.resolver.track(configuration.me().addresses.iter());
@@ -155,7 +166,7 @@ async fn keep<C: Cluster>(
     directory: &Path,
     configuration: &Configuration,
     reloads: &mut watch::Receiver<Configuration>,
-    Lasting { resolver, line, successor, current, stores }: &mut Lasting,
+    Lasting { resolver, line, successor, current, stores, contact, fitness }: &mut Lasting,
 ) -> Result<(), DeputyError> {
     let drift = Drift::from_ppm(configuration.formation.max_clock_drift.ppm()).ok_or(DeputyError::Drift)?;
     let mut ticks = interval((configuration.formation.heartbeat / 2).clamp(PAUSE_MIN, PAUSE_MAX));
@@ -198,6 +209,7 @@ async fn keep<C: Cluster>(
                 let line = Line::new(directory, configuration, resolver)?;
                 successor.spawn(follow::follow(directory.to_path_buf(), line, current.clone()));
             }
+            line.fitness = *fitness.borrow();
             let deadlines = line.deadlines(node, in_step.is_so).await?;
             let seat = there.renew(&deadlines, async || Ok(line.status().await?)).await?;
             heard.send_replace(Some(Instant::now()));
@@ -223,6 +235,12 @@ async fn keep<C: Cluster>(
                 client.seat(false).await?;
                 return Ok(());
             }
+            let is_elsewhere = seat.boot_id != mine.boot_id;
+            contact.send_replace(Some(Contact {
+                at: Instant::now(),
+                is_elsewhere,
+                is_in_step: in_step.is_so,
+            }));
             fenced = Some(client);
             Ok::<(), DeputyError>(())
         };

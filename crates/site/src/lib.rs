@@ -12,6 +12,7 @@ use sitegate_api::SiteIdentity;
 use sitegate_host::program::Runner;
 use sitegate_member::site::SitePort;
 
+pub mod active;
 mod attributes;
 mod budget;
 mod checks;
@@ -37,6 +38,7 @@ mod site_loop;
 mod started;
 mod unmanaged;
 
+pub use active::refusal_to_start;
 pub use budget::check;
 pub use node::config::check_deputy_file;
 pub use node::{LeaveError, leave_roll};

@@ -147,8 +147,9 @@ mod tests {
         let of = |seat: &Status| {
             in_force(seat, &deputies).into_values().map(|f| (f.within.as_secs(), f.unconfirmed)).next()
         };
-        let ask =
-            |seat: &Status, ms| deputies.ask("paris2", true, parse(&report(seat, &status("paris2", ms))));
+        let ask = |seat: &Status, ms| {
+            deputies.ask("paris2", true, parse(&report(seat, &status("paris2", ms))), None)
+        };
         assert_eq!(of(&long), Some((9, true)));
         ask(&long, 9000);
         assert_eq!((of(&long), of(&short)), (Some((9, false)), Some((2, true))));

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
+use axum::extract::rejection::JsonRejection;
 use axum::http::HeaderMap;
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use serde::Deserialize;
-use sitegate_api::{FenceHistory, HistoryQuery, SiteIdentity};
+use sitegate_api::{FenceHistory, HistoryQuery, SiteIdentity, Successor};
 use sitegate_config::Committed;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::Name;
@@ -19,7 +20,8 @@ use sitegate_member::state::shared::Shared;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::nodes::Nodes;
+use crate::nodes::deputies::FITNESS_HEADER;
+use crate::nodes::{Nodes, hand_over};
 use crate::plans;
 
 /// How long the fence daemon may take to answer.
@@ -85,6 +87,7 @@ pub(super) fn router(shared: Arc<Shared>, nodes: Arc<Nodes>, identity: SiteIdent
         .route("/v1/fence/status", get(status))
         .route("/v1/fence/deadlines", get(deadlines))
         .route("/v1/fence/history", get(history))
+        .route("/v1/site/successor", post(successor))
         .with_state(FenceRelay {
             shared: Arc::clone(&shared),
             nodes: Arc::clone(&nodes),
@@ -110,7 +113,7 @@ fn only_for_nodes(Extension(who): Extension<Who>) -> Result<(), ApiError> {
 async fn store(
     State(nodes): State<Arc<Nodes>>,
     who: Extension<Who>,
-    ApiQuery(next): ApiQuery<Successor>,
+    ApiQuery(next): ApiQuery<Requester>,
 ) -> Result<Vec<u8>, ApiError> {
     if !matches!(who, Extension(Who::Node(_))) {
         return Err(ApiError::forbidden("only another node of this site may take over its store", ""));
@@ -120,8 +123,25 @@ async fn store(
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Successor {
+struct Requester {
     node: String,
+}
+
+/// Names the node that gets the active role, if one qualifies.
+async fn successor(
+    State(FenceRelay { shared, nodes, .. }): State<FenceRelay>,
+    who: Extension<Who>,
+    body: Result<Json<Successor>, JsonRejection>,
+) -> Result<Json<Successor>, ApiError> {
+    only_for_nodes(who)?;
+    let Json(wanted) = body.map_err(|error| ApiError::bad_request(error.body_text(), ""))?;
+    let facts = shared.site();
+    let node = nodes.deputies.successor(&facts.nodes, &facts.node, &wanted);
+    if let Some(node) = &node {
+        hand_over::name_successor(&shared.configuration.get().local, node)
+            .map_err(|error| ApiError::unavailable(error.to_string(), "is the runtime directory full?"))?;
+    }
+    Ok(Json(Successor { node, ..wanted }))
 }
 
 /// The stored members and the committed text, for the site's other nodes; `null` if the caller has them.
@@ -166,7 +186,8 @@ async fn deadlines(
 ) -> Result<Json<Deadlines>, ApiError> {
     if let (Some(node), Who::Node(_)) = (deputy.node, &who) {
         let plans = headers.get(plans::HEADER).and_then(|value| plans::parse(value.to_str().ok()?));
-        relay.nodes.deputies.ask(&node, deputy.in_step, plans);
+        let fitness = headers.get(FITNESS_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+        relay.nodes.deputies.ask(&node, deputy.in_step, plans, fitness);
     }
     relay.ask(&who, async move |client| client.deadlines().await).await.map(Json)
 }

@@ -184,8 +184,6 @@ class ManualLab:
         for node in (node for nodes in self.sites.values() for node in nodes):
             self.follow(page, "enable --now sitegate-fenced sitegate-deputy", node)
         self.follow(page, "sitegate-arbitrator init", ARBITRATOR)
-        self.follow(page, "pcs resource create sitegate", "paris1")
-        self.follow(page, "crm configure primitive sitegate", "lyon1")
         self.follow(page, "pcs constraint location mydb rule", "paris1")
         self.follow(page, "crm configure location mydb-ready", "lyon1")
         self.say("docs/pacemaker.md is followed up to the grant")
@@ -239,10 +237,10 @@ class ManualLab:
         if self.expect_at("paris") != token:
             raise RuntimeError("the ticket was lost with one of two nodes")
         self.say("the seat has moved, and the dead node is back")
-        self.follow(page, "--set-parameter is-managed", self.seat("paris"))
+        self.follow(page, "touch /run/sitegate/not-active", seat, other)
         self.expect_at("lyon")
         self.say("failed over")
-        self.follow(page, "--delete-parameter is-managed", "paris1")
+        self.follow(page, "rm /run/sitegate/not-active", other, seat)
         self.expect_well()
         self.follow(page, "sitegate move db", "paris1")
         self.expect_at("paris")

@@ -8,6 +8,7 @@ use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_pacemaker::drain::Node;
+use sitegate_site::active::Fitness;
 use tokio::time::{Instant, sleep};
 
 use super::join::HereArgs;
@@ -64,6 +65,7 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
     if args.before == Occasion::PacemakerStop {
         let Some(node) = &node else { return Ok(()) };
         if node.is_in_maintenance().await {
+            host.give_role(Fitness::NoCluster).await;
             return print("the cluster is in maintenance mode: the tickets stay at this site\n");
         }
     }
@@ -82,7 +84,10 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
     match node.filter(|_| host.fenced.roster.is_shared()) {
         None => hand_over(&host, until).await,
         Some(node) if args.before == Occasion::Removal => disarm_node(&host, &node, until).await,
-        Some(node) => leave_cluster(&host, &node, until).await,
+        Some(node) if args.before == Occasion::Shutdown => {
+            leave_cluster(&host, &node, Fitness::HostStops, until).await
+        }
+        Some(node) => leave_cluster(&host, &node, Fitness::NoCluster, until).await,
     }
 }
 
@@ -152,14 +157,21 @@ async fn leave_seat(host: &Host, directory: &Path, until: Instant) -> Result<(),
 
 /// The last node hands the tickets over. Every node is drained, so that it needs no Pacemaker to prove later
 /// that nothing runs on it.
-async fn leave_cluster(host: &Host, node: &Node<'_>, until: Instant) -> Result<(), Failure> {
+async fn leave_cluster(
+    host: &Host,
+    node: &Node<'_>,
+    fitness: Fitness,
+    until: Instant,
+) -> Result<(), Failure> {
     if node.is_stopped().await {
+        host.give_role(fitness).await;
         return print("Pacemaker is not running on this node: nothing to hand over\n");
     }
     let failed = |why| Failure::new(Exit::Unfinished, format!("this node was not drained: {why}"));
     if node.is_last(until.min(Instant::now() + ANNOUNCED_WITHIN)).await.map_err(failed)? {
         hand_over(host, until).await?;
     }
+    host.give_role(fitness).await;
     node.drain(until).await.map_err(failed)?;
     // Until another node runs sitegated, this one answers for the whole cluster and needs Pacemaker for that.
     loop {
@@ -192,6 +204,7 @@ pub(super) async fn come_back(args: &HereArgs) -> Result<(), Failure> {
         node.undrain().await.map_err(|error| Failure::machine("withdraw the proof of the drain", &error))?;
     }
     host.mark(false)?;
+    host.welcome_role()?;
     // A sitegated that is not running reads the mark when it starts.
     let _ = host.announce(false).await;
     print("this site takes tickets again, unless it is on standby\n")

@@ -1,10 +1,11 @@
-//! `sitegate site take` and `give`: ask Pacemaker to move the seat, and wait for it.
+//! `sitegate site take` and `give`: have the deputies or Pacemaker move the seat, and wait for it.
 
 use std::time::Duration;
 
 use clap::Args;
-use sitegate_api::{Client, NodeStatus, Standing, Status, StatusQuery};
+use sitegate_api::{Client, NodeStatus, Standing, Status, StatusQuery, Successor};
 use sitegate_host::diagnostic::Period;
+use sitegate_site::active::Fitness;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
@@ -52,7 +53,7 @@ pub(super) async fn take(args: &SeatArgs) -> Result<(), Failure> {
 /// Moves the seat to another node.
 ///
 /// # Errors
-/// That node does not keep the deadlines, Pacemaker does not run the seat, or it has not moved in time.
+/// That node does not keep the deadlines or cannot take the role, or the seat has not moved in time.
 pub(super) async fn give(args: &GiveArgs) -> Result<(), Failure> {
     to(args.to.as_deref(), &args.seat).await
 }
@@ -60,21 +61,44 @@ pub(super) async fn give(args: &GiveArgs) -> Result<(), Failure> {
 async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve_one()?);
     let nodes = ask(&client).await?.nodes;
-    let next = choose(&nodes, node)?.name.clone();
+    let mut next = choose(&nodes, node)?.name.clone();
     if is_seat(&nodes, &next) {
         return print(&format!("{next} is already the active node\n"));
     }
-    let clone = clone().await?;
-    let for_now = format!("--lifetime=PT{}S", args.timeout.get().as_secs().max(1));
-    tool("crm_resource", &["--resource", &clone, "--move", "--promoted", "--node", &next, &for_now]).await?;
-    let moved = wait(&client, &next, args.timeout.get()).await;
-    // Clearing the constraint does not move the seat, because the agent prefers its current node.
-    tool("crm_resource", &["--resource", &clone, "--clear"]).await?;
+    let moved = if let Some(clone) = clone().await {
+        let for_now = format!("--lifetime=PT{}S", args.timeout.get().as_secs().max(1));
+        tool("crm_resource", &["--resource", &clone, "--move", "--promoted", "--node", &next, &for_now])
+            .await?;
+        let moved = wait(&client, &next, args.timeout.get()).await;
+        // Clearing the constraint does not move the seat, because the agent prefers its current node.
+        tool("crm_resource", &["--resource", &clone, "--clear"]).await?;
+        moved
+    } else {
+        next = name_successor(&client, node).await?;
+        wait(&client, &next, args.timeout.get()).await
+    };
     if moved {
         return print(&format!("{next} is now the active node, and has kept the site's tickets\n"));
     }
-    Err(Failure::new(Exit::Unfinished, format!("{next} does not run sitegated yet"))
-        .hint("`crm_mon` shows Pacemaker's progress, and `sitegate site status` shows the active node"))
+    Err(Failure::new(Exit::Unfinished, format!("{next} does not run sitegated yet")).hint(
+        "`sitegate site status` shows the active node; see the deputies' logs, or `crm_mon` for a clone",
+    ))
+}
+
+/// Has the deputies move the seat to `node`, or to any node that stays in the cluster. Returns that node.
+async fn name_successor(client: &Client, node: Option<&str>) -> Result<String, Failure> {
+    let wanted = Successor { node: node.map(str::to_owned), fitter_than: Fitness::NoCluster as u8 };
+    let named = match client.name_successor(&wanted).await {
+        Err(error) if error.is_not_found() => None,
+        answer => answer?.node,
+    };
+    named.ok_or_else(|| {
+        let text = node.map_or_else(|| "no other node can".to_owned(), |node| format!("{node} cannot"));
+        Failure::new(Exit::Refused, format!("{text} take the active role")).hint(
+            "it needs a running Pacemaker, `choose-active = true` in fenced.toml, and no file /run/sitegate/not-active; \
+             see docs/pacemaker.md, \"The active node\"",
+        )
+    })
 }
 
 /// The status of a site that has nodes.
@@ -119,7 +143,7 @@ fn is_seat(nodes: &[NodeStatus], name: &str) -> bool {
 async fn wait(client: &Client, next: &str, timeout: Duration) -> bool {
     let until = Instant::now() + timeout;
     let mut shown = Waiting::new();
-    shown.waits_for(&format!("waiting for Pacemaker to move sitegated to {next}"));
+    shown.waits_for(&format!("waiting for sitegated to move to {next}"));
     while Instant::now() < until {
         // No daemon answers while the seat moves.
         if ask(client)
@@ -136,14 +160,10 @@ async fn wait(client: &Client, next: &str, timeout: Duration) -> bool {
     false
 }
 
-/// The ID of the Pacemaker clone that runs the seat.
-async fn clone() -> Result<String, Failure> {
-    let found = tool("cibadmin", &["--query", "--xpath", CLONE, "--no-children"]).await.ok();
-    let id = found.as_deref().and_then(|element| element.rsplit_once(" id=\"")?.1.split('"').next());
-    id.map(str::to_owned).ok_or_else(|| {
-        Failure::new(Exit::Refused, "Pacemaker has no resource ocf:sitegate:site to move sitegated with")
-            .hint("docs/pacemaker.md, \"Clusters of several nodes\", describes how to create the resource")
-    })
+/// The ID of the Pacemaker clone that runs the seat, if there is one.
+async fn clone() -> Option<String> {
+    let element = tool("cibadmin", &["--query", "--xpath", CLONE, "--no-children"]).await.ok()?;
+    element.rsplit_once(" id=\"")?.1.split('"').next().map(str::to_owned)
 }
 
 /// Runs one of Pacemaker's tools, and returns its output.

@@ -22,9 +22,9 @@ configuration is invalid, 7 the store cannot be written.";
 pub(super) const SEAT_ABOUT: &str = "\
 Move sitegated to another node of this site
 
-Pacemaker moves sitegated, and the store moves with it. The site keeps its tickets, and their resources keep running. The \
-cluster must run ocf:sitegate:site, as described in docs/pacemaker.md. To switch a node off, put it on standby in Pacemaker \
-instead.";
+The store moves with sitegated. The site keeps its tickets, and their resources keep running. The site needs `choose-active`, \
+or a clone of ocf:sitegate:site, as described in docs/pacemaker.md. Before you switch a node off, you need not run this: the role \
+moves by itself.";
 
 pub(super) const TAKE: &str = "\
 Example:

@@ -1,19 +1,19 @@
 ---
 # One node creates the site's identity and starts sitegated. The others get the identity from that node, so no store is ever copied.
-# Pacemaker then finds sitegated running, and takes it over.
+# The deputies then find sitegated running, and take it over.
 - name: Create the site's store on its first node
   ansible.builtin.command:
     argv: [sitegate, init]
   changed_when: true
   when: sitegate_host.founds_site
 
-- name: Start sitegated until Pacemaker manages it
+- name: Start sitegated until the deputies manage it
   ansible.builtin.systemd_service:
     name: sitegated
     state: started
   when: sitegate_host.starts_site
 
-# Pacemaker has probed a new node before the resource agent was installed there.
+# At a site with the clone, Pacemaker has probed a new node before the resource agent was installed there.
 - name: Let Pacemaker probe the new node again
   ansible.builtin.command:
     argv: [crm_resource, --refresh, --node, "{{ sitegate_survey.node }}"]
@@ -37,7 +37,7 @@
     enabled: true
   loop: "{{ sitegate_host.units }}"
 
-- name: Let Pacemaker run sitegated
+- name: Add the missing constraints
   sitegate.geo.role_pacemaker:
     gates: "{{ sitegate_host.gates }}"
     clustered: true

@@ -67,6 +67,8 @@ pub struct Config {
     pub watchdog: Option<WatchdogConfig>,
     /// The nodes whose fence daemons keep the deadlines of a cluster's tickets.
     pub roster: Roster,
+    /// Whether the deputies choose the node that runs `sitegated`. Otherwise the cluster manager does.
+    pub choose_active: bool,
     /// The log.
     pub log: Log,
     /// The resources.
@@ -274,6 +276,11 @@ impl Config {
     }
 
     fn context<'a>(&'a self, source: &'a Source) -> CheckContext<'a> {
-        CheckContext { source, roster: &self.roster, watchdog: self.watchdog.as_ref() }
+        CheckContext {
+            source,
+            roster: &self.roster,
+            choose_active: self.choose_active,
+            watchdog: self.watchdog.as_ref(),
+        }
     }
 }

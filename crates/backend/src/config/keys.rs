@@ -81,6 +81,12 @@ pub const ROSTER: Table<()> = Table {
             [Restart]
         ),
         key!("node", "the host name", "This node's name in the cluster.", [Restart]),
+        key!(
+            "choose-active",
+            "`false`",
+            "Whether the deputies [choose the active node](pacemaker.md#the-active-node). Otherwise a clone of `ocf:sitegate:site` must do that.",
+            []
+        ),
     ],
 };
 

@@ -122,6 +122,8 @@ struct RawJoin {
 struct RawRoster {
     nodes: List<String>,
     node: Option<String>,
+    #[serde(default)]
+    choose_active: bool,
 }
 
 /// Reads and checks a file.
@@ -162,6 +164,8 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
     let resources: BTreeMap<Name, Resource> =
         resources.into_iter().map(|(name, raw)| (name.clone(), check.resource(&name, raw))).collect();
     check.tickets(&resources);
+    let choose_active =
+        raw.roster.as_ref().is_some_and(|it| it.choose_active && !it.nodes.get_ref().is_empty());
     let roster = raw.roster.map(|roster| check.roster(roster, &resources)).unwrap_or_default();
     let config = Config {
         state_dir,
@@ -177,6 +181,7 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
         containment,
         watchdog,
         roster,
+        choose_active,
         log,
         resources,
         withheld: withheld.into_iter().map(|(name, _)| name).collect(),

@@ -29,10 +29,10 @@ impl Api {
             }
             StandingView::Recovering => {
                 let wait = self.shared.configuration.get().formation.recovery_wait;
-                let trust = if self.shared.configuration.get().formation.trust_disk {
+                let trust = if observed.snapshot.view.may_trust_disk {
                     format!("; if too few answer within {wait:?}, it votes from its own store")
                 } else {
-                    String::new()
+                    "; it cannot vote until enough of them answer".to_owned()
                 };
                 format!("recovering state from peers, because its own may be stale{trust}")
             }

@@ -115,6 +115,7 @@ impl Api {
             version: env!("CARGO_PKG_VERSION").into(),
             standing: standing(&view.standing),
             standing_detail: self.standing_detail(observed),
+            store_is_stale: view.is_stale,
             epoch: view.epoch.0,
             incarnation: view.life.incarnation.0,
             config_digest: digest.short(),

@@ -21,6 +21,8 @@ pub struct Program {
     pub role: Role,
     /// Checks the configuration against the other files in its directory, and returns warnings.
     pub check: HostCheck,
+    /// Why the daemon must not start on this host now. Asked before the store is opened.
+    pub refusal: fn(&Path, &Configuration) -> Option<String>,
     /// Starts the work of a site, and returns the routes that only a site has. `None` on an arbitrator.
     pub attach: Option<fn(SitePort) -> Router>,
 }

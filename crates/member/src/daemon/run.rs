@@ -83,6 +83,9 @@ fn begin(
     filter: LogFilter,
 ) -> Result<Exit, Failure> {
     let failed = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
+    if let Some(text) = (program.refusal)(&arguments.directory, &configuration) {
+        return Err(Failure { exit: Exit::Configuration, text });
+    }
     let (configuration, found) = find(configuration, &arguments.directory)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|e| failed(&e, ""))?;

@@ -7,11 +7,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use sitegate_config::Configuration;
+use sitegate_host::clock::boot_id;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_protocol::{Duty, Incarnation, Record, Store as _};
+use sitegate_sans_io::active::Store as Freshness;
 use tracing::warn;
 
-use crate::store::{CommitError, Loaded, OpenError, Owner, open};
+use crate::store::{CommitError, CommitProof, Loaded, OpenError, Owner, open};
 
 /// The mark's file in the state directory.
 const FILE: &str = "older";
@@ -59,6 +61,28 @@ pub(crate) fn mark_copy(loaded: &Loaded, state_dir: &Path, proven: bool) -> Resu
         mark_older(state_dir, own.incarnation)?;
     }
     Ok(loaded.store.adopt_file()?)
+}
+
+/// What `sitegated` would know of its store if it started now. It must not be running.
+///
+/// # Errors
+/// The store cannot be opened.
+pub fn freshness(configuration: &Configuration) -> Result<Freshness, OlderError> {
+    let local = &configuration.local;
+    if marked(&local.state_dir)?.is_some() {
+        return Ok(Freshness::Stale);
+    }
+    let Loaded { store, durable, lsn } = open(&local.state_dir, &Owner::of(configuration))?;
+    let own = &durable.own;
+    let proof =
+        boot_id().ok().and_then(|boot| CommitProof::open(&local.runtime_dir, &boot, own.identity).ok());
+    let is_proven = proof.is_some_and(|proof| proof.proves(lsn));
+    Ok(match own.duty {
+        Duty::Recover => Freshness::Stale,
+        Duty::None if is_proven => Freshness::Proven,
+        _ if !is_proven && own.formation.is_some() && store.is_copy()? => Freshness::Stale,
+        _ => Freshness::Newest,
+    })
 }
 
 /// The incarnation in the mark, if there is a mark.
@@ -149,7 +173,9 @@ mod tests {
         let voted = Own { formation: bootstrapped, ..loaded.durable.own };
         loaded.store.commit([Record::Own(voted)].iter()).unwrap();
         drop(loaded);
+        assert_eq!(freshness(&paris).unwrap(), Freshness::Stale, "the store remembers the mark");
         assert!(vouch(&paris).unwrap());
         assert_eq!(own().0, Duty::Look);
+        assert_eq!(freshness(&paris).unwrap(), Freshness::Newest);
     }
 }

@@ -32,6 +32,7 @@ pub fn enter() {
         what: "a daemon in a test",
         role,
         check: nothing_to_check,
+        refusal: |_, _| None,
         attach: (role == Role::Site).then_some(fence::attach),
     };
     std::process::exit(start(&program, words.split('\n').map(Into::into)).code().into());

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use sitegate_types::{Boot, Deadline, Now, Span};
 
+use super::membership::recovery;
 use crate::ids::{Life, MemberId, TicketName, Token};
 use crate::invariant::{Broken, supports_whom_it_promised};
 use crate::key::Key;
@@ -32,6 +33,8 @@ impl Member {
             lsn: self.cx.memory.lsn(),
             epoch: self.cx.epoch(),
             standing: status::standing(&self.cx, &self.tickets),
+            is_stale: !recovery::has_newest_disk(&self.cx),
+            may_trust_disk: recovery::may_trust_disk(&self.cx),
             suspension: self.heartbeats.suspension(),
             fence_up: self.fence.is_up(),
             reviews: Arc::clone(&self.cx.reviews),

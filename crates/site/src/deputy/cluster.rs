@@ -1,7 +1,7 @@
 //! The interface between a deputy and its cluster manager.
 //!
-//! The manager also decides where `sitegated` runs. For that its agent reads the file `in-step` in the
-//! runtime directory, which is rewritten while this node keeps the same deadlines as the seat.
+//! Without `choose-active`, the manager also decides where `sitegated` runs. For that its agent reads the file `in-step`
+//! in the runtime directory, which is rewritten while this node keeps the same deadlines as the seat.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -31,6 +31,15 @@ pub trait Cluster: Clone + Send + Sync + 'static {
 
     /// Deletes this node's value.
     fn withdraw(&self, topic: Topic) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
+    /// Whether the manager runs on this node. If the node `is_ready`, this also lets gated resources start here.
+    fn attend(&self, is_ready: bool) -> impl Future<Output = bool> + Send;
+
+    /// Whether the manager runs on this node, and has quorum.
+    fn has_quorum(&self) -> impl Future<Output = bool> + Send;
+
+    /// Whether the manager has a resource that runs `sitegated`. It must answer while the manager is stopped, and may block.
+    fn runs_sitegated(&self) -> bool;
 }
 
 /// The kinds of values that a node publishes.
@@ -40,4 +49,6 @@ pub enum Topic {
     Question,
     /// The node's answer to the questions of the others.
     Answer,
+    /// The node wants the vacant active role.
+    Claim,
 }

@@ -19,6 +19,8 @@ use sitegate_member::peers::Pace;
 use tokio::time::sleep;
 
 use super::error::SeatError;
+use crate::active::Fitness;
+use crate::nodes::deputies::FITNESS_HEADER;
 use crate::seat::{SeatChain, WayToSeat};
 
 /// The longest answer, in bytes: the status of 10 000 tickets is a fifth of this.
@@ -35,6 +37,8 @@ pub(super) struct Line {
     pub(super) is_new: bool,
     /// How this node's fence plans compare with the seat's, once that is known.
     pub(super) plans: Option<String>,
+    /// How well this node suits the active role, if it takes part in the choice.
+    pub(super) fitness: Option<Fitness>,
 }
 
 struct Connection {
@@ -56,6 +60,7 @@ impl Line {
             answer_within: Pace::of(&configuration.formation).unanswered_max,
             is_new: true,
             plans: None,
+            fitness: None,
         })
     }
 
@@ -123,18 +128,21 @@ impl Line {
     /// Asks on the open connection. If that does not begin to answer `within` this time, asks on a new one
     /// too, and keeps the one that answers first.
     async fn get(&mut self, path: &str, within: Duration) -> Result<(StatusCode, Bytes), SeatError> {
-        let plans = self.plans.clone();
+        let fitness = self.fitness.map(|it| (FITNESS_HEADER, (it as u8).to_string()));
+        let headers = Vec::from_iter(
+            self.plans.clone().map(|it| (crate::plans::HEADER, it)).into_iter().chain(fitness),
+        );
         let open = self.connection.take().filter(|open| open.sender.is_ready());
         let delay = open.is_some().then_some(within);
         let on_new = async {
             if let Some(delay) = delay {
                 sleep(delay).await;
             }
-            self.connect().await?.request(path, plans.as_deref()).await
+            self.connect().await?.request(path, &headers).await
         };
         let (connection, answer) = match open {
             Some(open) => tokio::select! {
-                answered = open.request(path, plans.as_deref()) => answered?,
+                answered = open.request(path, &headers) => answered?,
                 Ok(answered) = on_new => answered,
             },
             None => on_new.await?,
@@ -172,11 +180,11 @@ impl Connection {
     async fn request(
         mut self,
         path: &str,
-        plans: Option<&str>,
+        headers: &[(&str, String)],
     ) -> Result<(Self, Response<Incoming>), SeatError> {
         let mut request = Request::get(path).header(HOST, MEMBER_DNS_NAME);
-        if let Some(plans) = plans {
-            request = request.header(crate::plans::HEADER, plans);
+        for (name, value) in headers {
+            request = request.header(*name, value);
         }
         let request = request.body(Empty::new())?;
         let answer = self.sender.send_request(request).await.map_err(SeatError::Request)?;

@@ -13,6 +13,13 @@ use super::cluster::{Cluster, Topic};
 
 /// How long one call may take.
 const TOOL_WITHIN: Duration = Duration::from_secs(2);
+const ATTRD: &str = "attrd_updater";
+/// The node attribute that the location constraints of docs/pacemaker.md test. It ends when the node leaves the cluster.
+const READY: &str = "sitegate-ready";
+/// The exit code of Pacemaker's tools if it is not running (`CRM_EX_DISCONNECT`).
+const NOT_CONNECTED: i32 = 102;
+/// The cluster's configuration, which Pacemaker rewrites after each change.
+const CIB_FILE: &str = "/var/lib/pacemaker/cib/cib.xml";
 
 /// The Pacemaker cluster that this host is a node of.
 #[derive(Clone, Copy, Debug)]
@@ -53,15 +60,42 @@ impl Cluster for Pacemaker {
     async fn withdraw(&self, topic: Topic) -> Result<(), AttrdError> {
         succeeded(&attrd(topic, &["--delete"]).await?)
     }
+
+    async fn attend(&self, is_ready: bool) -> bool {
+        let action: &[&str] = if is_ready { &["--update", "1"] } else { &["--query"] };
+        // Only a refused connection shows that Pacemaker is stopped. A slow one must not move the role.
+        let output = tool(ATTRD, &[&["--name", READY], action].concat()).await;
+        !output.is_ok_and(|output| output.status.code() == Some(NOT_CONNECTED))
+    }
+
+    async fn has_quorum(&self) -> bool {
+        tool("crm_node", &["--quorum"]).await.is_ok_and(|output| output.stdout.trim_ascii() == b"1")
+    }
+
+    fn runs_sitegated(&self) -> bool {
+        std::fs::read(CIB_FILE).is_ok_and(|cib| has_site_agent(&String::from_utf8_lossy(&cib)))
+    }
+}
+
+fn has_site_agent(cib: &str) -> bool {
+    let is_agent = |tag: &str| tag.contains(" provider=\"sitegate\"") && tag.contains(" type=\"site\"");
+    cib.split("<primitive ")
+        .skip(1)
+        .any(|rest| is_agent(&format!(" {}", rest.split('>').next().unwrap_or_default())))
 }
 
 async fn attrd(topic: Topic, arguments: &[&str]) -> Result<Output, AttrdError> {
     let name = match topic {
         Topic::Question => "sitegate-asked",
         Topic::Answer => "sitegate-vouched",
+        Topic::Claim => "sitegate-claim",
     };
-    let mut command = Command::new("attrd_updater");
-    let output = command.args(["--private", "--name", name]).args(arguments).kill_on_drop(true).output();
+    tool(ATTRD, &[&["--private", "--name", name], arguments].concat()).await
+}
+
+async fn tool(name: &str, arguments: &[&str]) -> Result<Output, AttrdError> {
+    let mut command = Command::new(name);
+    let output = command.args(arguments).kill_on_drop(true).output();
     timeout(TOOL_WITHIN, output).await.map_err(|_| AttrdError::TimedOut)?.map_err(AttrdError::Spawn)
 }
 
@@ -82,6 +116,16 @@ fn parse(line: &str) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_resource_of_our_agent_runs_sitegated() {
+        assert!(has_site_agent(
+            r#"<clone><primitive provider="sitegate" class="ocf" id="s" type="site"/></clone>"#
+        ));
+        assert!(!has_site_agent(
+            r#"<primitive provider="sitegate" type="x"/><primitive provider="x" type="site"/>"#
+        ));
+    }
 
     #[test]
     fn attributes_are_read_as_pacemaker_prints_them() {

@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use sitegate_api::NodeStatus;
+use sitegate_api::{NodeStatus, Successor};
+use sitegate_sans_io::active::successor;
 use tokio::sync::Notify;
 
+/// The header in which a deputy reports its [`Fitness`](sitegate_sans_io::active::Fitness), as a number.
+pub(crate) const FITNESS_HEADER: &str = "sitegate-fitness";
 /// The most node names that are tracked: more than any cluster has.
 pub(super) const NODES_MAX: usize = 64;
 /// A deputy that has not polled for this long counts as silent. It polls at least once a second.
@@ -35,6 +38,8 @@ struct Asked {
     at: Instant,
     in_step: bool,
     plans: Option<PlanReport>,
+    /// `None` unless the deputy takes part in choosing the active node.
+    fitness: Option<u8>,
 }
 
 impl Default for Deputies {
@@ -46,12 +51,12 @@ impl Default for Deputies {
 impl Deputies {
     /// Records a poll of the deputy on `node`, and whether its fence daemon has the deadlines of the last
     /// reply.
-    pub(crate) fn ask(&self, node: &str, in_step: bool, plans: Option<PlanReport>) {
+    pub(crate) fn ask(&self, node: &str, in_step: bool, plans: Option<PlanReport>, fitness: Option<u8>) {
         let Ok(mut asked) = self.asked.lock() else { return };
         if asked.len() < NODES_MAX || asked.contains_key(node) {
             let before = asked.get(node).and_then(|before| before.plans);
             let plans = plans.or(before);
-            asked.insert(node.to_owned(), Asked { at: Instant::now(), in_step, plans });
+            asked.insert(node.to_owned(), Asked { at: Instant::now(), in_step, plans, fitness });
             if plans != before {
                 self.plans_changed.notify_one();
             }
@@ -66,6 +71,18 @@ impl Deputies {
     /// Waits until a deputy reports something new of its fence plans. Safe to cancel.
     pub(crate) async fn plans_changed(&self) {
         self.plans_changed.notified().await;
+    }
+
+    /// The one of `nodes` that could take the active role from `here` as `wanted`.
+    pub(crate) fn successor(&self, nodes: &[String], here: &str, wanted: &Successor) -> Option<String> {
+        let mut nodes = self.of(nodes, here);
+        nodes.retain(|it| it.in_step && !it.seat && wanted.node.as_ref().is_none_or(|name| *name == it.name));
+        let asked = self.asked.lock().ok()?;
+        let with_fitness = |node: NodeStatus| Some((asked.get(&node.name)?.fitness?, node.name));
+        successor(
+            nodes.into_iter().filter_map(with_fitness).map(|(fitness, name)| (name, fitness)),
+            wanted.fitter_than,
+        )
     }
 
     /// The status of `nodes`, of which `here` is this one.
@@ -109,22 +126,45 @@ mod tests {
     fn a_deputy_that_does_not_ask_is_missed_after_a_while() {
         let nodes = ["a", "b", "c"].map(str::to_owned);
         let mut deputies = Deputies::default();
-        deputies.ask("b", true, None);
+        deputies.ask("b", true, None, None);
         let seen = |deputies: &Deputies| {
             deputies.of(&nodes, "a").into_iter().map(|node| (node.in_step, node.silent)).collect::<Vec<_>>()
         };
         assert_eq!(seen(&deputies), [(true, false), (true, false), (false, false)], "c has had no time yet");
         deputies.since -= 2 * SILENT_AFTER;
         assert_eq!(seen(&deputies), [(true, false), (true, false), (false, true)]);
-        deputies.ask("b", false, None);
+        deputies.ask("b", false, None, None);
         assert_eq!(seen(&deputies)[1], (false, false), "it is heard, and arms");
         assert_eq!(warnings("paris", &deputies.of(&nodes, "a")).count(), 1);
     }
 
     #[test]
+    fn the_role_goes_to_the_fittest_node_that_is_in_step() {
+        let nodes = ["a", "b", "c", "d", "e"].map(str::to_owned);
+        let deputies = Deputies::default();
+        for (node, in_step, fitness) in [
+            ("a", true, Some(3)),
+            ("b", true, Some(2)),
+            ("c", false, Some(3)),
+            ("d", true, None),
+            ("e", true, Some(3)),
+        ] {
+            deputies.ask(node, in_step, None, fitness);
+        }
+        let next = |node: Option<&str>, fitter_than| {
+            deputies.successor(&nodes, "a", &Successor { node: node.map(str::to_owned), fitter_than })
+        };
+        assert_eq!((next(None, 0).as_deref(), next(Some("b"), 1).as_deref()), (Some("e"), Some("b")));
+        assert_eq!(
+            [next(None, 3), next(Some("b"), 2), next(Some("c"), 0), next(Some("d"), 0)],
+            [const { None }; 4]
+        );
+    }
+
+    #[test]
     fn unknown_node_names_use_bounded_memory() {
         let deputies = Deputies::default();
-        (0..1000).for_each(|n| deputies.ask(&n.to_string(), true, None));
+        (0..1000).for_each(|n| deputies.ask(&n.to_string(), true, None, None));
         assert_eq!(deputies.asked.lock().unwrap().len(), NODES_MAX);
     }
 }

@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use sitegate_config::{Configuration, Local};
 use sitegate_host::clock::boot_id;
-use sitegate_host::durable::DurableError;
+use sitegate_host::durable::{self, DurableError};
 use sitegate_member::store::older::{mark_older, marked, unmark};
 use sitegate_member::store::{
     self, CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, open_once_free,
@@ -24,9 +24,11 @@ use tracing::{info, warn};
 
 use super::successors::Successors;
 
-/// The file in the runtime directory that names the next seat. `conf/pacemaker/site` writes it before it
-/// stops the daemon for a move.
+/// The file in the runtime directory that names the next seat. It is written just before the daemon is stopped for a
+/// move, by the daemon itself or by `conf/pacemaker/site`.
 const FILE: &str = "successor";
+/// How long that file counts. If no stop has followed by then, the move was given up.
+const NAMED_FOR: Duration = Duration::from_secs(30);
 /// How long to wait for the next seat's request. It normally has one pending at all times.
 const ASKED_WITHIN: Duration = Duration::from_millis(300);
 /// The time limit for closing the store, and for sending it. No lease is renewed meanwhile.
@@ -58,12 +60,22 @@ pub(crate) enum HandOverError {
     Boot(#[from] io::Error),
 }
 
-/// The node that is to run this member next, if one was named. Reading removes the file.
-pub(crate) fn successor(local: &Local) -> Option<String> {
+/// Names the `node` that is to run this member next. The deputy here then stops the daemon.
+pub(crate) fn name_successor(local: &Local, node: &str) -> Result<(), DurableError> {
+    durable::replace(&local.runtime_dir.join(FILE), node.as_bytes())
+}
+
+/// The node that is to run this member next, if one was named.
+pub(crate) fn named_successor(local: &Local) -> Option<String> {
     let file = local.runtime_dir.join(FILE);
-    let name = fs::read_to_string(&file).ok()?;
-    fs::remove_file(&file).ok()?;
-    Some(name.trim().to_owned()).filter(|name| !name.is_empty())
+    let age = file.metadata().ok()?.modified().ok()?.elapsed().unwrap_or_default();
+    Some(fs::read_to_string(file).ok()?.trim().to_owned()).filter(|name| !name.is_empty() && age < NAMED_FOR)
+}
+
+/// Like [`named_successor`], and removes the file.
+pub(crate) fn successor(local: &Local) -> Option<String> {
+    let name = named_successor(local);
+    fs::remove_file(local.runtime_dir.join(FILE)).ok().and(name)
 }
 
 /// Hands the store over after the member has stopped here, if another node is to run it next.

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use sitegate_api::{Client, Command, CommandRequest, Problem, ProblemId, Progress, StatusQuery};
+use sitegate_api::{
+    Client, Command, CommandRequest, Problem, ProblemId, Progress, Status, StatusQuery, Successor,
+};
 use sitegate_backend::config::{Config, load};
 use sitegate_config::{DEPUTY_FILE, Local, MEMBER_FILE};
 use sitegate_fence::accepted::in_force;
@@ -18,6 +20,7 @@ use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;
 use sitegate_host::text::one_line;
+use sitegate_site::active::{self, Fitness};
 use sitegate_site::departure;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -32,6 +35,8 @@ use sitegate_terminal::failure::Failure;
 pub(super) const POLL: Duration = Duration::from_millis(100);
 /// How long the fence daemon, or the stand-in that replaces it, may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// How long the active role may take to move to another node.
+const ROLE_MOVES_WITHIN: Duration = Duration::from_secs(15);
 /// A year in ns, which no lease reaches. A manual ticket is armed for ten years.
 const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;
 
@@ -80,6 +85,42 @@ impl Host {
     pub(super) fn mark(&self, departing: bool) -> Result<(), Failure> {
         departure::mark(&self.runtime_dir, departing)
             .map_err(|error| Failure::new(Exit::Failed, with_causes(&error)))
+    }
+
+    /// With `choose-active`, lowers this node's fitness, and waits until a fitter node has the active role, if there
+    /// is one. After a failure, another node recovers the site's state from the other members.
+    pub(super) async fn give_role(&self, fitness: Fitness) {
+        if !self.fenced.choose_active {
+            return;
+        }
+        if let Err(error) = active::mark_leaving(&self.runtime_dir, fitness) {
+            return errln!("warning: this node may keep or get the active role: {error}");
+        }
+        let wanted = Successor { node: None, fitter_than: fitness as u8 };
+        let is_here =
+            |status: Status| status.nodes.iter().any(|it| it.seat && it.name == self.fenced.roster.here);
+        let moving = async {
+            let query = StatusQuery::first(1);
+            if !self.member.status(&query).await.is_ok_and(is_here) {
+                return;
+            }
+            if self.member.name_successor(&wanted).await.is_ok_and(|it| it.node.is_some()) {
+                while self.member.status(&query).await.map_or(true, is_here) {
+                    sleep(POLL).await;
+                }
+            }
+        };
+        if timeout(ROLE_MOVES_WITHIN, moving).await.is_err() {
+            errln!(
+                "warning: the active role has not moved to another node; is sitegate-deputy running here?"
+            );
+        }
+    }
+
+    /// Undoes [`give_role`](Self::give_role). The role stays where it is.
+    pub(super) fn welcome_role(&self) -> Result<(), Failure> {
+        active::unmark_leaving(&self.runtime_dir)
+            .map_err(|error| Failure::machine("record this node's return", &error))
     }
 
     /// Announces the departure to the site's running `sitegated`.

@@ -41,7 +41,7 @@ pub(crate) fn ask(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     let sure = recovery.sure();
     let questions = recovery.questions(cx.settings.others());
     let waited = now.certainly_past(recovery.since, wait);
-    if waited && cx.settings.trust_disk && cx.memory.own().duty == Duty::Look {
+    if waited && may_trust_disk(cx) {
         let needed = recovery_peers(cx.settings.n());
         let narrow = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
         cx.note(Note::TrustsDisk { answered: narrow(sure), needed: narrow(needed) });
@@ -54,6 +54,11 @@ pub(crate) fn ask(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     cx.timers.set_boot(Timer::Standing, now.boot.plus(cx.settings.timing.retry().times(2)));
     // A sole voter has no peer to wait for.
     cx.settings.n() == 1 && try_finish(cx, acceptor, now)
+}
+
+/// Whether this member votes from its own disk if too few peers answer in time.
+pub(crate) fn may_trust_disk(cx: &Context) -> bool {
+    cx.settings.trust_disk && cx.memory.own().duty == Duty::Look
 }
 
 /// Finishes the recovery if enough peers have answered. Returns whether the member may now vote.
@@ -248,7 +253,7 @@ fn has_asked_all(cx: &Context) -> bool {
 }
 
 /// Whether this member's disk is its newest, as far as any peer has reported.
-fn has_newest_disk(cx: &Context) -> bool {
+pub(crate) fn has_newest_disk(cx: &Context) -> bool {
     matches!(cx.memory.own().duty, Duty::None | Duty::Look | Duty::Doubt)
 }
 
