@@ -10,6 +10,7 @@ use sitegate_api::{
     StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
 };
 use sitegate_config::{Address, FORMATION_FILE, Formation, parse_ticket};
+use sitegate_fence_client::status::{Found, TestedResource};
 use sitegate_host::clock::length;
 use sitegate_host::diagnostic::{Period, Source};
 use sitegate_host::errln;
@@ -100,6 +101,11 @@ pub(super) async fn run(args: &DrillArgs) -> Result<(), Failure> {
         let mut reached = Reached::default();
         reached.reach(&args.place.ssh, &drill.holder.parse()?, addresses)?;
         let hosts = reached.ready()?;
+        // The holder judges the plan itself before it begins.
+        if let Ok(tested) = hosts[0].run("fence test --json", b"") {
+            let all = tested.out.lines().filter_map(|line| serde_json::from_str::<TestedResource>(line).ok());
+            all.filter(|it| it.name == args.ticket).for_each(|it| warn_of(&it));
+        }
         drill.confirm()?;
         let confirmed = Confirmed {
             ticket: args.ticket.to_string(),
@@ -161,6 +167,15 @@ async fn carry_out(drill: &Drill<'_>, cancel: impl Future<Output = ()>) -> Resul
         drill.move_to(if args.stay && times.recovered.is_some() { site } else { &drill.holder }).await?;
     }
     fault.map_or(Ok(()), |_| Err(Failure::new(Exit::Failed, "the drill has failed")))
+}
+
+/// Prints the warnings of a plan's test, such as that the fence has a node shot.
+fn warn_of(tested: &TestedResource) {
+    for level in &tested.levels {
+        if let Found::Ready { what } = &level.found {
+            what.split(Found::WARNING).skip(1).for_each(|warning| errln!("warning: {}", one_line(warning)));
+        }
+    }
 }
 
 fn refusal(text: String, hint: &str) -> Failure {
@@ -229,8 +244,10 @@ impl<'a> Drill<'a> {
         };
         if remote.is_none() {
             let socket = args.fenced_socket.clone().unwrap_or_else(fence_socket);
-            fence::judge(&fence::try_plans(&socket, Some(name)).await?)
+            let tested = fence::try_plans(&socket, Some(name)).await?;
+            fence::judge(&tested)
                 .map_err(|failure| refusal(failure.text().to_owned(), "see `sitegate fence test`"))?;
+            tested.iter().for_each(warn_of);
         }
         // The deadline may come closer while a question waits for its answer.
         let remaining_ms =

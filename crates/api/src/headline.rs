@@ -76,6 +76,7 @@ const fn words(id: &ProblemId) -> Option<&'static str> {
         }
         ProblemId::SitesDiffer => "{ticket} may not work at {member} after a failover",
         ProblemId::CrashMayReset => "a crash of {ticket} could reset {member}",
+        ProblemId::ServiceUnmanaged => "{ticket} is in maintenance at {member}",
         ProblemId::StopFails => "{member} cannot stop {ticket}",
         ProblemId::PlanBroken => "the fence plan of {ticket} at {member} can no longer run",
         ProblemId::Other(_) => return None,

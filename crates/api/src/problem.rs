@@ -178,6 +178,8 @@ open_enum! {
         SitesDiffer = "sites-differ",
         /// A group runs at one site without sitegate.
         HandedBack = "handed-back",
+        /// Pacemaker does not manage a gated resource at the holder, as in `maintenance-mode`.
+        ServiceUnmanaged = "service-unmanaged",
     }
 }
 

@@ -31,7 +31,7 @@ pub struct Outlook {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct OwnServices {
     /// The services that are down, each with the reason.
-    down: BTreeMap<TicketName, String>,
+    pub down: BTreeMap<TicketName, String>,
     unknown: BTreeSet<TicketName>,
     /// The manual tickets that are starting. The protocol tracks that only for leased ones.
     pub manual_starts: BTreeSet<TicketName>,
@@ -133,6 +133,12 @@ impl Outlook {
             }
             Outcome::Runs(site) => {
                 Some(format!("{name} is not known to run at {}", self.prospects.name(site)))
+            }
+            Outcome::Starts(crate::Start { route: crate::Route::Lease(holder), site, .. }) => {
+                let (holder, site) = (self.prospects.name(holder), self.prospects.name(site));
+                Some(format!(
+                    "{holder} is not renewing {name}; {site} takes over unless {holder} is back in time"
+                ))
             }
             Outcome::Starts(start) => {
                 Some(format!("{name} is on its way to {}", self.prospects.name(start.site)))

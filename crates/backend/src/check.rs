@@ -32,6 +32,8 @@ pub struct Usage<'a, S> {
     pub settings: &'a S,
     /// The limit of a level; `None` for a hook.
     pub level_within: Option<Duration>,
+    /// The limit of a `start` hook; `None` for any other hook, and for a level.
+    pub start_within: Option<Duration>,
 }
 
 /// A level's place in the file, in bytes.

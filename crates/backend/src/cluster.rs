@@ -50,6 +50,10 @@ pub enum ClusterEvent {
     Revoked(Vec<(Name, Token)>),
     /// The resource is not armed here, and its ticket is granted: the cluster may start it here.
     Granted(Name),
+    /// All armed resources that the cluster does not manage now, each with the reason.
+    Unmanaged(BTreeMap<Name, String>),
+    /// The start under this token is over, and nothing runs, for this reason.
+    NothingStarted(Name, Token, String),
 }
 
 /// The nodes of a cluster whose fence daemons each keep the deadlines; empty if only this node has a fence

@@ -227,8 +227,8 @@ impl<B: Backend> Entry for Registered<B> {
     }
 
     fn warnings(&self, usages: &[Usage<'_, Driver>], context: CheckContext<'_>) -> Vec<String> {
-        let own = usages.iter().filter_map(|&Usage { resource, settings, level_within }| {
-            Some(Usage { resource, settings: settings.settings()?, level_within })
+        let own = usages.iter().filter_map(|&Usage { resource, settings, level_within, start_within }| {
+            Some(Usage { resource, settings: settings.settings()?, level_within, start_within })
         });
         self.0.warnings(&own.collect::<Vec<_>>(), context)
     }

@@ -70,6 +70,8 @@ pub struct Descriptor {
     pub hook: Option<HookSyntax>,
     /// The keys that a hook may have, apart from the one that selects the back end and `within`.
     pub hook_keys: &'static [&'static str],
+    /// The limit of a `start` hook without `within`; `None` if that key is required.
+    pub start_within: Option<Duration>,
     /// The keys of its hooks and levels whose values cannot be secret, with spaces between them. A report
     /// hides all others.
     pub public_keys: &'static str,
@@ -95,6 +97,7 @@ impl Descriptor {
             level_keys,
             hook: None,
             hook_keys: &[],
+            start_within: None,
             public_keys: "",
             is_tested_regularly: false,
             catches_up: false,

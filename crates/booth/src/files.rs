@@ -124,7 +124,7 @@ pub(crate) fn fenced(tickets: &[&TicketName], stop_within: Period) -> Result<Str
         let name = quoted(ticket.as_str());
         write!(
             text,
-            "\n[resource.{key}]\nstart = {{ pacemaker = {name}, within = \"60s\" }}\nstop = {{ pacemaker = {name}, within = \"5m\" }}\n\
+            "\n[resource.{key}]\nstart = {{ pacemaker = {name} }}\nstop = {{ pacemaker = {name}, within = \"5m\" }}\n\
              status = {{ pacemaker = {name}, within = \"5s\" }}\nfence = [\n  {{ driver = \"pacemaker\", ticket = {name}, within = \"{stop_within}\", allow-empty = true }},\n  \
              {{ driver = \"reboot\" }},\n]\n"
         )?;

@@ -46,9 +46,22 @@ pub enum Fact {
     /// A container's image. Two are the same if their `content` is, or if they share one of their `origins`. Only the
     /// origins can be compared between two `platform`s.
     Image { content: String, origins: BTreeSet<String>, platform: String },
+    /// A cluster's resources by their ids: those that need the ticket, and those that run while the site lacks it.
+    Cluster { gated: BTreeMap<String, Role>, running: BTreeMap<String, Role> },
     /// A kind of a later release.
     #[serde(other)]
     Unknown,
+}
+
+/// The role of a cluster's resource. A promoted resource is started too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Role {
+    /// The resource runs.
+    Started,
+    /// The resource runs, and is promoted.
+    Promoted,
 }
 
 /// What one site reports for a ticket.

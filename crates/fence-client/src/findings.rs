@@ -86,6 +86,8 @@ pub enum Kind {
     Unproven,
     /// A crash of the service could make its plan go on to the level that resets the host.
     Fragile,
+    /// The cluster manager does not manage the resource now, so nothing may stop it by plan.
+    Unmanaged,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

@@ -221,6 +221,11 @@ pub enum Found {
     },
 }
 
+impl Found {
+    /// Precedes each warning at the end of a description.
+    pub const WARNING: &str = "; WARNING: ";
+}
+
 /// An event in the fence daemon's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryEntry {

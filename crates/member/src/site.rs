@@ -116,6 +116,12 @@ impl Lookout {
             .is_some_and(|snapshot| snapshot.tickets.get(ticket).is_some_and(|it| it.is_unmanaged()))
     }
 
+    /// Whether the cluster manager leaves the service of `ticket` to the operator.
+    #[must_use]
+    pub fn is_in_maintenance(&self, ticket: &TicketName) -> bool {
+        self.handle.latest().is_some_and(|snapshot| snapshot.view.reviews.of(ticket).is_in_maintenance)
+    }
+
     /// Why a failed stop of `ticket` must not reset this host.
     #[must_use]
     pub fn reason_to_spare_host(&self, ticket: &TicketName) -> Option<String> {

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use sitegate_backend::cluster::ClusterSetup;
 use sitegate_backend::drivers::pacemaker::Pacemaker;
 use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, CheckContext, Cluster, Health, Machine, Outcome, Presence,
-    Usage, found, report_by,
+    Attempt, Backend, BackendError, BoxFuture, CheckContext, Cluster, Facts, Health, Machine, Outcome,
+    Presence, Review, Usage, found, report_by,
 };
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Name, Reason};
@@ -30,15 +30,26 @@ impl Backend for PacemakerBackend {
     fn start(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<()> {
         let resource = attempt.resource.clone();
         let site = attempt.environment.site.clone();
+        let is_patient = attempt.within == Pacemaker::START_WITHIN_MAX;
+        self.operation(hook, attempt, move |cluster, tenure, until| async move {
+            cluster
+                .grant(&tenure, (&resource, site.as_ref().map_or("", Name::as_str)), until, is_patient)
+                .await
+        })
+    }
+
+    fn facts(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<Facts> {
         self.operation(hook, attempt, |cluster, tenure, until| async move {
-            cluster.grant(&tenure, &resource, site.as_ref().map_or("", Name::as_str), until).await.map(drop)
+            cluster.facts(&tenure.ticket, until).await
         })
     }
 
     fn stop(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<()> {
-        self.operation(hook, attempt, |cluster, tenure, until| async move {
-            cluster.stop(&tenure, until).await.map(drop)
-        })
+        self.operation(
+            hook,
+            attempt,
+            |cluster, tenure, until| async move { cluster.stop(&tenure, until).await },
+        )
     }
 
     fn status(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<Presence> {
@@ -70,6 +81,17 @@ impl Backend for PacemakerBackend {
             cluster.test(&tenure.ticket, rules, until).await
         });
         Box::pin(async { found(test.await) })
+    }
+
+    fn review(&self, level: &Pacemaker, attempt: Attempt) -> BoxFuture<Review> {
+        let rules = rules(level);
+        let review = self.operation(level, attempt, move |cluster, tenure, until| async move {
+            cluster.review(&tenure.ticket, rules, until).await
+        });
+        Box::pin(async {
+            let found = review.await.unwrap_or_else(|why| Found::Failed { why: why.to_string() });
+            Review { found, fragile: None }
+        })
     }
 
     fn warnings(&self, usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_>) -> Vec<String> {

@@ -15,6 +15,9 @@ use crate::gates::Gates;
 const CLEAN_UP: &str =
     "if that token is from another formation, clear it with `crm_ticket --ticket NAME --cleanup --force`";
 
+/// Withdraws [`What::Settle`]. A merge cannot delete an attribute.
+const UNSETTLED: &str = "sitegate-settled=\"no\"";
+
 /// A change of one ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
@@ -36,6 +39,10 @@ pub(crate) enum What {
     Standby,
     /// Revokes the ticket, up to the token.
     Revoke,
+    /// Records that the end of the grant with this `last-granted` is [settled](crate::settle).
+    Settle(u64),
+    /// Both [`Revoke`](Self::Revoke) and [`Settle`](Self::Settle).
+    Stopped(u64),
 }
 
 impl Change {
@@ -43,7 +50,7 @@ impl Change {
     pub(crate) fn is_done(&self, state: Option<&TicketState>) -> bool {
         let is_revoked =
             |state: &TicketState| !state.granted && state.revoked.is_some_and(|up_to| up_to >= self.token.0);
-        self.what == What::Revoke && state.is_some_and(is_revoked)
+        self.revokes() && state.is_some_and(is_revoked)
     }
 
     /// Why the change must no longer be written, if so.
@@ -52,7 +59,7 @@ impl Change {
         let TicketState { granted, token, revoked, .. } = state;
         let ticket = &self.ticket;
         let mine = self.token.0;
-        if matches!(self.what, What::Grant { again: true, .. }) && !state.is_blank() {
+        if matches!(self.what, What::Grant { again: true, .. }) && !state.lacks(mine) {
             return Some(format!("ticket {ticket} is back in the CIB"));
         }
         let later = token.filter(|token| *token > mine && (*granted || self.grants()));
@@ -73,6 +80,10 @@ impl Change {
         self.state(0, "").len()
     }
 
+    fn revokes(&self) -> bool {
+        matches!(self.what, What::Revoke | What::Stopped(_))
+    }
+
     fn grants(&self) -> bool {
         matches!(self.what, What::Grant { .. } | What::Renew { .. } | What::Armed { .. })
     }
@@ -80,17 +91,21 @@ impl Change {
     fn state(&self, now: u64, cfg_name: &str) -> String {
         let ticket = &self.ticket;
         let token = self.token;
+        let revoked = || format!("granted=\"false\" standby=\"false\" sitegate-revoked=\"{token}\"");
+        let settled = |grant| format!("sitegate-settled=\"{grant}\"");
         let attributes = match &self.what {
             What::Grant { owner, node, expires, gates, .. } => format!(
                 "granted=\"true\" standby=\"false\" last-granted=\"{now}\" owner=\"{owner}\" expires=\"{expires}\" term=\"{token}\" \
-                 booth-cfg-name=\"{cfg_name}\" sitegate-node=\"{node}\" sitegate-token=\"{token}\" sitegate-gates=\"{gates}\""
+                 booth-cfg-name=\"{cfg_name}\" sitegate-node=\"{node}\" sitegate-token=\"{token}\" sitegate-gates=\"{gates}\" {UNSETTLED}"
             ),
             What::Renew { node, expires, gates } => {
                 format!("expires=\"{expires}\" sitegate-node=\"{node}\" sitegate-gates=\"{gates}\"")
             }
             What::Armed { node } => format!("{ARMED}{node}=\"{token}\""),
-            What::Standby => "standby=\"true\"".to_owned(),
-            What::Revoke => format!("granted=\"false\" standby=\"false\" sitegate-revoked=\"{token}\""),
+            What::Standby => format!("standby=\"true\" {UNSETTLED}"),
+            What::Revoke => format!("{} {UNSETTLED}", revoked()),
+            What::Settle(grant) => settled(grant),
+            What::Stopped(grant) => format!("{} {}", revoked(), settled(grant)),
         };
         format!("<ticket_state id=\"{ticket}\" {attributes}/>")
     }
@@ -114,7 +129,7 @@ pub(crate) fn write(
         Some(read) => format!("/cib[status/tickets/@sitegate-write='{read}']"),
         None => "/cib[not(status/tickets/@sitegate-write)]".to_owned(),
     };
-    let revokes = changes.iter().any(|change| change.what == What::Revoke);
+    let revokes = changes.iter().any(Change::revokes);
     let epoch = if revokes && !planted!(GrantReturns) {
         xpath = format!("{xpath}[@epoch={epoch}]");
         format!(" epoch=\"{}\"", epoch.saturating_add(1))
@@ -193,6 +208,8 @@ mod tests {
         let blank = TicketState { armed: [("paris2".to_owned(), 7)].into(), ..TicketState::default() };
         assert_eq!(again.overtaken(None), None);
         assert_eq!(again.overtaken(Some(&blank)), None);
+        let restored = TicketState { token: Some(5), revoked: Some(5), ..TicketState::default() };
+        assert_eq!(again.overtaken(Some(&restored)), None);
         // The ticket is on standby, or was revoked by hand.
         for state in [
             TicketState { standby: true, ..TicketState::default() },

@@ -15,7 +15,7 @@ use crate::cib::Cib;
 use crate::constraints::{Constraint, Gated, READY};
 use crate::error::ToolError;
 use crate::started::NONE_READY;
-use crate::stops::Stops;
+use crate::timeouts::Timeouts;
 use crate::tools::Tools;
 use crate::version;
 
@@ -50,11 +50,11 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
             });
         // The version is known even while the cluster is down.
         unsupported = version.ok().and_then(|version| version::warning_of(&version));
-        Cib::parse_with(&text?, Stops::new)
+        Cib::parse_with(&text?, Timeouts::new)
     };
     // On a separate thread, since the caller's may belong to a runtime.
     let asked = thread::scope(|scope| scope.spawn(ask).join());
-    let (cib, stops) = match asked.unwrap_or(Err(ToolError::Bug("the check panicked: this is a bug"))) {
+    let (cib, timeouts) = match asked.unwrap_or(Err(ToolError::Bug("the check panicked: this is a bug"))) {
         Ok(read) => read,
         Err(why) => {
             return unsupported.into_iter().chain([format!("{UNCHECKED}: {why}")]).collect();
@@ -64,9 +64,13 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
     let limits: BTreeMap<&Name, Duration> =
         usages.iter().rev().filter_map(|usage| Some((usage.resource, usage.level_within?))).collect();
     let level_of = |resource: &Name| limits.get(resource).copied();
+    let starts: BTreeMap<&Name, Duration> =
+        usages.iter().filter_map(|usage| Some((usage.resource, usage.start_within?))).collect();
     let of_one = |(resource, ticket): (&Name, &Name)| {
         let mut found = of_ticket(&cib, ticket);
-        found.extend(level_of(resource).and_then(|level| too_slow(&cib, &stops, ticket, level)));
+        found.extend(level_of(resource).and_then(|level| too_slow(&cib, &timeouts, ticket, level)));
+        found.extend(level_of(resource).and_then(|level| delayed(&cib, &timeouts, ticket, level)));
+        found.extend(starts.get(resource).and_then(|within| impatient(&cib, &timeouts, ticket, *within)));
         found.extend(unready(&cib, ticket).filter(|_| roster.is_shared()));
         found.into_iter().map(|what| format!("resource {resource}: {what}")).collect::<Vec<_>>()
     };
@@ -80,7 +84,7 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
         .chain(nodes(&cib, roster))
         .chain(site_agent(&cib, choose_active))
         .chain(tickets.iter().flat_map(of_one))
-        .chain(together(&cib, &stops, levels))
+        .chain(together(&cib, &timeouts, levels))
         .collect()
 }
 
@@ -153,14 +157,11 @@ pub(crate) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
         )];
     };
     let mut warnings = Vec::new();
-    for constraint @ Constraint { id, loss_policy, unresolved, ineffective } in constraints {
-        warnings.extend((loss_policy == "freeze").then(|| freezes(ticket, constraint)));
+    for constraint @ Constraint { id, unresolved, .. } in constraints {
         warnings.extend(unresolved.iter().map(|why| {
             format!("cannot tell what constraint {id} gates: {why}. The level `pacemaker` fails until you correct or delete the constraint")
         }));
-        warnings.extend(ineffective.iter().map(|why| {
-            format!("constraint {id} may leave resources running without ticket {ticket}: {why}. Correct it with `pcs cluster edit` or `crm configure edit {id}`")
-        }));
+        warnings.extend(unenforced(ticket, constraint));
     }
     warnings.extend(gates.primitives.keys().filter_map(|id| {
         let why = match cib.agents.get(id)? {
@@ -175,10 +176,44 @@ pub(crate) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
     warnings
 }
 
+/// Why a constraint may leave its resources running without the ticket.
+pub(crate) fn unenforced(ticket: &Name, constraint: &Constraint) -> impl Iterator<Item = String> {
+    let Constraint { id, loss_policy, ineffective, .. } = constraint;
+    let ineffective = ineffective.map(|why| {
+        format!("constraint {id} may leave resources running without ticket {ticket}: {why}. Correct it with `pcs cluster edit` or `crm configure edit {id}`")
+    });
+    (loss_policy == "freeze").then(|| freezes(ticket, constraint)).into_iter().chain(ineffective)
+}
+
+/// Warns if `start` gives up after `within`, while Pacemaker would still wait.
+fn impatient(cib: &Cib, timeouts: &Timeouts, ticket: &Name, within: Duration) -> Option<String> {
+    let slowest = timeouts.slowest_start(cib.gated.get(ticket.as_str())?);
+    let (time, id) = slowest.filter(|(time, _)| *time > within && within != Pacemaker::START_WITHIN_MAX)?;
+    Some(format!(
+        "{id} may take {} s to start, counting its promotion and the resources that must start first, but `start` gives the ticket up after {} s. \
+         Delete `within` from `start`, so that Pacemaker's own timeouts count",
+        time.as_secs(),
+        within.as_secs()
+    ))
+}
+
+/// Warns if the ticket's stop fits into `level` only while no slow start is under way.
+fn delayed(cib: &Cib, timeouts: &Timeouts, ticket: &Name, level: Duration) -> Option<String> {
+    let (stop, _) = timeouts.slowest(cib.gated.get(ticket.as_str())?).filter(|(stop, _)| *stop <= level)?;
+    let (start, id) = timeouts.slow_start.as_ref().filter(|(start, _)| *start + stop > level)?;
+    Some(format!(
+        "{id} may take {} s to start, and Pacemaker begins no stop meanwhile. If the lease ends just then, the level `pacemaker` needs {} s, \
+         but allows only {} s before the next level runs. Raise the level's `within`, or lower the timeout: `pcs resource update {id} op start timeout=…`",
+        start.as_secs(),
+        (*start + stop).as_secs(),
+        level.as_secs()
+    ))
+}
+
 /// Warns if stopping the ticket's resources may take longer than `level`, the limit of the level that waits
 /// for it.
-fn too_slow(cib: &Cib, stops: &Stops, ticket: &Name, level: Duration) -> Option<String> {
-    let (time, id) = stops.slowest(cib.gated.get(ticket.as_str())?).filter(|(time, _)| *time > level)?;
+fn too_slow(cib: &Cib, timeouts: &Timeouts, ticket: &Name, level: Duration) -> Option<String> {
+    let (time, id) = timeouts.slowest(cib.gated.get(ticket.as_str())?).filter(|(time, _)| *time > level)?;
     let stop = time.as_millis().div_ceil(1000);
     let level = level.as_secs();
     Some(format!(
@@ -212,12 +247,14 @@ fn without_probes(cib: &Cib) -> Option<String> {
 /// limits of their `pacemaker` levels.
 fn together<'t>(
     cib: &Cib,
-    stops: &Stops,
+    timeouts: &Timeouts,
     levels: impl Iterator<Item = (&'t Name, &'t Name, Duration)> + Clone,
 ) -> Option<String> {
     let gates = |ticket: &Name| cib.gated.get(ticket.as_str()).map(|gated| &gated.gates);
-    let (timeout, id) =
-        levels.clone().filter_map(|(_, ticket, _)| stops.slowest(cib.gated.get(ticket.as_str())?)).max()?;
+    let (timeout, id) = levels
+        .clone()
+        .filter_map(|(_, ticket, _)| timeouts.slowest(cib.gated.get(ticket.as_str())?))
+        .max()?;
     // A ticket that is too slow by itself has its own warning.
     let others = |ticket| {
         gates(ticket).is_none_or(|gates| !gates.primitives.contains_key(id) && !gates.bundles.contains(id))
@@ -248,17 +285,18 @@ mod tests {
 
     #[test]
     fn ineffective_constraints_are_reported() {
-        let (cib, stops) = Cib::parse_with(CIB, Stops::new).unwrap();
+        let (cib, timeouts) = Cib::parse_with(CIB, Timeouts::new).unwrap();
         let found = |ticket: &str| of_ticket(&cib, &Name::new(ticket).unwrap());
-        let slow = |level| too_slow(&cib, &stops, &Name::new("U").unwrap(), Duration::from_secs(level));
+        let slow = |level| too_slow(&cib, &timeouts, &Name::new("U").unwrap(), Duration::from_secs(level));
         assert!(of_cluster(&cib).unwrap().contains("stonith-enabled=true"));
         assert!(found("none")[0].contains("pcs constraint ticket add none"));
         assert!(found("T")[0].contains("constraint s2"));
         assert_eq!((found("U"), slow(20)), (Vec::new(), None));
         assert!(slow(19).unwrap().contains("r_tag may take 20 s"));
         let [t, u] = ["T", "U"].map(|name| Name::new(name).unwrap());
-        let with =
-            |level| together(&cib, &stops, [(&u, &u, level), (&t, &t, Duration::from_secs(40))].into_iter());
+        let with = |level| {
+            together(&cib, &timeouts, [(&u, &u, level), (&t, &t, Duration::from_secs(40))].into_iter())
+        };
         assert_eq!(with(Duration::from_secs(40)), None);
         assert!(with(Duration::from_secs(39)).unwrap().contains("`pacemaker` of U is shorter"));
         assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("choose-active"));
@@ -269,6 +307,19 @@ mod tests {
         assert!(unready(&ready, &Name::new("U").unwrap()).unwrap().contains("location r_tag rule"));
         ready.waiting = ready.gated["U"].gates.clone();
         assert_eq!(unready(&ready, &Name::new("U").unwrap()), None);
+    }
+
+    #[test]
+    fn slow_starts_are_compared_with_the_hook_and_the_level() {
+        let text = "<cib><configuration><resources><group id='g'><primitive id='ip'/><primitive id='db'/></group>
+            <primitive id='other'><operations><op name='start' timeout='80'/></operations></primitive></resources>
+            <constraints><rsc_ticket ticket='T' rsc='g'/></constraints></configuration></cib>";
+        let ((cib, timeouts), ticket) =
+            (Cib::parse_with(text, Timeouts::new).unwrap(), crate::fixture::ticket());
+        let start = |seconds| impatient(&cib, &timeouts, &ticket, Duration::from_secs(seconds));
+        assert!(start(39).unwrap().starts_with("db may take 40 s") && start(40).is_none());
+        let level = |seconds| delayed(&cib, &timeouts, &ticket, Duration::from_secs(seconds));
+        assert!(level(119).unwrap().starts_with("other may take 80 s") && level(120).is_none());
     }
 
     #[test]

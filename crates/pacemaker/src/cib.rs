@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use roxmltree::{Document, Node};
+use sitegate_fence_client::wire::Name;
 
 use crate::agents::{Agent, agents};
-use crate::constraints::{Gated, READY, gated, waiting};
-use crate::error::ToolError;
-use crate::gates::Gates;
-use crate::index::{Index, children, is_true};
+use crate::constraints::{Constraint, Gated, gated, waiting};
+use crate::error::{ToolError, Unproven};
+use crate::gates::{GatedState, Gates};
+use crate::history::{NodeState, node_state};
+use crate::index::{Index, is_true};
+use crate::settle::exclusive;
 use crate::xml;
 
 /// The most elements, attributes and texts: some ten thousand resources on a hundred nodes.
@@ -41,6 +44,10 @@ pub(crate) struct Cib {
     pub(crate) skips_probes: bool,
     /// Whether a resource of `ocf:sitegate:site` runs `sitegated`.
     pub(crate) has_site_agent: bool,
+    /// `maintenance-mode` is on, or a rule may turn it on.
+    pub(crate) has_maintenance_mode: bool,
+    /// See [`exclusive`].
+    pub(crate) exclusive: BTreeMap<String, GatedState>,
 }
 
 /// `admin_epoch` and `epoch`. When two halves of a cluster rejoin, the higher one wins.
@@ -64,6 +71,8 @@ pub(crate) struct TicketState {
     pub(crate) expires: u64,
     /// When the ticket was last granted, in Unix seconds.
     pub(crate) last_granted: u64,
+    /// The `last_granted` of the grant whose end is known to be [settled](crate::settle).
+    pub(crate) settled: Option<u64>,
     /// The node that has granted or renewed it last.
     pub(crate) node: Option<String>,
     /// The resources that the ticket gated when it was granted.
@@ -75,40 +84,15 @@ pub(crate) struct TicketState {
 }
 
 impl TicketState {
-    /// Whether no trace of any lease is left.
-    pub(crate) const fn is_blank(&self) -> bool {
-        !self.granted && !self.standby && self.token.is_none() && self.revoked.is_none()
+    /// Whether there is no trace of the lease under `token`, as after a cleanup or in a restored CIB.
+    pub(crate) fn lacks(&self, token: u64) -> bool {
+        !self.standby && self.token < Some(token) && self.revoked < Some(token)
     }
-}
 
-/// A node of the cluster, and the history of its resources.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct NodeState {
-    pub(crate) name: String,
-    /// Whether the node's controller takes part in the cluster.
-    pub(crate) online: bool,
-    /// Whether the node runs no cluster software of its own, so that only its history shows which resources
-    /// it left running.
-    pub(crate) remote: bool,
-    /// Whether Pacemaker knows that the node is down: it left cleanly, or its fencing was confirmed.
-    pub(crate) expected_down: bool,
-    /// Whether the node keeps the deadlines, according to its deputy.
-    pub(crate) ready: bool,
-    pub(crate) history: Vec<History>,
-}
-
-/// The last operations on a resource on one node.
-#[derive(Clone, Debug)]
-pub(crate) struct History {
-    pub(crate) resource: String,
-    /// A pending operation that starts or stops the resource.
-    pub(crate) pending: Option<String>,
-    /// Whether the last operation has left the resource stopped.
-    pub(crate) stopped: bool,
-    /// The last operation, if it has failed. The resource's state is then unknown, whatever the status shows.
-    pub(crate) failed: Option<String>,
-    /// When a start failed last, in Unix seconds.
-    pub(crate) start_failed: u64,
+    /// Whether Pacemaker must stop the gated resources.
+    pub(crate) const fn is_withheld(&self) -> bool {
+        !self.granted || self.standby
+    }
 }
 
 /// How long after `expires` an unrenewed lease counts as over. The CIB is updated every ten seconds at most,
@@ -130,6 +114,39 @@ impl Cib {
     /// Whether a node takes part in the cluster.
     pub(crate) fn is_online(&self, name: &str) -> bool {
         self.nodes.iter().any(|node| node.name == name && node.online)
+    }
+
+    /// The constraints that name `ticket`.
+    pub(crate) fn constraints_of(&self, ticket: &Name) -> &[Constraint] {
+        self.gated.get(ticket.as_str()).map_or(&[], |gated| &gated.constraints)
+    }
+
+    /// The resources that the constraints of `ticket` gate now.
+    pub(crate) fn gated_by(&self, ticket: &Name) -> Gates {
+        self.gated.get(ticket.as_str()).map(|gated| gated.gates.clone()).unwrap_or_default()
+    }
+
+    /// The resources that a ticket gates now, and those that it gated when it was granted.
+    pub(crate) fn gates_of(&self, ticket: &Name) -> Gates {
+        let mut gates = self.gated_by(ticket);
+        if let Some(state) = self.tickets.get(ticket.as_str()) {
+            gates.join(&state.gates);
+        }
+        gates
+    }
+
+    pub(crate) fn is_granted(&self, ticket: &Name) -> bool {
+        self.tickets.get(ticket.as_str()).is_some_and(|state| state.granted)
+    }
+
+    /// Fails if a constraint names `ticket` and its resources are not known.
+    pub(crate) fn understands(&self, ticket: &Name) -> Result<(), Unproven> {
+        let mut constraints = self.constraints_of(ticket).iter();
+        let unresolved =
+            constraints.find_map(|constraint| Some((&constraint.id, constraint.unresolved.as_ref()?)));
+        unresolved.map_or(Ok(()), |(id, why)| {
+            Err(Unproven::Unresolved { constraint: id.clone(), why: why.clone() })
+        })
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, ToolError> {
@@ -182,6 +199,8 @@ impl Cib {
             nodes: seen.chain(unseen).collect(),
             agents: agents(&index),
             skips_probes: !index.property("enable-startup-probes").all(is_true),
+            has_maintenance_mode: index.property("maintenance-mode").any(is_true),
+            exclusive: exclusive(&index),
             has_site_agent: index.all("primitive").any(|(_, it)| {
                 it.attribute("provider") == Some("sitegate") && it.attribute("type") == Some("site")
             }),
@@ -206,7 +225,7 @@ fn document(text: &str) -> Result<Document<'_>, ToolError> {
     xml::document(text, NODES_MAX).map_err(|why| ToolError::Xml("the CIB cannot be read", why))
 }
 
-fn number<T: std::str::FromStr>(node: Node<'_, '_>, attribute: &str) -> Option<T> {
+pub(crate) fn number<T: std::str::FromStr>(node: Node<'_, '_>, attribute: &str) -> Option<T> {
     node.attribute(attribute)?.parse().ok()
 }
 
@@ -223,6 +242,7 @@ fn tickets(tickets: Node<'_, '_>) -> Tickets {
         node: ticket.attribute("sitegate-node").map(str::to_owned),
         expires: number(ticket, "expires").unwrap_or(0),
         last_granted: number(ticket, "last-granted").unwrap_or(0),
+        settled: number(ticket, "sitegate-settled"),
         gates: ticket.attribute("sitegate-gates").map(Gates::parse).unwrap_or_default(),
         armed: ticket
             .attributes()
@@ -246,64 +266,6 @@ pub(crate) const ATTRIBUTE_NAMES: &str = "sitegate-said";
 /// The prefix of the attributes in which nodes record that they keep a deadline.
 pub(crate) const ARMED: &str = "sitegate-armed-";
 
-/// Operations that change whether a resource runs.
-const MOVES: [&str; 6] = ["start", "stop", "promote", "demote", "migrate_to", "migrate_from"];
-/// `op-status` of an operation that has not ended.
-const PENDING: &str = "-1";
-/// The `rc-code` of an operation that has not ended.
-const PENDING_CODE: &str = "193";
-/// The `rc-code` for a missing agent, or a missing dependency of it.
-const NOT_INSTALLED_CODE: &str = "5";
-
-fn node_state(name: &str, state: Node<'_, '_>) -> NodeState {
-    let resources = state.descendants().filter(|node| node.has_tag_name("lrm_resource"));
-    let history = resources.filter_map(|resource| {
-        let operations = || children(resource, "lrm_rsc_op");
-        let moves = |node: &Node<'_, '_>| node.attribute("operation").is_some_and(|o| MOVES.contains(&o));
-        let pending = operations().filter(moves).find(|node| node.attribute("op-status") == Some(PENDING));
-        let once = operations().filter(|node| node.attribute("interval") == Some("0"));
-        let last = once.max_by_key(|node| number::<i64>(*node, "call-id").unwrap_or(0));
-        let stopped = last.map_or(operations().next().is_none(), |last| {
-            matches!(
-                (last.attribute("operation"), last.attribute("rc-code")),
-                (Some("stop"), Some("0")) | (Some("monitor"), Some("7"))
-            )
-        });
-        let operation = last.and_then(|last| last.attribute("operation"));
-        let code = last.and_then(|last| last.attribute("rc-code"));
-        let harmless = match code {
-            Some("0") => true,
-            // An operation whose result was lost has this code too.
-            Some(PENDING_CODE) => last.and_then(|last| last.attribute("op-status")) == Some(PENDING),
-            // A missing agent has started nothing, but it has stopped nothing either.
-            Some(NOT_INSTALLED_CODE) => operation == Some("start"),
-            _ => false,
-        };
-        let failed = operation.filter(|operation| !harmless && MOVES.contains(operation));
-        let starts = operations().filter(|node| {
-            node.attribute("operation") == Some("start")
-                && !matches!(node.attribute("rc-code"), Some("0" | PENDING_CODE))
-        });
-        let start_failed = starts.filter_map(|node| number(node, "last-rc-change")).max().unwrap_or(0);
-        Some(History {
-            resource: resource.attribute("id")?.to_owned(),
-            pending: pending.and_then(|node| node.attribute("operation")).map(str::to_owned),
-            stopped,
-            failed: failed.map(str::to_owned),
-            start_failed,
-        })
-    });
-    NodeState {
-        name: name.to_owned(),
-        online: state.attribute("join") == Some("member")
-            && !matches!(state.attribute("crmd"), None | Some("offline" | "0")),
-        remote: state.attribute("remote_node").is_some_and(is_true),
-        expected_down: state.attribute("expected") == Some("down"),
-        ready: state.descendants().any(|node| node.attribute("name") == Some(READY)),
-        history: history.collect(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -325,23 +287,16 @@ mod tests {
     }
 
     #[test]
-    fn a_garbled_cib_is_no_cib() {
-        assert!(Cib::parse("<cib").is_err());
-        assert!(Cib::parse("<cib/>").unwrap_err().to_string().contains("no configuration"));
+    fn an_unresolved_constraint_is_not_understood() {
+        let ticket = Name::new("U").unwrap();
+        assert_eq!(Cib::parse(CIB).unwrap().understands(&ticket), Ok(()));
+        let cib = Cib::parse(&CIB.replace("rsc=\"mytag\"", "rsc=\"gone\"")).unwrap();
+        assert!(cib.understands(&ticket).unwrap_err().to_string().contains("constraint s3"));
     }
 
     #[test]
-    fn history_without_a_clear_result_is_not_a_stop() {
-        let history = |op: &str| {
-            let text = format!(
-                "<cib><configuration/><status><node_state id='7'><lrm_resource id='db'><lrm_rsc_op {op}/></lrm_resource></node_state></status></cib>"
-            );
-            let history = Cib::parse(&text).unwrap().nodes.remove(0).history.remove(0);
-            (history.stopped, history.failed.is_some())
-        };
-        assert_eq!(history("operation='stop' interval='0' rc-code='0'"), (true, false));
-        assert_eq!(history("operation='stop' interval='0' rc-code='5'"), (false, true));
-        assert_eq!(history("operation='stop' interval='0' rc-code='193' op-status='8'"), (false, true));
-        assert_eq!(history("operation='monitor' interval='10000' rc-code='0'"), (false, false));
+    fn a_garbled_cib_is_no_cib() {
+        assert!(Cib::parse("<cib").is_err());
+        assert!(Cib::parse("<cib/>").unwrap_err().to_string().contains("no configuration"));
     }
 }

@@ -1,46 +1,55 @@
 //! The operations on a Pacemaker ticket and the resources that it gates.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_backend::cluster::ClusterSetup;
-use sitegate_backend::{Cluster, Health};
+use sitegate_backend::cluster::{ClusterSetup, Notify};
+use sitegate_backend::{Cluster, leases};
 use sitegate_fence_client::wire::{Name, Token};
-use sitegate_host::clock::unix_ms;
+use sitegate_host::clock::boot_id;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::attributes::AttributeWriter;
+use crate::cached::Readings;
 use crate::change::{Change, What};
+use crate::drain::Marks;
 use crate::error::PacemakerError;
-use crate::gates::Gates;
-use crate::health::{CachedView, health};
-use crate::probe::probe_all;
-use crate::proof::{Proven, Scope, gates_something, is_proven, is_unwatched, listed, policies, runs, shown};
-use crate::started::{Started, started};
+use crate::maintenance;
 use crate::tools::Tools;
 use crate::view::{View, Viewer};
 use crate::watch::Watch;
 use crate::writer::{Unwritten, Writer};
-use crate::{check, drain};
+
+mod checks;
+mod start;
+mod stop;
 
 /// The polling interval while the cluster is in transition.
 const POLL: Duration = Duration::from_millis(50);
+/// The longest polling interval of a start or stop.
+const POLL_MAX: Duration = Duration::from_secs(1);
 
 /// The cluster that this host is a node of.
-#[derive(Debug)]
 pub(crate) struct PacemakerCluster {
     tools: Tools,
     writer: Writer,
     viewer: Viewer,
-    monitored: CachedView,
+    readings: Arc<Readings>,
+    notify: Notify,
     watch: Watch,
     attributes: AttributeWriter,
     /// Whether `sitegated` runs on another node. A fence then needs proof only for this one.
     is_deputy: bool,
-    /// The file that records that this node was drained before its Pacemaker stopped.
-    drained: PathBuf,
+    marks: Marks,
+    /// The leases that this node had as a deputy, before it became the seat.
+    inherited: BTreeMap<Name, Token>,
+}
+
+impl std::fmt::Debug for PacemakerCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PacemakerCluster").finish_non_exhaustive()
+    }
 }
 
 /// The keys of a level that decide what counts as proof.
@@ -82,206 +91,30 @@ impl PacemakerCluster {
     pub(crate) fn start(setup: &ClusterSetup, cfg_name: &str) -> Self {
         let ClusterSetup { leases, roster, is_seat, notify, .. } = setup;
         let tools = Tools::default();
-        let drained = leases.with_file_name(drain::FILE_NAME);
+        let marks = Marks::new(leases.parent().unwrap_or(leases));
         let writer = Writer::start(tools.clone(), leases.clone(), roster.clone(), cfg_name.into());
         let watch = Watch::start(tools.clone(), writer.clone(), leases.clone(), *is_seat, Arc::clone(notify));
-        let viewer = Viewer::start(tools.clone());
-        let attributes = AttributeWriter::start(tools.clone());
+        let readings = Arc::default();
+        if *is_seat {
+            tokio::spawn(maintenance::follow(watch.clone(), Arc::clone(&readings), Arc::clone(notify)));
+        }
+        if roster.is_shared() {
+            tokio::spawn(marks.clone().note_first_run(watch.subscribe().1));
+        }
+        let boot = boot_id().ok().filter(|_| roster.is_shared());
+        let inherited = boot.and_then(|boot| leases::read(leases, &boot).ok()).unwrap_or_default();
         Self {
-            viewer,
-            monitored: CachedView::default(),
+            viewer: Viewer::start(tools.clone()),
+            attributes: AttributeWriter::start(tools.clone()),
+            readings,
+            notify: Arc::clone(notify),
             writer,
             watch,
-            attributes,
             tools,
             is_deputy: !is_seat,
-            drained,
+            marks,
+            inherited: inherited.iter().map(|(resource, lease)| (resource.clone(), lease.token)).collect(),
         }
-    }
-
-    /// Runs the level, and returns the sentence for its receipt. With `stray`, the resource is not armed
-    /// here, so any grant is revoked, not only those up to the token.
-    pub(crate) async fn level(
-        &self,
-        mut tenure: Tenure,
-        mut rules: ProofRules,
-        stray: bool,
-        until: Instant,
-    ) -> Result<String, PacemakerError> {
-        let revoke = async {
-            if stray {
-                tenure.token = self.newest(&tenure, until).await?;
-                // Sitegate did not grant the ticket, so revoking it is all there is to do.
-                rules.allow_empty = true;
-            }
-            let scope = if self.is_deputy { Scope::Here } else { Scope::Cluster };
-            let proven = self.fence(&tenure, scope, rules, until).await;
-            proven.map(|proven| proven.sentence(&tenure.ticket, tenure.token, scope))
-        };
-        tokio::select! {
-            proven = revoke => proven,
-            // Pacemaker may stop in the middle of the fence.
-            proof = drain::drained_proof(&self.drained, &self.tools), if self.is_deputy => Ok(proof.to_owned()),
-        }
-    }
-
-    /// Grants `tenure`'s ticket to `owner` for `resource`, and waits until the cluster has started the gated
-    /// resources.
-    pub(crate) async fn grant(
-        &self,
-        tenure: &Tenure,
-        resource: &Name,
-        owner: &str,
-        until: Instant,
-    ) -> Result<String, PacemakerError> {
-        let owner = owner.to_owned();
-        let node = String::new();
-        let grant = What::Grant { owner, node, expires: 0, gates: Gates::default(), again: false };
-        within(until, async |why| {
-            self.write(tenure, grant, Some(resource), why).await?;
-            loop {
-                match started(&*self.look(why).await, &tenure.ticket, tenure.token) {
-                    Started::Up(what) => return Ok(what),
-                    Started::Failed(what) => return Err(PacemakerError::NotStarted(what)),
-                    Started::Coming(what) => *why = PacemakerError::NotStarted(what),
-                }
-                sleep(POLL).await;
-            }
-        })
-        .await
-    }
-
-    /// Makes the cluster stop the gated resources gracefully, and then revokes the ticket.
-    pub(crate) async fn stop(&self, tenure: &Tenure, until: Instant) -> Result<String, PacemakerError> {
-        within(until, async |why| {
-            self.write(tenure, What::Standby, None, why).await?;
-            let mut gates = Gates::default();
-            loop {
-                let view = self.look(why).await;
-                gates.join(&view.gates_of(&tenure.ticket));
-                match is_proven(&view, &tenure.ticket, &gates, Scope::Cluster) {
-                    Ok(()) => break,
-                    Err(what) => *why = what.into(),
-                }
-                sleep(POLL).await;
-            }
-            self.write(tenure, What::Revoke, None, why).await?;
-            Ok(format!("ticket {} is revoked, and {} stopped", tenure.ticket, listed(&gates)))
-        })
-        .await
-    }
-
-    /// Revokes the ticket, and proves that no gated resource runs any more in `scope`.
-    pub(crate) async fn fence(
-        &self,
-        tenure: &Tenure,
-        scope: Scope,
-        rules: ProofRules,
-        until: Instant,
-    ) -> Result<Proven, PacemakerError> {
-        within(until, async |why| {
-            let mut gates = Gates::default();
-            let mut probed = None;
-            match self.write(tenure, What::Revoke, None, why).await {
-                // The ticket was granted again, which the seat does only after proof for all nodes that this
-                // lease was over.
-                Err(_) if self.is_deputy => return Ok(Proven { gates, policies: Vec::new() }),
-                written => written?,
-            }
-            loop {
-                let view = self.look(why).await;
-                gates.join(&view.gates_of(&tenure.ticket));
-                if view.cib.tickets.get(tenure.ticket.as_str()).is_some_and(|state| state.granted) {
-                    // The ticket was granted again by hand, or by a half of the cluster that has come back.
-                    *why = PacemakerError::GrantedAgain;
-                    self.write(tenure, What::Revoke, None, why).await?;
-                    continue;
-                }
-                let quiet = is_proven(&view, &tenure.ticket, &gates, scope)
-                    .and_then(|()| gates_something(&tenure.ticket, &gates, rules.allow_empty));
-                let probe = rules.probe || is_unwatched(&view, &gates);
-                // A probe counts if the next view shows no change.
-                if quiet.is_ok() && (!probe || probed == Some(view.cib.epoch)) {
-                    return Ok(Proven { gates, policies: policies(&view, &tenure.ticket) });
-                }
-                probed = None;
-                match quiet {
-                    Ok(()) => match probe_all(&self.tools, &view, &gates).await {
-                        Ok(()) => probed = Some(view.cib.epoch),
-                        Err(what) => *why = what.into(),
-                    },
-                    Err(what) => *why = what.into(),
-                }
-                sleep(POLL).await;
-            }
-        })
-        .await
-    }
-
-    /// Describes the ticket's resources that run or are allowed to; `None` if there are none.
-    pub(crate) async fn running(
-        &self,
-        ticket: &Name,
-        until: Instant,
-    ) -> Result<Option<String>, PacemakerError> {
-        within(until, async |_| {
-            let view = self.viewer.look().await?;
-            if let Some(state) = view.cib.tickets.get(ticket.as_str()).filter(|state| state.granted) {
-                // Resources that the seat has granted may run here, because this node is about to keep their
-                // deadline too.
-                let by_seat = self.is_deputy && !view.cib.is_over(state, unix_ms() / 1000);
-                return Ok((!by_seat).then(|| format!("ticket {ticket} is granted in the CIB")));
-            }
-            let gates = view.gates_of(ticket);
-            let running = view.resources.iter().find(|resource| runs(resource, &gates));
-            if running.is_none() {
-                view.understands(ticket)?;
-            }
-            Ok(running.map(shown))
-        })
-        .await
-    }
-
-    /// Whether the cluster still runs the resources of the granted ticket.
-    pub(crate) async fn health(&self, tenure: &Tenure, until: Instant) -> Result<Health, PacemakerError> {
-        within(until, async |_| {
-            Ok(health(&*self.monitored.get(&self.tools).await?, &tenure.ticket, tenure.token))
-        })
-        .await
-    }
-
-    /// Describes the effect that a fence would have.
-    pub(crate) async fn test(
-        &self,
-        ticket: &Name,
-        rules: ProofRules,
-        until: Instant,
-    ) -> Result<String, PacemakerError> {
-        within(until, async |_| {
-            let view = self.viewer.look().await?;
-            view.understands(ticket)?;
-            let gates = view.gates_of(ticket);
-            gates_something(ticket, &gates, rules.allow_empty)?;
-            let running: Vec<String> =
-                view.resources.iter().filter(|resource| runs(resource, &gates)).map(shown).collect();
-            let running =
-                if running.is_empty() { "none of them is running".to_owned() } else { running.join("; ") };
-            let warnings: String =
-                check::of_ticket(&view.cib, ticket).iter().map(|w| format!("; WARNING: {w}")).collect();
-            Ok(format!("would revoke ticket {ticket}, which gates {}: {running}{warnings}", listed(&gates)))
-        })
-        .await
-    }
-
-    /// The token that the ticket is granted under, if that is later.
-    async fn newest(&self, tenure: &Tenure, until: Instant) -> Result<Token, PacemakerError> {
-        within(until, async |why| {
-            let view = self.look(why).await;
-            let state = view.cib.tickets.get(tenure.ticket.as_str());
-            let granted = state.and_then(|state| state.token).map_or(tenure.token, Token);
-            Ok(granted.max(tenure.token))
-        })
-        .await
     }
 
     /// Retries a write until it has succeeded, or must no longer be made.
@@ -324,4 +157,9 @@ async fn within<T>(
     let mut why = PacemakerError::Silent;
     let done = timeout_at(until, work(&mut why)).await;
     done.unwrap_or(Err(why))
+}
+
+/// The pause before the next view in a start or stop that `began` then. Each view costs several processes.
+async fn pause(began: Instant) {
+    sleep((began.elapsed() / 50).clamp(POLL, POLL_MAX)).await;
 }

@@ -4,12 +4,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use sitegate_backend::Settings;
 use sitegate_backend::config::Config;
 use sitegate_backend::drivers::pacemaker::Pacemaker;
+use sitegate_backend::{Settings, off_loop};
 use sitegate_host::durable;
+use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, sleep};
 
+use crate::cib::Version;
 use crate::error::{PacemakerError, ToolError};
 use crate::gates::Gates;
 use crate::probe::probe_all;
@@ -27,10 +29,10 @@ const STUCK_AFTER: Duration = Duration::from_secs(15);
 /// The most elements, attributes and texts in the status of the nodes.
 const ELEMENTS_MAX: u32 = 1_000_000;
 
-/// The marker in the runtime directory. It is written once the drain is proven, and removed before Pacemaker
-/// starts.
-pub(crate) const FILE_NAME: &str = "drained";
-const PROOF: &str = "Pacemaker proved that nothing gated ran on this node before it was stopped here, and it has not been started since";
+const DRAINED: &str = "Pacemaker proved that nothing gated ran on this node before it was stopped here, and it has not been started since";
+const NEVER_RAN: &str = "Pacemaker has not run on this node since its boot";
+/// The directory that `pacemakerd` creates before it starts any daemon, and never removes.
+const STATE_DIRECTORY: &str = "/run/crm";
 /// The exit code of Pacemaker's tools if it is not running (`CRM_EX_DISCONNECT`).
 const NOT_CONNECTED: i32 = 102;
 
@@ -54,9 +56,9 @@ impl<'a> Node<'a> {
         is_stopped(&self.tools).await
     }
 
-    /// Whether Pacemaker is stopped here, and this node was drained before.
+    /// Whether Pacemaker is stopped here, and this node was drained before or has run nothing since its boot.
     pub async fn is_drained(&self) -> bool {
-        is_drained(&self.file(), &self.tools).await
+        self.marks().proof(&self.tools).await.is_some()
     }
 
     /// Whether the cluster is in maintenance mode, in which stopping Pacemaker stops no resource.
@@ -130,7 +132,7 @@ impl<'a> Node<'a> {
         let view = &View::take(&self.tools).await?;
         let mut gates = Gates::default();
         for ticket in self.config.cluster_tickets(Pacemaker::DESCRIPTOR.name).values() {
-            let of_ticket = view.gates_of(ticket);
+            let of_ticket = view.cib.gates_of(ticket);
             is_proven(view, ticket, &of_ticket, Scope::Here)?;
             gates.join(&of_ticket);
         }
@@ -167,7 +169,11 @@ impl<'a> Node<'a> {
     }
 
     fn file(&self) -> PathBuf {
-        self.config.runtime_dir.join(FILE_NAME)
+        self.marks().drained
+    }
+
+    fn marks(&self) -> Marks {
+        Marks::new(&self.config.runtime_dir)
     }
 }
 
@@ -206,22 +212,71 @@ async fn is_stopped(tools: &Tools) -> bool {
     tools.run("cibadmin", &["-Q", "-n"], "").await.is_ok_and(|printed| printed.code == Some(NOT_CONNECTED))
 }
 
-/// Whether [`PROOF`] is true now.
-async fn is_drained(file: &Path, tools: &Tools) -> bool {
-    file.exists() && is_stopped(tools).await
+/// The files that show whether a node without Pacemaker may still run something. None survives a reboot.
+#[derive(Clone, Debug)]
+pub(crate) struct Marks {
+    /// Written once the drain is proven, and removed before Pacemaker starts.
+    drained: PathBuf,
+    /// Either shows that Pacemaker has run: the fence daemon's note, and Pacemaker's own directory.
+    has_run: [PathBuf; 2],
 }
 
-/// Waits until [`PROOF`] is true, and returns it.
-pub(crate) async fn drained_proof(file: &Path, tools: &Tools) -> &'static str {
-    while !is_drained(file, tools).await {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+impl Marks {
+    pub(crate) fn new(runtime_dir: &Path) -> Self {
+        Self {
+            drained: runtime_dir.join("drained"),
+            has_run: [runtime_dir.join("pacemaker-seen"), STATE_DIRECTORY.into()],
+        }
     }
-    PROOF
+
+    /// Writes the note when the CIB has first been read.
+    pub(crate) async fn note_first_run(self, mut versions: Receiver<Option<Version>>) {
+        if versions.wait_for(Option::is_some).await.is_ok() {
+            // After a failure, Pacemaker's directory is left.
+            drop(off_loop("pacemaker", move || std::fs::write(&self.has_run[0], b"")).await);
+        }
+    }
+
+    /// Why nothing gated runs here, given that Pacemaker is stopped.
+    fn reason(&self) -> Option<&'static str> {
+        let never_ran = || self.has_run.iter().all(|file| file.try_exists().is_ok_and(|exists| !exists));
+        self.drained.exists().then_some(DRAINED).or_else(|| never_ran().then_some(NEVER_RAN))
+    }
+
+    /// The proof that nothing gated runs here, if Pacemaker is stopped and there is one.
+    async fn proof(&self, tools: &Tools) -> Option<&'static str> {
+        self.reason()?;
+        is_stopped(tools).await.then(|| self.reason())?
+    }
+
+    pub(crate) async fn wait_for_proof(&self, tools: &Tools) -> &'static str {
+        loop {
+            if let Some(proof) = self.proof(tools).await {
+                return proof;
+            }
+            sleep(POLL / 2).await;
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_trace_of_pacemaker_needs_a_drain() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut marks = Marks::new(directory.path());
+        marks.has_run[1] = directory.path().join("crm");
+        for trace in &marks.has_run {
+            assert_eq!(marks.reason(), Some(NEVER_RAN));
+            std::fs::write(trace, "").unwrap();
+            assert_eq!(marks.reason(), None);
+            std::fs::write(&marks.drained, "").unwrap();
+            assert_eq!(marks.reason(), Some(DRAINED));
+            [trace, &marks.drained].into_iter().for_each(|file| std::fs::remove_file(file).unwrap());
+        }
+    }
 
     #[test]
     fn only_an_online_node_that_can_run_resources_stays() {

@@ -42,6 +42,9 @@ pub enum PacemakerError {
     /// The resources are not up, and this is their state.
     #[error("{0}")]
     NotStarted(String),
+    /// A stop has not begun, for this reason.
+    #[error("the resources are left alone, because {0}")]
+    Unmanaged(String),
     /// This node attribute was set, and does not show.
     #[error("the node attribute {0} has not reached the CIB")]
     NotAnnounced(&'static str),
@@ -77,6 +80,8 @@ pub enum ToolError {
     TooLong { tool: &'static str, bytes_max: u64 },
     #[error("{0}: {1}")]
     Xml(&'static str, XmlError),
+    #[error("cannot simulate a grant: {0}")]
+    Simulation(&'static str),
     #[error("the CIB has no configuration")]
     NoConfiguration,
     #[error("cannot parse the output of crm_mon: `{attribute}` of a {element} is neither true nor false")]
@@ -123,6 +128,10 @@ pub enum Unproven {
         "ticket {0} gates nothing, so revoking it proves nothing: add a ticket constraint, or set `allow-empty = true` in the level"
     )]
     GatesNothing(Name),
+    #[error(
+        "{0} has lost its ticket constraint, so a fence would not stop it: add the constraint again, or stop {0}"
+    )]
+    NoLongerGated(String),
     #[error("this part of the cluster has no quorum")]
     NoQuorum,
     /// An earlier transition is still under way.

@@ -1,66 +1,82 @@
 //! Whether the cluster still runs the resources of a granted ticket. Pacemaker recovers its own resources, so
 //! only a state that it has settled on counts as down.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use sitegate_backend::Health;
 use sitegate_fence_client::wire::{Name, Token};
-use tokio::sync::Mutex;
-use tokio::time::Instant;
 
-use crate::cib::Version;
-use crate::error::ToolError;
+use crate::gates::Gates;
+use crate::history::NodeState;
+use crate::maintenance::why_unmanaged;
 use crate::proof::{runs, shown};
 use crate::started::{Started, started};
-use crate::tools::Tools;
 use crate::view::View;
 
-/// How long the checks of all tickets share one view without asking Pacemaker.
-const FRESH_FOR: Duration = Duration::from_secs(1);
-
-/// The monitor's view of the cluster. It is separate from the views of fences, which must not wait for it.
-#[derive(Debug, Default)]
-pub(crate) struct CachedView(Mutex<Option<(Instant, Version, Arc<View>)>>);
-
-impl CachedView {
-    /// Takes a new view only if the CIB has changed, or the cluster was busy.
-    pub(crate) async fn get(&self, tools: &Tools) -> Result<Arc<View>, ToolError> {
-        let mut cached = self.0.lock().await;
-        if let Some((_, _, view)) = cached.as_ref().filter(|(at, ..)| at.elapsed() < FRESH_FOR) {
-            return Ok(Arc::clone(view));
-        }
-        let version = tools.version().await?;
-        let view = match cached.take() {
-            Some((_, seen, view)) if seen == version && view.busy.is_none() => view,
-            _ => Arc::new(View::take(tools).await?),
-        };
-        *cached = Some((Instant::now(), version, Arc::clone(&view)));
-        Ok(view)
-    }
-}
-
 pub(crate) fn health(view: &View, ticket: &Name, token: Token) -> Health {
-    let gates = view.gates_of(ticket);
+    let gates = view.cib.gates_of(ticket);
+    if why_unmanaged(view, &gates).is_some() {
+        return Health::Up;
+    }
     let any_runs = view.resources.iter().any(|resource| runs(resource, &gates));
-    let mut gated = view.resources.iter().filter(|resource| gates.of(&resource.id).is_some());
-    let stuck = gated.find(|resource| resource.failed && (resource.blocked || !resource.managed));
+    let stuck = view.resources.iter().find(|it| it.failed && it.blocked && gates.of(&it.id).is_some());
     match (started(view, ticket, token), stuck) {
         (Started::Failed(why), _) => Health::Down(why),
         (_, Some(resource)) => Health::Down(shown(resource)),
-        _ if any_runs || gates.is_empty() => Health::Up,
-        (Started::Coming(why), _) => Health::Changing(why),
-        (Started::Up(_), _) => {
-            Health::Down(format!("Pacemaker runs none of the resources of ticket {ticket}"))
+        _ if let Some(id) = gates.primitives.keys().find(|id| is_given_up(view, &gates, id)) => {
+            Health::Down(format!(
+                "{id} has failed, and runs nowhere: see crm_mon -1rf, then retry with crm_resource -C -r {id}"
+            ))
         }
+        (Started::Up(_), _) => Health::Up,
+        _ if any_runs || gates.is_empty() => Health::Up,
+        (Started::Coming(why), _) if view.busy.is_some() => Health::Changing(why),
+        (Started::Coming(why) | Started::Nothing(why), _) => Health::Down(why),
     }
+}
+
+/// Whether Pacemaker leaves a primitive stopped because of its failures. It may also be stopped because it needs a
+/// disabled one, whatever its old failures.
+pub(crate) fn is_given_up(view: &View, gates: &Gates, id: &str) -> bool {
+    if view.busy.is_some()
+        || view.instances(id).all(|it| it.disabled)
+        || view.instances(id).any(|it| runs(it, gates))
+    {
+        return false;
+    }
+    let has_failed = |node: &NodeState| node.failures.contains(id);
+    let is_any_disabled = view.resources.iter().any(|it| it.disabled && gates.of(&it.id).is_some());
+    let online = || view.cib.nodes.iter().filter(|node| node.online);
+    online().any(has_failed) && (!is_any_disabled || online().all(has_failed))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cib::TicketState;
-    use crate::fixture::stopped;
+    use crate::fixture::{running, stopped, ticket};
+    use crate::view::Resource;
+
+    #[test]
+    fn stopped_resource_is_no_failure_in_maintenance() {
+        let (mut view, _) = running();
+        view.resources = vec![Resource { managed: false, failed: true, ..stopped().0.resources.remove(0) }];
+        assert_eq!(health(&view, &ticket(), Token(7)), Health::Up);
+    }
+
+    #[test]
+    fn member_of_a_group_that_has_failed_for_good_is_down() {
+        let (mut view, _) = running();
+        view.cib.gated.get_mut("T").unwrap().gates = Gates::parse("db web");
+        view.resources.push(Resource { id: "web".to_owned(), ..stopped().0.resources.remove(0) });
+        let is_down = |view: &View| matches!(health(view, &ticket(), Token(7)), Health::Down(_));
+        assert!(!is_down(&view));
+        for node in &mut view.cib.nodes {
+            node.online = true;
+            node.failures.insert("web".to_owned());
+        }
+        assert!(is_down(&view));
+        view.resources[1].disabled = true;
+        assert!(!is_down(&view));
+    }
 
     #[test]
     fn resource_is_down_only_if_pacemaker_does_not_recover_it() {

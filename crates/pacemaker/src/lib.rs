@@ -8,8 +8,8 @@
 //! |---|---|
 //! | the operations | `backend`, `cluster`, `check`, [`drain`] |
 //! | calling Pacemaker | `tools`, `turns`, [`while_armed`] |
-//! | reading the cluster | `view`, `cib`, `index`, `constraints`, `gates`, `agents`, `stops`, [`xml`] |
-//! | judging what was read | `proof`, `probe`, `started`, `reconcile` |
+//! | reading the cluster | `view`, `cached`, `cib`, `history`, `simulation`, `index`, `constraints`, `gates`, `agents`, `timeouts`, [`xml`] |
+//! | judging what was read | `proof`, `settle`, `probe`, `started`, `health`, `maintenance`, `review`, `facts`, `reconcile` |
 //! | writing the CIB | `change`, `writer`, `attributes`, `cfg_name` |
 //! | correcting the CIB | `watch` |
 //! | commands for people and hooks | [`commands`] |
@@ -17,6 +17,7 @@
 mod agents;
 mod attributes;
 mod backend;
+mod cached;
 mod cfg_name;
 mod change;
 mod check;
@@ -26,16 +27,22 @@ pub mod commands;
 mod constraints;
 pub mod drain;
 mod error;
+mod facts;
 #[cfg(test)]
 mod fixture;
 mod gates;
 mod health;
+mod history;
 mod index;
+mod maintenance;
 mod probe;
 mod proof;
 mod reconcile;
+mod review;
+mod settle;
+mod simulation;
 mod started;
-mod stops;
+mod timeouts;
 mod tools;
 mod turns;
 mod version;

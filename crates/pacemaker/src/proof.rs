@@ -6,9 +6,9 @@
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_mutant::planted;
 
-use crate::cib::NodeState;
 use crate::error::Unproven;
 use crate::gates::{GatedState, Gates, primitive_of};
+use crate::history::{History, NodeState};
 use crate::view::{Resource, View};
 
 /// The nodes on which nothing may run.
@@ -22,8 +22,57 @@ pub(crate) enum Scope {
 
 /// Succeeds if all that `ticket` gates is known, and none of it runs in `scope`.
 pub(crate) fn is_proven(view: &View, ticket: &Name, gates: &Gates, scope: Scope) -> Result<(), Unproven> {
-    view.understands(ticket)?;
+    let state = view.cib.tickets.get(ticket.as_str());
+    let is_settled =
+        state.is_some_and(|state| state.is_withheld() && state.settled == Some(state.last_granted));
+    is_proven_if(is_settled, view, ticket, gates, scope)
+}
+
+/// Like [`is_proven`], whatever the CIB records about the grant being [settled](crate::settle).
+pub(crate) fn is_proven_if(
+    is_settled: bool,
+    view: &View,
+    ticket: &Name,
+    gates: &Gates,
+    scope: Scope,
+) -> Result<(), Unproven> {
+    view.cib.understands(ticket)?;
+    let is_ready = view.cib.nodes.iter().any(|node| node.name == view.here && node.ready);
+    // The rest of the cluster may keep the ticket, and must not start anything here when this node is back.
+    let is_barred = scope == Scope::Here && !is_ready && waits_for_ready_nodes(view, gates);
+    if !view.cib.has_quorum && !is_barred {
+        return Err(Unproven::NoQuorum);
+    }
+    match &view.busy {
+        Some(_) if is_settled && has_recorded_stops(view, gates, scope) => {}
+        Some(busy) if !planted!(ProvenWhileBusy) => return Err(Unproven::Busy(busy.clone())),
+        _ => {}
+    }
     nothing_runs(view, gates, scope)
+}
+
+/// Whether constraints keep all of `gates` off nodes without `sitegate-ready`.
+pub(crate) fn waits_for_ready_nodes(view: &View, gates: &Gates) -> bool {
+    let waiting = &view.cib.waiting;
+    gates.bundles.is_subset(&waiting.bundles)
+        && gates.primitives.iter().all(|(id, gate)| waiting.of(id) >= Some(*gate))
+}
+
+/// Whether each online node has recorded that it has none of `gates`. After a cleanup, a running resource is shown as
+/// stopped until the busy cluster has probed it.
+fn has_recorded_stops(view: &View, gates: &Gates, scope: Scope) -> bool {
+    let is_online = |name: &str| view.members.iter().any(|member| member.name == name && member.online);
+    let mut nodes = (view.cib.nodes.iter()).filter(|node| {
+        (scope == Scope::Cluster || node.remote || node.name == view.here) && is_online(&node.name)
+    });
+    let is_clear = |history: &History, gate| {
+        history.stopped || gate == GatedState::Promoted && history.state == Some(GatedState::Running)
+    };
+    let has_none = |node: &NodeState| {
+        (gates.primitives.iter())
+            .all(|(id, gate)| node.history_of(id).map(|it| is_clear(it, *gate)).min() == Some(true))
+    };
+    gates.bundles.is_empty() && nodes.all(has_none)
 }
 
 /// An empty set proves nothing: a constraint may be missing or misspelt, and its resource runs without the
@@ -40,12 +89,6 @@ pub(crate) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -
 /// # Errors
 /// Names the resources that still run, or why that is unknown.
 fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), Unproven> {
-    if !view.cib.has_quorum {
-        return Err(Unproven::NoQuorum);
-    }
-    if let Some(busy) = view.busy.as_ref().filter(|_| !planted!(ProvenWhileBusy)) {
-        return Err(Unproven::Busy(busy.clone()));
-    }
     let here = &view.here;
     if !view.cib.nodes.iter().any(|state| state.name == *here) {
         return Err(Unproven::NotInCib(here.clone()));
@@ -72,8 +115,7 @@ fn omitted(view: &View, gates: &Gates, in_scope: &dyn Fn(&str) -> bool) -> Resul
     let is_shown = |id: &str| view.resources.iter().any(|resource| primitive_of(&resource.id) == id);
     for id in gates.primitives.keys().filter(|id| !is_shown(id)) {
         let nodes = view.cib.nodes.iter().filter(|state| state.remote || in_scope(&state.name));
-        let histories =
-            nodes.flat_map(|state| &state.history).filter(|history| primitive_of(&history.resource) == id);
+        let histories = nodes.flat_map(|state| state.history_of(id));
         // Pacemaker erases the history of a deleted resource once that has stopped.
         let stopped =
             histories.map(|history| history.stopped).min().unwrap_or(!view.cib.agents.contains_key(id));
@@ -160,6 +202,7 @@ fn is_stopped(
 /// monitor it.
 pub(crate) fn is_unwatched(view: &View, gates: &Gates) -> bool {
     view.cib.skips_probes
+        || !view.cib.has_quorum
         || view.members.iter().any(|member| member.maintenance && member.name == view.here)
         || view.resources.iter().any(|resource| !resource.managed && gates.of(&resource.id).is_some())
 }
@@ -207,15 +250,14 @@ impl Proven {
             Scope::Here => "on this node",
         };
         format!(
-            "ticket {ticket} is revoked up to token {token}; Pacemaker has stopped its resources ({gates}) {place}, and is idle"
+            "ticket {ticket} is revoked up to token {token}; Pacemaker has stopped its resources ({gates}) {place}"
         )
     }
 }
 
 /// The loss policies of the constraints that now name a ticket.
 pub(crate) fn policies(view: &View, ticket: &Name) -> Vec<String> {
-    let constraints = view.cib.gated.get(ticket.as_str()).into_iter().flat_map(|gated| &gated.constraints);
-    constraints.map(|constraint| constraint.loss_policy.clone()).collect()
+    view.cib.constraints_of(ticket).iter().map(|constraint| constraint.loss_policy.clone()).collect()
 }
 
 pub(crate) fn listed(gates: &Gates) -> String {
@@ -225,13 +267,13 @@ pub(crate) fn listed(gates: &Gates) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::stopped;
+    use crate::fixture::{stopped, ticket};
 
     fn why(change: impl FnOnce(&mut View), scope: Scope) -> String {
         let (mut view, gates) = stopped();
         nothing_runs(&view, &gates, scope).unwrap();
         change(&mut view);
-        nothing_runs(&view, &gates, scope).err().map(|why| why.to_string()).unwrap_or_default()
+        is_proven(&view, &ticket(), &gates, scope).err().map(|why| why.to_string()).unwrap_or_default()
     }
 
     fn cluster(change: impl FnOnce(&mut View)) -> String {
@@ -271,6 +313,37 @@ mod tests {
             view.cib.nodes[1].history[0].stopped = false;
         };
         assert!(cluster(left).contains("left running on paris2"));
+    }
+
+    #[test]
+    fn node_without_quorum_has_a_proof_only_if_nothing_can_come_back_to_it() {
+        let cut_off = |waiting: &str, is_ready, scope| {
+            let change = |view: &mut View| {
+                view.cib.has_quorum = false;
+                view.cib.waiting = Gates::parse(waiting);
+                view.cib.nodes[0].ready = is_ready;
+                assert!(is_unwatched(view, &Gates::default()), "the proof needs a probe");
+            };
+            why(change, scope)
+        };
+        assert_eq!(cut_off("db", false, Scope::Here), "");
+        for (waiting, is_ready, scope) in
+            [("db", true, Scope::Here), ("db:promoted", false, Scope::Here), ("db", false, Scope::Cluster)]
+        {
+            assert!(cut_off(waiting, is_ready, scope).contains("quorum"));
+        }
+    }
+
+    #[test]
+    fn record_of_a_settled_grant_is_void_after_the_next_grant() {
+        let busy = |last_granted| {
+            cluster(|view| {
+                view.busy = Some("busy".to_owned());
+                let state = view.cib.tickets.entry("T".to_owned()).or_default();
+                (state.settled, state.last_granted) = (Some(50), last_granted);
+            })
+        };
+        assert_eq!((busy(50), busy(51)), (String::new(), "busy".to_owned()));
     }
 
     #[test]

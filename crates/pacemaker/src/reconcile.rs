@@ -6,7 +6,7 @@ use sitegate_fence_client::wire::{Name, Token};
 use sitegate_mutant::planted;
 
 use crate::change::{Change, What};
-use crate::cib::{TicketState, Tickets};
+use crate::cib::Tickets;
 
 /// The fence daemon's state, as far as the comparison needs it.
 #[derive(Clone, Debug, Default)]
@@ -31,11 +31,11 @@ pub(crate) fn taken(known: &Known, states: &Tickets) -> Vec<(Name, Token)> {
     known.open.iter().filter(is_taken).map(|(resource, token)| (resource.clone(), *token)).collect()
 }
 
-/// The resources that are open here while the CIB has no trace of a lease, each with its ticket.
+/// The resources that are open here while the CIB has no trace of their leases, each with its ticket.
 pub(crate) fn forgotten(known: &Known, states: &Tickets) -> Vec<(Name, Name, Token)> {
-    let is_blank = |ticket: &Name| states.get(ticket.as_str()).is_none_or(TicketState::is_blank);
     let open = known.open.iter().filter_map(|(resource, token)| {
-        let ticket = known.tickets.get(resource).filter(|ticket| is_blank(ticket))?;
+        let is_lost = |ticket: &&Name| states.get(ticket.as_str()).is_none_or(|state| state.lacks(token.0));
+        let ticket = known.tickets.get(resource).filter(is_lost)?;
         Some((resource.clone(), ticket.clone(), *token))
     });
     open.collect()
@@ -72,6 +72,7 @@ pub(crate) fn judge(known: &Known, states: &Tickets) -> (Vec<Stray>, Vec<(Name, 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cib::TicketState;
 
     fn name(name: &str) -> Name {
         Name::new(name).unwrap()
@@ -114,8 +115,12 @@ mod tests {
     #[test]
     fn grant_lost_by_the_cib_is_detected() {
         let known = Known {
-            tickets: ["gone", "blank", "held", "by-hand"].map(|ticket| (name(ticket), name(ticket))).into(),
-            open: ["gone", "blank", "held", "by-hand"].map(|resource| (name(resource), Token(7))).into(),
+            tickets: ["gone", "blank", "held", "by-hand", "restored"]
+                .map(|ticket| (name(ticket), name(ticket)))
+                .into(),
+            open: ["gone", "blank", "held", "by-hand", "restored"]
+                .map(|resource| (name(resource), Token(7)))
+                .into(),
             ..Known::default()
         };
         let states = Tickets::from([
@@ -125,8 +130,12 @@ mod tests {
             ),
             ("held".to_owned(), TicketState { granted: true, token: Some(7), ..TicketState::default() }),
             ("by-hand".to_owned(), TicketState { token: Some(7), ..TicketState::default() }),
+            (
+                "restored".to_owned(),
+                TicketState { token: Some(5), revoked: Some(5), ..TicketState::default() },
+            ),
         ]);
         let names: Vec<_> = forgotten(&known, &states).into_iter().map(|(resource, ..)| resource).collect();
-        assert_eq!(names, [name("blank"), name("gone")]);
+        assert_eq!(names, [name("blank"), name("gone"), name("restored")]);
     }
 }

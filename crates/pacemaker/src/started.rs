@@ -4,7 +4,7 @@ use sitegate_fence_client::wire::{Name, Token};
 
 use crate::gates::Gates;
 use crate::proof::{runs, shown};
-use crate::view::View;
+use crate::view::{Resource, View};
 
 /// The advice for a cluster in which no node has `sitegate-ready`.
 pub(crate) const NONE_READY: &str =
@@ -13,12 +13,14 @@ pub(crate) const NONE_READY: &str =
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Started {
     Up(String),
+    /// The cluster is idle, and has started nothing.
+    Nothing(String),
     Coming(String),
     Failed(String),
 }
 
-/// Judges a cluster that is idle. A resource that it does not want to start, such as a disabled clone, is no
-/// failure. One that has failed and runs nowhere is.
+/// A resource that the cluster does not want to start, such as a disabled clone, is no failure. One that has failed and
+/// runs nowhere is.
 pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
     let state = view.cib.tickets.get(ticket.as_str());
     if !state.is_some_and(|state| state.granted && state.token == Some(token.0)) {
@@ -26,10 +28,10 @@ pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
             "ticket {ticket} is no longer granted in the CIB under token {token}"
         ));
     }
-    if let Some(busy) = &view.busy {
+    let gates = view.cib.gates_of(ticket);
+    if let Some(busy) = view.busy.as_ref().filter(|_| !is_complete(view, &gates)) {
         return Started::Coming(format!("the cluster has not finished starting: {busy}"));
     }
-    let gates = view.gates_of(ticket);
     let gated = || view.resources.iter().filter(|resource| gates.of(&resource.id).is_some());
     if let Some(id) = failed(view, &gates, state.map_or(0, |state| state.last_granted)) {
         return Started::Failed(format!(
@@ -45,11 +47,22 @@ pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
             "no online node enforces deadlines, so nothing may start: {NONE_READY}"
         ));
     }
-    Started::Up(if up.is_empty() {
-        format!("ticket {ticket} is granted, but none of its resources is running")
-    } else {
-        up.join("; ")
-    })
+    if up.is_empty() && !gates.is_empty() {
+        let disabled = gated().find(|resource| resource.disabled);
+        let cause = disabled.map(|resource| format!(": {} is disabled", resource.id)).unwrap_or_default();
+        return Started::Nothing(format!("Pacemaker runs none of the resources of ticket {ticket}{cause}"));
+    }
+    Started::Up(up.join("; "))
+}
+
+/// Whether all of `gates` are up, so that a busy cluster is busy with other resources.
+fn is_complete(view: &View, gates: &Gates) -> bool {
+    let is_up = |id: &String| {
+        let is_done = |it: &Resource| runs(it, gates) && !it.failed && (it.is_promoted() || !it.promotable);
+        let mut histories = view.cib.nodes.iter().flat_map(|node| node.history_of(id));
+        view.instances(id).any(is_done) && histories.all(|history| history.pending.is_none())
+    };
+    !gates.primitives.is_empty() && gates.bundles.is_empty() && gates.primitives.keys().all(is_up)
 }
 
 /// A resource whose start has failed since the grant, and that runs nowhere. Pacemaker stops such a resource,
@@ -65,8 +78,21 @@ fn failed<'a>(view: &'a View, gates: &Gates, since: u64) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::stopped;
+    use crate::fixture::{running, stopped, ticket};
     use crate::{cib, view};
+
+    #[test]
+    fn a_start_does_not_wait_for_other_resources() {
+        let (mut view, _) = running();
+        view.busy = Some("S_TRANSITION_ENGINE".to_owned());
+        let is_up = |view: &View| matches!(started(view, &ticket(), Token(7)), Started::Up(_));
+        assert!(is_up(&view));
+        view.resources[0].promotable = true;
+        assert!(!is_up(&view), "the promotion is still to come");
+        view.resources[0].promotable = false;
+        view.cib.nodes[1].history[0].pending = Some("start".to_owned());
+        assert!(!is_up(&view));
+    }
 
     #[test]
     fn a_start_is_over_when_the_cluster_is_idle() {
@@ -78,15 +104,15 @@ mod tests {
         let state = cib::TicketState { granted: true, token: Some(7), ..cib::TicketState::default() };
         view.cib.tickets.insert("T".to_owned(), state);
         assert!(
-            matches!(started(&view, &ticket, Token(7)), Started::Up(what) if what.contains("none of its resources"))
+            matches!(started(&view, &ticket, Token(7)), Started::Nothing(what) if what.contains("runs none"))
         );
-        view.cib.waiting = view.gates_of(&ticket);
+        view.cib.waiting = view.cib.gates_of(&ticket);
         assert!(
             matches!(started(&view, &ticket, Token(7)), Started::Coming(why) if why.contains("sitegate-deputy"))
         );
         view.cib.nodes[0].online = true;
         view.cib.nodes[0].ready = true;
-        assert!(matches!(started(&view, &ticket, Token(7)), Started::Up(_)));
+        assert!(matches!(started(&view, &ticket, Token(7)), Started::Nothing(_)));
         view.busy = Some("S_TRANSITION_ENGINE".to_owned());
         assert!(matches!(started(&view, &ticket, Token(7)), Started::Coming(_)));
         view.busy = None;

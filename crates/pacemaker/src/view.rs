@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use roxmltree::Node;
-use sitegate_fence_client::wire::Name;
 use tokio::sync::{mpsc, oneshot};
 use tokio::try_join;
 
 use crate::cib::{Cib, Epoch, parse_version};
-use crate::error::{ToolError, Unproven};
-use crate::gates::Gates;
+use crate::error::ToolError;
+use crate::gates::primitive_of;
 use crate::tools::{Tools, parse_on_thread};
 use crate::turns::Turns;
 use crate::xml;
@@ -52,7 +51,37 @@ pub(crate) struct Resource {
     pub(crate) failed: bool,
     pub(crate) blocked: bool,
     pub(crate) managed: bool,
+    /// Whether its `target-role` is `Stopped`.
+    pub(crate) disabled: bool,
+    /// Whether it is an instance of a promotable clone.
+    pub(crate) promotable: bool,
     pub(crate) on: Vec<String>,
+}
+
+impl Resource {
+    pub(crate) fn is_promoted(&self) -> bool {
+        self.active && matches!(self.role.as_str(), "Promoted" | "Master")
+    }
+
+    /// Reads an element `resource` of the output of `crm_mon` or `crm_simulate`.
+    pub(crate) fn parse(node: Node<'_, '_>) -> Result<Self, ToolError> {
+        Ok(Self {
+            id: name(node, "id"),
+            agent: name(node, "resource_agent"),
+            bundle: node
+                .ancestors()
+                .find(|around| around.has_tag_name("bundle"))
+                .map(|bundle| (name(bundle, "id"), name(bundle, "image"))),
+            role: name(node, "role"),
+            active: is(node, "active")?,
+            failed: is(node, "failed")?,
+            blocked: is(node, "blocked")?,
+            managed: is(node, "managed")?,
+            disabled: name(node, "target_role").eq_ignore_ascii_case("stopped"),
+            promotable: node.ancestors().any(|around| around.attribute("multi_state") == Some("true")),
+            on: node.children().filter_map(|on| Some(on.attribute("name")?.to_owned())).collect(),
+        })
+    }
 }
 
 impl View {
@@ -70,25 +99,16 @@ impl View {
         Ok(Self { here, cib, busy, members, resources })
     }
 
-    /// The resources that a ticket gates now, and those that it gated when it was granted.
-    pub(crate) fn gates_of(&self, ticket: &Name) -> Gates {
-        let now = self.cib.gated.get(ticket.as_str()).map(|gated| gated.gates.clone());
-        let mut gates = now.unwrap_or_default();
-        if let Some(state) = self.cib.tickets.get(ticket.as_str()) {
-            gates.join(&state.gates);
-        }
-        gates
+    /// Whether the DC computes or executes a transition, all of whose actions have timeouts.
+    pub(crate) fn is_working(&self) -> bool {
+        self.busy
+            .as_ref()
+            .is_some_and(|busy| ["S_TRANSITION_ENGINE", "S_POLICY_ENGINE"].iter().any(|it| busy.contains(it)))
     }
 
-    /// Fails if a constraint names `ticket` and its resources are not known.
-    pub(crate) fn understands(&self, ticket: &Name) -> Result<(), Unproven> {
-        let mut constraints =
-            self.cib.gated.get(ticket.as_str()).into_iter().flat_map(|gated| &gated.constraints);
-        let unresolved =
-            constraints.find_map(|constraint| Some((&constraint.id, constraint.unresolved.as_ref()?)));
-        unresolved.map_or(Ok(()), |(id, why)| {
-            Err(Unproven::Unresolved { constraint: id.clone(), why: why.clone() })
-        })
+    /// The instances of a primitive.
+    pub(crate) fn instances(&self, id: &str) -> impl Iterator<Item = &Resource> {
+        self.resources.iter().filter(move |resource| primitive_of(&resource.id) == id)
     }
 }
 
@@ -111,17 +131,6 @@ fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), ToolError> {
     let document = xml::document(text, NODES_MAX)
         .map_err(|why| ToolError::Xml("cannot parse the output of crm_mon", why))?;
     let root = document.root_element();
-    let is = |node: Node<'_, '_>, attribute: &str| match node.attribute(attribute) {
-        Some("true") => Ok(true),
-        Some("false") => Ok(false),
-        // This is the only attribute that crm_mon's schema makes optional.
-        None if attribute == "blocked" => Ok(false),
-        _ => Err(ToolError::NotBoolean {
-            attribute: attribute.to_owned(),
-            element: node.tag_name().name().to_owned(),
-        }),
-    };
-    let name = |node: Node<'_, '_>, attribute: &str| node.attribute(attribute).unwrap_or_default().to_owned();
     let under = |tag: &'static str| root.children().filter(move |node| node.has_tag_name(tag));
     let members = under("nodes").flat_map(|nodes| nodes.children()).filter(|node| node.has_tag_name("node"));
     let members = members.map(|node| {
@@ -135,23 +144,25 @@ fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), ToolError> {
     });
     let resources =
         under("resources").flat_map(|all| all.descendants()).filter(|node| node.has_tag_name("resource"));
-    let resources = resources.map(|node| {
-        Ok(Resource {
-            id: name(node, "id"),
-            agent: name(node, "resource_agent"),
-            bundle: node
-                .ancestors()
-                .find(|around| around.has_tag_name("bundle"))
-                .map(|bundle| (name(bundle, "id"), name(bundle, "image"))),
-            role: name(node, "role"),
-            active: is(node, "active")?,
-            failed: is(node, "failed")?,
-            blocked: is(node, "blocked")?,
-            managed: is(node, "managed")?,
-            on: node.children().filter_map(|on| Some(on.attribute("name")?.to_owned())).collect(),
-        })
-    });
+    let resources = resources.map(Resource::parse);
     Ok((members.collect::<Result<_, ToolError>>()?, resources.collect::<Result<_, ToolError>>()?))
+}
+
+fn is(node: Node<'_, '_>, attribute: &str) -> Result<bool, ToolError> {
+    match node.attribute(attribute) {
+        Some("true") => Ok(true),
+        Some("false") => Ok(false),
+        // This is the only attribute that crm_mon's schema makes optional.
+        None if attribute == "blocked" => Ok(false),
+        _ => Err(ToolError::NotBoolean {
+            attribute: attribute.to_owned(),
+            element: node.tag_name().name().to_owned(),
+        }),
+    }
+}
+
+fn name(node: Node<'_, '_>, attribute: &str) -> String {
+    node.attribute(attribute).unwrap_or_default().to_owned()
 }
 
 /// A view, or why none could be taken.
@@ -226,15 +237,5 @@ mod tests {
                     .contains("neither true nor false")
             );
         }
-    }
-
-    #[test]
-    fn an_unresolved_constraint_is_not_understood() {
-        let (mut view, _) = crate::fixture::stopped();
-        let ticket = Name::new("U").unwrap();
-        view.cib = Cib::parse(crate::fixture::CIB).unwrap();
-        assert_eq!(view.understands(&ticket), Ok(()));
-        view.cib = Cib::parse(&crate::fixture::CIB.replace("rsc=\"mytag\"", "rsc=\"gone\"")).unwrap();
-        assert!(view.understands(&ticket).unwrap_err().to_string().contains("constraint s3"));
     }
 }

@@ -30,6 +30,7 @@ const RENEW_AT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     known: Sender<Known>,
+    versions: Receiver<Option<Version>>,
 }
 
 impl Watch {
@@ -41,10 +42,25 @@ impl Watch {
         notify: Notify,
     ) -> Self {
         let (known, watched) = channel(Known::default());
-        let watcher =
-            Watcher { tools, writer, leases, is_seat, notify, seen: None, renewed: None, trouble: None };
+        let (version, versions) = channel(None);
+        let watcher = Watcher {
+            version,
+            tools,
+            writer,
+            leases,
+            is_seat,
+            notify,
+            seen: None,
+            renewed: None,
+            trouble: None,
+        };
         tokio::spawn(watcher.run(watched));
-        Self { known }
+        Self { known, versions }
+    }
+
+    /// The daemon's state, and the CIB's version as of the last second.
+    pub(crate) fn subscribe(&self) -> (Receiver<Known>, Receiver<Option<Version>>) {
+        (self.known.subscribe(), self.versions.clone())
     }
 
     pub(crate) fn set_tickets(&self, tickets: BTreeMap<Name, Name>) {
@@ -71,6 +87,7 @@ impl Watch {
 }
 
 struct Watcher {
+    version: Sender<Option<Version>>,
     tools: Tools,
     writer: Writer,
     leases: PathBuf,
@@ -104,6 +121,7 @@ impl Watcher {
 
     async fn look_if_changed(&mut self, watched: &Receiver<Known>) -> Result<(), WriteError> {
         let version = self.tools.version().await?;
+        self.version.send_if_modified(|last| last.replace(version) != Some(version));
         let changes = watched.borrow().changes;
         let soon = unix_ms() / 1000 + RENEW_AT.as_secs();
         if self
@@ -124,6 +142,12 @@ impl Watcher {
         // Read after the CIB, so that every grant of ours that the CIB showed is open here by now.
         let known = watched.borrow().clone();
         let (mut strays, held) = judge(&known, &states);
+        let forgotten = forgotten(&known, &states);
+        let restored = self.restorable(&forgotten).await;
+        // An older grant of a ticket that is armed here needs only the current token. A revoke would stop the service.
+        strays.retain(|stray| {
+            stray.by_hand || !restored.iter().any(|(resource, ..)| *resource == stray.resource)
+        });
         let mut over = u64::MAX;
         strays.iter().for_each(|stray| (self.notify)(ClusterEvent::Granted(stray.resource.clone())));
         if !self.is_seat && !strays.is_empty() {
@@ -158,44 +182,48 @@ impl Watcher {
             // The comparison is repeated until the stray grant is gone.
             return Ok(0);
         }
-        let forgotten = forgotten(&known, &states);
+        self.renew(&held).await?;
         if !forgotten.is_empty() {
-            self.grant_again(forgotten, &known).await?;
+            self.grant_again(restored, &known).await?;
             return Ok(0);
         }
-        self.renew(&held).await?;
         Ok(held.iter().map(|(.., expires)| *expires).min().unwrap_or(u64::MAX))
     }
 
-    /// Grants the open tickets again after the cluster has lost its status, so that their resources keep
-    /// running.
+    /// Those of the `forgotten` grants that the seat writes again, because their resources have started. A deputy cannot
+    /// tell, but it keeps their deadlines.
+    async fn restorable(&self, forgotten: &[(Name, Name, Token)]) -> Vec<(Name, Name, Token)> {
+        if forgotten.is_empty() || !self.is_seat {
+            return forgotten.to_vec();
+        }
+        let leases = read_leases(&self.leases).await.unwrap_or_default();
+        let is_started = |(resource, _, token): &&(Name, Name, Token)| {
+            leases
+                .get(resource)
+                .is_some_and(|lease| lease.token == *token && lease.activity == Activity::Started)
+        };
+        forgotten.iter().filter(is_started).cloned().collect()
+    }
+
+    /// Grants tickets again after the cluster has lost its status, so that their resources keep running.
     async fn grant_again(
         &self,
         forgotten: Vec<(Name, Name, Token)>,
         known: &Known,
     ) -> Result<(), WriteError> {
-        let leases = read_leases(&self.leases).await?;
-        let is_started = |resource: &Name, token: Token| {
-            let lease = leases.get(resource).filter(|lease| lease.token == token);
-            lease.is_some_and(|lease| lease.activity == Activity::Started)
-        };
         let owner = known.site.as_ref().map_or("", Name::as_str);
         let mut writes = JoinSet::new();
         for (resource, ticket, token) in forgotten {
-            if is_started(&resource, token) {
-                let owner = owner.to_owned();
-                let node = String::new();
-                let gates = Gates::default();
-                let what = What::Grant { owner, node, expires: 0, gates, again: true };
-                let writer = self.writer.clone();
-                let change = Change { ticket: ticket.clone(), token, what };
-                writes.spawn(async move { (writer.write(change, Some(&resource)).await, ticket) });
-            }
+            let (owner, node, gates) = (owner.to_owned(), String::new(), Gates::default());
+            let what = What::Grant { owner, node, expires: 0, gates, again: true };
+            let writer = self.writer.clone();
+            let change = Change { ticket: ticket.clone(), token, what };
+            writes.spawn(async move { (writer.write(change, Some(&resource)).await, ticket) });
         }
         for (written, ticket) in writes.join_all().await {
             match written {
                 Ok(_) => {
-                    warn!(%ticket, "PACEMAKER HAD LOST THE TICKET; granted it again. Did someone run crm_ticket --cleanup, or did all nodes restart?");
+                    warn!(%ticket, "PACEMAKER HAD LOST THE TICKET; granted it again. Did someone run crm_ticket --cleanup or restore the CIB, or did all nodes restart?");
                 }
                 Err(Unwritten::Failed(why)) => return Err(why),
                 Err(Unwritten::Overtaken(_)) => {}

@@ -25,6 +25,8 @@ pub struct Review {
     pub has_failed_start: bool,
     /// Whether a failed stop has reset this host, and no operator has tested the plan since.
     pub has_reset_host: bool,
+    /// Whether the cluster manager leaves the service to an operator now.
+    pub is_in_maintenance: bool,
     /// Why a fence would end without a receipt.
     pub no_receipt: Option<NoReceipt>,
     /// The token whose fence lacks only a proof that will not come: a silent node's, or a stored receipt.

@@ -128,7 +128,8 @@ impl SiteState {
             is_unready: reviews.cannot_arm || review.is_unready || is_void,
             has_failed_start: review.has_failed_start,
             was_reset: review.has_reset_host,
-            plan_fault: is_void.then_some(NoReceipt::VoidPlan).or(review.no_receipt),
+            plan_fault: (is_void.then_some(NoReceipt::VoidPlan).or(review.no_receipt))
+                .or(review.is_in_maintenance.then_some(NoReceipt::Unstated)),
             ..Self::default()
         }
     }

@@ -221,12 +221,18 @@ impl SitePump {
     }
 
     fn act_on(&mut self, ticket: &TicketName, due: findings::Due) -> bool {
-        let matters = self.watched.get(ticket) == Some(&due.token);
+        let matters = self.watched.get(ticket) == Some(&due.token) && !self.is_in_maintenance(ticket);
         if matters {
             self.watched.remove(ticket);
             self.tell(due.event(ticket.clone()));
         }
         matters
+    }
+
+    /// Whether the findings include [`SiteFault::Maintenance`] of `ticket`.
+    #[must_use]
+    pub fn is_in_maintenance(&self, ticket: &TicketName) -> bool {
+        self.reviews.of(ticket).is_in_maintenance
     }
 
     /// Restarts the running health checks after their configuration has changed.
@@ -246,6 +252,9 @@ impl SitePump {
         if *self.reviews != reviews {
             self.reviews = Arc::new(reviews);
             self.tell(Event::Reviewed(Arc::clone(&self.reviews)));
+            let tickets = self.reviews.tickets.iter().filter(|(_, review)| review.is_in_maintenance);
+            self.planned.set_maintenance(tickets.map(|(ticket, _)| ticket.clone()).collect());
+            self.follow_planned();
         }
         let due: Vec<TicketName> = failovers.keys().cloned().collect();
         self.failovers = failovers;
@@ -320,6 +329,10 @@ impl SitePump {
                 }
                 self.tell(Event::Fence(FenceEvent::Started(ticket.clone(), token, well)));
                 self.fail_over_if_due(&ticket);
+            }
+            // The maintenance began after the order, and the fence would reset the host.
+            (order @ Order::Stop(..), OrderOutcome::Failed(_)) if self.planned.defers(&order) => {
+                self.order(order);
             }
             // The fence plan follows even a successful stop, and provides the proof.
             (Order::Stop(ticket, token), answer) => {

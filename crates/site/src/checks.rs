@@ -59,7 +59,7 @@ impl Checking {
                     debug!(ticket = %run.ticket, "the health check passed");
                     continue;
                 };
-                if lookout.is_unmanaged(&run.ticket) {
+                if lookout.is_unmanaged(&run.ticket) || lookout.is_in_maintenance(&run.ticket) {
                     in_a_row = 0;
                     continue;
                 }

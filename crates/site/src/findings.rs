@@ -141,6 +141,7 @@ impl FenceFindings {
                 Kind::ResetHost => SiteFault::ResetHost(ticket.clone()?),
                 Kind::StopFails => SiteFault::NoReceipt(ticket.clone()?, NoReceipt::StopFails),
                 Kind::NoReceipt => SiteFault::NoReceipt(ticket.clone()?, NoReceipt::Nodes),
+                Kind::Unmanaged => SiteFault::Maintenance(ticket.clone()?),
                 Kind::LastStartFailed => SiteFault::StartFailed(ticket.clone()?),
                 Kind::PlanBroken | Kind::PlanWouldFail => {
                     SiteFault::NoReceipt(ticket.clone()?, NoReceipt::BrokenPlan)
@@ -234,6 +235,9 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
             (ProblemId::FenceUnproven, format!("{name} could run at {site} without its ticket: {why}"))
         }
         Kind::Fragile => (ProblemId::CrashMayReset, format!("a crash of {name} could reset {site}: {why}")),
+        Kind::Unmanaged => {
+            (ProblemId::ServiceUnmanaged, format!("{site} neither monitors nor moves {name}, because {why}"))
+        }
         Kind::WatchdogFails => (
             ProblemId::WatchdogFails,
             format!("{site} cannot use its watchdog, and so cannot acquire tickets: {why}"),

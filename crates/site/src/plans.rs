@@ -148,7 +148,7 @@ mod tests {
             in_force(seat, &deputies).into_values().map(|f| (f.within.as_secs(), f.unconfirmed)).next()
         };
         let ask = |seat: &Status, ms| {
-            deputies.ask("paris2", true, parse(&report(seat, &status("paris2", ms))), None)
+            deputies.ask("paris2", true, parse(&report(seat, &status("paris2", ms))), None);
         };
         assert_eq!(of(&long), Some((9, true)));
         ask(&long, 9000);

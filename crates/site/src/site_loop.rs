@@ -696,11 +696,16 @@ impl SiteLoop {
     fn answered(&mut self, line: Line, order: Order, answer: OrderOutcome) {
         if let Order::Start(ticket, token) = &order {
             let failed = if let OrderOutcome::Failed(why) = &answer { Some(why.as_str()) } else { None };
+            // A command that waits for the start must not see its end before the finding.
+            if failed.is_none() && self.findings.is_down(ticket) {
+                self.findings_changed();
+            }
             self.port.shared.started(ticket, *token, failed);
         }
         if let Order::Stop(ticket, token) = &order
             && self.link.as_ref().is_some_and(|link| link.line == line)
             && self.may_reset.contains(ticket)
+            && !self.pump.is_in_maintenance(ticket)
             && self.lookout.reason_to_spare_host(ticket).is_some()
         {
             let failure = if let OrderOutcome::Failed(why) = answer { Some(why) } else { None };

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use sitegate_api::ProblemId;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::few::few;
@@ -26,6 +27,8 @@ const RELEASED_WITHIN: Duration = Duration::from_secs(5);
 /// How long `sitegated` may refuse to hand over before that counts as final. It also refuses while it stops,
 /// which takes seconds.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
+/// How long a node in maintenance tries to prove that it runs nothing.
+const PROVEN_WITHIN: Duration = Duration::from_secs(3);
 /// How long Pacemaker may take to show which nodes are leaving.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -66,6 +69,10 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
         let Some(node) = &node else { return Ok(()) };
         if node.is_in_maintenance().await {
             host.give_role(Fitness::NoCluster).await;
+            if host.fenced.roster.is_shared() {
+                // Without the proof, the next move would reset this node. It fails if a resource runs here.
+                drop(node.drain(Instant::now() + PROVEN_WITHIN).await);
+            }
             return print("the cluster is in maintenance mode: the tickets stay at this site\n");
         }
     }
@@ -93,6 +100,8 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
 
 /// Makes the whole site stop its resources and release its tickets.
 async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
+    let in_maintenance = (&ProblemId::ServiceUnmanaged, "Pacemaker does not manage its resources");
+    host.refuse_to_wait_for(in_maintenance, &host.armed().await?).await?;
     host.mark(true)?;
     host.warn_of_stops().await;
     let mut stopped_at = None;
@@ -120,8 +129,13 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
             stopped_at = None;
             match answer {
                 // Pacemaker has to stay for as long as it may run something.
-                Ok(()) if Node::of(&host.fenced).is_some() => {}
-                Ok(()) => host.refuse_to_wait_for_spared(&armed).await?,
+                Ok(()) if Node::of(&host.fenced).is_some() => {
+                    host.refuse_to_wait_for(in_maintenance, &armed).await?;
+                }
+                // The site would try that stop for ever to spare this host a reset (docs/resets.md).
+                Ok(()) => {
+                    host.refuse_to_wait_for((&ProblemId::StopFails, "a stop keeps failing"), &armed).await?
+                }
                 // In a cluster, sitegated is moving between nodes. If not, the deadline passes while
                 // Pacemaker can still stop everything.
                 Err(failure) if failure.exit == Exit::Unreachable && host.fenced.roster.is_shared() => {}

@@ -54,7 +54,11 @@ pub(crate) fn hook(table: &Table, keys: &mut Keys<'_>, backends: &Registry) -> R
         if selected.peek().is_some() { selected.clone().collect() } else { syntaxes.iter().collect() };
     known.extend(owners.iter().flat_map(|(backend, _)| backend.descriptor().hook_keys));
     known_keys(table, keys, &known)?;
-    let within = keys.require("within").map(|within| keys.limit(&within));
+    let default = selected.peek().and_then(|(backend, _)| backend.descriptor().start_within);
+    let within = match default.filter(|_| keys.verb() == crate::Verb::Start) {
+        Some(default) => keys.get("within").map(|within| within.map_or(default, |it| keys.limit(&it))),
+        None => keys.require("within").map(|within| keys.limit(&within)),
+    };
     match (selected.next(), selected.next()) {
         (Some((backend, _)), None) => Ok(Hook { driver: backend.hook(keys)?, within: within? }),
         (first, _) => {

@@ -263,13 +263,18 @@ impl Config {
         let source = Source::new(file, self.text.as_str());
         let mut usages = Vec::new();
         for (resource, configured) in &self.resources {
-            let hooks = configured.hooks().map(|hook| (&hook.driver, None));
-            let levels = configured.plan.levels.iter().flat_map(Level::parts);
-            let levels = levels.map(|level| (&level.driver, Some(level.within)));
-            usages.extend(hooks.chain(levels).map(|(settings, level_within)| Usage {
+            let starts = configured.start.as_deref().map_or(&[][..], crate::Step::parts);
+            usages.extend(configured.hooks().map(|hook| Usage {
                 resource,
-                settings,
-                level_within,
+                settings: &hook.driver,
+                level_within: None,
+                start_within: starts.iter().any(|start| std::ptr::eq(start, hook)).then_some(hook.within),
+            }));
+            usages.extend(configured.plan.levels.iter().flat_map(Level::parts).map(|level| Usage {
+                resource,
+                settings: &level.driver,
+                level_within: Some(level.within),
+                start_within: None,
             }));
         }
         self.backends.entries().flat_map(|backend| backend.warnings(&usages, self.context(&source))).collect()

@@ -98,7 +98,7 @@ pub const RESOURCE: Table<()> = Table {
             "start",
             "none",
             "A [hook](fencing.md#hooks) that starts the resource: `{ command, within }`, or another back end's key in place \
-            of `command`. A `command` may have `user`, and [`adopt`](fencing.md#adopt-a-running-process).",
+            of `command`. A `command` may have `user`, and [`adopt`](fencing.md#adopt-a-running-process). With `pacemaker`, `within` is optional.",
             [Secret]
         ),
         key!("stop", "none", "A hook that stops it cleanly.", [Secret]),

@@ -18,9 +18,17 @@ pub struct Pacemaker {
     pub allow_empty: bool,
 }
 
+impl Pacemaker {
+    /// The limit of a `start` without `within`. It ends earlier unless Pacemaker is at work.
+    pub const START_WITHIN_MAX: Duration = Duration::from_hours(24);
+}
+
 impl Settings for Pacemaker {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "pacemaker", example: "\"TICKET\"" }),
+        start_within: Some(Self::START_WITHIN_MAX),
+        is_tested_regularly: true,
+        has_facts: true,
         reach: Reach::Cluster,
         public_keys: "pacemaker ticket probe allow-empty",
         ..Descriptor::new("pacemaker", &["ticket", "probe", "allow-empty"])

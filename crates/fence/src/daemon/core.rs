@@ -150,6 +150,18 @@ impl Core {
             }
             Completion::Cluster(ClusterEvent::Revoked(tenures)) => self.revoked(tenures),
             Completion::Cluster(ClusterEvent::Granted(resource)) => self.machine.started(&resource),
+            Completion::Cluster(ClusterEvent::Unmanaged(resources)) => {
+                super::supervision::maintenance::report(&resources, &self.plans.config, &mut self.findings);
+            }
+            Completion::Cluster(ClusterEvent::NothingStarted(resource, token, why)) => {
+                Monitor::found_down(
+                    (resource, token),
+                    why,
+                    &self.plans.config,
+                    &self.pump,
+                    &mut self.findings,
+                );
+            }
             Completion::Joined(joining, moved) => self.joined(joining, moved),
             Completion::Roll(client, reply) => {
                 self.send(client, serde_json::to_string(&reply).expect("JSON can hold every reply") + "\n");

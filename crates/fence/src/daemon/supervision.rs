@@ -5,6 +5,7 @@ pub(super) mod catch_up;
 pub(super) mod facts;
 pub(super) mod failed_starts;
 pub(super) mod failed_tests;
+pub(super) mod maintenance;
 pub(super) mod monitor;
 pub(super) mod plan_test;
 pub(super) mod plan_try;

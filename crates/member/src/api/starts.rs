@@ -90,11 +90,14 @@ impl Api {
             .flat_map(|facts| named.iter().flat_map(move |name| facts.awaited_followers(name, names.me())));
         let all: BTreeSet<&TicketName> = followers.chain(named.iter().copied()).collect();
         starts.followers = all.difference(&named).take(FOLLOWERS_MAX).map(ToString::to_string).collect();
+        // The outlook trails the findings.
+        let down = sitegate_assess::OwnServices::of(&self.shared.site().findings, BTreeSet::new()).down;
         for (name, ticket) in all.into_iter().filter_map(|name| Some((name, snapshot.tickets.get(name)?))) {
             // The result of a start is recorded before its end, so it is read after the end.
             let is_starting = self.shared.manual_start(name) == Some(ticket.view.ownership.token());
             let stage = match Stage::of(&ticket.view, names.me(), self.shared.failed_start(name)) {
                 Stage::Started if is_starting => Stage::Starting,
+                Stage::Started if let Some(why) = down.get(name) => Stage::Down(why.clone()),
                 Stage::Started => self.why_service_down(name, &observed).map_or(Stage::Started, Stage::Down),
                 Stage::GivenUp(error)
                     if let Some(facts) = facts.as_ref().filter(|_| !named.contains(name)) =>

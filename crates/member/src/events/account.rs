@@ -66,6 +66,9 @@ pub(super) struct Begin {
     /// The time since the previous lease was released.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) free: Option<Gap>,
+    /// The time since the move of the previous lease was requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) requested: Option<Gap>,
     /// From the beginning of the lease until its resources had started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) starting_ms: Option<u64>,
@@ -117,6 +120,9 @@ pub(super) struct End {
     /// The first part of `stopping_ms`, in which the holder waited for `stop-delay`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) draining_ms: Option<u64>,
+    /// The holder has continued a stop that began on another node or before a reboot, so `stopping_ms` is too short.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_stop_resumed: bool,
 }
 
 /// Why a holder lost a ticket or gave it up. Mostly, only that site knows.
@@ -196,6 +202,7 @@ impl Lease {
             freed_at_ms: best.freed_at_ms.into_iter().chain(rest.freed_at_ms).min(),
             stopping_ms: best.stopping_ms,
             draining_ms: best.draining_ms,
+            is_stop_resumed: best.is_stop_resumed,
         };
     }
 }
@@ -226,6 +233,7 @@ impl Begin {
         Self {
             silent,
             free: Gap::newest(best.free, rest.free),
+            requested: Gap::newest(best.requested, rest.requested),
             is_takeover: best.is_takeover || rest.is_takeover,
             ..best
         }

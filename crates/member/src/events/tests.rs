@@ -185,6 +185,22 @@ fn a_handover_has_its_cause_and_a_downtime_that_no_wrong_clock_changes() {
     }
 }
 
+#[test]
+fn a_stop_that_another_process_has_finished_counts_from_its_beginning() {
+    let moved = json!({ "version": 2, "wanted": "managed", "preferred": "lyon", "vacate": 257, "by": "ann", "reason": "" });
+    for (is_same_node, downtime) in [(true, "down for 8.3 s"), (false, "down for 9.3 s")] {
+        let mut world = World::with(&["db"]);
+        world.all(&[LYON], 3000, "db", "intent", &moved);
+        if is_same_node {
+            world.all(&[PARIS], 4000, "db", "relinquishing", &json!({ "token": 257, "why": "Vacate" }));
+        }
+        world.all(&[PARIS], 9900, "db", "resumed", &json!({ "token": 257 }));
+        world.hand_over("Vacate", 12_300);
+        let lines = world.db(&[LYON, PARIS]);
+        assert!(lines.last().unwrap().ends_with(downtime), "{lines:?}");
+    }
+}
+
 /// A release needs only a majority, and a vote has no entry if it shares a commit with the next round.
 #[test]
 fn a_move_has_its_downtime_whichever_member_missed_the_vote_on_the_release() {

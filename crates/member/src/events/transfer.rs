@@ -51,8 +51,11 @@ pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site
     let text = format!("{ticket} {what}: {cause}{}", down_clause(down_ms));
     let silent_since = silent_since_ms.map(time::format);
     let end = &previous.end;
-    let steps =
-        Steps { drained_ms: end.draining_ms, released_ms: end.stopping_ms, start_ms: begin.starting_ms };
+    let steps = Steps {
+        drained_ms: end.draining_ms,
+        released_ms: stopping_ms(previous, begin),
+        start_ms: begin.starting_ms,
+    };
     let steps = (steps != Steps::default()).then(|| steps.into());
     let transfer = Transfer { from: Some(from), cause, down_ms, silent_since, steps, ..transfer };
     event(Event::new(id, time::format(begin.at_ms), kind, text), ticket, transfer)
@@ -115,6 +118,15 @@ fn event(event: Event, ticket: &str, transfer: Transfer) -> Event {
     Event { ticket: Some(ticket.to_owned()), member, transfer: Some(transfer), ..event }
 }
 
+/// How long the holder of `previous` took to stop. If it has not seen its stop begin, the request counts.
+fn stopping_ms(previous: &Lease, begin: &Begin) -> Option<u64> {
+    let measured = |gap: Option<Gap>| gap.filter(|gap| gap.after == previous.token).map(|gap| gap.ms);
+    let since_request =
+        measured(begin.requested).zip(measured(begin.free)).map(|(all, free)| all.saturating_sub(free));
+    let own = previous.end.stopping_ms?;
+    Some(since_request.filter(|_| previous.end.is_stop_resumed).map_or(own, |ms| ms.max(own)))
+}
+
 fn explain(previous: &Lease, begin: &Begin, from: &str) -> Explanation {
     let end = &previous.end;
     let measured = |gap: Option<Gap>| gap.filter(|gap| gap.after == previous.token).map(|gap| gap.ms);
@@ -124,7 +136,8 @@ fn explain(previous: &Lease, begin: &Begin, from: &str) -> Explanation {
             false => (false, format!("{from} handed it over")),
         };
         let (is_failure, cause) = given_up(previous, from).unwrap_or_else(unexplained);
-        let down_ms = end.stopping_ms.zip(measured(begin.free)).map(|(stopping, free)| stopping + free);
+        let down_ms =
+            stopping_ms(previous, begin).zip(measured(begin.free)).map(|(stopping, free)| stopping + free);
         return Explanation { is_failure, cause, silent_since_ms: None, down_ms };
     }
     if end.cause == Some(Cause::GrantedTwice) {

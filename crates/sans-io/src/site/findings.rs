@@ -17,6 +17,8 @@ pub enum SiteFault {
     ResetHost(TicketName),
     /// A fence of the ticket would end without a receipt.
     NoReceipt(TicketName, NoReceipt),
+    /// The cluster manager leaves the service to an operator, so the site does too.
+    Maintenance(TicketName),
     /// The fence of this token lacks only a proof that will not come: a silent node's, or a stored receipt.
     AwaitsExpiry(TicketName, Token),
     /// The service has been down for its `failover-after`.
@@ -57,6 +59,7 @@ pub(super) fn sort(findings: impl IntoIterator<Item = SiteFault>) -> (Reviews, T
                 let known = &mut reviews.tickets.or_default(ticket).no_receipt;
                 *known = Some(known.map_or(why, |known| known.min(why)));
             }
+            SiteFault::Maintenance(ticket) => reviews.tickets.or_default(ticket).is_in_maintenance = true,
             SiteFault::AwaitsExpiry(ticket, token) => {
                 reviews.tickets.or_default(ticket).awaits_expiry = Some(token);
             }

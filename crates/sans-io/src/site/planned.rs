@@ -105,7 +105,8 @@ pub(super) enum Output {
 ///
 /// 1. **No state delays a fence.** Only an order to stop, and the news of its end, are ever held back.
 /// 2. Once a fence is ordered, no stop of that ticket follows it.
-/// 3. A stop waits for at most [`CATCH_UP_WITHIN`] and its delay, whatever the fence daemon does.
+/// 3. A stop waits for at most [`CATCH_UP_WITHIN`] and its delay, whatever the fence daemon does. Only a
+///    maintenance defers it for longer.
 /// 4. A service keeps its clients until its replicas have caught up.
 /// 5. A replica has one catch-up at a time, and one for each command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -114,6 +115,8 @@ pub(super) struct PlannedStops {
     /// The stops that have a timer, by its time.
     timers: BTreeSet<(Boot, TicketName)>,
     replicas: BTreeMap<TicketName, Replica>,
+    /// The tickets in maintenance.
+    maintenance: BTreeSet<TicketName>,
     outputs: VecDeque<Output>,
 }
 
@@ -135,6 +138,8 @@ enum State {
     Draining {
         is_ordered: bool,
     },
+    /// The stop is ordered, and waits for the end of a maintenance.
+    Deferred,
     Stopping,
     /// A try is running unless there is a timer.
     Sparing {
@@ -166,6 +171,7 @@ impl PlannedStops {
 
     pub(super) fn leave(&mut self, now: Boot, Leaving { mut services, mut replicas, request }: Leaving) {
         let has_replicas = !replicas.is_empty();
+        services.retain(|((ticket, _), _)| !self.maintenance.contains(ticket));
         services.retain(|(lease, delay)| (has_replicas || delay.is_some()) && self.state(lease).is_none());
         let is_prepared = |it: &Replica, token| {
             it.token == token && it.waiting.is_none() && request.is_some() && it.request == request
@@ -188,15 +194,34 @@ impl PlannedStops {
         }
     }
 
+    /// Replaces the tickets in maintenance. The deferred stops of all others go ahead.
+    pub(super) fn set_maintenance(&mut self, tickets: BTreeSet<TicketName>) {
+        for (ticket, stop) in &mut self.stops {
+            if stop.state == State::Deferred && !tickets.contains(ticket) {
+                stop.state = State::Stopping;
+                self.outputs.push_back(Output::Order(Order::Stop(ticket.clone(), stop.token)));
+            }
+        }
+        self.maintenance = tickets;
+    }
+
+    /// Whether `order` is a stop that would have to wait for the end of a maintenance.
+    pub(super) fn defers(&self, order: &Order) -> bool {
+        matches!(order, Order::Stop(ticket, _) if self.maintenance.contains(ticket))
+    }
+
     /// Takes any order of the protocol.
     pub(super) fn order(&mut self, order: Order) {
         match &order {
+            Order::Stop(ticket, token) if self.defers(&order) => {
+                return self.enter(&(ticket.clone(), *token), State::Deferred, None);
+            }
             Order::Stop(ticket, token) => match self.state(&(ticket.clone(), *token)) {
                 Some(State::CatchingUp { is_ordered, .. } | State::Draining { is_ordered }) => {
                     *is_ordered = true;
                     return;
                 }
-                Some(State::Sparing { .. }) => self.forget(ticket),
+                Some(State::Sparing { .. } | State::Deferred) => self.forget(ticket),
                 Some(State::Stopping) | None => {}
             },
             Order::Fence(ticket, ..) | Order::Start(ticket, _) => self.forget(ticket),
@@ -230,7 +255,7 @@ impl PlannedStops {
 
     /// After the next connection, the protocol orders the stops again whose end it has not learnt of.
     pub(super) fn unlinked(&mut self) {
-        self.stops.retain(|_, it| !matches!(it.state, State::Sparing { .. }));
+        self.stops.retain(|_, it| !matches!(it.state, State::Sparing { .. } | State::Deferred));
         self.timers.retain(|(_, ticket)| self.stops.contains_key(ticket));
     }
 
@@ -273,7 +298,7 @@ impl PlannedStops {
                 self.drain(now, &lease, None, is_ordered);
             }
             Some(State::Sparing { failure }) => self.try_plan(lease, failure),
-            Some(State::Stopping) | None => {}
+            Some(State::Stopping | State::Deferred) | None => {}
         }
     }
 
@@ -284,7 +309,9 @@ impl PlannedStops {
             return self.enter(lease, State::Draining { is_ordered }, Some(now.plus(delay)));
         }
         self.enter(lease, State::Stopping, None);
-        self.outputs.extend(is_ordered.then(|| Output::Order(Order::Stop(lease.0.clone(), lease.1))));
+        if is_ordered {
+            self.order(Order::Stop(lease.0.clone(), lease.1));
+        }
     }
 
     fn try_plan(&mut self, lease: Lease, failure: Option<String>) {

@@ -49,7 +49,7 @@ fn hooks(gate: &Gate<'_>) -> String {
     let ticket = quoted(gate.ticket);
     format!(
         r#"# Grants the ticket in the CIB. An rsc_ticket constraint ties the resources to it.
-start = {{ pacemaker = {ticket}, within = "2m" }}
+start = {{ pacemaker = {ticket} }}
 # A clean stop, before a move, revoke or standby. The site keeps its lease meanwhile.
 stop = {{ pacemaker = {ticket}, within = "5m" }}
 # The health check: fails once Pacemaker no longer recovers the resources.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use sitegate_fence_client::facts::{Fact, Report, is_accepted};
+use sitegate_fence_client::facts::{Fact, Report, Role, is_accepted};
 use sitegate_host::few::few;
 use sitegate_host::text::shortened;
 
@@ -14,6 +14,8 @@ const VALUE_CHARS_MAX: usize = 80;
 /// What a difference does to a start at the standby, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
+    /// The standby runs a part of the service already.
+    RunsTwice,
     Fails,
     /// The start may succeed, but with another version of the service.
     RunsOtherImage,
@@ -114,6 +116,11 @@ impl Pair<'_> {
                 };
                 vec![Difference { effect, ..differs(name, format!("unlike at {holder}, {lack}")) }]
             }
+            (Some(Fact::Cluster { gated: theirs, .. }), Some(Fact::Cluster { gated: ours, running })) => {
+                let ids = BTreeSet::from_iter(theirs.keys().chain(ours.keys()));
+                let roles = |id| [theirs, ours, running].map(|all| all.get(id).copied());
+                ids.into_iter().filter_map(|id| self.of_gate(id, roles(id))).collect()
+            }
             (_, Some(Fact::Taken { addresses })) => {
                 addresses.iter().filter_map(|(address, by)| self.of_port(address.parse().ok()?, by)).collect()
             }
@@ -156,6 +163,33 @@ impl Pair<'_> {
         }
         let (theirs, ours) = theirs.iter().zip(&ours).find(|(a, b)| self.neutral(a) != self.neutral(b))?;
         Some(format!("{} before {} at {holder}, but after it at {standby}", quoted(theirs), quoted(ours)))
+    }
+
+    /// Compares the roles of a cluster's resource that need the ticket at each site, and its role at the standby.
+    fn of_gate(&self, id: &str, [theirs, ours, running]: [Option<Role>; 3]) -> Option<Difference> {
+        let Self { holder, standby, .. } = self;
+        let gates = |role| match role {
+            None => "does not gate it",
+            Some(Role::Promoted) => "gates its promotion",
+            Some(_) => "gates it",
+        };
+        let constraints = format!(
+            "the ticket {} at {holder}, but {} at {standby}; give both clusters the same ticket constraints",
+            gates(theirs),
+            gates(ours)
+        );
+        let (effect, text) = if theirs.is_some() && running >= theirs {
+            let cure = if theirs == ours { "stop it there" } else { &constraints };
+            (Effect::RunsTwice, format!("{id} runs there, and at {holder} too (split brain): {cure}"))
+        } else if theirs == ours {
+            return None;
+        } else {
+            (
+                if theirs.is_none() { Effect::Endangers } else { Effect::Differs },
+                format!("{id}: {constraints}"),
+            )
+        };
+        Some(Difference { name: id.to_owned(), effect, text })
     }
 
     fn of_port(&self, taken: SocketAddr, program: &str) -> Option<Difference> {
@@ -262,6 +296,26 @@ mod tests {
         assert!(compared(need(None, "", false), missing(false)).starts_with("Differs"));
         assert_eq!(compared(need(None, "/srv/drbd", true), missing(true)), "");
         assert_eq!(compared(missing(true), missing(true)), "");
+    }
+
+    #[test]
+    fn resource_runs_twice_only_in_a_role_that_the_holder_gates() {
+        for (theirs, ours, running, found) in [
+            ("started", "started", "", ""),
+            ("promoted", "promoted", "started", ""),
+            ("", "", "started", ""),
+            ("started", "", "started", "RunsTwice"),
+            ("started", "promoted", "started", "RunsTwice"),
+            ("promoted", "promoted", "promoted", "RunsTwice"),
+            ("promoted", "", "started", "Differs"),
+            ("", "started", "", "Endangers"),
+        ] {
+            let db = |role: &str| if role.is_empty() { json!({}) } else { json!({"db": role}) };
+            let fact =
+                |gated, running| json!({"kind": "cluster", "gated": db(gated), "running": db(running)});
+            let text = compared(fact(theirs, ""), fact(ours, running));
+            assert_eq!(text.split(' ').next(), Some(found), "{text}");
+        }
     }
 
     #[test]

@@ -124,6 +124,11 @@ impl Ledger {
         for (ticket, Open { seen_at, differences }) in &self.open {
             for (Difference { name, effect, text }, since) in differences {
                 let (id, grace, lead) = match effect {
+                    Effect::RunsTwice => (
+                        ProblemId::RunsWithoutTicket,
+                        Duration::ZERO,
+                        format!("{site} does not hold {ticket}"),
+                    ),
                     Effect::Fails | Effect::RunsOtherImage => {
                         (ProblemId::CannotAcquire, Duration::ZERO, format!("{site} could not start {ticket}"))
                     }

@@ -151,12 +151,17 @@ impl Host {
         status.ok().and_then(|status| status.summary.held.get(&status.member).copied()).unwrap_or(0)
     }
 
-    /// Fails if all that is `armed` waits for a stop that keeps failing. The site would try that for ever to spare this
-    /// host a reset (docs/resets.md), and the deadlines stay in force without it.
-    pub(super) async fn refuse_to_wait_for_spared(&self, armed: &Armed) -> Result<(), Failure> {
+    /// Fails with `why` if all that is `armed` waits for the end of a `problem`. The deadlines stay in force meanwhile.
+    pub(super) async fn refuse_to_wait_for(
+        &self,
+        (problem, why): (&ProblemId, &str),
+        armed: &Armed,
+    ) -> Result<(), Failure> {
+        if armed.leased.is_empty() {
+            return Ok(());
+        }
         let Ok(status) = self.member.status(&StatusQuery::first(1)).await else { return Ok(()) };
-        let is_own =
-            |it: &&Problem| it.id == ProblemId::StopFails && it.member.as_ref() == Some(&status.member);
+        let is_own = |it: &&Problem| it.id == *problem && it.member.as_ref() == Some(&status.member);
         let mut found = Vec::from_iter(
             status.problems.iter().flatten().filter(is_own).filter_map(|it| it.ticket.clone()),
         );
@@ -173,7 +178,7 @@ impl Host {
                 .collect();
         }
         let is_pointless = armed.leased.iter().all(|(name, _)| stuck.contains(name.as_str()));
-        if is_pointless { Err(armed.unfinished("a stop keeps failing")) } else { Ok(()) }
+        if is_pointless { Err(armed.unfinished(why)) } else { Ok(()) }
     }
 
     pub(super) async fn armed(&self) -> Result<Armed, Failure> {

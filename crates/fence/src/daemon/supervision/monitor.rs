@@ -13,7 +13,7 @@ use sitegate_backend::{BackendError, Health, Verb, off_loop};
 use sitegate_deadman::ActionError;
 use sitegate_fence_client::findings::{Finding, Kind};
 use sitegate_fence_client::status::Resetting;
-use sitegate_fence_client::wire::{Activity, Boot, Name, Notice, Span};
+use sitegate_fence_client::wire::{Activity, Boot, Name, Notice, Span, Token};
 use sitegate_host::clock::{boot_ns, duration_ns};
 use sitegate_host::process;
 use sitegate_host::reload::period;
@@ -110,6 +110,23 @@ impl Monitor {
                 findings.end(&[Kind::StartFailed], Some(name));
             }
             _ => {}
+        }
+    }
+
+    /// Reports a service whose start has started nothing. Without a `status` hook, no check could end that finding.
+    pub(crate) fn found_down(
+        (name, token): (Name, Token),
+        why: String,
+        config: &Config,
+        pump: &Pump,
+        findings: &mut Findings,
+    ) {
+        let is_armed = activity(pump, &name).is_some_and(|(armed, _)| armed == token);
+        if let Some(resource) = config.resources.get(&name).filter(|it| is_armed && it.status.is_some()) {
+            let failover_after = resource.failover_after.map(span);
+            let verdict = Liveness::Down { why, failover_after, is_due: false, restarts_here: false };
+            let check = Check { resource: name, token, began: Boot(boot_ns()) };
+            report(verdict, (&check, None), &resource.plan, findings);
         }
     }
 

@@ -1,5 +1,5 @@
 //! The running tickets that a command stops. A move is refused if one of them would not start again. A revoke
-//! and a standby are meant to stop services, so they only list them.
+//! and a standby are meant to stop services, so they only list them. All are refused while the service is in maintenance.
 
 use std::collections::BTreeSet;
 
@@ -53,6 +53,9 @@ pub(super) async fn judge(
             Ok(of_stop(&outlook, snapshot, commands))
         };
         let (text, hint) = match stops {
+            _ if let Some(text) = maintenance(api, &api.problems(&observed), commands) => {
+                (text, "end the maintenance in Pacemaker first; nothing was changed".to_owned())
+            }
             Ok(stops) => {
                 let stranded = || stops.iter().filter(|stop| !stop.is_safe());
                 let mut notes = differences(api, &api.problems(&observed), commands);
@@ -93,6 +96,24 @@ async fn news(api: &Api, outlook: &Outlook, snapshot: &Snapshot) {
         _ = report => {}
         () = vote => {}
     }
+}
+
+/// The problem of a service in maintenance that `commands` would stop.
+fn maintenance(api: &Api, problems: &[Problem], commands: &[&Command]) -> Option<String> {
+    let settings = api.shared.settings.get();
+    let named = commands.iter().filter_map(|it| it.ticket());
+    let stopped: BTreeSet<&str> =
+        named.flat_map(|it| settings.dependencies.with_followers(it)).map(TicketName::as_str).collect();
+    let is_affected = |problem: &&Problem| {
+        let is_at = |site| problem.member == Some(api.shared.names.name(site));
+        match *commands[0] {
+            Command::Standby(site, _) => is_at(site),
+            Command::Move(_, site) if is_at(site) => false,
+            _ => problem.ticket.as_deref().is_some_and(|ticket| stopped.contains(ticket)),
+        }
+    };
+    let mut unmanaged = problems.iter().filter(|it| it.id == ProblemId::ServiceUnmanaged);
+    unmanaged.find(is_affected).map(|it| it.text.clone())
 }
 
 /// A note for each difference that a moved ticket or a follower would meet at its new site.

@@ -15,6 +15,8 @@ const NS_PER_MS: u64 = 1_000_000;
 const SAME_MOMENT_NS: u64 = 100_000_000;
 /// The two phases of one round of votes lie within this time, in ns.
 const SAME_ROUND_NS: u64 = 1_000_000_000;
+/// A stop that begins within this time after its lease was resumed, in ms, continues an earlier one.
+const RESUMED_STOP_MS: u64 = 5000;
 /// How much of a failed check's output the story quotes.
 const FAILURE_CHARS_MAX: usize = 160;
 
@@ -90,6 +92,8 @@ pub(super) struct Ticket {
     voted_ns: Option<u64>,
     renewed: Option<Mark>,
     freed: Option<Mark>,
+    requested: Option<Mark>,
+    resumed: Option<Mark>,
     stopping: Option<Mark>,
     starting: Option<Mark>,
     /// The lease that the current process holds.
@@ -133,6 +137,7 @@ impl Ticket {
             }
             Content::Drained(of) => self.lease(of.token).end.draining_ms = cx.since(self.stopping, of.token),
             Content::Resumed(of) => {
+                self.resumed = Some((of.token, cx.boot_ns));
                 self.held = Some(of.token);
                 self.lease(of.token).end.cause = None;
             }
@@ -203,6 +208,8 @@ impl Ticket {
         if is_reboot {
             self.renewed = None;
             self.freed = None;
+            self.requested = None;
+            self.resumed = None;
             self.stopping = None;
             self.starting = None;
         }
@@ -290,6 +297,7 @@ impl Ticket {
     fn begin(&mut self, token: Token, evidence: Evidence, cx: &Context) -> &mut Begin {
         let silent = cx.gap(self.renewed, token);
         let free = cx.gap(self.freed, token);
+        let requested = cx.gap(self.requested, token);
         // A vote of this site for itself may find no quorum, and the grant then applies to the next attempt.
         let is_attempt = evidence == Evidence::Voted && cx.owns(token);
         let grant = if is_attempt { self.grant.clone() } else { self.grant.take() };
@@ -300,6 +308,7 @@ impl Ticket {
             begin.evidence = evidence;
             begin.silent = silent;
             begin.free = free;
+            begin.requested = requested;
         }
         begin.grant = begin.grant.take().or(grant);
         begin
@@ -329,11 +338,14 @@ impl Ticket {
     fn stop(&mut self, token: Token, cause: Cause, cx: &Context) {
         let failure = self.failure.take().filter(|_| cause == Cause::Unhealthy);
         let down_since_ns = self.running_at_ns.take().filter(|_| failure.is_some()).unwrap_or(cx.boot_ns);
+        let is_resumed = cx.since(self.resumed, token).is_some_and(|ms| ms < RESUMED_STOP_MS);
+        let earlier = self.stopping.filter(|(stopped, _)| is_resumed && *stopped == token);
         let end = &mut self.lease(token).end;
         end.cause = Some(cause);
         end.failure = failure;
+        end.is_stop_resumed |= is_resumed && earlier.is_none();
         self.held = None;
-        self.stopping = Some((token, down_since_ns));
+        self.stopping = earlier.or(Some((token, down_since_ns)));
     }
 
     fn lost(&mut self, token: Token, cx: &Context) {
@@ -409,6 +421,7 @@ impl Ticket {
             (EventKind::Requested, "to be revoked: requested".into())
         } else if let Some(token) = vacate.filter(|_| before.is_granted && vacate != before.vacate) {
             self.lease(token).end.request = Some(request.clone());
+            self.requested = Some((token, cx.boot_ns));
             (EventKind::Requested, format!("to be moved to {site}: requested"))
         } else if intent.reason == sitegate_protocol::Intent::GROUP_SETTLED {
             return;

@@ -48,6 +48,8 @@ impl Site {
                 "spare" => stops.handle(*now, StopEvent::Spare(web(), None)),
                 "fails" => stops.handle(*now, StopEvent::Tried(web(), PlanTry::Failed("stuck".into()))),
                 "needless" => stops.handle(*now, StopEvent::Tried(web(), PlanTry::Needless)),
+                "maintain" => stops.set_maintenance([web().0].into()),
+                "manage" => stops.set_maintenance(BTreeSet::new()),
                 "unlink" => stops.unlinked(),
                 _ => {
                     *now = stops.next_timeout().unwrap_or(*now);
@@ -134,4 +136,18 @@ fn spared_host_tries_again_until_a_reset_would_buy_a_failover() {
         [Output::Act(StopAction::TryPlan { lease: lease("web"), has_stopped: false })]
     );
     assert_eq!(site.play("needless"), [Output::Stopped(lease("web"), Some("stuck".into()))]);
+}
+
+#[test]
+fn maintenance_defers_every_stop_but_no_fence() {
+    let fence = Order::Fence(lease("web").0, Token(1), FenceReason::Lost);
+    Site::default().explore(5, &|mut site| {
+        let outputs =
+            ["maintain", "leave", "stop", "done", "wait", "wait"].map(|step| site.play(step)).concat();
+        assert!(!outputs.contains(&Output::Order(stop())));
+        assert_eq!(site.clone().play("manage"), [Output::Order(stop())]);
+        site.stops.order(fence.clone());
+        assert_eq!(site.stops.next(), Some(Output::Order(fence.clone())));
+        assert_eq!(site.play("manage"), []);
+    });
 }

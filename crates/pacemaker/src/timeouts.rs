@@ -1,4 +1,4 @@
-//! How long Pacemaker may take to stop a resource, by the timeouts in the CIB. Where the configuration is
+//! How long Pacemaker may take to start or stop a resource, by the timeouts in the CIB. Where the configuration is
 //! ambiguous, the longest one counts.
 
 use std::collections::BTreeMap;
@@ -19,28 +19,51 @@ const LONGEST: Duration = Duration::from_millis(i32::MAX as u64);
 /// The stop time of each primitive or bundle, by its id. Each time includes the resources that have to stop
 /// first.
 #[derive(Debug)]
-pub(crate) struct Stops {
+pub(crate) struct Timeouts {
     stop: BTreeMap<String, Duration>,
     demote: BTreeMap<String, Duration>,
+    /// Includes the promotion, and the resources that have to start first.
+    start: BTreeMap<String, Duration>,
+    /// The longest single start or promotion that exceeds the default. No stop begins while it runs.
+    pub(crate) slow_start: Option<(Duration, String)>,
 }
 
-impl Stops {
+impl Timeouts {
     pub(crate) fn new(index: &Index<'_, '_>) -> Self {
         let mut stop = BTreeMap::new();
         let mut demote = BTreeMap::new();
+        let (mut start, mut slow_start) = (BTreeMap::new(), None);
         for (id, primitive) in index.all("primitive") {
-            let demotion = if index.is_promotable(primitive) {
-                timeout(index, primitive, "demote")
-            } else {
-                Duration::ZERO
+            let of_role = |action| {
+                if index.is_promotable(primitive) {
+                    timeout(index, primitive, action)
+                } else {
+                    Duration::ZERO
+                }
             };
+            let (demotion, promotion, starting) =
+                (of_role("demote"), of_role("promote"), timeout(index, primitive, "start"));
+            start.insert(id, starting + promotion);
+            slow_start =
+                slow_start.max(Some((starting.max(promotion), id)).filter(|(time, _)| *time > DEFAULT));
             demote.insert(id, demotion);
             stop.insert(id, demotion + timeout(index, primitive, "stop"));
         }
         // A container has no operations of its own.
         stop.extend(index.all("bundle").map(|(id, _)| (id, default_timeout(index, "stop"))));
         let order = order(index);
-        Self { stop: chained(&stop, &order), demote: chained(&demote, &order) }
+        let reversed = Vec::from_iter(order.iter().map(|(first, then)| (*then, *first)));
+        Self {
+            stop: chained(&stop, &order),
+            demote: chained(&demote, &order),
+            start: chained(&start, &reversed),
+            slow_start: slow_start.map(|(time, id)| (time, id.to_owned())),
+        }
+    }
+
+    /// The resource that takes longest when the ticket is granted.
+    pub(crate) fn slowest_start<'g>(&self, gated: &'g Gated) -> Option<(Duration, &'g str)> {
+        gated.gates.primitives.keys().filter_map(|id| Some((*self.start.get(id)?, id.as_str()))).max()
     }
 
     /// The resource that takes longest when the ticket is lost.
@@ -215,7 +238,7 @@ mod tests {
         let text = format!(
             "<configuration><resources>{resources}</resources><constraints><rsc_ticket ticket='T' rsc='x' {ticket}/></constraints>{more}</configuration>"
         );
-        configuration(&text, |index| Stops::new(index).slowest(&gated(index)["T"]).unwrap().0.as_secs())
+        configuration(&text, |index| Timeouts::new(index).slowest(&gated(index)["T"]).unwrap().0.as_secs())
     }
 
     const OPS: &str =

@@ -1,0 +1,120 @@
+//! The operations that change nothing.
+
+use sitegate_backend::{Fact, Facts, Health};
+use sitegate_fence_client::status::Found;
+use sitegate_fence_client::wire::Name;
+use sitegate_host::clock::unix_ms;
+use tokio::time::{Instant, sleep};
+
+use super::{POLL_MAX, PacemakerCluster, ProofRules, Tenure, within};
+use crate::error::{PacemakerError, ProbeError};
+use crate::health::health;
+use crate::probe::probe_all;
+use crate::proof::{gates_something, is_unwatched, listed, runs, shown};
+use crate::review::review;
+use crate::{check, facts};
+
+impl PacemakerCluster {
+    /// Describes the ticket's resources that run or are allowed to; `None` if there are none.
+    pub(crate) async fn running(
+        &self,
+        ticket: &Name,
+        until: Instant,
+    ) -> Result<Option<String>, PacemakerError> {
+        within(until, async |_| {
+            let view = self.viewer.look().await?;
+            if let Some(state) = view.cib.tickets.get(ticket.as_str()).filter(|state| state.granted) {
+                // Resources that the seat has granted may run here, because this node is about to keep their
+                // deadline too.
+                let by_seat = self.is_deputy && !view.cib.is_over(state, unix_ms() / 1000);
+                return Ok((!by_seat).then(|| format!("ticket {ticket} is granted in the CIB")));
+            }
+            let gates = view.cib.gates_of(ticket);
+            if let Some(running) = view.resources.iter().find(|resource| runs(resource, &gates)) {
+                return Ok(Some(shown(running)));
+            }
+            view.cib.understands(ticket)?;
+            // Without quorum, this node may only have missed the grant.
+            if view.cib.has_quorum
+                && is_unwatched(&view, &gates)
+                && let Err(found @ ProbeError::Runs { .. }) = probe_all(&self.tools, &view, &gates).await
+            {
+                return Ok(Some(found.to_string()));
+            }
+            Ok(None)
+        })
+        .await
+    }
+
+    /// Whether the cluster still runs the resources of the granted ticket.
+    pub(crate) async fn health(&self, tenure: &Tenure, until: Instant) -> Result<Health, PacemakerError> {
+        within(until, async |_| Ok(health(&*self.readings.view(None).await?, &tenure.ticket, tenure.token)))
+            .await
+    }
+
+    /// Describes the effect that a fence would have.
+    pub(crate) async fn test(
+        &self,
+        ticket: &Name,
+        rules: ProofRules,
+        until: Instant,
+    ) -> Result<String, PacemakerError> {
+        within(until, async |_| {
+            let view = self.viewer.look().await?;
+            view.cib.understands(ticket)?;
+            let gates = view.cib.gates_of(ticket);
+            gates_something(ticket, &gates, rules.allow_empty)?;
+            let running: Vec<String> = view.resources.iter().filter(|resource| runs(resource, &gates)).map(shown).collect();
+            let running = if running.is_empty() { "none of them is running".to_owned() } else { running.join("; ") };
+            let shooting = view.cib.constraints_of(ticket).iter().filter(|it| it.loss_policy == "fence").map(|it| {
+                format!("constraint {} has loss-policy=fence, so Pacemaker shoots each node that runs its resources when the lease ends", it.id)
+            });
+            let warnings = check::of_ticket(&view.cib, ticket).into_iter().chain(shooting);
+            let warnings: String = warnings.flat_map(|warning| [Found::WARNING.to_owned(), warning]).collect();
+            Ok(format!("would revoke ticket {ticket}, which gates {}: {running}{warnings}", listed(&gates)))
+        })
+        .await
+    }
+
+    /// The regular test. Only the seat's findings reach the site.
+    pub(crate) async fn review(
+        &self,
+        ticket: &Name,
+        rules: ProofRules,
+        until: Instant,
+    ) -> Result<Found, PacemakerError> {
+        if self.is_deputy {
+            return Ok(Found::Ready { what: String::new() });
+        }
+        within(until, async |_| Ok(review(&*self.readings.cib().await?, ticket, rules.allow_empty))).await
+    }
+
+    /// The facts for the comparison with another site.
+    pub(crate) async fn facts(&self, ticket: &Name, until: Instant) -> Result<Facts, PacemakerError> {
+        within(until, async |why| {
+            // An election takes a moment.
+            let view = loop {
+                match self.readings.view(None).await {
+                    Ok(view) => break view,
+                    Err(what) => *why = what.into(),
+                }
+                sleep(POLL_MAX).await;
+            };
+            let gates = view.cib.gated_by(ticket);
+            let mut found = if view.cib.is_granted(ticket) {
+                facts::of_holder(&view, &gates)
+            } else {
+                match &*self.readings.simulation().await? {
+                    Ok(simulation) => facts::of_standby(simulation, &gates),
+                    Err(error) => {
+                        let text = format!("it is not known whether the resources could start: {error}");
+                        [("crm_simulate".to_owned(), Fact::Defect { text })].into()
+                    }
+                }
+            };
+            found.extend([facts::constraints(&view, ticket)]);
+            Ok(found)
+        })
+        .await
+    }
+}

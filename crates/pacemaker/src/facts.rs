@@ -1,0 +1,108 @@
+//! A cluster's facts for the comparison of a standby with the holder (docs/standby.md).
+
+use std::collections::BTreeMap;
+
+use sitegate_backend::{Fact, Facts};
+use sitegate_fence_client::facts::Role;
+use sitegate_fence_client::wire::Name;
+
+use crate::gates::{GatedState, Gates, primitive_of};
+use crate::health::is_given_up;
+use crate::proof::runs;
+use crate::simulation::Simulation;
+use crate::view::{Resource, View};
+
+/// The name of the fact about the constraints. No resource can have it as its id.
+const CONSTRAINTS: &str = "ticket constraints";
+
+/// What the ticket gates, and at a standby what runs.
+pub(crate) fn constraints(view: &View, ticket: &Name) -> (String, Fact) {
+    let gates = view.cib.gated_by(ticket);
+    let role = |is_promoted| if is_promoted { Role::Promoted } else { Role::Started };
+    let primitives = gates.primitives.into_iter().map(|(id, gate)| (id, role(gate == GatedState::Promoted)));
+    let gated = primitives.chain(gates.bundles.into_iter().map(|id| (id, Role::Started))).collect();
+    let mut running = BTreeMap::new();
+    for resource in view.resources.iter().filter(|it| it.active && !view.cib.is_granted(ticket)) {
+        for id in resource.bundle.iter().map(|(id, _)| id.as_str()).chain([primitive_of(&resource.id)]) {
+            let known = running.entry(id.to_owned()).or_insert(Role::Started);
+            *known = role(resource.is_promoted()).max(*known);
+        }
+    }
+    (CONSTRAINTS.to_owned(), Fact::Cluster { gated, running })
+}
+
+/// The holder needs all of `gates`, except those that it keeps stopped on purpose.
+pub(crate) fn of_holder(view: &View, gates: &Gates) -> Facts {
+    let is_unwanted = |id: &str| {
+        view.instances(id).any(|it| it.disabled)
+            || view.busy.is_none()
+                && view.instances(id).all(|it| it.managed && !runs(it, gates))
+                && !is_given_up(view, gates, id)
+    };
+    gates.primitives.keys().map(|id| (id.clone(), need(is_unwanted(id).then(String::new), true))).collect()
+}
+
+/// Which of `gates` could not start at a standby. Most agents set their promotion scores only while they run or have the
+/// ticket, so the simulation cannot rule a promotion out, nor the start of anything that may need one.
+pub(crate) fn of_standby(simulation: &Simulation, gates: &Gates) -> Facts {
+    let is_promotable = |id: &str| simulation.any(id, |it| it.promotable);
+    let awaits_promotion =
+        gates.primitives.keys().any(|id| is_promotable(id) && !simulation.any(id, Resource::is_promoted));
+    let of_primitive = |(id, gate): (&String, &GatedState)| {
+        let is_certain =
+            !awaits_promotion || is_promotable(id) || simulation.any(id, |it| it.disabled || !it.managed);
+        let lack = simulation.why_not(id, *gate).filter(|_| is_certain);
+        (id.clone(), need(lack, !simulation.any(id, |it| it.active)))
+    };
+    gates.primitives.iter().map(of_primitive).collect()
+}
+
+const fn need(lack: Option<String>, is_vital: bool) -> Fact {
+    Fact::Need { lack, mount: String::new(), is_vital }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{running, simulation, stopped, ticket};
+
+    /// The resources that lack something, the vital ones with a `!`.
+    fn lacking(facts: &Facts) -> String {
+        let lacks = facts.iter().filter_map(|(id, fact)| match fact {
+            Fact::Need { lack: Some(_), is_vital, .. } => {
+                Some(format!("{id}{}", if *is_vital { "!" } else { "" }))
+            }
+            _ => None,
+        });
+        Vec::from_iter(lacks).join(" ")
+    }
+
+    #[test]
+    fn standby_is_sure_to_fail_only_for_reasons_that_no_promotion_explains() {
+        let mut simulation = simulation();
+        let of = |simulation: &Simulation, gates| lacking(&of_standby(simulation, &Gates::parse(gates)));
+        assert_eq!(of(&simulation, "r_a r_b r_c"), "r_b!");
+        assert_eq!(of(&simulation, "r_b r_db:promoted"), "r_db");
+        simulation.instances.get_mut("r_b").unwrap()[0].disabled = true;
+        assert_eq!(of(&simulation, "r_b r_db"), "r_b!");
+    }
+
+    #[test]
+    fn holder_excuses_only_what_it_keeps_stopped_on_purpose() {
+        let (mut view, gates) = stopped();
+        assert_eq!(lacking(&of_holder(&view, &gates)), "db!");
+        view.cib.nodes[0].online = true;
+        view.cib.nodes[0].failures.insert("db".to_owned());
+        assert_eq!(lacking(&of_holder(&view, &gates)), "");
+    }
+
+    #[test]
+    fn running_resources_are_listed_only_without_the_ticket() {
+        let (mut view, _) = running();
+        let db = || BTreeMap::from([("db".to_owned(), Role::Started)]);
+        assert_eq!(constraints(&view, &ticket()).1, Fact::Cluster { gated: db(), running: BTreeMap::new() });
+        view.cib.tickets.clear();
+        view.cib.gated.clear();
+        assert_eq!(constraints(&view, &ticket()).1, Fact::Cluster { gated: BTreeMap::new(), running: db() });
+    }
+}

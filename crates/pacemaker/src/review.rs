@@ -1,0 +1,64 @@
+//! The regular test of a level. It reads only the CIB, because a view fails during each election.
+
+use sitegate_fence_client::status::Found;
+use sitegate_fence_client::wire::Name;
+
+use crate::check::unenforced;
+use crate::cib::Cib;
+use crate::error::Unproven;
+use crate::proof::gates_something;
+
+/// Whether a fence of `ticket` could be proven now.
+pub(crate) fn review(cib: &Cib, ticket: &Name, allow_empty: bool) -> Found {
+    if let Err(why) = would_prove(cib, ticket, allow_empty) {
+        return Found::Failed { why: why.to_string() };
+    }
+    match cib.constraints_of(ticket).iter().flat_map(|constraint| unenforced(ticket, constraint)).next() {
+        Some(what) => Found::Untested { what },
+        None => Found::Ready { what: String::new() },
+    }
+}
+
+fn would_prove(cib: &Cib, ticket: &Name, allow_empty: bool) -> Result<(), Unproven> {
+    if !cib.has_quorum {
+        return Err(Unproven::NoQuorum);
+    }
+    cib.understands(ticket)?;
+    let now = cib.gated_by(ticket);
+    if !cib.is_granted(ticket) {
+        return gates_something(ticket, &now, allow_empty);
+    }
+    let gates = cib.gates_of(ticket);
+    let runs = |id: &str| cib.nodes.iter().flat_map(|node| node.history_of(id)).any(|it| it.state.is_some());
+    let released =
+        gates.primitives.keys().find(|id| now.of(id).is_none() && cib.agents.contains_key(*id) && runs(id));
+    released.map_or_else(
+        || gates_something(ticket, &gates, allow_empty),
+        |id| Err(Unproven::NoLongerGated(id.clone())),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{running, ticket};
+    use crate::gates::Gates;
+
+    #[test]
+    fn lost_constraint_fails_the_test_at_holder_and_standby() {
+        let mut cib = running().0.cib;
+        let why = |cib: &Cib, allow_empty| match review(cib, &ticket(), allow_empty) {
+            Found::Failed { why } => why,
+            _ => String::new(),
+        };
+        assert_eq!(why(&cib, false), "");
+        cib.tickets.get_mut("T").unwrap().gates = Gates::parse("db");
+        cib.gated.clear();
+        assert!(why(&cib, true).contains("db has lost its ticket constraint"));
+        cib.tickets.get_mut("T").unwrap().granted = false;
+        assert!(why(&cib, false).contains("gates nothing"));
+        assert_eq!(why(&cib, true), "");
+        cib.has_quorum = false;
+        assert!(why(&cib, true).contains("quorum"));
+    }
+}

@@ -1,0 +1,130 @@
+//! When a busy cluster can no longer start the resources of a withheld ticket (docs/dev/internals.md, "The proof").
+//!
+//! A transition that was computed before the ticket was withheld may have a start left. The change aborts that
+//! transition, so that no further action of it begins, but only once the DC's controller has read the change. The end of
+//! a grant is *settled* when that is known.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use roxmltree::Node;
+use sitegate_fence_client::wire::Name;
+use tokio::time::Instant;
+
+use crate::cib::TicketState;
+use crate::gates::{GatedState, Gates};
+use crate::index::{Index, children, is_true};
+use crate::proof::{Scope, is_proven_if};
+use crate::view::View;
+
+/// The evidence from the views since a ticket was withheld.
+#[derive(Debug, Default)]
+pub(crate) struct Settling {
+    /// An idle DC has no transition left.
+    was_idle: bool,
+    /// The exclusive resources that still had their state. The controller reads the CIB's changes in order, so it has
+    /// aborted before it learns of their stop, for which any start would wait.
+    seen: BTreeSet<String>,
+    /// Since when only the lack of a record has kept the proof from holding.
+    proven_since: Option<Instant>,
+}
+
+impl Settling {
+    /// Takes the next view. Returns whether the evidence has completed the proof for `patience`, in which most clusters
+    /// become idle and need no record.
+    pub(crate) fn proves(
+        &mut self,
+        (now, patience): (Instant, Duration),
+        view: &View,
+        (ticket, gates): (&Name, &Gates),
+        scope: Scope,
+    ) -> bool {
+        if !view.cib.tickets.get(ticket.as_str()).is_some_and(TicketState::is_withheld) {
+            *self = Self::default();
+            return false;
+        }
+        self.was_idle |= view.busy.is_none();
+        let seen = gates.primitives.iter().filter(|(id, gate)| has_exclusively(view, id, **gate));
+        self.seen.extend(seen.map(|(id, _)| id.clone()));
+        let is_settled = self.was_idle || gates.primitives.keys().all(|id| self.seen.contains(id));
+        let holds =
+            is_settled && view.busy.is_some() && is_proven_if(true, view, ticket, gates, scope).is_ok();
+        self.proven_since = holds.then(|| self.proven_since.unwrap_or(now));
+        self.proven_since.is_some_and(|since| now >= since + patience)
+    }
+}
+
+/// Whether `id` has `state` on a live node, and no other node can get it before that one has left it.
+fn has_exclusively(view: &View, id: &str, state: GatedState) -> bool {
+    let is_live = |name: &str| view.members.iter().any(|it| it.name == name && it.online && !it.unclean);
+    let mut histories =
+        view.cib.nodes.iter().filter(|node| is_live(&node.name)).flat_map(|node| node.history_of(id));
+    view.cib.exclusive.get(id) == Some(&state) && histories.any(|history| history.state == Some(state))
+}
+
+/// The state of each primitive that Pacemaker gives to one node at a time, and only after a stop or demotion. A live
+/// migration needs neither, and an abort spares the actions of a resource whose `priority` is infinite.
+pub(crate) fn exclusive<'a, 'input>(index: &Index<'a, 'input>) -> BTreeMap<String, GatedState> {
+    let of_primitive = |(id, primitive): (&str, Node<'a, 'input>)| {
+        let sources = primitive.ancestors().chain(index.template(primitive));
+        let sources = Vec::from_iter(sources.chain(children(index.configuration, "rsc_defaults")));
+        let meta = |name: &'static str| sources.iter().flat_map(move |source| index.meta(*source, name));
+        let is_inside = |tags: &[&str]| primitive.ancestors().any(|it| tags.contains(&it.tag_name().name()));
+        let is_special = meta("allow-migrate").any(is_true)
+            || meta("priority").any(|value| !value.parse().is_ok_and(|it: i64| it < 1_000_000))
+            || meta("promoted-max").chain(meta("master-max")).any(|most| most != "1")
+            || sources.iter().any(|source| source.attribute("type") == Some("remote"))
+            || is_inside(&["bundle"]);
+        let state = if is_inside(&["clone", "master"]) { GatedState::Promoted } else { GatedState::Running };
+        (!is_special).then(|| (id.to_owned(), state))
+    };
+    index.all("primitive").filter_map(of_primitive).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{configuration, running, stopped, ticket};
+
+    /// Whether the views prove the stop of `db`. Each letter is a view: `r` runs, `s` stopped, `i` stopped and idle,
+    /// `g` runs and is granted, `c` has no history after a cleanup.
+    fn proves(views: &str, is_exclusive: bool) -> bool {
+        let mut settling = Settling::default();
+        let mut take = |letter: char| {
+            let (mut view, gates) = if "rg".contains(letter) { running() } else { stopped() };
+            view.cib.tickets.entry("T".to_owned()).or_default().granted = letter == 'g';
+            view.cib.exclusive.extend(is_exclusive.then(|| ("db".to_owned(), GatedState::Running)));
+            view.busy = (letter != 'i').then(String::new);
+            view.cib.nodes[1].history.retain(|_| letter != 'c');
+            settling.proves((Instant::now(), Duration::ZERO), &view, (&ticket(), &gates), Scope::Cluster)
+        };
+        views.chars().fold(false, |_, letter| take(letter))
+    }
+
+    #[test]
+    fn busy_cluster_proves_a_stop_only_after_the_old_transition_is_known_to_be_over() {
+        assert!(proves("rs", true) && proves("is", false));
+        for views in ["s", "r", "gs", "rgs", "igs", "rc"] {
+            assert!(!proves(views, true), "{views}");
+        }
+        assert!(!proves("rs", false));
+    }
+
+    #[test]
+    fn resources_that_may_start_without_a_stop_are_not_exclusive() {
+        let meta = |name, value| {
+            format!("<meta_attributes><nvpair name='{name}' value='{value}'/></meta_attributes>")
+        };
+        let text = format!(
+            "<configuration><resources><primitive id='a'>{}</primitive><primitive id='vm'>{}</primitive>\
+             <group id='g'>{}<primitive id='urgent'/></group><clone id='c'><primitive id='b'/></clone>\
+             <clone id='d'>{}<primitive id='dual'/></clone><bundle id='e'><primitive id='inner'/></bundle></resources></configuration>",
+            meta("priority", "10"),
+            meta("allow-migrate", "true"),
+            meta("priority", "INFINITY"),
+            meta("promoted-max", "2"),
+        );
+        let expected = [("a".to_owned(), GatedState::Running), ("b".to_owned(), GatedState::Promoted)];
+        assert_eq!(configuration(&text, exclusive), expected.into());
+    }
+}
