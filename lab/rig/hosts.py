@@ -39,7 +39,7 @@ class Host(systemd.Machine):
 
     def __init__(self, name: str, place: int, lab: "HostsLab") -> None:
         super().__init__(name, lab.disks, lab.cgroups)
-        self.place, self.lab, self.site = place, lab, name.rstrip("123")
+        self.place, self.lab, self.site = place, lab, name.rstrip("1234")
         self.cgroup = lab.cgroups / f"{lab.name}-{name}"
         self.boot_script: str = BOOT
         self.more_cgroups: list[Path] = []
@@ -79,9 +79,16 @@ class Host(systemd.Machine):
             raise RuntimeError(f"{self.name} has been reset")
         return super().run("nsenter", "-t", "1", "-n", "env", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", *command, check=check, timeout=timeout)
 
+    def sh(self, script: str, timeout: float = PATIENCE_S) -> str:
+        return str(self.out("sh", "-c", script, timeout=timeout))
+
+    def write(self, path: str, text: str) -> None:
+        """Like `put`, on the running machine."""
+        self.run("sh", "-c", 'printf %s "$1" >"$0"', path, text)
+
     def edit(self, path: str, pattern: str, new: str, count: int = 1) -> None:
         """Replaces a regular expression in a file of the running machine."""
-        self.run("sh", "-c", 'printf %s "$1" >"$0"', path, substituted(self.run("cat", path).stdout, pattern, new, count))
+        self.write(path, substituted(self.run("cat", path).stdout, pattern, new, count))
 
     def status(self, *variables: str) -> dict[str, Any]:
         shown = self.run(*variables, "sitegate", "status", "--json", check=False)

@@ -16,6 +16,7 @@ use crate::change::{Change, What};
 use crate::drain::Marks;
 use crate::error::PacemakerError;
 use crate::maintenance;
+use crate::proof::Scope;
 use crate::tools::Tools;
 use crate::view::{View, Viewer};
 use crate::watch::Watch;
@@ -115,6 +116,11 @@ impl PacemakerCluster {
             marks,
             inherited: inherited.iter().map(|(resource, lease)| (resource.clone(), lease.token)).collect(),
         }
+    }
+
+    /// The nodes that this one answers for.
+    const fn scope(&self) -> Scope {
+        if self.is_deputy { Scope::Here } else { Scope::Cluster }
     }
 
     /// Retries a write until it has succeeded, or must no longer be made.

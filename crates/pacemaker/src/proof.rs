@@ -103,10 +103,13 @@ fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), Unproven
         return Err(Unproven::UncleanWithoutHistory(member.name.clone()));
     }
     omitted(view, gates, &in_scope)?;
-    // Remote nodes have no fence daemon of their own: each of the others answers for them.
-    let remote = |node: &str| view.cib.nodes.iter().any(|state| state.remote && state.name == node);
-    let in_scope = |node: &String| in_scope(node) || remote(node);
-    view.resources.iter().try_for_each(|resource| is_stopped(resource, gates, &in_scope))
+    view.resources.iter().filter(|it| is_in_scope(view, it, scope)).try_for_each(|it| is_stopped(it, gates))
+}
+
+/// Whether a resource may be in `scope`. Remote nodes have no fence daemon of their own: each of the others answers for them.
+pub(crate) fn is_in_scope(view: &View, resource: &Resource, scope: Scope) -> bool {
+    let is_remote = |node: &String| view.cib.nodes.iter().any(|state| state.remote && state.name == *node);
+    scope == Scope::Cluster || resource.on.is_empty() || resource.on.iter().any(|node| *node == view.here || is_remote(node))
 }
 
 /// The status leaves out resources that Pacemaker rejects as invalid, and some deleted ones. Only their
@@ -182,20 +185,15 @@ fn history(state: &NodeState, gates: &Gates, down: bool) -> Result<(), Unproven>
     Ok(())
 }
 
-fn is_stopped(
-    resource: &Resource,
-    gates: &Gates,
-    in_scope: &dyn Fn(&String) -> bool,
-) -> Result<(), Unproven> {
+fn is_stopped(resource: &Resource, gates: &Gates) -> Result<(), Unproven> {
     let Some(gate) = gates.of(&resource.id) else { return Ok(()) };
-    let elsewhere = !resource.on.is_empty() && !resource.on.iter().any(in_scope);
     let stopped = !resource.active && resource.on.is_empty() && resource.role == "Stopped";
     // After a failed demotion, the resource is shown as unpromoted too.
     let demoted = gate == GatedState::Promoted
         && matches!(resource.role.as_str(), "Unpromoted" | "Slave")
         && !resource.failed
         && !resource.blocked;
-    if elsewhere || stopped || demoted { Ok(()) } else { Err(Unproven::Runs(shown(resource))) }
+    if stopped || demoted { Ok(()) } else { Err(Unproven::Runs(shown(resource))) }
 }
 
 /// Whether a resource that is shown as stopped may have been started by hand, because Pacemaker does not

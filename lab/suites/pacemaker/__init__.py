@@ -25,11 +25,10 @@ SUITE = Suite(
     ],
     CLUSTER_NEEDS,
     [
-        Ci("pacemaker", "pacemaker", "--runs 1 --scenarios moved,daemon-killed,granted-by-hand,no-constraint,comments,high-epoch,runnable"),
         Ci(
             "pacemaker",
-            "pacemaker-3",
-            "--runs 1 --cluster-stack {scratch}/stack --scenarios moved,set-by-reference,supported-version,agent-validates",
+            "pacemaker",
+            "--runs 1 --scenarios moved,daemon-killed,granted-by-hand,no-constraint,set-by-reference,high-epoch,runnable",
         ),
     ],
     whole=[

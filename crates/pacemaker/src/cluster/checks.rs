@@ -10,7 +10,7 @@ use super::{POLL_MAX, PacemakerCluster, ProofRules, Tenure, within};
 use crate::error::{PacemakerError, ProbeError};
 use crate::health::health;
 use crate::probe::probe_all;
-use crate::proof::{gates_something, is_unwatched, listed, runs, shown};
+use crate::proof::{gates_something, is_in_scope, is_unwatched, listed, runs, shown};
 use crate::review::review;
 use crate::{check, facts};
 
@@ -30,7 +30,7 @@ impl PacemakerCluster {
                 return Ok((!by_seat).then(|| format!("ticket {ticket} is granted in the CIB")));
             }
             let gates = view.cib.gates_of(ticket);
-            if let Some(running) = view.resources.iter().find(|resource| runs(resource, &gates)) {
+            if let Some(running) = view.resources.iter().find(|it| runs(it, &gates) && is_in_scope(&view, it, self.scope())) {
                 return Ok(Some(shown(running)));
             }
             view.cib.understands(ticket)?;

@@ -38,7 +38,7 @@ impl PacemakerCluster {
                 // Sitegate did not grant the ticket, so revoking it is all there is to do.
                 rules.allow_empty = true;
             }
-            let scope = if self.is_deputy { Scope::Here } else { Scope::Cluster };
+            let scope = self.scope();
             let proven = self.fence(&tenure, scope, rules, until).await;
             proven.map(|proven| proven.sentence(&tenure.ticket, tenure.token, scope))
         };

@@ -1,0 +1,57 @@
+"""A cluster as users have them.
+
+The ticket gates the group `shop` and the promotion of `ledger`, and both write to the shared file. `mydb` starts slowly, and `web` stops
+slowly. `report` starts more slowly still, and no ticket gates it.
+"""
+
+from collections.abc import Mapping
+
+
+def pairs(element: str, owner: str, values: Mapping[str, object]) -> str:
+    listed = "".join(f'<nvpair id="{owner}-{name}" name="{name}" value="{value}"/>' for name, value in values.items())
+    return f'<{element} id="{owner}-{element}">{listed}</{element}>'
+
+
+def primitive(name: str, agent: str, parameters: Mapping[str, object], roles: tuple[str, ...] = ("Started",)) -> str:
+    provider, kind = agent.split(":")
+    slow = "".join(f'<op id="{name}-{action}" name="{action}" interval="0" timeout="180s"/>' for action in ("start", "stop"))
+    monitors = "".join(f'<op id="{name}-{role}" name="monitor" interval="{10 + n}s" role="{role}"/>' for n, role in enumerate(roles))
+    return (
+        f'<primitive id="{name}" class="ocf" provider="{provider}" type="{kind}">'
+        f"{pairs('instance_attributes', name, parameters)}<operations>{slow}{monitors}</operations></primitive>"
+    )
+
+
+def delay(name: str, start_s: int, stop_s: int) -> str:
+    return primitive(name, "heartbeat:Delay", {"startdelay": start_s, "stopdelay": stop_s, "mondelay": 0})
+
+
+def constraints(resource: str, role: str, policy: str) -> str:
+    return (
+        f'<rsc_ticket id="{resource}-needs-db" ticket="db" rsc="{resource}" rsc-role="{role}" loss-policy="{policy}"/>'
+        f'<rsc_location id="{resource}-ready" rsc="{resource}"><rule id="{resource}-unready" score="-INFINITY">'
+        f'<expression id="{resource}-unset" attribute="sitegate-ready" operation="not_defined"/></rule></rsc_location>'
+    )
+
+
+def cib(site: str, slow_s: int) -> str:
+    """`report` is disabled, so that the set-up need not wait for it."""
+    writes = {"ticket": "db", "site": site, "writer": "/srv/lab/writer.py", "writes": "/srv/lab/writes"}
+    ledger = primitive("ledger", "lab:Writer", writes, ("Promoted", "Unpromoted"))
+    report = delay("report", slow_s * 8 // 5, 0).replace("<operations>", f"{pairs('meta_attributes', 'report', DISABLED)}<operations>")
+    resources = (
+        f'<primitive id="fence" class="stonith" type="fence_lab">{pairs("instance_attributes", "fence", {"pcmk_host_check": "none"})}'
+        f'</primitive><group id="shop">{primitive("mydb", "lab:Writer", writes)}{delay("web", 0, 0)}</group>'
+        f'<clone id="ledger-clone">{pairs("meta_attributes", "ledger-clone", {"promotable": "true"})}{ledger}</clone>{report}'
+    )
+    # On a busy machine, Pacemaker would run one action at a time.
+    properties = pairs("cluster_property_set", "options", {"dc-deadtime": "5s", "load-threshold": "10000%"})
+    return (
+        '<cib validate-with="pacemaker-3.7" admin_epoch="0" epoch="1" num_updates="0"><configuration>'
+        f"<crm_config>{properties}</crm_config><nodes/><resources>{resources}</resources>"
+        f"<constraints>{constraints('shop', 'Started', 'stop')}{constraints('ledger-clone', 'Promoted', 'demote')}</constraints>"
+        f"<rsc_defaults>{pairs('meta_attributes', 'defaults', {'resource-stickiness': 100})}</rsc_defaults></configuration><status/></cib>"
+    )
+
+
+DISABLED = {"target-role": "Stopped"}
