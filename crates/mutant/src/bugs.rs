@@ -293,6 +293,8 @@ mutants! {
         FollowerLosesLease = "follower-loses-lease": "a follower gives up its lease for a restart of its leader, although it can get no other";
         GroupBounces = "group-bounces": "a critical follower that is broken everywhere moves its group again and again";
         GroupStranded = "group-stranded": "a group that has moved once stays at a broken site to which a failover has brought it";
+        LeaderLeavesFollower = "leader-leaves-follower": "a leader moves to a site that has lost a critical follower's prerequisite during the stop";
+        SplitGroupStays = "split-group-stays": "a group that has moved once stays at a site where a critical follower may not run";
         HealthyGroupMoves = "healthy-group-moves": "a group moves although its critical followers run";
         StoppedBeforeFollowers = "stopped-before-followers": "a leader that is given up is stopped while its followers run";
         RestartedUnderFollowers = "restarted-under-followers": "an ill leader is restarted while its followers run";

@@ -209,6 +209,8 @@ impl Intent {
     pub(crate) const MOVED_BACK: &str = "the start has failed after a move";
     /// The reason of a move for a critical follower.
     pub const GROUP_MOVED: &str = "a critical follower does not run";
+    /// The reason of a move to the site that can run a group whole. It does not use up the group's one move.
+    pub const GROUP_KEPT_WHOLE: &str = "a critical follower cannot run at the other site";
     /// The reason of the change that allows another such move.
     pub const GROUP_SETTLED: &str = "the group has run whole for ten minutes";
 

@@ -494,10 +494,16 @@ impl Commands {
                 let reason = if is_back { Intent::MOVED_BACK } else { Intent::GROUP_MOVED };
                 Some(Intent { wanted, vacate: Some(token), ..by_sitegate(current, reason) })
             }
+            (Aim::KeepGroupWhole(to, token, version), Some(current))
+                if current.version == version && held.token() == token =>
+            {
+                let wanted = Wanted::Given { to, after: token };
+                Some(Intent { wanted, vacate: Some(token), ..by_sitegate(current, Intent::GROUP_KEPT_WHOLE) })
+            }
             (Aim::SettleGroup(version), Some(current)) if current.version == version => {
                 Some(by_sitegate(current, Intent::GROUP_SETTLED))
             }
-            (Aim::SettleGroup(_), current) => current,
+            (Aim::KeepGroupWhole(..) | Aim::SettleGroup(_), current) => current,
             (Aim::Command(id) | Aim::Grant(id), current) => {
                 self.command_intent(cx, id, ticket, current, held)
             }

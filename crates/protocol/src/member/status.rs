@@ -156,6 +156,7 @@ pub(super) fn round(proposer: &Proposer, ticket: &TicketName) -> Option<RoundVie
             | Aim::Failback(..)
             | Aim::MoveBack(..)
             | Aim::MoveGroup(..)
+            | Aim::KeepGroupWhole(..)
             | Aim::SettleGroup(_)
             | Aim::Members
             | Aim::PauseAfterRecovery => RoundAim::DesiredState,

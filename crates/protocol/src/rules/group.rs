@@ -67,13 +67,40 @@ impl<'r> Rules<'r> {
     }
 
     /// Whether a critical follower that stays down may move the group of `head`. It never leaves the site that
-    /// the last such move has chosen, since the way back would look just as good.
+    /// the last such move has chosen, since the way back would look just as good, unless it is split there.
     #[must_use]
     pub fn may_move_group(self, head: &TicketName) -> bool {
         let holder = self.registers.ownership(head).held().map(|it| it.site);
         self.registers.intent(head).is_some_and(|it| {
             !holder.map_or_else(|| it.is_automatic_move(), |site| it.has_moved_group_to(site))
+                || self.is_split(head)
                 || planted!(GroupBounces)
+        })
+    }
+
+    /// Whether an essential follower of `head` runs nowhere, and fails a prerequisite at the holder of `head`.
+    #[must_use]
+    pub fn is_split(self, head: &TicketName) -> bool {
+        let is_unheld = |name: &TicketName| self.registers.ownership(name).held().is_none();
+        let holder = self.registers.ownership(head).held().map(|it| it.site);
+        holder.is_some_and(|site| self.followers_unmet(head, site).any(is_unheld))
+            && !planted!(SplitGroupStays)
+    }
+
+    /// The essential followers of `head` that fail a prerequisite at `site`.
+    pub(crate) fn followers_unmet<'a>(
+        self,
+        head: &'a TicketName,
+        site: MemberId,
+    ) -> impl Iterator<Item = &'a TicketName>
+    where
+        'r: 'a,
+    {
+        let dependencies = &self.settings().dependencies;
+        let has_critical = !dependencies.critical_followers(head).is_empty();
+        let followers = dependencies.with_followers(head).skip(1).take_while(move |_| has_critical);
+        followers.filter(move |name| {
+            self.unmet(name, site, Occasion::Takeover).is_some() && self.is_essential(name)
         })
     }
 

@@ -1,10 +1,14 @@
 //! A group moves as one: for a critical follower, in a failover, and around a restart of its head.
 
 use sitegate_assess::Facts;
-use sitegate_protocol::{Dependencies, Needs, Note, Span, StandbyMode, TicketName, WithoutQuorum};
+use sitegate_protocol::{
+    Asked, Change, Comparison, Conditions, Date, Dependencies, Needs, Note, OnlyIf, Prerequisite, Span,
+    StandbyMode, TicketName, WithoutQuorum,
+};
 use sitegate_sans_io::site::SiteFault;
 
 use super::dependencies::{app, app_token, formation, running_with, runs};
+use super::voluntary::edit_ticket;
 use super::*;
 
 /// app follows db, and may be down for 5 s.
@@ -20,6 +24,32 @@ impl Stage {
         self.world.nodes[i].broken = Some(app());
         let token = app_token(self, i).expect("it holds app");
         self.world.deliver(i, Event::Crashed(app(), token));
+    }
+
+    /// A group at paris whose follower is replicated, and in sync at both sites.
+    fn with_replicated_follower() -> Self {
+        let (name, value) = ("in-sync".into(), "yes".into());
+        let in_sync = Prerequisite {
+            asked: Asked::Takeover,
+            name,
+            comparison: Comparison::Equal,
+            value,
+            max_age: None,
+        };
+        let conditions = Arc::new(Conditions { never: Vec::new(), prerequisites: vec![in_sync] });
+        let mut plan = edit_ticket(group(true), &app(), |app| app.conditions = Some(Arc::clone(&conditions)));
+        plan.faults.stop_max = 4 * SECOND;
+        let mut s = running_with(plan, PARIS);
+        for site in [PARIS, LYON] {
+            s.mark(site, "yes");
+        }
+        s
+    }
+
+    fn mark(&mut self, i: usize, value: &str) {
+        let change =
+            Change { name: "in-sync".into(), value: Some(value.into()), at: Date(0), only_if: OnlyIf::NONE };
+        self.finish(TIEBREAK, Command::Attribute(app(), id_of(i), change));
     }
 
     fn acquisitions_of_db(&self) -> usize {
@@ -233,4 +263,43 @@ fn one_of_many_critical_followers_moves_them_all() {
     s.break_app(PARIS);
     s.run(45 * SECOND);
     assert!(followers.iter().all(|name| runs(&s, LYON, name)));
+}
+
+#[test]
+fn leader_stays_if_the_target_loses_a_followers_mark_during_the_stop() {
+    let mut s = Stage::with_replicated_follower();
+    s.break_app(PARIS);
+    s.wait_for(7 * SECOND, "paris stops", |s| s.state(PARIS) != LocalState::Held);
+    s.mark(LYON, "no");
+    s.run(60 * SECOND);
+    assert!(!s.noted(LYON, |note| matches!(note, Note::Acquired(..))));
+    assert_eq!(s.holder(), Some(PARIS));
+    s.mark(LYON, "yes");
+    s.wait_for(60 * SECOND, "the group has kept its one move", |s| runs(s, LYON, &app()));
+}
+
+#[test]
+fn split_group_goes_to_the_site_that_can_run_it_although_it_has_moved_once() {
+    let mut s = Stage::with_replicated_follower();
+    s.break_app(PARIS);
+    s.wait_for(20 * SECOND, "paris stops db", |s| {
+        s.state(PARIS) != LocalState::Held && !runs(s, PARIS, &app())
+    });
+    s.wait_for(20 * SECOND, "app is released", |s| app_token(s, PARIS).is_none());
+    s.run(100 * MS);
+    s.mark(LYON, "no");
+    s.world.nodes[PARIS].broken = None;
+    s.wait_for(20 * SECOND, "lyon holds db", |s| s.holder() == Some(LYON));
+    s.wait_for(60 * SECOND, "app runs at paris", |s| runs(s, PARIS, &app()));
+}
+
+#[test]
+fn shutdown_is_not_held_up_by_a_followers_mark_and_the_group_reunites() {
+    let mut s = Stage::with_replicated_follower();
+    s.ask(TIEBREAK, Command::Standby(id_of(PARIS), StandbyMode::Vacate));
+    s.wait_for(SECOND, "paris stops", |s| s.state(PARIS) != LocalState::Held);
+    s.mark(LYON, "no");
+    s.wait_for(20 * SECOND, "lyon holds db", |s| s.holder() == Some(LYON));
+    s.finish(TIEBREAK, Command::Standby(id_of(PARIS), StandbyMode::Online));
+    s.wait_for(60 * SECOND, "app runs at paris", |s| runs(s, PARIS, &app()));
 }

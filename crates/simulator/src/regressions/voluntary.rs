@@ -21,8 +21,12 @@ fn with_follower() -> Plan {
     plan
 }
 
-fn edit_db(mut plan: Plan, edit: impl Fn(&mut TicketSettings)) -> Plan {
-    edit(Arc::make_mut(plan.settings.tickets.get_mut(&db()).unwrap()));
+fn edit_db(plan: Plan, edit: impl Fn(&mut TicketSettings)) -> Plan {
+    edit_ticket(plan, &db(), edit)
+}
+
+pub(super) fn edit_ticket(mut plan: Plan, ticket: &TicketName, edit: impl Fn(&mut TicketSettings)) -> Plan {
+    edit(Arc::make_mut(plan.settings.tickets.get_mut(ticket).unwrap()));
     plan.editions = vec![plan.settings.tickets.clone()];
     plan
 }

@@ -55,6 +55,8 @@ pub(crate) enum Aim {
     MoveBack(MemberId, Token),
     /// To move a group whose critical follower stays down under its head's lease with this token.
     MoveGroup(MemberId, Token),
+    /// To give a head to a site that can run its whole group, unless the intent has changed since this version.
+    KeepGroupWhole(MemberId, Token, u64),
     /// To allow another such move, unless the intent has changed since this version.
     SettleGroup(u64),
     /// To take the next step of a change of members.

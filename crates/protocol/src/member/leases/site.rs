@@ -114,7 +114,7 @@ impl Site<'_> {
                     return self.lose(ticket, tenure, FenceReason::Lost);
                 }
                 soonest.deadline(deadline);
-                if stage == Stage::Draining {
+                if stage == Stage::Draining && !self.keep_group_whole(now, ticket, &tenure, soonest) {
                     return self.stop_after_followers(ticket, tenure, why);
                 }
                 if stage == Stage::Stopping && self.skips_stop(ticket) && !planted!(StopAwaited) {

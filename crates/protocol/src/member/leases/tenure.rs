@@ -59,6 +59,8 @@ pub(crate) struct Tenure {
     pub(crate) unstarted_since: Option<Token>,
     /// Whether the service has been unmanaged since its last start. If it is down, it restarts here.
     pub(crate) was_unmanaged: bool,
+    /// While the followers stop for a move: its target, if they could run there when it began.
+    pub(crate) target: Option<MemberId>,
     /// Since when the holder has known of a reason to leave whose register may not be chosen yet.
     pub(crate) uncertain: Option<Boot>,
     /// When a responsive member was first seen not to support the lease.
@@ -137,6 +139,7 @@ impl Tenure {
             has_stopped: false,
             unstarted_since: None,
             was_unmanaged: false,
+            target: None,
             uncertain: None,
             unsupported: None,
             again: Boot(0),

@@ -1,9 +1,10 @@
-//! Moves a group once if a critical follower stays down (docs/dev/protocol.md, "Groups").
+//! Moves a group once if a critical follower stays down, and keeps it whole (docs/dev/protocol.md, "Groups").
 
 use sitegate_mutant::planted;
 use sitegate_types::{Boot, Now, Span};
 
 use super::Site;
+use crate::attributes::Occasion;
 use crate::ids::{MemberId, TicketName, Token};
 use crate::key::Key;
 use crate::member::consensus::round::Aim;
@@ -61,12 +62,53 @@ impl Site<'_> {
         }
         soonest.boot(now.boot.plus(self.cx.settings.timing.heartbeat.min(ASK_PAUSES.0)));
         let token = tenure.terms.token;
-        let aim = version
-            .map(Aim::SettleGroup)
-            .or_else(|| Some(Aim::MoveGroup(self.willing_site(now, head, local, (token, at))?, token)));
+        let aim = version.map(Aim::SettleGroup).or_else(|| {
+            let site = self.willing_site(now, head, local, (token, at))?;
+            let version = self.cx.intent(head)?.version;
+            let is_split = self.cx.rules(now).is_split(head);
+            Some(if is_split {
+                Aim::KeepGroupWhole(site, token, version)
+            } else {
+                Aim::MoveGroup(site, token)
+            })
+        });
         if let Some(aim) = aim {
             self.proposer.begin(self.cx, now, &Key::Intent(head.clone()), 0, aim);
         }
+    }
+
+    /// The other site to which `head` is being moved, if its followers could run there.
+    pub(super) fn able_target(&self, now: Now, head: &TicketName) -> Option<MemberId> {
+        let target = self.cx.intent(head)?.wanted.preferred()?.filter(|site| *site != self.cx.me())?;
+        self.cx.rules(now).followers_unmet(head, target).next().is_none().then_some(target)
+    }
+
+    /// Turns a move around whose target has lost a follower's prerequisite while the followers stopped. Returns
+    /// whether the head has to wait for that.
+    pub(super) fn keep_group_whole(
+        &mut self,
+        now: Now,
+        head: &TicketName,
+        tenure: &Tenure,
+        soonest: &mut Soonest,
+    ) -> bool {
+        let Some(target) = tenure.target.filter(|_| self.related.followers_stopped) else { return false };
+        let (me, rules) = (self.cx.me(), self.cx.rules(now));
+        let is_current = |it: &&Intent| !it.paused && it.wanted.preferred() == Some(Some(target));
+        let Some(version) = self.cx.intent(head).filter(is_current).map(|it| it.version) else {
+            return false;
+        };
+        let splits = |site| rules.followers_unmet(head, site).next().is_some();
+        let may_stay = !splits(me)
+            && !self.cx.departs()
+            && self.cx.firm_hindrance(now, head, self.fence_up, Occasion::Granted).is_none();
+        if !splits(target) || !may_stay || planted!(LeaderLeavesFollower) {
+            return false;
+        }
+        let aim = Aim::KeepGroupWhole(me, tenure.terms.token, version);
+        self.proposer.begin(self.cx, now, &Key::Intent(head.clone()), 0, aim);
+        soonest.boot(now.boot.plus(self.cx.settings.timing.retry()));
+        true
     }
 
     /// The site that has agreed to take the group, whose move has been `due` since then. Without one, asks the
@@ -82,8 +124,9 @@ impl Site<'_> {
         // A site that keeps handing the group back gets it again only after it has restarted.
         let life = |site| Some(self.cx.peers.get(site)?.life?.nonce);
         let returns = &local.awaited.get_or_insert_default().returns;
+        let is_split = self.cx.rules(now).is_split(head);
         sites.retain(|site| {
-            returns.get(site).is_none_or(|(then, under)| *then != life(*site) || *under == token)
+            is_split || returns.get(site).is_none_or(|(then, under)| *then != life(*site) || *under == token)
         });
         let &mut Watch { asked, ask_at, .. } = Watch::of(local, token);
         let has_agreed = |(site, id): &(MemberId, RequestId)| {

@@ -55,6 +55,8 @@ impl Site<'_> {
         if let Some((why, desired)) = self.reason_to_leave(now, ticket, &tenure)
             && self.is_desired_certain(now, desired.as_ref(), &mut tenure, soonest)
         {
+            let is_group_moved = why == GiveUp::Vacate && !self.related.followers_stopped;
+            tenure.target = is_group_moved.then(|| self.able_target(now, ticket)).flatten();
             return self.leave(ticket, tenure, why);
         }
         match self.related.leader.filter(|_| !planted!(FollowerStays)) {
