@@ -35,7 +35,8 @@ class FilesRecipe(unittest.TestCase):
         self.primary, self.standby = Site(self.home / "primary"), Site(self.home / "standby")
         write(self.primary, old="old")
         self.primary.promote()
-        self.addCleanup(self.enterContext(self.primary.serve()).kill)
+        self.daemon = None
+        self.serve(self.primary)
         self.follow()
 
     def follow(self):
@@ -64,7 +65,7 @@ class FilesRecipe(unittest.TestCase):
         write(self.standby, changed="ours", folder__own="own")
         kept = self.copy()
         self.assertEqual(contents(self.standby.data), contents(self.primary.data))
-        self.assertEqual(contents(kept), {"changed": "ours", "folder__own": "own"})
+        self.assertEqual(contents(kept), {"other__changed": "ours", "other__folder__own": "own"})
         self.assertEqual((kept / ".sitegate-note").read_text(), "2 files\n")
         self.assertEqual(self.standby.own.stat().st_mode & 0o777, 0o700)
 
@@ -182,9 +183,100 @@ class FilesRecipe(unittest.TestCase):
         (self.home / "away").rename(self.primary.own)
         self.standby.run("follow")
         self.primary.promote()
-        self.assertEqual([self.standby.attempt(verb).returncode for verb in ("follow", "rejoin")], [3, 3])
-        self.assertEqual(contents(self.copy()), {"old": "old"})
+        self.assertEqual(self.standby.attempt("rejoin").returncode, 3)
+        self.follow()
+        self.assertEqual([contents(it) for it in self.standby.own.glob("diverged-*")], [{"other__old": "old"}])
         self.standby.run("rejoin")
+
+    def swap(self):
+        """Promotes the standby, without a word to the primary."""
+        self.primary, self.standby = self.standby, self.primary
+        reboot(self.standby)
+        self.primary.promote()
+        self.serve(self.primary)
+
+    def serve(self, site):
+        if self.daemon:
+            self.daemon.kill()
+            self.daemon.wait()
+        self.daemon = self.enterContext(site.serve())
+        self.addCleanup(self.daemon.kill)
+
+    def use_small_volume(self):
+        self.mount(self.standby.data)
+        (self.standby.data / ".sitegate-id").write_text(DATA_SET)
+        write(self.primary, **{f"albums__{number}": "x" * 100_000 for number in range(6)})
+        self.follow()
+
+    def test_a_primary_that_has_forgotten_a_copied_change_finds_its_standby_ahead(self):
+        serial = (self.primary.own / "serial").read_text()
+        write(self.primary, new="new")
+        self.follow()
+        self.serve(self.standby)
+        self.assertEqual(self.primary.run("compare"), "follows")
+        (self.primary.own / "serial").write_text(serial)
+        self.assertEqual(self.primary.run("compare"), "ahead")
+
+    def test_only_files_that_never_arrived_are_restored(self):
+        write(self.primary, page="draft", secret="private", excluded__moved="moved")
+        self.standby.variables["RECIPE_EXCLUDE"] = "/excluded"
+        self.follow()
+        (self.primary.data / "excluded").rename(self.primary.data / "album")
+        write(self.primary, inbox__lost="lost", emptied="", both="ours")
+        os.chown(self.primary.data / "inbox", 1234, 1234)
+        self.swap()
+        write(self.primary, page="a day of work", both="theirs")
+        (self.primary.data / "secret").unlink()
+        kept = self.copy()
+        self.assertEqual(contents(kept / "missing"), {"inbox__lost": "lost", "album__moved": "moved"})
+        self.assertEqual(contents(kept / "other"), {"page": "draft", "secret": "private", "emptied": "", "both": "ours"})
+        write(self.primary, album__moved="newer")
+        before = contents(self.primary.data)
+        self.serve(self.standby)
+        self.primary.run("restore")
+        self.assertEqual(contents(self.primary.data), before | {"inbox__lost": "lost"})
+        self.assertEqual((self.primary.data / "inbox").stat().st_uid, 1234)
+
+    def test_a_standby_follows_a_rename_that_does_not_fit_twice(self):
+        self.use_small_volume()
+        (self.primary.data / "albums").rename(self.primary.data / "renamed")
+        self.assertEqual(self.standby.attempt("follow").returncode, 3)
+        self.assertEqual(len(contents(self.standby.data / "albums")), 6)
+        self.standby.run("rejoin")
+        self.follow()
+        self.assertEqual(contents(self.standby.data), contents(self.primary.data))
+
+    def test_a_standby_follows_a_change_of_a_file_that_does_not_fit_twice(self):
+        self.use_small_volume()
+        shutil.rmtree(self.primary.data / "albums")
+        for letter in "ab":
+            write(self.primary, large=letter * 600_000)
+            self.assertEqual(self.standby.attempt("follow").returncode, 3)
+            if self.standby.attempt("rejoin").returncode != 0:
+                self.standby.run("rejoin")
+            self.assertEqual(contents(self.standby.data), contents(self.primary.data))
+
+    def test_nothing_is_deleted_for_files_that_would_not_fit(self):
+        self.use_small_volume()
+        (self.primary.data / "albums").rename(self.primary.data / "renamed")
+        write(self.primary, large="x" * 600_000)
+        for verb in ("follow", "rejoin"):
+            self.assert_fails(self.standby, verb, "this site has room for")
+        self.assertEqual(len(contents(self.standby.data / "albums")), 6)
+
+    def test_a_former_primary_without_room_keeps_only_what_it_alone_has(self):
+        self.use_small_volume()
+        self.swap()
+        self.copy()
+        self.follow()
+        write(self.primary, lost="lost")
+        self.swap()
+        (self.primary.data / "albums").rename(self.primary.data / "renamed")
+        with self.assertRaisesRegex(RuntimeError, "no room for both"):
+            self.copy()
+        self.standby.run("copy")
+        self.assertEqual(contents(self.standby.data), contents(self.primary.data))
+        self.assertEqual(contents(self.standby.own / "diverged-1"), {"missing__lost": "lost"})
 
     def test_a_fence_or_a_clean_reboot_is_no_crash(self):
         self.primary.run("kill")

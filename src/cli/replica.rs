@@ -21,6 +21,8 @@ pub(crate) enum ReplicaCommand {
     /// Replace the standby's data by a copy of the primary's
     #[command(after_long_help = REINIT)]
     Reinit(requests::ReinitArgs),
+    /// Copy kept files that the primary lacks back to it, without overwriting any
+    Restore(requests::RequestArgs),
     /// Promote a standby that is not in sync, and lose what it lacks
     #[command(long_about = force::ABOUT, after_long_help = force::example("replica"))]
     Force(force::ForceArgs),
@@ -31,6 +33,7 @@ pub(crate) enum ReplicaCommand {
 pub(crate) async fn run(command: &ReplicaCommand) -> Result<(), Failure> {
     match command {
         ReplicaCommand::Reinit(args) => requests::reinit(args).await,
+        ReplicaCommand::Restore(args) => requests::restore(args).await,
         ReplicaCommand::Force(args) => force::run(args).await,
     }
 }

@@ -337,6 +337,8 @@ open_enum! {
         Restart = "restart",
         /// Have the server read its configuration files again.
         Reload = "reload",
+        /// At a primary: bring back the kept files that it lacks.
+        Restore = "restore",
     }
 }
 

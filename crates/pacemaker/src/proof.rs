@@ -109,7 +109,9 @@ fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), Unproven
 /// Whether a resource may be in `scope`. Remote nodes have no fence daemon of their own: each of the others answers for them.
 pub(crate) fn is_in_scope(view: &View, resource: &Resource, scope: Scope) -> bool {
     let is_remote = |node: &String| view.cib.nodes.iter().any(|state| state.remote && state.name == *node);
-    scope == Scope::Cluster || resource.on.is_empty() || resource.on.iter().any(|node| *node == view.here || is_remote(node))
+    scope == Scope::Cluster
+        || resource.on.is_empty()
+        || resource.on.iter().any(|node| *node == view.here || is_remote(node))
 }
 
 /// The status leaves out resources that Pacemaker rejects as invalid, and some deleted ones. Only their

@@ -32,6 +32,7 @@ mod server;
 mod settings;
 mod slots;
 mod sql;
+mod standing;
 mod startup;
 mod state;
 mod unit;

@@ -62,6 +62,11 @@ impl Lineage {
         }
     }
 
+    /// Where this history leaves `timeline`.
+    pub(crate) fn fork_from(&self, timeline: u32) -> Option<Lsn> {
+        self.forks.iter().find(|(earlier, _)| *earlier == timeline).map(|(_, fork)| *fork)
+    }
+
     /// The lineage of another server that shares this history as far as `timeline`, and has reached `end`
     /// there.
     pub(crate) fn at(&self, timeline: u32, end: Lsn) -> Self {

@@ -49,6 +49,16 @@ pub(crate) struct Primary {
     pub(crate) oldest_segment: String,
 }
 
+/// The other site's server while it is a standby.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    pub(crate) system: u64,
+    /// The timeline to which it is pinned.
+    pub(crate) timeline: u32,
+    pub(crate) replayed: Lsn,
+    pub(crate) received: Lsn,
+}
+
 impl Peer<'_> {
     /// Puts the password where libpq finds it, so that it is on no command line.
     pub(crate) fn store_password(self, password: &str) -> Result<()> {
@@ -122,6 +132,23 @@ impl Peer<'_> {
             )?,
             oldest_segment: oldest_segment.to_owned(),
         })
+    }
+
+    /// Fails on a primary, and on a standby that follows the latest timeline.
+    pub(crate) async fn follower(self) -> Result<Follower> {
+        let sql = "SELECT (pg_control_system()).system_identifier, current_setting('recovery_target_timeline'),
+            pg_last_wal_replay_lsn(), greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) WHERE pg_is_in_recovery()";
+        let text = self.ask(sql).await?;
+        let read = || {
+            let mut fields = text.trim().split('|');
+            Some(Follower {
+                system: fields.next()?.parse::<i64>().ok()?.cast_unsigned(),
+                timeline: fields.next()?.parse().ok()?,
+                replayed: fields.next()?.parse().ok()?,
+                received: fields.next()?.parse().ok()?,
+            })
+        };
+        read().ok_or(Error::Unexpected { what: "the standby's answer", text })
     }
 
     /// How far a standby has the WAL on its disk.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use sitegate_api::postgres::{Copied, PORT};
-use sitegate_replica::product::{Product, Surroundings, Terms};
+use sitegate_replica::product::{Product, Standing, Surroundings, Terms, kept_problem};
 use sitegate_replica::store::View;
 
 use crate::error::{Error, Result};
@@ -12,7 +12,7 @@ use crate::server::Server;
 use crate::sql::Session;
 use crate::state::Flag;
 use crate::wal::Lsn;
-use crate::{archive, bypass, cluster, kept};
+use crate::{archive, bypass, cluster, kept, standing};
 
 /// More than a checkpoint record with a page header. A position further on is in other WAL.
 const CHECKPOINT_BYTES_MAX: u64 = 512;
@@ -61,6 +61,11 @@ impl Product for Postgres<'_> {
             Some(session) if archive::restore_command(session).await?.is_none() => Ok(()),
             _ => bypass::skip_restores(self.server),
         }
+    }
+
+    async fn compare(&self) -> Standing {
+        let Some(session) = self.session else { return Standing::Unknown };
+        standing::of_peer(self.server, session).await.unwrap_or(Standing::Unknown)
     }
 
     fn is_restored(&self) -> bool {
@@ -131,7 +136,7 @@ impl Product for Postgres<'_> {
             lasting: archive::gap(server),
             kept: kept::list(&kept::resolved(server.data_dir()))
                 .first()
-                .map(|path| path.display().to_string()),
+                .map(|path| kept_problem(&path.display())),
         }
     }
 

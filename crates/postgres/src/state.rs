@@ -40,8 +40,8 @@ pub(crate) enum Flag {
     Rewinding,
     /// The directory holds nothing but an unfinished base backup.
     Cloning,
-    /// The server has run as a primary without the ticket. Without a promotion, no timeline shows where its
-    /// WAL departs from the real primary's.
+    /// No timeline shows where the server's WAL departs from the primary's. It has run as a primary without the
+    /// ticket, or has begun a timeline of which the other site does not know.
     Strayed,
     /// An operator has asked to leave the server alone.
     Maintenance,

@@ -1,6 +1,6 @@
 //! A primary with one standby under a ticket (docs/recipes.md).
 //!
-//! The attribute `in-sync` of a site is its *mark*. Five rules keep acknowledged writes:
+//! The attribute `in-sync` of a site is its *mark*. Six rules keep acknowledged writes:
 //!
 //! 1. A site whose mark is `yes` has every acknowledged write. Only such a site is promoted.
 //! 2. A primary acknowledges a write that the standby lacks only after a quorum has stored `no` for the
@@ -10,6 +10,8 @@
 //!    survives.
 //! 4. The data of a site that is `yes` is never overwritten.
 //! 5. A mark is about one data set, whose identifier is stored with it. No other data set is promoted.
+//! 6. A holder that returns compares its data with the standby's first. It gives way to a standby that is ahead,
+//!    and leaves one that can follow its `yes`.
 //!
 //! [`rules`] and [`policy`] decide, and [`marks`] stores. The engine takes the steps, for any
 //! [`Product`](product::Product): [`promotion`], [`primary`], [`catch_up`], [`hand_over`], [`failure`] and [`report`].
@@ -37,3 +39,5 @@ pub mod report;
 pub mod rules;
 pub mod service;
 pub mod store;
+#[cfg(test)]
+mod world;

@@ -40,14 +40,31 @@ pub struct Surroundings {
     pub grave: Option<String>,
     /// A problem that leaves the pair working.
     pub lasting: Option<String>,
-    /// The oldest copy of diverged data that no operator has deleted.
+    /// The problem about the oldest copy of diverged data that no operator has deleted.
     pub kept: Option<String>,
+}
+
+/// The problem about diverged data that is kept at `place`.
+#[must_use]
+pub fn kept_problem(place: &impl Display) -> String {
+    format!("{place} may have commits that the primary lacks; save what you need, and delete it")
+}
+
+/// How the other site's data relates to this site's, by what the disks hold now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// The other site has writes that this site has lost.
+    Ahead,
+    /// The other site has nothing that this site lacks, and can follow it from where it is.
+    Follows,
+    /// The other site does not answer, or the product cannot tell.
+    Unknown,
 }
 
 /// The server at this site. A *position* is a number that grows with the primary's writes.
 ///
-/// A promotion calls [`admit`](Self::admit), [`drain`](Self::drain) and [`fingerprint`](Self::fingerprint) in
-/// this order, with the server's lock. Any method may be cancelled.
+/// A promotion calls [`admit`](Self::admit), [`drain`](Self::drain), and then [`compare`](Self::compare) and
+/// [`fingerprint`](Self::fingerprint) if it needs them, in this order, with the server's lock. Any method may be cancelled.
 #[allow(async_fn_in_trait, reason = "each server has a thread of its own, so no future has to be Send")]
 pub trait Product {
     /// The product's own error.
@@ -62,6 +79,12 @@ pub trait Product {
 
     /// The part of a promotion that may fail while the other site keeps its mark.
     async fn drain(&self, is_forced: bool) -> Result<(), Self::Error>;
+
+    /// Compares the standby's data with this site's, which was primary last. Clients are waiting, so the other site
+    /// gets only a few seconds.
+    async fn compare(&self) -> Standing {
+        Standing::Unknown
+    }
 
     /// Whether an operator has restored the data from a backup, so that the other site may have more.
     fn is_restored(&self) -> bool {

@@ -9,10 +9,10 @@ pub mod command_line;
 mod hooks;
 mod kept;
 pub mod mariadb;
-mod policy;
+pub(crate) mod policy;
 mod product;
 mod server;
-mod verbs;
+pub(crate) mod verbs;
 
 pub use server::{Server, levels};
 pub use verbs::Recipe;

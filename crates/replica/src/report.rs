@@ -250,10 +250,8 @@ fn assess(pass: Pass, lasted: Duration, review: Review, around: Surroundings) ->
         || (pass.is_unready && is_lasting)
         || review.unready.is_some();
     let found = pass.problem.filter(|_| is_lasting);
-    let kept = (around.kept).map(|path| {
-        format!("{path} may have commits that the primary lacks; save what you need, and delete it")
-    });
-    let problem = around.grave.or(review.unready).or(found).or(around.lasting).or(review.problem).or(kept);
+    let problem =
+        around.grave.or(review.unready).or(found).or(around.lasting).or(review.problem).or(around.kept);
     Pass { problem, is_unready, ..pass }
 }
 

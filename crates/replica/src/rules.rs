@@ -1,6 +1,10 @@
 //! The rules about marks that the hooks and the agent share. No I/O.
 
 use sitegate_api::postgres::InSync;
+use sitegate_protocol::{Ballot, Token};
+
+use crate::product::Standing;
+use crate::store::Versioned;
 
 /// Whether a site with this mark could be promoted.
 #[must_use]
@@ -37,6 +41,35 @@ pub fn given_back(own: Option<&InSync>, peer: Option<&InSync>) -> InSync {
     }
 }
 
+/// Whether the site with `token` was primary last, and has left its standby in sync. Any start of the other site would
+/// have written that site's attributes under a later token of its own.
+#[must_use]
+pub fn is_return(token: u64, peer: &Versioned) -> bool {
+    let holder = |token| Ballot::of(Token(token)).member();
+    peer.mark == Some(InSync::Yes) && peer.token.map(holder) == Some(holder(token))
+}
+
+/// What a holder that returns does about its standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Return {
+    /// Store `no` for this site, so that the standby takes over.
+    GiveWay,
+    /// Leave the standby its `yes`, and make commits wait for it from the first one.
+    Resume,
+    /// Store `no` for the standby, as any other promotion does.
+    Alone,
+}
+
+/// Decides a return. Without a reboot, only an operator can have set the data back, and then wants it served.
+#[must_use]
+pub fn on_return(standby: Standing, has_rebooted: bool) -> Return {
+    match standby {
+        Standing::Ahead if has_rebooted => Return::GiveWay,
+        Standing::Follows => Return::Resume,
+        Standing::Ahead | Standing::Unknown => Return::Alone,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use InSync::{Diverged, Forced, No, Yes};
@@ -60,6 +93,15 @@ mod tests {
             MARKS.map(|peer| dispensable(Some(&No), peer, true).is_some()),
             [false, true, false, false, false]
         );
+    }
+
+    #[test]
+    fn only_the_site_that_has_stored_the_standbys_yes_returns() {
+        let returns =
+            |mark, token| is_return(0x301, &Versioned { mark: Some(mark), token, ..Versioned::default() });
+        assert!(returns(Yes, Some(0x101)));
+        assert_eq!([returns(Yes, Some(0x202)), returns(Yes, None), returns(No, Some(0x101))], [false; 3]);
+        assert_eq!([true, false].map(|it| on_return(Standing::Ahead, it)), [Return::GiveWay, Return::Alone]);
     }
 
     #[test]

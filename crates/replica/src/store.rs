@@ -1,4 +1,4 @@
-//! Where the marks are kept: in the quorum, which the local member asks, and in two notes on this host.
+//! Where the marks are kept: in the quorum, which the local member asks, and in notes on this host.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -59,6 +59,8 @@ pub enum Note {
     ProvenNo,
     /// The server's fingerprint from before a promotion that has taken the other site's `yes` away.
     WayBack,
+    /// The last claim since this host has booted.
+    Claim,
 }
 
 /// A mark as a quorum has it.
@@ -70,6 +72,8 @@ pub struct Versioned {
     pub system: Option<u64>,
     /// The version of the site's attributes.
     pub version: u64,
+    /// The greatest token that has written any of them.
+    pub token: Option<u64>,
 }
 
 /// The marks as the local member knows them.
@@ -122,6 +126,7 @@ pub struct Attributes {
     pub(crate) names: &'static Names,
     proven_no: PathBuf,
     way_back: PathBuf,
+    claim: PathBuf,
     /// The two files of [`crate::replaced`], and what the second one is to say.
     pub(crate) promoted: PathBuf,
     pub(crate) replaced: PathBuf,
@@ -138,6 +143,7 @@ impl Attributes {
             names,
             proven_no: runtime.join("proven-no"),
             way_back: durable.join("way-back.json"),
+            claim: runtime.join("claim.json"),
             promoted: durable.join("promoted.json"),
             is_replaced: replaced.exists().into(),
             replaced,
@@ -167,6 +173,14 @@ impl Attributes {
         self.write(AttributeWrite { value, ..self.setting(Side::Own, name, "") }).await
     }
 
+    fn file_of(&self, note: Note) -> &Path {
+        match note {
+            Note::ProvenNo => &self.proven_no,
+            Note::WayBack => &self.way_back,
+            Note::Claim => &self.claim,
+        }
+    }
+
     fn setting(&self, side: Side, name: &str, value: &str) -> AttributeWrite {
         let site = if side == Side::Own { &self.pair.site } else { &self.pair.peer };
         AttributeWrite::set(&self.pair.ticket, site, name, value)
@@ -188,6 +202,7 @@ impl Store for Attributes {
             mark: all.at(site).and_then(|found| found.value(IN_SYNC)).map(InSync::from),
             system: all.at(site).and_then(|found| found.value(self.names.system)?.parse().ok()),
             version: all.at(site).map_or(0, |found| found.version),
+            token: all.at(site).and_then(|found| found.token),
         };
         Ok((versioned(&self.pair.site), versioned(&self.pair.peer)))
     }
@@ -211,15 +226,16 @@ impl Store for Attributes {
     }
 
     fn note(&self, note: Note) -> Option<Value> {
-        files::read(if note == Note::ProvenNo { &self.proven_no } else { &self.way_back }).ok()?
+        files::read(self.file_of(note)).ok()?
     }
 
     fn set_note(&self, note: Note, value: Option<Value>) -> Result<()> {
+        let file = self.file_of(note);
         match (note, value) {
-            (Note::ProvenNo, Some(value)) => files::write(&self.proven_no, &value),
-            (Note::ProvenNo, None) => files::remove(&self.proven_no).map(drop),
-            (Note::WayBack, Some(value)) => Ok(durable::write(&self.way_back, value.to_string().as_bytes())?),
-            (Note::WayBack, None) => files::set_flag(&self.way_back, false),
+            (Note::WayBack, Some(value)) => Ok(durable::write(file, value.to_string().as_bytes())?),
+            (Note::WayBack, None) => files::set_flag(file, false),
+            (_, Some(value)) => files::write(file, &value),
+            (_, None) => files::remove(file).map(drop),
         }
     }
 }

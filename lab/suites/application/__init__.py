@@ -8,6 +8,7 @@ PARTS = (
     *in_parts(events.EVENTS, 3),
     *in_parts(procedures.PROCEDURES, 3),
     "--failed-adoptions --scenarios move",
+    "--scenarios two-faults --runs 20 --seed {seed}",
     *in_parts(ORDINARY, 3, "--real-size"),
     "--real-size --scenarios upgrade",
     "--real-size --snapshots --scenarios move,quick-move,move-large-upload,move-dirty-buffers,reboot-holder",

@@ -12,11 +12,11 @@ from lab.judge.verdict import read_verdict
 from lab.rig import packages, scene, systemd
 from lab.rig.hosts import chosen
 from lab.suite import Say, Verdict
-from lab.suites.application import events, procedures, set_up
+from lab.suites.application import events, procedures, set_up, two_faults
 from lab.suites.application.judge import Figures, excesses, measure
 from lab.suites.application.wiki import Wiki
 
-EVENTS = events.EVENTS | procedures.PROCEDURES
+EVENTS = events.EVENTS | procedures.PROCEDURES | two_faults.EVENTS
 HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s", "Kept")
 HEADINGS_OF_REQUESTS = ("Longest request, s", "Of 5 s")
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import random
 import re
 import shutil
 import signal
@@ -43,6 +44,8 @@ class Wiki:
         # For anything that copies the data.
         self.patience_s = PATIENCE_S * (6 if options.real_size else 2)
         self.client = ("python3", "/srv/lab/wiki_client.py", str(GIVES_UP_S), "/srv/lab/requests.jsonl")
+        self.say = say
+        self.dice = random.Random(options.seed)
         self.record = Record()
         self.switched_off: set[Host] = set()
         self.lost: set[str] = set()

@@ -1,4 +1,4 @@
-//! The commands that an agent carries out: `reinit`, and for PostgreSQL also `maintenance`, `reload` and `restart`.
+//! The commands that an agent carries out: `reinit` and `restore`, and for PostgreSQL also `maintenance`, `reload` and `restart`.
 
 use std::time::Duration;
 
@@ -124,6 +124,21 @@ pub(crate) async fn reinit(args: &ReinitArgs) -> Result<(), Failure> {
     print(&format!("Cloning the standby at {site}\n"))?;
     pair.ask(standby, &Request::Reinit).await?;
     print(&format!("{site} is cloned, and is a failover target again once it has caught up\n"))
+}
+
+pub(crate) async fn restore(args: &RequestArgs) -> Result<(), Failure> {
+    let pair = Pair::find(args).await?;
+    if pair.database.recipe.is_none() {
+        return Err(refused(format!("{} gates PostgreSQL, whose kept data only you can merge", args.ticket))
+            .hint("see \"Diverged data directories\" in the manual's page on PostgreSQL"));
+    }
+    let primary = pair.primary()?;
+    pair.database.servers.iter().try_for_each(|server| pair.refuse_unless_attended(server))?;
+    pair.ask(primary, &Request::Restore).await?;
+    print(&format!(
+        "{} has the missing files now, and none was overwritten. The kept directories stay until you delete them.\n",
+        one_line(&primary.site)
+    ))
 }
 
 pub(crate) async fn reload(args: &RequestArgs) -> Result<(), Failure> {

@@ -30,7 +30,9 @@ impl PacemakerCluster {
                 return Ok((!by_seat).then(|| format!("ticket {ticket} is granted in the CIB")));
             }
             let gates = view.cib.gates_of(ticket);
-            if let Some(running) = view.resources.iter().find(|it| runs(it, &gates) && is_in_scope(&view, it, self.scope())) {
+            if let Some(running) =
+                view.resources.iter().find(|it| runs(it, &gates) && is_in_scope(&view, it, self.scope()))
+            {
                 return Ok(Some(shown(running)));
             }
             view.cib.understands(ticket)?;

@@ -15,7 +15,7 @@ use sitegate_replica::rules::may_take_over;
 use sitegate_replica::store::{Side, Store};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use tracing::{error, warn};
+use tracing::{debug, error, warn};
 
 use super::policy::progress::Progress;
 use crate::error::{Error, Result};
@@ -28,7 +28,7 @@ use crate::settings::Settings;
 use crate::sql::{NAME, Session};
 use crate::state::{PrimaryPermit, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
-use crate::{bypass, cluster};
+use crate::{bypass, cluster, standing};
 
 /// How often the marks are compared with the local member's copy, to notice what an operator has set.
 const VIEW_EVERY: Duration = Duration::from_secs(1);
@@ -36,6 +36,7 @@ const VIEW_EVERY: Duration = Duration::from_secs(1);
 /// again.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
 const PROBE_DISKS_EVERY: Duration = Duration::from_secs(3);
+const NOTE_EVERY: Duration = Duration::from_secs(2);
 
 pub(super) struct Primary<'a> {
     server: &'a Server,
@@ -51,6 +52,8 @@ pub(super) struct Primary<'a> {
     /// When the marks were last read.
     viewed_at: Option<Instant>,
     probed_at: Instant,
+    /// The standby's position that was last recorded, and when.
+    noted: Option<(Lsn, Instant)>,
     /// Whether the standby was asked to clone itself again.
     is_reinit: bool,
     progress: Progress,
@@ -73,6 +76,7 @@ impl<'a> Primary<'a> {
             switching: JoinSet::new(),
             viewed_at: None,
             probed_at: Instant::now(),
+            noted: None,
             is_reinit: false,
             progress: Progress::new(Instant::now()),
             address: None,
@@ -149,6 +153,7 @@ impl<'a> Primary<'a> {
         let sending = Sending::of(session).await?;
         self.progress.observe(Instant::now(), sending);
         self.address = self.address.or(sending.address);
+        self.note_acknowledged(sending);
         if let Some(switched) = self.switching.try_join_next() {
             let switched = switched.unwrap_or_else(|error| Err(Error::Blocked(error.to_string())));
             self.trouble = switched.as_ref().err().map(ToString::to_string);
@@ -195,6 +200,20 @@ impl<'a> Primary<'a> {
             self.password = None;
         }
         viewed
+    }
+
+    /// Keeps the record by which a later rewind notices that the next primary has lost confirmed commits.
+    fn note_acknowledged(&mut self, sending: Sending) {
+        let is_due = |position: &Lsn| {
+            self.noted.is_none_or(|(noted, at)| noted != *position && at.elapsed() >= NOTE_EVERY)
+        };
+        let Some(position) = sending.standby.filter(|_| sending.is_synchronous).filter(is_due) else {
+            return;
+        };
+        self.noted = Some((position, Instant::now()));
+        if let Err(error) = standing::note_acknowledged(&self.server.state, position) {
+            debug!("cannot record the standby's position: {error}");
+        }
     }
 
     /// Reads the marks again.

@@ -25,7 +25,7 @@ use super::rebuild::{Rebuild, SHUTDOWN_WITHIN};
 use crate::cluster::Cluster;
 use crate::control::{RECOVERY_TARGETS, raised_limits_sql};
 use crate::error::{Error, Result};
-use crate::lineage::Lineage;
+use crate::lineage::{Lineage, Relation};
 use crate::peer::{Peer, Primary};
 use crate::processes::{self, DirectoryId};
 use crate::product::Postgres;
@@ -35,7 +35,7 @@ use crate::settings::Settings;
 use crate::sql::Session;
 use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
-use crate::{bypass, cluster, startup};
+use crate::{bypass, cluster, standing, startup};
 
 /// How often the surroundings of a streaming standby are observed.
 const OBSERVE_EVERY: Duration = Duration::from_secs(5);
@@ -60,6 +60,8 @@ struct Memory {
     start_failure: Option<String>,
     /// Comparisons with the primary since the standby last streamed.
     comparisons: Backoff,
+    /// The token and this site's mark in the last pass.
+    lease: Option<(u64, Option<InSync>)>,
     /// Why the last comparison has not made it stream.
     trouble: Option<String>,
     /// Runs of `pg_rewind` since the standby last streamed.
@@ -109,6 +111,14 @@ impl<'a> Standby<'a> {
         let view = self.marks.view().await.ok();
         let observed = self.observe(asked.as_ref(), view.as_ref()).await?;
         self.remember(&observed);
+        if observed.condition() == Condition::Streaming {
+            standing::begin_standby(&self.server.state)?;
+        }
+        // A holder that resumes waits for this standby, so no long pause may have built up.
+        let lease = view.as_ref().map(|it| (it.ticket.token, it.own.clone()));
+        if std::mem::replace(&mut self.memory.lease, lease.clone()) != lease {
+            self.memory.comparisons = Backoff::default();
+        }
         let upkeep = observed.upkeep();
         if let Some(upkeep) = upkeep {
             self.keep_up(upkeep).await?;
@@ -492,8 +502,14 @@ impl<'a> Standby<'a> {
         let is_missing = |name: &str| server.data_dir().join(name).try_exists().is_ok_and(|exists| !exists);
         let segment_bytes = control.segment_bytes()?;
         let next = receiving.map(|it| Lsn(it.replayed.0 + it.unreplayed).segment(segment_bytes));
+        let relation = lineage.relation_to(&primary.lineage);
+        if let Some(fork) =
+            primary.lineage.fork_from(lineage.timeline).filter(|_| relation == Relation::Diverged)
+        {
+            standing::guard_beyond(&server.state, fork)?;
+        }
         Ok(Comparison {
-            relation: lineage.relation_to(&primary.lineage),
+            relation,
             is_marked_diverged: self.marks.store.read().await?.0.mark == Some(InSync::Diverged),
             has_read_own_wal: control.has_state("in archive recovery"),
             // After a clone or a rewind, a server starts from its `backup_label` instead.

@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use sitegate_host::lock::Locked;
 use sitegate_host::outln;
-use sitegate_replica::promotion;
+use sitegate_replica::marks::Marks;
+use sitegate_replica::promotion::{self, RESUME_WITHIN};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bypass;
 use crate::control::{INHERITED_LIMITS, raised_limits_sql};
 use crate::error::{Error, Result};
 use crate::product::Postgres;
-use crate::replication::Receiving;
+use crate::replication::{Receiving, Sending};
 use crate::server::{POLL_EVERY, Server};
 use crate::sql::{NAME, Session};
 use crate::state::{Flag, RECOVERY_SIGNAL};
+use crate::{bypass, standing};
 
 /// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only
 /// while it rebuilds the standby.
@@ -37,7 +38,7 @@ const DISMISS_READERS: &str = "
 const HAS_TARGET: &str = "the standby has a recovery target, and would be promoted without the WAL beyond it; remove the setting, \
                           and stop the standby so that the agent restarts it";
 
-/// Makes this the only site that is in sync, and opens the gate.
+/// Settles the marks, and opens the gate.
 pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
     let server = Server::published(data_dir)?;
     if let Some(gate) = server.state.gate()? {
@@ -55,11 +56,16 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
         lock_working_standby(&server).await?
     };
     let product = Postgres { server: &server, session: session.as_ref() };
-    promotion::claim(&product, &server.instance.marks(), token).await?;
-    server.state.set(Flag::Strayed, false)?;
+    let marks = server.instance.marks();
+    promotion::claim(&product, &marks, token).await?;
+    let is_resumed = promotion::is_resumed(&marks, token);
+    // Until the standby follows the new timeline, its own promotion could begin another of the same number.
+    server.state.set(Flag::Strayed, is_resumed)?;
+    standing::begin_primary(&server.state)?;
     server.state.open_gate(token)?;
     server.state.set(Flag::Original, is_original)?;
-    Ok(format!("{} is the only site in sync", server.instance.pair.site))
+    let Marks { site, peer, .. } = marks;
+    Ok(if is_resumed { format!("{peer} can follow") } else { format!("{site} is the only site in sync") })
 }
 
 /// Takes the lock once the standby works. It waits without the lock, because the agent needs that to start
@@ -122,15 +128,19 @@ pub(crate) async fn launch(data_dir: &Path, token: u64) -> Result<String> {
     }
 }
 
-/// Promotes the standby in place. Except in strict mode, its commits do not wait until the agent has found
+/// Promotes the standby in place. Unless it resumes or is strict, its commits do not wait until the agent has found
 /// the other site following.
 pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Result<String> {
+    let began = Instant::now();
     let server = Server::published(data_dir)?;
     let _lock = lock_open_gate(&server, token).await?;
+    let marks = server.instance.marks();
+    let is_resumed = promotion::is_resumed(&marks, token);
+    let must_wait = is_resumed || server.instance.is_strict;
     let late = || Err(Error::Blocked("the promotion has taken too long".to_owned()));
     // The rest of the time is for the way back.
-    let promoted = timeout(within * 9 / 10, end_recovery_in_time(&server)).await.unwrap_or_else(|_| late());
-    let marks = server.instance.marks();
+    let promoted =
+        timeout(within * 9 / 10, end_recovery_in_time(&server, must_wait)).await.unwrap_or_else(|_| late());
     let has_inherited_limits = match promoted {
         Ok(has_inherited_limits) => has_inherited_limits,
         Err(error) => return Err(promotion::retreat(&Postgres::new(&server), &marks, error).await),
@@ -144,17 +154,25 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
         server.spawn(&[])?;
         server.connect_when_up(AGENT_WITHIN).await?;
     }
-    Ok("promoted".to_owned())
+    if !is_resumed {
+        return Ok("promoted".to_owned());
+    }
+    let session = server.connect_when_up(AGENT_WITHIN).await?.ok_or(Error::Full)?;
+    let product = Postgres { server: &server, session: Some(&session) };
+    let position = async { Ok(Sending::of(&session).await?.flushed.0) };
+    let within = RESUME_WITHIN.min(within.saturating_sub(began.elapsed()) / 2);
+    let outcome = promotion::conclude(&product, &marks, token, position, within).await?;
+    server.state.set(Flag::Strayed, false).map(|()| format!("promoted; {outcome}"))
 }
 
-async fn end_recovery_in_time(server: &Server) -> Result<bool> {
+async fn end_recovery_in_time(server: &Server, must_wait: bool) -> Result<bool> {
     tokio::select! {
-        promoted = end_recovery(server, Duration::ZERO) => promoted,
+        promoted = end_recovery(server, must_wait, Duration::ZERO) => promoted,
         // A restore needs its archive. Any other standby has every acknowledged commit in its own WAL.
         () = archive_hangs(server), if !server.is_restored() => {
             outln!("restore_command hangs; restarting the standby without the WAL archive");
             bypass::restart(server).await?;
-            end_recovery(server, AGENT_WITHIN).await
+            end_recovery(server, must_wait, AGENT_WITHIN).await
         }
     }
 }
@@ -169,14 +187,14 @@ async fn archive_hangs(server: &Server) {
 }
 
 /// Promotes the server. Returns whether it runs with the limits of its last primary.
-async fn end_recovery(server: &Server, absent_for: Duration) -> Result<bool> {
+async fn end_recovery(server: &Server, must_wait: bool, absent_for: Duration) -> Result<bool> {
     bypass::await_effect(server).await?;
     Ok(match server.connect_when_up(absent_for).await? {
         Some(session) if !session.is_in_recovery().await? => false,
-        Some(session) => promote_in(&session, server.instance.is_strict).await?,
+        Some(session) => promote_in(&session, must_wait).await?,
         // The agent creates the slot.
         None => {
-            let names = if server.instance.is_strict { NAME } else { "" };
+            let names = if must_wait { NAME } else { "" };
             let settings =
                 [("wal_retrieve_retry_interval", RETRY_AT_ONCE), ("synchronous_standby_names", names)];
             server.promote_by_signal(&settings).await?;
@@ -186,11 +204,11 @@ async fn end_recovery(server: &Server, absent_for: Duration) -> Result<bool> {
     })
 }
 
-async fn promote_in(session: &Session, is_strict: bool) -> Result<bool> {
+async fn promote_in(session: &Session, must_wait: bool) -> Result<bool> {
     session.ensure_slot(NAME).await?;
     session.run(&format!("ALTER SYSTEM SET wal_retrieve_retry_interval = '{RETRY_AT_ONCE}'")).await?;
     // This also makes the last setting take effect.
-    session.set_synchronous(is_strict).await?;
+    session.set_synchronous(must_wait).await?;
     let sql = format!("SELECT pg_promote(false), {} IS NOT NULL", raised_limits_sql());
     let has_inherited_limits = session.run(&sql).await?.is_true(1);
     let mut dismiss_at = Instant::now() + READERS_WITHIN;

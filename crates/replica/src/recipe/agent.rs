@@ -6,15 +6,16 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use sitegate_api::postgres::{InSync, ServerRole};
+use sitegate_api::postgres::{InSync, Request, ServerRole};
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::Configuration;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info_span, warn};
 
 use super::awaited;
 use super::product::PAUSE;
-use super::server::{Instance, levels};
+use super::server::{Instance, QUICK, SLOW, levels};
 use crate::disk::Disks;
 use crate::error::{Error, Result};
 use crate::pair::Pair;
@@ -56,10 +57,17 @@ impl Tended for Instance {
             let _span = info_span!("replica", ticket = instance.pair.ticket).entered();
             let server = instance.server();
             let marks = instance.marks();
-            let context = Context { instance, server, marks, reporter: Reporter::default() };
+            let context = Context {
+                instance,
+                server,
+                marks,
+                reporter: Reporter::default(),
+                restore_wanted: Notify::new(),
+            };
             tokio::join!(
                 context.tend(),
                 context.keep_reviewing(),
+                context.keep_restoring(),
                 context.reporter.run(&context.server, &context.marks)
             );
         })
@@ -99,6 +107,9 @@ impl Context {
             let view = timeout(VIEW_WITHIN, self.marks.view()).await.ok().and_then(Result::ok);
             let Ok(gate) = self.server.gate() else { continue };
             let cue = self.cue(gate, view.as_ref());
+            if cue.request.as_deref().map(Request::of) == Some(Request::Restore) {
+                self.restore_wanted.notify_one();
+            }
             if last.as_ref().is_some_and(|(before, due)| *before == cue && Instant::now() < *due) {
                 continue;
             }
@@ -133,6 +144,38 @@ impl Context {
                 warn!("cannot watch the server's disks: {error}");
             }
             sleep(if self.review().await { PAUSE } else { CHECK_EVERY }).await;
+        }
+    }
+
+    /// Carries out `sitegate replica restore` beside the passes, which must keep enforcing the lag limit.
+    async fn keep_restoring(&self) {
+        loop {
+            self.restore_wanted.notified().await;
+            let Ok(view) = self.marks.view().await else { continue };
+            let request = view.unanswered(&self.marks.site).filter(|it| Request::of(it) == Request::Restore);
+            if let Some(request) = request
+                && let Err(error) = self.reply(request, self.restore().await).await
+            {
+                warn!("cannot reply to the request {request}: {error}");
+            }
+        }
+    }
+
+    /// Runs the verb `restore` for as long as this site is primary.
+    async fn restore(&self) -> Result<()> {
+        let recipe = &self.server.recipe;
+        if !recipe.has("restore", QUICK).await? {
+            return Err(Error::Blocked(format!("the recipe {} cannot restore kept data", recipe.name())));
+        }
+        let demoted = async {
+            while matches!(self.server.gate(), Ok(Some(_))) {
+                sleep(TICK).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = demoted => Err(Error::Blocked("it is not the primary".to_owned())),
+            restored = recipe.run("restore", &[], SLOW) => restored.map(drop),
         }
     }
 

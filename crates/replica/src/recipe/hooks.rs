@@ -1,6 +1,7 @@
 //! The programs that the daemons run: the hooks and the level of fenced.toml, and the check before a site
 //! acquires the ticket.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use sitegate_api::postgres::{IN_SYNC, InSync, Names};
@@ -20,15 +21,16 @@ use crate::failure::{Failure, has_successor, is_failing_over, skip_catch_up};
 use crate::hand_over::{PlannedStop, await_position};
 use crate::product::Product;
 use crate::program::Answer;
-use crate::promotion;
+use crate::promotion::{self, RESUME_WITHIN};
 use crate::rules::{claimed, may_take_over};
 use crate::store::{View, value};
 
 /// How long `ready` waits for the standby to be in sync: a ticket may come straight back to the site that has
 /// stopped it.
 const READY_WITHIN: Duration = Duration::from_secs(5);
+const SHOW_LIFE_EVERY: Duration = Duration::from_millis(500);
 
-/// Makes this the only site that is in sync, and promotes its server.
+/// Settles the marks, and promotes the server.
 pub(super) async fn start(instance: &Instance, token: u64, within: Duration) -> Result<String> {
     let began = Instant::now();
     let server = instance.server();
@@ -44,15 +46,35 @@ pub(super) async fn start(instance: &Instance, token: u64, within: Duration) -> 
     server.await_start().await?;
     let _locks = (server.interrupt(QUICK).await?, server.lock(QUICK).await?);
     promotion::claim(&server, &marks, token).await?;
+    let is_resumed = promotion::is_resumed(&marks, token);
+    let left = || within.saturating_sub(began.elapsed());
     let promote = async {
         server.set_gate(Some(token))?;
         // The rest of the time is for the way back.
-        server.recipe.run("promote", &[], within.saturating_sub(began.elapsed()) * 9 / 10).await
+        server.recipe.run("promote", if is_resumed { &["resumed"] } else { &[] }, left() * 9 / 10).await
     };
     if let Err(error) = promote.await {
         return Err(promotion::retreat(&server, &marks, error).await);
     }
+    if is_resumed {
+        let within = RESUME_WITHIN.min(left() / 2);
+        return tokio::select! {
+            outcome = promotion::conclude(&server, &marks, token, server.last_position(), within) => {
+                outcome.map(|outcome| format!("{} is primary again; {outcome}", marks.site))
+            }
+            never = show_life(&server) => match never {},
+        };
+    }
     promotion::finish(&marks).map(|()| format!("{} is primary, and the only site in sync", marks.site))
+}
+
+/// Reads the position regularly, as the agent does when it has the lock. A standby may wait for that sign of life.
+async fn show_life(server: &Server) -> Infallible {
+    loop {
+        sleep(SHOW_LIFE_EVERY).await;
+        // The start has read the position that counts.
+        let _ = server.last_position().await;
+    }
 }
 
 /// Lets the standby receive and apply the primary's writes, until little is left for the stop. A pair that does not

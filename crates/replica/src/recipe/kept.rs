@@ -4,6 +4,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::product::kept_problem;
+
+/// The folder of a kept directory with the files that the verb `restore` brings back.
+const MISSING: &str = "missing";
 /// The file in which a recipe may describe a kept directory, as in "3 files".
 const NOTE: &str = ".sitegate-note";
 const NOTE_BYTES_MAX: u64 = 40;
@@ -28,8 +32,20 @@ pub(super) fn list(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
+/// The problem about a kept copy of the data of `ticket`.
+pub(super) fn problem(path: &Path, ticket: impl FnOnce() -> String) -> String {
+    let place = describe(path);
+    if !path.join(MISSING).is_dir() {
+        return kept_problem(&place);
+    }
+    let ticket = ticket();
+    format!(
+        "{place} has files that the primary lacks; run `sitegate replica restore {ticket}`, save what else you need, and delete it"
+    )
+}
+
 /// A kept copy's path, with the recipe's note.
-pub(super) fn describe(path: &Path) -> String {
+fn describe(path: &Path) -> String {
     let file = path.join(NOTE);
     let is_note = file.symlink_metadata().is_ok_and(|it| it.is_file() && it.len() <= NOTE_BYTES_MAX);
     let note = is_note.then(|| fs::read_to_string(&file).ok()).flatten();
@@ -39,6 +55,16 @@ pub(super) fn describe(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restore_is_offered_only_for_missing_files() {
+        let kept = tempfile::tempdir().unwrap();
+        let offers =
+            || problem(kept.path(), || "uploads".to_owned()).contains("`sitegate replica restore uploads`");
+        assert!(!offers());
+        fs::create_dir(kept.path().join(MISSING)).unwrap();
+        assert!(offers());
+    }
 
     #[test]
     fn kept_data_is_found_beside_and_inside_the_directory() {

@@ -18,24 +18,24 @@ const COPY_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(
 
 /// One observation of a site that does not hold the ticket.
 #[derive(Clone, Debug)]
-pub(super) struct Observed {
-    pub(super) role: Role,
+pub(crate) struct Observed {
+    pub(crate) role: Role,
     /// Whether the directory holds the ticket's data set.
-    pub(super) has_data: bool,
-    pub(super) was_primary: bool,
+    pub(crate) has_data: bool,
+    pub(crate) was_primary: bool,
     /// Whether `rejoin` has succeeded under the other site's current lease.
-    pub(super) has_rejoined: bool,
-    pub(super) own: Option<InSync>,
-    pub(super) peer: Option<InSync>,
-    pub(super) is_peer_holder: bool,
+    pub(crate) has_rejoined: bool,
+    pub(crate) own: Option<InSync>,
+    pub(crate) peer: Option<InSync>,
+    pub(crate) is_peer_holder: bool,
     /// Whether the other site has reported that it is primary. It stops being so before its last writes have
     /// arrived.
-    pub(super) is_peer_primary: bool,
+    pub(crate) is_peer_primary: bool,
 }
 
 /// The standby's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     Start,
     /// End a primary that runs without the ticket.
     Kill,
@@ -48,7 +48,7 @@ pub(super) enum Step {
 }
 
 impl Observed {
-    pub(super) fn step(&self) -> Step {
+    pub(crate) fn step(&self) -> Step {
         let was_primary = self.was_primary || self.role == Role::Held;
         let is_unfit = self.role == Role::Detached || !self.has_data;
         match self.role {
@@ -110,6 +110,11 @@ impl Lag {
             excused_at: now,
             stuck_for: Duration::ZERO,
         }
+    }
+
+    /// This series, for a standby that is known to have every write from before `until`.
+    pub(super) fn complete_until(self, until: Option<Instant>) -> Self {
+        Self { complete_until: until, ..self }
     }
 
     /// Records the positions that could be read after `at`. Without the primary's, the copy only grows older.

@@ -10,7 +10,7 @@ use super::server::{Flag, IDENTIFIER, Instance, QUICK, SLOW, Server};
 use super::verbs::Role;
 use super::{awaited, kept};
 use crate::error::{Error, Result};
-use crate::product::{Product, Surroundings, Terms};
+use crate::product::{Product, Standing, Surroundings, Terms};
 use crate::store::{View, fitted};
 
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -20,6 +20,7 @@ pub(super) const PAUSE: Duration = Duration::from_secs(1);
 const PASSES_PER_MAX_LAG: u32 = 10;
 /// How long a promotion waits for a stopped server to start.
 const UP_WITHIN: Duration = Duration::from_secs(10);
+const COMPARE_WITHIN: Duration = Duration::from_secs(3);
 const NAME_BYTES_MAX: usize = 40;
 
 impl Product for Server {
@@ -45,6 +46,14 @@ impl Product for Server {
         self.set(Flag::Rejoining, false)?;
         self.set(Flag::Original, false)?;
         self.set(Flag::WasPrimary, true)
+    }
+
+    async fn compare(&self) -> Standing {
+        match self.recipe.optional("compare", COMPARE_WITHIN).await.ok().flatten().as_deref() {
+            Some("ahead") => Standing::Ahead,
+            Some("follows") => Standing::Follows,
+            _ => Standing::Unknown,
+        }
     }
 
     async fn fingerprint(&self) -> Result<Option<serde_json::Value>> {
@@ -97,7 +106,8 @@ impl Product for Server {
     }
 
     fn surroundings(&self) -> Surroundings {
-        let kept = self.kept().first().map(|path| kept::describe(path));
+        let ticket = || Instance::published(&self.directory).map(|it| it.pair.ticket).unwrap_or_default();
+        let kept = self.kept().first().map(|path| kept::problem(path, ticket));
         Surroundings { grave: self.disks().lack_of_room(), lasting: None, kept }
     }
 

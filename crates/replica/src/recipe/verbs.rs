@@ -36,7 +36,7 @@ const GUARDS: [(&str, Option<bool>); 3] = [("on", Some(true)), ("off", Some(fals
 
 /// The answer of the verb `role`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Primary,
     Standby,
     /// The server refuses writes, and may lack some that it has confirmed to the primary.

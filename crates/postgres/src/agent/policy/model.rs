@@ -45,7 +45,7 @@ enum Mistake {
 struct Host {
     wal: Vec<u32>,
     stored: Versioned,
-    notes: [Option<Value>; 2],
+    notes: [Option<Value>; 3],
     promotions: u64,
 }
 

@@ -49,7 +49,7 @@ impl fmt::Display for Reason {
             Self::RewindFailed => "a rewind has not made it follow the primary",
             Self::MarkedDiverged => "the other site was forced or restored",
             Self::Conflicts => "its timeline conflicts with the primary's",
-            Self::Strayed => "it has run as a primary without the ticket",
+            Self::Strayed => "it has run as a primary of which the other site knew nothing",
             Self::LostOwnWal => "it has lost the WAL of its last checkpoint",
             Self::WalDeleted => "it has replayed all that it has, and the primary has deleted the next WAL",
             Self::Requested { .. } => "an operator has asked for it",

@@ -1,6 +1,7 @@
 //! The state that the passes of the primary and of the standby share.
 
 use sitegate_api::postgres::{Names, ServerRole};
+use tokio::sync::Notify;
 
 use crate::error::Result;
 use crate::marks::Marks;
@@ -14,6 +15,8 @@ pub(super) struct Context {
     pub(super) server: Server,
     pub(super) marks: Marks,
     pub(super) reporter: Reporter,
+    /// Wakes the task that carries out `sitegate replica restore`.
+    pub(super) restore_wanted: Notify,
 }
 
 impl Context {

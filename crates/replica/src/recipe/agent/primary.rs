@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sitegate_api::RefusalCode;
-use sitegate_api::postgres::{InSync, ServerRole};
+use sitegate_api::postgres::{InSync, Request, ServerRole};
 use sitegate_host::clock::length;
 use tokio::time::Instant;
 use tracing::error;
@@ -12,6 +12,7 @@ use super::context::Context;
 use crate::error::{Error, Result};
 use crate::primary::{self, Observation};
 use crate::product::Product;
+use crate::promotion;
 use crate::recipe::policy::Lag;
 use crate::recipe::product::millis;
 use crate::recipe::server::QUICK;
@@ -23,17 +24,24 @@ pub(super) struct Primary {
     pub(super) token: u64,
     steps: primary::Primary,
     lag: Lag,
+    /// Whether a pass has had the lock. Until then, the start hook may be waiting for the standby.
+    has_begun: bool,
 }
 
 impl Primary {
     pub(super) fn new(token: u64) -> Self {
-        Self { token, steps: primary::Primary::new(token), lag: Lag::new(Instant::now()) }
+        Self { token, steps: primary::Primary::new(token), lag: Lag::new(Instant::now()), has_begun: false }
     }
 
     /// One pass at the primary; `None` while a hook is at work.
     pub(super) async fn pass(&mut self, context: &Context, view: Option<&View>) -> Option<Pass> {
         let _lock = context.server.lock(Duration::ZERO).await.ok()?;
         context.server.gate().ok()?.filter(|token| *token == self.token)?;
+        if !std::mem::replace(&mut self.has_begun, true) {
+            let now = Instant::now();
+            let since = promotion::complete_since(&context.marks, self.token);
+            self.lag = Lag::new(now).complete_until(since.and_then(|since| now.checked_sub(since)));
+        }
         Some(match self.replicate(context, view).await {
             Ok(report) => report,
             Err(error @ Error::Refused { code: RefusalCode::StaleToken, .. }) => {
@@ -92,13 +100,15 @@ impl Primary {
         self.lag.set_stuck_for(disks.stuck_for().await);
         if let Some(view) = view {
             self.steps.follow(marks, view.own.as_ref(), view.peer.as_ref()).await?;
-            if let Some(request) = view.unanswered(&marks.site) {
+            let request = view.unanswered(&marks.site);
+            if let Some(request) = request.filter(|it| Request::of(it) != Request::Restore) {
                 context.reply(request, Err(Error::Blocked("it is the primary".to_owned()))).await?;
             }
         }
         let is_unguardable = matches!(is_guarded, Ok(None)) && options.max_lag.is_none();
         let is_rebuilding = view.is_some_and(|view| {
-            view.unanswered(&marks.peer).is_some() || context.peer_role(view) == Some(ServerRole::Cloning)
+            view.unanswered(&marks.peer).is_some_and(|it| Request::of(it) != Request::Restore)
+                || context.peer_role(view) == Some(ServerRole::Cloning)
         });
         // A holder that runs alone may lose its quorum before the lag limit is reached, and could then not restart.
         let runs_alone =

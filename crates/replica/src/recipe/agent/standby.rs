@@ -8,6 +8,7 @@ use tracing::{info, warn};
 
 use super::context::Context;
 use crate::backlog::Backlog;
+use crate::disk::Trouble;
 use crate::error::{Error, Result};
 use crate::product::Product;
 use crate::promotion;
@@ -109,7 +110,9 @@ impl Standby {
             is_peer_primary: view.and_then(|view| context.peer_role(view)) == Some(ServerRole::Primary),
         };
         let step = observed.step();
-        let request = view.and_then(|view| view.unanswered(&pair.site));
+        let request = view
+            .and_then(|view| view.unanswered(&pair.site))
+            .filter(|it| Request::of(it) != Request::Restore);
         // Without `fetch`, a recipe may need its server for a copy.
         let can_reply = match step {
             Step::Start => request.is_some() && server.recipe.has("fetch", QUICK).await?,
@@ -207,7 +210,10 @@ impl Standby {
         data_set: Option<u64>,
         token: Option<u64>,
     ) -> Result<()> {
-        if let Some(trouble) = context.server.disks().trouble().await {
+        if let Some(trouble) = context.server.disks().trouble().await
+            && (matches!(trouble, Trouble::Stuck(_))
+                || context.server.recipe.optional("make-room", SLOW).await?.is_none())
+        {
             return Err(Error::Blocked(trouble.to_string()));
         }
         self.failed.take_if(|failed| failed.token != token);
