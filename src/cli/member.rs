@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 use super::command::{Change, HowArgs, NewHost, too_old};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
+use sitegate_setup::adopt::{AdoptArgs, Preparation, PrepareArgs};
 use sitegate_setup::pki::SetupDirectory;
-use sitegate_setup::prepare::{AdoptArgs, Preparation, PrepareArgs};
 pub(crate) use sitegate_setup::rollout::bundles::{self, Purpose};
 pub(crate) use sitegate_setup::rollout::follow::{Edits, record};
 use sitegate_setup::rollout::probe::{self, Peer};
@@ -258,9 +258,7 @@ impl HostArgs {
             let all = others.reached.hosts.iter().chain(&hosts);
             let mut preparation =
                 Preparation::new(all.clone(), &sites, |host| is_new(host).then(|| fenced.clone()))?;
-            if AdoptArgs::default().meets_old_release(all)? {
-                return preparation.run_unversioned(self.member.dry_run).map(|()| hosts);
-            }
+            AdoptArgs::refuse_old_releases(all)?;
             preparation.plan(&[], &AdoptArgs::default(), self.member.dry_run)?;
             if !self.member.dry_run {
                 preparation.for_new_member(directory)?;

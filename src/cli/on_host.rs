@@ -12,11 +12,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::drill;
+use sitegate_setup::adopt::on_host;
 use sitegate_setup::environment::directory;
 use sitegate_setup::rollout::installed::Installed;
 use sitegate_setup::rollout::probe::try_ports;
 use sitegate_setup::ssh::tunnel::CONNECTED;
-use sitegate_setup::ticket::handed_back;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
@@ -81,14 +81,10 @@ pub(super) async fn run(command: &OnHostCommand) -> Result<(), Failure> {
                 .map_err(|error| Failure::new(Exit::Unreachable, error.to_string()))
         }
         OnHostCommand::Drill => drill::run_confirmed(read_json()?, end_of_input()).await,
-        OnHostCommand::Prepare => {
-            print_json_line(&sitegate_setup::prepare::on_host(&directory(), read_json()?).await?)
-        }
-        OnHostCommand::TakeOver { attempt } => {
-            sitegate_setup::prepare::take_over::run(&directory(), attempt).await
-        }
-        OnHostCommand::HandBack => read_json::<handed_back::Order>()?.on_host(&directory()).await,
-        OnHostCommand::WatchHandBack => handed_back::watch(&directory()).await,
+        OnHostCommand::Prepare => print_json_line(&on_host::prepare(&directory(), read_json()?).await?),
+        OnHostCommand::TakeOver { attempt } => on_host::take_over(&directory(), attempt).await,
+        OnHostCommand::HandBack => on_host::hand_back(&directory(), &read_json()?).await,
+        OnHostCommand::WatchHandBack => on_host::watch(&directory()).await,
         OnHostCommand::UndoJoin => sitegate_setup::join::undo::run(&directory(), &read_json::<Vec<_>>()?),
         OnHostCommand::Retire => retire().await,
     }

@@ -15,10 +15,12 @@ use sitegate_protocol::TicketName;
 
 use super::command::{Change, HowArgs, WaitArgs, obtain, too_old};
 use crate::api::client::client_of;
+use sitegate_setup::adopt::{
+    self as engine, AdoptArgs, Group, Left, Preparation, Removal, Undone, site_with_data,
+};
 use sitegate_setup::environment::directory;
 use sitegate_setup::gate::tables::check_label;
 use sitegate_setup::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
-use sitegate_setup::prepare::{AdoptArgs, Group, Preparation, Undone, site_with_data};
 use sitegate_setup::risk::RiskArgs;
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::{SiteEdit, without};
@@ -151,8 +153,8 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let mut site = known
         .clone()
         .or((!workload.kind.replicates && leader.is_none()).then(|| new.tickets[name].order[0].to_string()));
-    let takes_over = prepares && !args.preparation.meets_old_release(&sites.hosts)?;
-    if takes_over {
+    if prepares {
+        AdoptArgs::refuse_old_releases(&sites.hosts)?;
         let mut preparation = sites.preparation(&edit)?;
         let group = Group { tickets: vec![name.to_string()], site: known.filter(|_| leader.is_some()) };
         preparation.set_leaders(&new);
@@ -162,8 +164,6 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         if !change.dry_run {
             change.take_over(&mut preparation, &sites, &edit, &old, &draft.formation).await?;
         }
-    } else if prepares {
-        sites.preparation(&edit)?.run_unversioned(change.dry_run)?;
     }
     if change.dry_run {
         let result = if is_changed { "would be added" } else { "is set up already" };
@@ -175,7 +175,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     lacking.retain(|(site, has)| *has != Some(true) && !new.tickets[name].never.contains(&site.name));
     let names = names(&lacking);
     let again = "repeat this command there as root, or here with --ssh";
-    if is_new && !takes_over && lacking.iter().any(|(_, has)| has.is_some()) {
+    if is_new && !prepares && lacking.iter().any(|(_, has)| has.is_some()) {
         return finish(
             &wait,
             &format!("{name} is added once it is set up at {names} too: {again}"),
@@ -183,7 +183,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
             &lacking,
         );
     }
-    if is_new && !takes_over {
+    if is_new && !prepares {
         change.apply(&wait, &old, draft.formation, "add").await?;
     }
     if !lacking.is_empty() {
@@ -256,15 +256,10 @@ pub(super) async fn remove(
         let result = if is_changed { "would be removed" } else { "is removed already" };
         return finish(&wait, &format!("dry run: {name} {result}; nothing was changed"), is_changed, &[]);
     }
-    if let Some(site) = heir.as_ref().filter(|_| is_listed && !is_handed_back) {
-        errln!("handing {name} back at {site}; if this is interrupted, repeat it with --hand-back={site}");
-        hand_back::revoke(name, site, &wait).await?;
-    }
-    if is_listed {
-        args.apply(&wait, &old, text.clone(), "remove").await?;
-    }
-    args.forget(&wait).await?;
-    sites.edit(&edit).await?;
+    let unlisted = is_listed.then_some(&*text);
+    let leaving = Leaving { args, wait: &wait, old: &old, unlisted, sites: &sites, edit: &edit };
+    engine::remove(&leaving, heir.as_deref(), is_listed && !is_handed_back).await?;
+    sites.edit_files(&edit).await?;
     sites.write_bundles(&text);
     let mut left = sites.plans(&wait.place, name.as_str()).await;
     left.retain(|(_, has)| *has == Some(true));
@@ -280,6 +275,36 @@ pub(super) async fn remove(
         ),
     };
     finish(&wait, &result, is_changed, &left)
+}
+
+/// The formation, as `ticket remove` changes it.
+struct Leaving<'a> {
+    args: &'a ChangeArgs,
+    wait: &'a WaitArgs,
+    old: &'a InForce,
+    /// The configuration without the ticket, unless that is in force.
+    unlisted: Option<&'a str>,
+    sites: &'a Sites<'a>,
+    edit: &'a SiteEdit,
+}
+
+impl Removal for Leaving<'_> {
+    async fn revoke(&self, heir: &str) -> Result<(), Failure> {
+        let name = &self.args.ticket;
+        errln!("handing {name} back at {heir}; if this is interrupted, repeat it with --hand-back={heir}");
+        hand_back::revoke(name, heir, self.wait).await
+    }
+
+    async fn unlist(&self) -> Result<(), Failure> {
+        if let Some(text) = self.unlisted {
+            self.args.apply(self.wait, self.old, text.to_owned(), "remove").await?;
+        }
+        self.args.forget(self.wait).await
+    }
+
+    async fn edit_sites(&self, selected: impl Fn(&str) -> bool) -> Result<(), Failure> {
+        self.sites.edit_hosts(self.edit, selected)
+    }
 }
 
 /// A site's part of a command with `--ssh`.
@@ -344,10 +369,7 @@ impl ChangeArgs {
         if matches!(undone, Undone::All)
             && let Err(cause) = removed.await
         {
-            undone = Undone::Partly(vec![format!(
-                "the service is as it was, but its ticket is not removed: {}",
-                cause.text()
-            )]);
+            undone = Undone::Partly(vec![Left::Ticket(cause)]);
         }
         Err(undone.explain(&failure))
     }

@@ -23,7 +23,7 @@ use crate::formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, MembersRequest, ReloadAnswer, Verdict,
 };
 use crate::query::{ConfigQuery, HistoryQuery, MetricsQuery, StatusQuery, TicketMetricsQuery, WatchQuery};
-use crate::site::{Departure, DrillReply, DrillRequest, SiteIdentity};
+use crate::site::{Departure, DrillReply, DrillRequest, SiteIdentity, Successor};
 use crate::status::{Changes, Explanation, Members, Status};
 
 mod connect;
@@ -355,7 +355,7 @@ impl Client {
     }
 
     /// `POST /v1/site/successor`. Only for the site's own hosts.
-    pub fn name_successor(&self, request: &crate::Successor) -> Call<'_, crate::Successor> {
+    pub fn name_successor(&self, request: &Successor) -> Call<'_, Successor> {
         self.call(Request::post("/v1/site/successor", request))
     }
 

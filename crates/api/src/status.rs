@@ -243,6 +243,9 @@ pub struct TicketStatus {
     /// Whether the holder leaves the service to the operator, after `pause --unmanaged`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unmanaged: bool,
+    /// Whether the site of the current or last lease is attested dead. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub attested: bool,
     /// Set from `ticket hand-back` until `ticket adopt`. `wanted` is `revoked` meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handed_back: Option<HandedBack>,

@@ -10,7 +10,7 @@ use sitegate_protocol::{LocalState, MemberId, TicketName};
 use crate::facts::Facts;
 use crate::prospects::Prospects;
 use crate::report::Runs;
-use crate::settle::{Obstacle, Outcome};
+use crate::settle::{Obstacle, Outcome, Route, Start};
 use crate::snapshot::{Snapshot, Ticket};
 use crate::symptom::{OwnProblem, TicketSample};
 
@@ -134,7 +134,7 @@ impl Outlook {
             Outcome::Runs(site) => {
                 Some(format!("{name} is not known to run at {}", self.prospects.name(site)))
             }
-            Outcome::Starts(crate::Start { route: crate::Route::Lease(holder), site, .. }) => {
+            Outcome::Starts(Start { route: Route::Lease(holder), site, .. }) => {
                 let (holder, site) = (self.prospects.name(holder), self.prospects.name(site));
                 Some(format!(
                     "{holder} is not renewing {name}; {site} takes over unless {holder} is back in time"

@@ -105,7 +105,8 @@ function impact({ status, stranded }) {
   if (!status.impact) return null;
   const { outage, loss, next } = status.impact;
   const hasCountdown = stranded.length > 0 || status.problems?.some((problem) => problem.handover_at);
-  const rows = Object.entries({ Clients: outage ?? "all granted tickets are running", Data: loss, Next: hasCountdown ? null : next });
+  const unwatched = status.problems?.some((problem) => problem.id === "handed-back") ? "; sitegate cannot tell whether a handed-back service runs" : "";
+  const rows = Object.entries({ Clients: outage ?? `all granted tickets are running${unwatched}`, Data: loss, Next: hasCountdown ? null : next });
   return h("dl", { class: "impact", "data-key": "impact" }, rows.flatMap(([label, text]) => (text ? [h("dt", {}, label), h("dd", {}, prose(text))] : [])));
 }
 

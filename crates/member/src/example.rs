@@ -51,6 +51,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         wanted: Wanted::Managed,
         preferred: Some("paris".into()),
         paused: false,
+        attested: false,
         handed_back: None,
         unmanaged: false,
         intent_version: 3,

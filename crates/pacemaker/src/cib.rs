@@ -8,10 +8,10 @@ use sitegate_fence_client::wire::Name;
 use crate::agents::{Agent, agents};
 use crate::constraints::{Constraint, Gated, gated, waiting};
 use crate::error::{ToolError, Unproven};
+use crate::exclusive::exclusive;
 use crate::gates::{GatedState, Gates};
 use crate::history::{NodeState, node_state};
-use crate::index::{Index, is_true};
-use crate::settle::exclusive;
+use crate::index::{Index, is_true, number};
 use crate::xml;
 
 /// The most elements, attributes and texts: some ten thousand resources on a hundred nodes.
@@ -223,10 +223,6 @@ pub(crate) fn parse_tickets(text: &str) -> Result<Tickets, ToolError> {
 
 fn document(text: &str) -> Result<Document<'_>, ToolError> {
     xml::document(text, NODES_MAX).map_err(|why| ToolError::Xml("the CIB cannot be read", why))
-}
-
-pub(crate) fn number<T: std::str::FromStr>(node: Node<'_, '_>, attribute: &str) -> Option<T> {
-    node.attribute(attribute)?.parse().ok()
 }
 
 fn epoch(cib: Node<'_, '_>) -> Epoch {

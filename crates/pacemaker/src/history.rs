@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use roxmltree::Node;
 
-use crate::cib::number;
 use crate::constraints::READY;
 use crate::gates::{GatedState, primitive_of};
-use crate::index::{children, is_true};
+use crate::index::{children, is_true, number};
 
 /// A node of the cluster, and the history of its resources.
 #[derive(Clone, Debug, Default)]

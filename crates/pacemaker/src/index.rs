@@ -140,3 +140,7 @@ pub(crate) fn children<'a, 'input>(
 pub(crate) fn is_true(value: &str) -> bool {
     ["true", "on", "yes", "y", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes))
 }
+
+pub(crate) fn number<T: std::str::FromStr>(node: Node<'_, '_>, attribute: &str) -> Option<T> {
+    node.attribute(attribute)?.parse().ok()
+}

@@ -27,6 +27,7 @@ pub mod commands;
 mod constraints;
 pub mod drain;
 mod error;
+mod exclusive;
 mod facts;
 #[cfg(test)]
 mod fixture;

@@ -4,16 +4,14 @@
 //! transition, so that no further action of it begins, but only once the DC's controller has read the change. The end of
 //! a grant is *settled* when that is known.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use roxmltree::Node;
 use sitegate_fence_client::wire::Name;
 use tokio::time::Instant;
 
 use crate::cib::TicketState;
 use crate::gates::{GatedState, Gates};
-use crate::index::{Index, children, is_true};
 use crate::proof::{Scope, is_proven_if};
 use crate::view::View;
 
@@ -62,29 +60,10 @@ fn has_exclusively(view: &View, id: &str, state: GatedState) -> bool {
     view.cib.exclusive.get(id) == Some(&state) && histories.any(|history| history.state == Some(state))
 }
 
-/// The state of each primitive that Pacemaker gives to one node at a time, and only after a stop or demotion. A live
-/// migration needs neither, and an abort spares the actions of a resource whose `priority` is infinite.
-pub(crate) fn exclusive<'a, 'input>(index: &Index<'a, 'input>) -> BTreeMap<String, GatedState> {
-    let of_primitive = |(id, primitive): (&str, Node<'a, 'input>)| {
-        let sources = primitive.ancestors().chain(index.template(primitive));
-        let sources = Vec::from_iter(sources.chain(children(index.configuration, "rsc_defaults")));
-        let meta = |name: &'static str| sources.iter().flat_map(move |source| index.meta(*source, name));
-        let is_inside = |tags: &[&str]| primitive.ancestors().any(|it| tags.contains(&it.tag_name().name()));
-        let is_special = meta("allow-migrate").any(is_true)
-            || meta("priority").any(|value| !value.parse().is_ok_and(|it: i64| it < 1_000_000))
-            || meta("promoted-max").chain(meta("master-max")).any(|most| most != "1")
-            || sources.iter().any(|source| source.attribute("type") == Some("remote"))
-            || is_inside(&["bundle"]);
-        let state = if is_inside(&["clone", "master"]) { GatedState::Promoted } else { GatedState::Running };
-        (!is_special).then(|| (id.to_owned(), state))
-    };
-    index.all("primitive").filter_map(of_primitive).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{configuration, running, stopped, ticket};
+    use crate::fixture::{running, stopped, ticket};
 
     /// Whether the views prove the stop of `db`. Each letter is a view: `r` runs, `s` stopped, `i` stopped and idle,
     /// `g` runs and is granted, `c` has no history after a cleanup.
@@ -108,23 +87,5 @@ mod tests {
             assert!(!proves(views, true), "{views}");
         }
         assert!(!proves("rs", false));
-    }
-
-    #[test]
-    fn resources_that_may_start_without_a_stop_are_not_exclusive() {
-        let meta = |name, value| {
-            format!("<meta_attributes><nvpair name='{name}' value='{value}'/></meta_attributes>")
-        };
-        let text = format!(
-            "<configuration><resources><primitive id='a'>{}</primitive><primitive id='vm'>{}</primitive>\
-             <group id='g'>{}<primitive id='urgent'/></group><clone id='c'><primitive id='b'/></clone>\
-             <clone id='d'>{}<primitive id='dual'/></clone><bundle id='e'><primitive id='inner'/></bundle></resources></configuration>",
-            meta("priority", "10"),
-            meta("allow-migrate", "true"),
-            meta("priority", "INFINITY"),
-            meta("promoted-max", "2"),
-        );
-        let expected = [("a".to_owned(), GatedState::Running), ("b".to_owned(), GatedState::Promoted)];
-        assert_eq!(configuration(&text, exclusive), expected.into());
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, Subcommand, ValueEnum};
-use sitegate_backend::drivers::replica::{BUILT_IN, Options, SNAPSHOTS, is_setting};
+use sitegate_backend::drivers::replica::{BuiltIn, Options, is_setting};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::spawn::inspect;
@@ -89,13 +89,14 @@ pub async fn run(RecipeCommand::Test(args): &RecipeCommand) -> Result<(), Failur
 impl TestArgs {
     fn options(&self) -> Result<Options, Failure> {
         let mut recipe = self.recipe.clone();
-        if !BUILT_IN.contains(&recipe.as_str()) {
+        if BuiltIn::named(&recipe).is_none() {
             let path = std::path::absolute(Path::new(&recipe)).unwrap_or_default();
-            let hint = format!("name an executable file, or one of: {}", BUILT_IN.join(", "));
+            let hint = format!("name an executable file, or one of: {}", BuiltIn::names());
             inspect(&path).map_err(|error| Failure::new(Exit::Usage, error.to_string()).hint(hint))?;
             recipe = path.display().to_string();
         }
-        let max_lag = self.max_lag.or(["files", SNAPSHOTS].contains(&&*recipe).then_some(MAX_LAG));
+        let max_lag =
+            self.max_lag.or(BuiltIn::named(&recipe).filter(|it| it.is_asynchronous).map(|_| MAX_LAG));
         Ok(Options {
             recipe,
             max_lag: max_lag.map(Period::get),

@@ -287,6 +287,33 @@ impl Installation {
         Ok(())
     }
 
+    /// The standbys for which the user's own files make commits wait, whatever the agent has set.
+    #[must_use]
+    pub fn own_synchronous_standbys(&self) -> Option<String> {
+        // The server finds no postgresql.auto.conf there.
+        let mut command = self.layout.postgres(&self.owner);
+        command.args(["--data-directory=/nonexistent", "-C", OF_AGENT[0]]);
+        let printed = blocking(async || self.owner.output("postgres", command, WITHIN).await).ok()?;
+        Some(printed.trim().to_owned()).filter(|it| !it.is_empty())
+    }
+
+    /// Keeps the commits of a stopped server from waiting for any standby.
+    ///
+    /// # Errors
+    /// The file cannot be changed.
+    pub fn wait_for_no_standby(&self) -> io::Result<()> {
+        self.edit_auto_conf(|text| with_settings(text, &[], &[(OF_AGENT[0], "")]))
+    }
+
+    /// Commits a transaction that changes no table.
+    ///
+    /// # Errors
+    /// The server refuses it, or it takes longer than `within`.
+    pub fn try_commit(&self, within: Duration) -> io::Result<()> {
+        let statement = "SELECT pg_catalog.pg_logical_emit_message(true, 'sitegate', '')".to_owned();
+        self.psql_within("postgres", &[statement], within).map(drop)
+    }
+
     /// Ends the sessions of the role sitegate that come from other addresses than the `admitted` ones.
     ///
     /// # Errors
@@ -306,22 +333,30 @@ impl Installation {
     }
 
     fn run(&self, program: &'static str, arguments: &[&str]) -> io::Result<String> {
+        self.run_within(program, arguments, WITHIN)
+    }
+
+    fn run_within(&self, program: &'static str, arguments: &[&str], within: Duration) -> io::Result<String> {
         let mut command = self.owner.command(&self.layout.bin_dir.join(program));
         command
             .args(arguments)
             .envs(self.layout.environment(&self.owner))
             .env("PGDATA", self.data_dir())
             .env("PGCTLTIMEOUT", WITHIN.as_secs().to_string());
-        plain(blocking(async || self.owner.output(program, command, WITHIN).await))
+        plain(blocking(async || self.owner.output(program, command, within).await))
     }
 
     fn psql(&self, database: &str, statements: &[String]) -> io::Result<String> {
+        self.psql_within(database, statements, WITHIN)
+    }
+
+    fn psql_within(&self, database: &str, statements: &[String], within: Duration) -> io::Result<String> {
         let pid_file = self.owner.act(|| fs::read_to_string(self.data_dir().join("postmaster.pid")))?;
         let line = |index| pid_file.lines().nth(index).unwrap_or_default().trim();
         let database = format!("dbname='{}'", database.replace('\\', "\\\\").replace('\'', "\\'"));
         let options = ["-XAtw", "-v", "ON_ERROR_STOP=1", "-h", line(4), "-p", line(3), "-d", &database];
         let commands = statements.iter().flat_map(|statement| ["-c", statement]);
-        self.run("psql", &Vec::from_iter(options.into_iter().chain(commands)))
+        self.run_within("psql", &Vec::from_iter(options.into_iter().chain(commands)), within)
     }
 
     /// Starts the server without a unit. `options` are words for a shell.
@@ -340,6 +375,14 @@ impl Installation {
     /// It does not stop.
     pub fn stop(&self) -> io::Result<()> {
         if self.is_running() { self.run("pg_ctl", &["stop", "--mode=fast"]).map(drop) } else { Ok(()) }
+    }
+
+    /// Kills a primary, as the level does.
+    ///
+    /// # Errors
+    /// A process survives.
+    pub fn fence(&self) -> io::Result<()> {
+        plain(blocking(async || State::of(self.data_dir()).fence().await.map(drop)))
     }
 
     /// Has the server read its files again, if it runs.

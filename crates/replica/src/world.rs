@@ -15,6 +15,7 @@ use crate::rules::may_take_over;
 
 mod fake;
 mod faults;
+mod strike;
 
 use fake::{Host, MAX_LAG, Mistake, Site, World};
 use faults::{Disk, FAULTS, Fault};
@@ -96,7 +97,7 @@ impl Site<'_> {
             Step::Follow => self.follow(),
             Step::Rejoin if self.follows() => self.rejoin(),
             Step::Rejoin | Step::Copy if self.copy().is_ok() => {
-                drop(self.marks().set_own(None, InSync::No).await)
+                drop(self.marks().set_own(None, InSync::No).await);
             }
             _ => {}
         }

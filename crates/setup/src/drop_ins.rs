@@ -6,12 +6,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use sitegate_backend::config::Config as FenceConfig;
+use sitegate_config::FENCED_FILE;
 use sitegate_fence::backends::compose;
 use sitegate_fence::backends::systemd::drop_in::{UNITS, changes};
+use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
 use sitegate_host::few::few;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 
+use crate::changes::note::Note;
+use crate::fenced_file::resources;
 use crate::systemctl::{is_booted, suffix, systemctl};
 use sitegate_terminal::failure::Failure;
 
@@ -26,7 +30,16 @@ type Changes = BTreeMap<PathBuf, Option<String>>;
 
 impl DropIns {
     /// The drop-ins for `fenced` in `directory`. Only a directory that the shipped units read gets any.
+    ///
+    /// A withheld plan has none, unless another site may run the service without a lease.
     pub fn of(directory: &Path, fenced: &FenceConfig) -> Self {
+        let is_closed = |ticket: &str| Note::of(directory, ticket).is_closed();
+        let is_gated =
+            |ticket: &str| !fenced.withheld.iter().any(|it| it.as_str() == ticket) || is_closed(ticket);
+        let with_closed = (fenced.withheld.iter().any(|it| is_closed(it.as_str())))
+            .then(|| resources(&Source::new(directory.join(FENCED_FILE), &*fenced.text), is_gated).ok())
+            .flatten();
+        let fenced = with_closed.as_ref().unwrap_or(fenced);
         let suffix = suffix(directory).filter(|_| Path::new(UNITS).is_dir());
         let units = suffix.map(|suffix| changes(Path::new(UNITS), &suffix, fenced)).unwrap_or_default();
         Self { units, projects: compose::host::changes(directory, fenced) }

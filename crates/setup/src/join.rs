@@ -22,7 +22,7 @@ use sitegate_terminal::output::print;
 
 mod args;
 mod edit;
-mod error;
+pub(crate) mod error;
 mod host;
 mod install;
 pub(crate) mod kill_is_enough;
@@ -31,7 +31,7 @@ mod summary;
 pub mod undo;
 mod units;
 mod wait;
-mod write;
+pub(crate) mod write;
 
 pub use args::JoinArgs;
 use args::Step;

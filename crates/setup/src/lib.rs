@@ -2,9 +2,12 @@
 //!
 //! [`create`] turns a [`workload`] into configuration files, with the timers and tables of [`gate`]. [`pki`]
 //! issues the certificates and keeps the operator's directory. Each member's files are packed into a bundle,
-//! which [`join`] installs on its host. [`rollout`] does that from a workstation, through [`ssh`].
+//! which [`join`] installs on its host. [`rollout`] does that from a workstation, through [`ssh`]. [`adopt`]
+//! takes running services over, and hands them back.
 
+pub mod adopt;
 mod bundle;
+mod changes;
 pub mod create;
 mod drafts;
 pub mod drop_ins;
@@ -15,7 +18,6 @@ pub mod join;
 pub mod keys;
 pub mod own_directory;
 pub mod pki;
-pub mod prepare;
 pub mod redact;
 pub mod repack;
 pub mod risk;

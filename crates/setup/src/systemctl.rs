@@ -75,3 +75,10 @@ pub(crate) fn suffix(directory: &Path) -> Option<String> {
     let is_default = std::path::absolute(directory).is_ok_and(|path| path == Path::new(DIRECTORY_DEFAULT));
     if is_default { Some(String::new()) } else { instance::name(directory).map(|name| format!("@{name}")) }
 }
+
+/// Starts or restarts a unit, even if its failed starts have reached systemd's limit.
+pub(crate) fn start_unit(verb: &str, unit: &str) -> io::Result<()> {
+    // This fails for a unit that is not loaded, and so has not failed.
+    let _ = systemctl(&["reset-failed", "--", unit]);
+    systemctl(&[verb, "--", unit]).map(drop)
+}

@@ -2,8 +2,6 @@
 
 pub mod draft;
 pub mod edit;
-mod hand_back;
-pub mod handed_back;
 pub mod http_check;
 pub mod limits;
 pub mod retime;

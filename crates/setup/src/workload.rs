@@ -1,31 +1,38 @@
 //! The kinds of workload that `sitegate create` can put under a ticket.
 //!
 //! To add a kind, write a module with a [`Kind`] and list it in [`KINDS`]. The flag, its help, the question
-//! on a terminal, the timers and the checks of `join` all follow from that.
+//! on a terminal, the timers and the checks of `join` all follow from that. For `--adopt` and the hand-back, add a
+//! folder that implements `Adoptable`, and list that in `ADOPTABLE`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::replica::BuiltIn;
 use sitegate_check::Checked;
 use sitegate_fence::backends::compose::host::{differences, unreplicated};
 use sitegate_host::diagnostic::{ConfigError, Period};
 
 use crate::drop_ins::DropIns;
 
+pub(crate) mod adoptable;
 mod command;
 mod compose;
+mod files;
 mod jobs;
 mod kind;
 pub(crate) mod kubernetes;
+mod mariadb;
 pub(crate) mod node;
 mod pacemaker;
 pub(crate) mod patroni;
 mod postgres;
 pub mod replica;
 mod seat;
+mod snapshots;
 pub(crate) mod unit;
 
+use adoptable::Adoptable;
 pub use kind::{Gate, Kind, Pace, TicketOptions, quoted};
 
 /// The program that runs an HTTP check.
@@ -38,13 +45,30 @@ pub const KINDS: [&Kind; 9] = [
     &command::KIND,
     &postgres::KIND,
     &kubernetes::KIND,
-    &replica::MARIADB,
-    &replica::FILES,
+    &mariadb::KIND,
+    &files::KIND,
     &compose::KIND,
-    &replica::SNAPSHOTS,
+    &snapshots::KIND,
+];
+
+/// Every workload that can be adopted, in the order of their stops: services before the data that they use. They start
+/// in the reverse order.
+pub(crate) const ADOPTABLE: [&dyn Adoptable; 7] = [
+    &unit::adoption::Units,
+    &compose::adoption::Compose,
+    &replica::Recipes,
+    &files::adoption::Files,
+    &snapshots::adoption::Snapshots,
+    &mariadb::adoption::Mariadb,
+    &postgres::adoption::Postgres,
 ];
 
 impl Kind {
+    /// Whether the standby of this kind always lags, so that it takes `--max-lag`.
+    pub(crate) fn lags(&self) -> bool {
+        BuiltIn::named(self.flag).is_some_and(|it| it.is_asynchronous)
+    }
+
     /// Whether the sites of this kind are Kubernetes clusters.
     pub(crate) fn is_in_pods(&self) -> bool {
         self.flag == kubernetes::KIND.flag

@@ -134,7 +134,7 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
                 }
                 // The site would try that stop for ever to spare this host a reset (docs/resets.md).
                 Ok(()) => {
-                    host.refuse_to_wait_for((&ProblemId::StopFails, "a stop keeps failing"), &armed).await?
+                    host.refuse_to_wait_for((&ProblemId::StopFails, "a stop keeps failing"), &armed).await?;
                 }
                 // In a cluster, sitegated is moving between nodes. If not, the deadline passes while
                 // Pacemaker can still stop everything.

@@ -38,7 +38,12 @@ pub(super) fn render(status: &Status, layout: &Layout) -> String {
         text.push_str(&format!("{}, {}\n", counts(status), counted(verdict.problems.len(), "problem")));
     }
     let Impact { outage, loss, next } = impact(status, layout.now.timestamp());
-    let unaffected = || status.impact.is_some().then(|| "all granted tickets are running".to_owned());
+    let is_handed_back =
+        status.problems.iter().flatten().any(|it| it.id == sitegate_api::ProblemId::HandedBack);
+    let unwatched =
+        if is_handed_back { "; sitegate cannot tell whether a handed-back service runs" } else { "" };
+    let unaffected =
+        || status.impact.is_some().then(|| format!("all granted tickets are running{unwatched}"));
     for (label, clause) in [("Clients", outage.or_else(unaffected)), ("Data", loss), ("Next", next)] {
         text.extend(clause.map(|clause| format!("{label}: {}\n", one_line(&clause))));
     }

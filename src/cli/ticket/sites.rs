@@ -3,15 +3,15 @@
 
 use std::path::PathBuf;
 
-use sitegate_config::{FENCED_FILE, Formation, Member, MemberName};
+use sitegate_config::{Address, FENCED_FILE, Formation, Member, MemberName};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use sitegate_member::tls::Credentials;
 
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
+use sitegate_setup::adopt::Preparation;
 use sitegate_setup::pki::{HELM_UPGRADE, SetupDirectory};
-use sitegate_setup::prepare::Preparation;
 use sitegate_setup::risk::Risk;
 use sitegate_setup::rollout::follow::{follow_host, record};
 use sitegate_setup::rollout::installed::Installed;
@@ -114,19 +114,31 @@ impl<'a> Sites<'a> {
 
     /// The preparation for the ticket that `edit` adds. Call it after [`check`](Self::check).
     pub(super) fn preparation(&self, edit: &SiteEdit) -> Result<Preparation<'_>, Failure> {
-        let sites = Vec::from_iter(self.formation.sites().map(|site| (&site.name, &site.addresses[..])));
-        Preparation::new(&self.hosts, &sites, |_| edit.resource())
+        Preparation::new(&self.hosts, &self.addresses(), |_| edit.resource())
+    }
+
+    /// All sites, each with its addresses.
+    pub(super) fn addresses(&self) -> Vec<(&'a MemberName, &'a [Address])> {
+        self.formation.sites().map(|site| (&site.name, &site.addresses[..])).collect()
     }
 
     pub(super) async fn edit(&self, edit: &SiteEdit) -> Result<(), Failure> {
-        // A service that is handed back starts once no other site can run it.
-        let mut hosts = Vec::from_iter(&self.hosts);
-        hosts.sort_by_key(|host| Some(host.member().as_str()) == edit.hand_back.as_deref());
-        for host in hosts {
+        self.edit_hosts(edit, |_| true)?;
+        self.edit_files(edit).await
+    }
+
+    /// Edits the hosts of the `selected` sites, over ssh.
+    pub(super) fn edit_hosts(&self, edit: &SiteEdit, selected: impl Fn(&str) -> bool) -> Result<(), Failure> {
+        for host in self.hosts.iter().filter(|it| selected(it.member().as_str())) {
             let printed = host.run("ticket edit-site", &json(edit))?;
             host.tell(&printed.messages);
             host.tell(printed.out.lines().last().unwrap_or_default());
         }
+        Ok(())
+    }
+
+    /// Edits the files of this host, and those in the directory from `create`.
+    pub(super) async fn edit_files(&self, edit: &SiteEdit) -> Result<(), Failure> {
         // The directory gets the files as they are once the plan is in force.
         if edit.withholds {
             return Ok(());

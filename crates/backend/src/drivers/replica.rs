@@ -19,8 +19,44 @@ use crate::{
 
 /// The program with the hooks and the agent. It is installed beside the daemons.
 pub const PROGRAM: &str = "sitegate-replica";
-/// The names of the recipes that the program contains.
-pub const BUILT_IN: [&str; 3] = ["files", "mariadb", SNAPSHOTS];
+/// The recipes that the program contains.
+pub const BUILT_IN: [BuiltIn; 3] = [
+    BuiltIn {
+        name: FILES,
+        is_asynchronous: true,
+        replicated: &[],
+        // A deploy may replace any of the copied files, and the standby follows that.
+        anchors: &["."],
+        has_slow_passes: true,
+        send_stall_max: None,
+        needs_btrfs: false,
+    },
+    BuiltIn {
+        name: MARIADB,
+        is_asynchronous: false,
+        replicated: &[],
+        anchors: &["mysql", IDENTIFIER],
+        has_slow_passes: false,
+        send_stall_max: None,
+        needs_btrfs: false,
+    },
+    BuiltIn {
+        name: SNAPSHOTS,
+        is_asynchronous: true,
+        replicated: &[SUBVOLUME, COPIES],
+        anchors: &[SUBVOLUME],
+        has_slow_passes: false,
+        // Sending holds no lock of the application, and a few compressed bytes can take minutes to unpack.
+        send_stall_max: Some(Duration::from_mins(30)),
+        needs_btrfs: true,
+    },
+];
+/// The file in the data's directory that identifies the data set.
+pub const IDENTIFIER: &str = ".sitegate-id";
+/// The recipe that copies files with rsync.
+pub const FILES: &str = "files";
+/// The recipe for MariaDB.
+pub const MARIADB: &str = "mariadb";
 /// The recipe that replicates btrfs snapshots.
 pub const SNAPSHOTS: &str = "snapshots";
 /// Below the directory of [`SNAPSHOTS`]: the subvolume that is replicated.
@@ -29,6 +65,39 @@ pub const SUBVOLUME: &str = "data";
 pub const COPIES: &str = ".sitegate/snapshots";
 /// The default time that a standby may make no progress before the primary continues without it.
 pub const STANDBY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
+
+/// How a built-in recipe differs from a user's own.
+#[derive(Debug)]
+pub struct BuiltIn {
+    /// The value of `recipe`.
+    pub name: &'static str,
+    /// Whether it needs `max-lag`.
+    pub is_asynchronous: bool,
+    /// The entries of the directory that it replicates; empty for the whole directory.
+    pub replicated: &'static [&'static str],
+    /// The entries of the directory that a restore replaces, and the running server never does.
+    pub anchors: &'static [&'static str],
+    /// Whether a pass takes long although little has changed.
+    pub has_slow_passes: bool,
+    /// How long the reader of `send` may stall, if not `standby-timeout`.
+    pub send_stall_max: Option<Duration>,
+    /// Whether the directory must be on btrfs.
+    pub needs_btrfs: bool,
+}
+
+impl BuiltIn {
+    /// The recipe of this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<&'static Self> {
+        BUILT_IN.iter().find(|it| it.name == name)
+    }
+
+    /// The names of all, for a hint.
+    #[must_use]
+    pub fn names() -> String {
+        BUILT_IN.map(|it| it.name).join(", ")
+    }
+}
 
 /// [`PROGRAM`] as a recipe can call it.
 #[must_use]
@@ -116,10 +185,10 @@ fn level_example(directory: &Path) -> String {
 
 fn recipe(written: Spanned<String>, keys: &mut Keys<'_>) -> Result<String, Reported> {
     let name = written.get_ref();
-    if BUILT_IN.contains(&name.as_str()) || (name.starts_with('/') && !name.contains(char::is_control)) {
+    if BuiltIn::named(name).is_some() || (name.starts_with('/') && !name.contains(char::is_control)) {
         return Ok(written.into_inner());
     }
-    let hint = format!("write the full path of your own, or one of: {}", BUILT_IN.join(", "));
+    let hint = format!("write the full path of your own, or one of: {}", BuiltIn::names());
     Err(keys.problem(written.span(), "unknown recipe", hint))
 }
 
@@ -142,11 +211,10 @@ impl Replica {
     /// The directories whose contents a level replicates. A hook has none.
     #[must_use]
     pub fn replicated(&self) -> Vec<PathBuf> {
-        match &self.options {
-            Some(options) if options.recipe == SNAPSHOTS => {
-                [SUBVOLUME, COPIES].map(|name| self.directory.join(name)).into()
-            }
-            options => options.iter().map(|_| self.directory.clone()).collect(),
+        let Some(options) = &self.options else { return Vec::new() };
+        match BuiltIn::named(&options.recipe).map_or(&[][..], |it| it.replicated) {
+            [] => vec![self.directory.clone()],
+            names => names.iter().map(|name| self.directory.join(name)).collect(),
         }
     }
 

@@ -20,6 +20,7 @@ mod error;
 mod facts;
 mod groups;
 mod health;
+pub mod host;
 mod inspect;
 mod ledger;
 mod manager;

@@ -225,6 +225,13 @@ async fn recover(series: &Series, dead: BTreeSet<MemberId>, dry_run: bool) -> Re
     let advice = "the survivors' state may be stale: check each ticket's data, then run `sitegate resume` and `sitegate grant`. \
                   Restore redundancy with `sitegate member add`";
     series.note(advice).await;
+    let handed_back = before.snapshot.tickets.into_iter().filter(|(_, it)| it.handed_back().is_some());
+    let handed_back = few(handed_back.map(|(name, _)| name));
+    if !handed_back.is_empty() {
+        let cure =
+            "run `sitegate resume` and `sitegate ticket adopt TICKET --data-from SITE` in place of the grant";
+        series.note(format!("these tickets are handed back: {handed_back}; {cure}")).await;
+    }
     series.done(&format!("the formation continues without {dead}"), voters(&after), false).await
 }
 

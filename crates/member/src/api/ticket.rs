@@ -58,6 +58,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             .handed_back()
             .map(|it| sitegate_api::HandedBack { site: names.name(it.to), stopped: it.is_stopped }),
         unmanaged: ticket.is_unmanaged(),
+        attested: intent.is_some_and(|intent| intent.attests(view.ownership.token())),
         intent_version: intent.map_or(0, |intent| intent.version),
         intent_by: intent.map(|intent| intent.author.who.clone()).unwrap_or_default(),
         intent_reason: intent.map(|intent| intent.reason.clone()).unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use sitegate_api::postgres::Database;
-use sitegate_api::{Forecast, Impact, Loss, Problem, ProblemId, TicketStatus};
+use sitegate_api::{Forecast, Impact, Loss, Problem, ProblemId, Severity, TicketStatus};
 use sitegate_assess::TicketSample;
 use sitegate_host::clock::length;
 use sitegate_host::few::few;
@@ -35,7 +35,12 @@ impl Situation<'_> {
         let tickets = self.not_running;
         // An unreachable holder may only be cut off from this member, and a report may be on its way.
         let verb = match tickets.count {
-            0 => return None,
+            0 => {
+                let is_down =
+                    |it: &&Problem| it.id == ProblemId::HandedBack && it.severity == Severity::Critical;
+                let ticket = self.problems.iter().find(is_down)?.ticket.as_deref().unwrap_or("a group");
+                return Some(format!("{ticket} is handed back, and may be down"));
+            }
             count if count > self.problems.iter().filter(|it| it.id.is_outage()).count() => "may be",
             1 => "is",
             _ => "are",

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::Signal;
 use sitegate_api::Status;
 use sitegate_api::postgres::{InSync, ServerRole};
-use sitegate_backend::drivers::replica::{Options, PROGRAM, SNAPSHOTS};
+use sitegate_backend::drivers::replica::{BuiltIn, Options, PROGRAM};
 use sitegate_host::errln;
 use sitegate_replica::recipe::Server;
 use tokio::process::Command;
@@ -87,7 +87,9 @@ impl Pair {
                 }
             }
         }
-        for disk in self.disks.iter().filter(|_| Path::new(&self.options.recipe).ends_with(SNAPSHOTS)) {
+        // An edited copy of a built-in recipe has the same needs.
+        let original = self.options.recipe.rsplit('/').next().and_then(BuiltIn::named);
+        for disk in self.disks.iter().filter(|_| original.is_some_and(|it| it.needs_btrfs)) {
             disk.add_btrfs().await?;
         }
         for site in 0..SITES.len() {

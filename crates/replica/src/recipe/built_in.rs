@@ -1,6 +1,6 @@
 //! The recipes that the program contains.
 
-use sitegate_backend::drivers::replica::{Options, SNAPSHOTS};
+use sitegate_backend::drivers::replica::{FILES, MARIADB, Options, SNAPSHOTS};
 use sitegate_host::diagnostic::nearest;
 
 /// The setting that only `recipe test` makes.
@@ -9,11 +9,11 @@ const TEST: &str = "test";
 /// The script of a built-in recipe, and the names of its settings.
 pub(super) fn find(name: &str) -> Option<(&'static str, &'static [&'static str])> {
     match name {
-        "files" => Some((
+        FILES => Some((
             include_str!("../../../../conf/recipes/files"),
             &["acls", "bandwidth", "exclude", "key-file", "owners", "port", "user"],
         )),
-        "mariadb" => Some((
+        MARIADB => Some((
             include_str!("../../../../conf/recipes/mariadb"),
             &["ca-file", "key-file", "password-file", "port", "socket", "ssh-port", "unit"],
         )),
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn every_recipe_lists_the_settings_that_it_reads() {
-        for (script, listed) in BUILT_IN.map(|name| find(name).unwrap()) {
+        for (script, listed) in BUILT_IN.map(|it| find(it.name).unwrap()) {
             let name = |rest: &str| {
                 let variable = rest.split(|c: char| !c.is_ascii_uppercase() && c != '_').next().unwrap();
                 variable.to_lowercase().replace('_', "-")

@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
 use sitegate_backend::drivers::postgres::parse_data_dir;
-use sitegate_backend::drivers::replica::{PROGRAM, Replica, SNAPSHOTS};
+use sitegate_backend::drivers::replica::{BuiltIn, PROGRAM, Replica};
 use sitegate_backend::report_by;
 use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::diagnostic::Period;
@@ -22,8 +21,6 @@ use crate::program::{self, Answer};
 /// The command for which an ssh key's forced `send` only echoes this word.
 pub const PROBE: &str = "sitegate-probe";
 const REQUEST_BYTES_MAX: usize = 1024;
-/// Sending a snapshot holds no lock of the application, and a few compressed bytes can take minutes to unpack.
-const SNAPSHOT_STALL_MAX: Duration = Duration::from_mins(30);
 
 const AFTER_HELP: &str = "\
 The fence daemon also runs this program to promote, demote and fence the primary. See docs/recipes.md.
@@ -129,7 +126,8 @@ async fn send(directory: &Path, request: &str) -> Result<String> {
     if is_plain(request) {
         recipe.set("SITEGATE_REQUEST", &request);
     }
-    let stall_max = if options.recipe == SNAPSHOTS { SNAPSHOT_STALL_MAX } else { options.standby_timeout };
+    let stall_max =
+        BuiltIn::named(&options.recipe).and_then(|it| it.send_stall_max).unwrap_or(options.standby_timeout);
     recipe.stream("send", stall_max).await.map(|()| String::new())
 }
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use sitegate_api::postgres::{Copied, RECIPE};
-use sitegate_backend::drivers::replica::{SNAPSHOTS, SUBVOLUME};
+use sitegate_backend::drivers::replica::{BuiltIn, IDENTIFIER};
 use tokio::time::{Instant, sleep};
 
-use super::server::{Flag, IDENTIFIER, Instance, QUICK, SLOW, Server};
+use super::server::{Flag, Instance, QUICK, SLOW, Server};
 use super::verbs::Role;
 use super::{awaited, kept};
 use crate::error::{Error, Result};
@@ -81,9 +81,8 @@ impl Product for Server {
         self.recipe.number("position", QUICK).await
     }
 
-    /// Only a pass over files takes long although little has changed.
     async fn announce_last(&self, position: u64) {
-        if self.options.recipe == "files"
+        if BuiltIn::named(&self.options.recipe).is_some_and(|it| it.has_slow_passes)
             && let Ok(instance) = Instance::published(&self.directory)
         {
             awaited::announce(&instance.marks(), position, true).await;
@@ -94,14 +93,8 @@ impl Product for Server {
         Ok(self.recipe.number("peer", self.options.standby_timeout).await? >= position)
     }
 
-    /// A deploy may replace any of the copied files, and the standby follows that.
     fn anchors(&self) -> Vec<std::path::PathBuf> {
-        let names: &[&str] = match &*self.options.recipe {
-            "files" => &["."],
-            "mariadb" => &["mysql", IDENTIFIER],
-            SNAPSHOTS => &[SUBVOLUME],
-            _ => &[IDENTIFIER],
-        };
+        let names = BuiltIn::named(&self.options.recipe).map_or(&[IDENTIFIER][..], |it| it.anchors);
         names.iter().map(|name| self.directory.join(name)).collect()
     }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_api::postgres::Names;
 use sitegate_backend::Driver;
 use sitegate_backend::config::Config as FenceConfig;
-use sitegate_backend::drivers::replica::{Options, Replica, program};
+use sitegate_backend::drivers::replica::{IDENTIFIER, Options, Replica, program};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::durable;
 use sitegate_host::lock::Locked;
@@ -33,8 +33,6 @@ const GATE: &str = "gate";
 const HAND_BACK: &str = "hand-back";
 /// The file in which the agent publishes its [`Instance`] for the hooks.
 const INSTANCE: &str = "instance.json";
-/// The file in the data's directory that identifies the data set.
-pub(super) const IDENTIFIER: &str = ".sitegate-id";
 /// The time limit of a verb that only asks or switches something.
 pub(super) const QUICK: Duration = Duration::from_secs(10);
 /// The time limit of a verb that moves data.

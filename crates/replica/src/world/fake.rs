@@ -215,7 +215,7 @@ impl<'w> Site<'w> {
     pub(super) fn promote(self, is_guarded: bool) -> Result<()> {
         self.writing()?;
         self.change(|host| {
-            (host.is_primary, host.is_guarded, host.promotions) = (true, is_guarded, host.promotions + 1)
+            (host.is_primary, host.is_guarded, host.promotions) = (true, is_guarded, host.promotions + 1);
         });
         Ok(())
     }
@@ -249,7 +249,7 @@ impl<'w> Site<'w> {
             return self.change(|host| (host.rejoined_under, host.followed_under) = (0, 0));
         }
         self.change(|host| {
-            (host.data, host.followed_under, host.has_forgotten) = (primary.data, token, false)
+            (host.data, host.followed_under, host.has_forgotten) = (primary.data, token, false);
         });
     }
 

@@ -54,7 +54,7 @@ pub struct CreateArgs {
     #[command(flatten)]
     pub(super) ssh: SshArgs,
     #[command(flatten)]
-    pub(super) preparation: crate::prepare::AdoptArgs,
+    pub(super) preparation: crate::adopt::AdoptArgs,
     /// Show the result and, with --ssh, check the hosts, but change nothing
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -10,10 +10,10 @@ use sitegate_host::few::few;
 
 use super::args::CreateArgs;
 use super::draft::Draft;
+use crate::adopt::{AdoptArgs, Group, Left, Preparation, Undone};
 use crate::environment::is_workstation;
 use crate::join::{failed, undo::remove};
 use crate::pki::{SetupDirectory, Written};
-use crate::prepare::{Group, Preparation, Undone};
 use crate::rollout::bundles::{Purpose, Rehearsal};
 use crate::rollout::survey::Survey;
 use crate::workstation;
@@ -42,20 +42,13 @@ pub(super) fn run(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Resu
         let mut is_changed = !is_complete && write(&tried, draft, formation)?.0;
         if args.ssh.is_on() {
             let survey = Survey::of_listed(&args.ssh, &tried)?;
-            let purpose = match prepares {
-                true if args.preparation.meets_old_release(&survey.reached.hosts)? => Purpose::Unprepared,
-                true => Purpose::Withheld,
-                false => Purpose::Join,
-            };
+            prepares.then(|| AdoptArgs::refuse_old_releases(&survey.reached.hosts)).transpose()?;
+            let purpose = if prepares { Purpose::Withheld } else { Purpose::Join };
             let mut rehearsal = Rehearsal::new(survey, &tried, purpose)?;
             args.reset.settle(std::mem::take(&mut rehearsal.risks))?;
             rehearsal.is_changed |= is_changed;
-            match purpose {
-                Purpose::Withheld => return prepare(args, draft, formation, &tried, &rehearsal),
-                Purpose::Unprepared => {
-                    preparation(args, &tried, &rehearsal)?.run_unversioned(args.dry_run)?;
-                }
-                _ => {}
+            if prepares {
+                return prepare(args, draft, formation, &tried, &rehearsal);
             }
             is_changed = rehearsal.is_changed;
         }
@@ -110,18 +103,9 @@ fn prepare(
     };
     let mut undone = preparation.undo();
     if matches!(undone, Undone::All) {
-        let stays = |why: &str| {
-            Undone::Partly(vec![format!("the services are as they were, but the formation stays{why}")])
-        };
         match rehearsal.uninstall() {
             Ok(true) => added.iter().try_for_each(|path| remove(path)).map_err(failed)?,
-            Ok(false) => undone = stays(""),
-            Err(cause) => {
-                undone = stays(&format!(
-                    " in part; uninstall it from each host (docs/install.md): {}",
-                    cause.text()
-                ));
-            }
+            stays => undone = Undone::Partly(vec![Left::Formation(stays.err())]),
         }
     }
     Err(undone.explain(&failure))

@@ -10,7 +10,7 @@ use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_host::text::is_control;
 use sitegate_protocol::TicketName;
 
-use crate::workload::{TicketOptions, Workload, replica};
+use crate::workload::{TicketOptions, Workload};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -82,11 +82,7 @@ impl PerTicket {
             options.is_critical &= !(kind.flag == "unit" && subject.rsplit('.').next() == Some("timer"));
             let misplaced = [
                 (HTTP_CHECK, options.http_check.is_some() && kind.on_nodes.is_some()),
-                (
-                    MAX_LAG,
-                    options.max_lag.is_some()
-                        && ![replica::FILES.flag, replica::SNAPSHOTS.flag].contains(&kind.flag),
-                ),
+                (MAX_LAG, options.max_lag.is_some() && !kind.lags()),
             ];
             if let Some((flag, _)) = misplaced.into_iter().find(|(_, is_misplaced)| *is_misplaced) {
                 return Err(Failure::new(Exit::Usage, format!("--{flag} does not apply to --{}", kind.flag)));

@@ -8,14 +8,17 @@ use sitegate_config::{FENCED_FILE, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 use toml_edit::{Array, Decor, DocumentMut, Item, Key, value};
 
-use super::hand_back::{HandBack, LastLease, forget_withheld};
 use super::http_check::HttpCheck;
 use super::limits::Limits;
+use crate::adopt::service::{HandBack, forget_withheld};
+use crate::changes::note::Note;
+use crate::changes::record::Record;
 use crate::drafts::editable;
 use crate::fenced_file::{WITHHELD, withholding};
 use crate::gate::tables::{HEALTH_LISTEN, header};
-use crate::join::{EditMode, Write, edit_site};
+use crate::join::{EditMode, Write, edit_site, failed};
 use crate::pki::NODES_DIRECTORY;
+use crate::workload::adoptable::LastLease;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -80,8 +83,17 @@ impl SiteEdit {
         if self.withholds && present.is_none() && !dry_run {
             fenced = withholding(&fenced, true, |ticket| ticket == self.ticket)?;
         }
-        let service =
-            self.hand_back.as_ref().map(|_| HandBack::find(directory, &self.ticket)).transpose()?.flatten();
+        let site = Local::parse(&member, None)?.name;
+        let heir = self.hand_back.as_deref().filter(|heir| *heir == site.as_str());
+        let survey = |_| {
+            HandBack::survey(
+                directory,
+                &self.ticket,
+                &Record::open(directory).map_err(failed)?.entries,
+                heir.is_some(),
+            )
+        };
+        let service = self.hand_back.as_ref().map(survey).transpose()?.flatten().map(|(service, _)| service);
         if self.tables.is_none()
             && service.is_none()
             && present.is_some_and(|it| it.get(WITHHELD).and_then(Item::as_bool) == Some(true))
@@ -97,9 +109,10 @@ impl SiteEdit {
         service.as_ref().filter(|_| !dry_run).map(HandBack::remember).transpose()?;
         let (is_changed, risks) = edit_site(directory, &member, &fenced, mode).await?;
         if let Some(service) = service.as_ref().filter(|_| !dry_run) {
-            let site = Local::parse(&member, None)?.name;
-            let heir = self.hand_back.as_deref().filter(|heir| *heir == site.as_str());
             service.carry_out(heir.map(|site| LastLease { site, token: self.token }))?;
+        }
+        if self.tables.is_none() && !self.ticket.is_empty() && !dry_run {
+            Note::of(directory, &self.ticket).set_closed(false).map_err(failed)?;
         }
         Ok((is_changed || service.is_some(), risks))
     }

@@ -16,6 +16,7 @@ pub(super) const KIND: Kind = Kind {
     failover_after: Some(Period::from_secs(1)),
     short_outages: "change nothing",
     replicates: false,
+    is_adoptable: false,
     terms: String::new,
     hooks,
     level,

@@ -6,6 +6,9 @@ use sitegate_fence::backends::compose::host::obstacles;
 use super::kind::{Gate, Kind, quoted};
 use super::unit;
 
+pub(super) mod adoption;
+mod relocate;
+
 pub(super) const KIND: Kind = Kind {
     flag: "compose",
     value_name: "FILE",

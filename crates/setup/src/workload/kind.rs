@@ -47,6 +47,8 @@ pub struct Kind {
     pub(crate) short_outages: &'static str,
     /// Whether sitegate replicates the service's data to the other site.
     pub replicates: bool,
+    /// Whether `--prepare` makes the changes that the service needs.
+    pub(crate) is_adoptable: bool,
     /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.
     pub(crate) terms: fn() -> String,
     /// The keys `start`, `stop` and `status` of `[resource.TICKET]` in fenced.toml, with comments.

@@ -17,6 +17,7 @@ pub(super) const KIND: Kind = Kind {
     failover_after: FAILOVER_AFTER,
     short_outages: "change nothing",
     replicates: false,
+    is_adoptable: false,
     terms: String::new,
     hooks: |_| HOOKS.to_owned(),
     level: |gate| seat::level(gate, 0),

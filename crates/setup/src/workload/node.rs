@@ -26,6 +26,7 @@ pub(crate) const KIND: Kind = Kind {
     failover_after: None,
     short_outages: "change nothing",
     replicates: false,
+    is_adoptable: false,
     hooks,
     level,
     preparation: |gate| {

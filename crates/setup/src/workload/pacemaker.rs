@@ -18,6 +18,7 @@ pub(super) const KIND: Kind = Kind {
     failover_after: FAILOVER_AFTER,
     short_outages: "change nothing",
     replicates: false,
+    is_adoptable: false,
     terms: String::new,
     hooks,
     level,

@@ -24,6 +24,7 @@ pub(crate) const KIND: Kind = Kind {
     failover_after: Some(Period::from_secs(60)),
     short_outages: "change nothing",
     replicates: true,
+    is_adoptable: false,
     terms: || {
         format!(
             "# Only a standby cluster that was last seen within `max-lag` takes over by itself.\nprerequisites = [{}]\n",

@@ -6,6 +6,11 @@ use sitegate_host::diagnostic::Period;
 use super::kind::{Gate, Kind, kill_within, quoted};
 use super::replica;
 
+pub(super) mod adoption;
+mod plan;
+mod successor;
+mod template;
+
 pub(super) const KIND: Kind = Kind {
     flag: "postgres",
     value_name: "DIRECTORY",
@@ -17,6 +22,7 @@ pub(super) const KIND: Kind = Kind {
     failover_after: Some(Period::from_secs(10)),
     short_outages: "move nothing, but commits wait while the standby is cut off",
     replicates: true,
+    is_adoptable: true,
     terms: replica::terms,
     hooks,
     level,

@@ -1,61 +1,104 @@
-//! `--mariadb`, `--files` and `--snapshots`: a primary with its standby at the other site, run by a built-in recipe.
+//! What all recipes share: a primary with its standby at the other site, run by `sitegate-replica`.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
 
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::postgres::{PREREQUISITE, parse_data_dir};
-use sitegate_backend::drivers::replica::{self, PROGRAM};
+use sitegate_backend::drivers::replica::{BuiltIn, Options, PROGRAM};
 use sitegate_host::diagnostic::Period;
 use sitegate_replica::recipe::{Server, levels};
 
+use super::adoptable::{Adoptable, LastLease, Service};
 use super::kind::{Gate, Kind, kill_within, quoted};
+use crate::changes::change::Change;
+use crate::changes::errors::Errors;
 
 /// How old an asynchronous copy may be for its site to take over, unless the operator changes it.
 const MAX_LAG: Period = Period::from_secs(30);
+/// The time limit of the fence of a server that is handed back.
+const KILL_WITHIN: Duration = Duration::from_secs(10);
 
-pub(super) const MARIADB: Kind = Kind {
-    flag: "mariadb",
+/// The basis of the kinds with a built-in recipe.
+pub(super) const RECIPE: Kind = Kind {
+    flag: "",
     value_name: "DIRECTORY",
-    what: "a MariaDB primary, by its data directory; the other site runs its standby",
+    what: "",
     parse: |text| parse_data_dir(text).map(|path| path.display().to_string()),
     fence_within: kill_within,
     spans_nodes: false,
     failover_after: Some(Period::from_secs(10)),
-    short_outages: "move nothing, but commits wait while the standby is cut off",
+    short_outages: "move nothing",
     replicates: true,
+    is_adoptable: true,
     terms,
     hooks: |gate| hooks(gate.subject),
-    level: |gate| level(gate, "recipe = \"mariadb\""),
+    level: |_| String::new(),
     checks,
-    preparation: |_| {
-        "prepare MariaDB, and write mariadb.password and mariadb.key to /etc/sitegate, as in docs/mariadb.md"
-            .to_owned()
-    },
-    obstacles,
+    preparation: |_| String::new(),
+    // One kind reports the obstacles of all recipes.
+    obstacles: |_, _| Vec::new(),
     agent: Some(PROGRAM),
-    usual_subject: Some("/var/lib/mysql"),
+    usual_subject: None,
     on_nodes: None,
 };
 
-pub(crate) const FILES: Kind = Kind {
-    flag: "files",
-    what: "a directory, which the other site copies with rsync",
-    short_outages: "move nothing",
-    level: |gate| lagging_level(gate, "files"),
-    preparation: |_| {
-        "let the sites reach each other with /etc/sitegate/files.key, as in docs/files.md".to_owned()
-    },
-    // The obstacles of all recipes are reported once, by the kind above.
-    obstacles: |_, _| Vec::new(),
-    usual_subject: None,
-    ..MARIADB
-};
+/// The part of an adoption that is the same for every recipe, also for a user's own.
+pub(crate) struct Recipes;
 
-pub(crate) const SNAPSHOTS: Kind = Kind {
-    flag: replica::SNAPSHOTS,
-    what: "a directory on btrfs, whose snapshots the other site fetches",
-    level: |gate| lagging_level(gate, replica::SNAPSHOTS),
-    preparation: |_| "let the sites reach each other over ssh, as in docs/snapshots.md".to_owned(),
-    ..FILES
-};
+impl Adoptable for Recipes {
+    fn drivers(&self) -> &'static [&'static str] {
+        &["replica"]
+    }
+
+    fn forget(&self, fenced: &FenceConfig) -> io::Result<()> {
+        try_each(fenced, Server::let_go)
+    }
+
+    fn begin_undo(&self, change: &Change, fenced: &FenceConfig, _was_gated: bool) -> io::Result<()> {
+        if *change == Change::Plan { self.forget(fenced) } else { Ok(()) }
+    }
+
+    fn survey_hand_back(&self, service: &Service<'_>) -> io::Result<Vec<String>> {
+        let lacks_verb = of_each(service.fenced, async |server| {
+            Vec::from_iter((!server.can_hand_back().await.unwrap_or(false)).then(String::new))
+        });
+        if lacks_verb.is_empty() {
+            Ok(Vec::new())
+        } else {
+            Err(io::Error::other("its recipe lacks the verb `hand-back`"))
+        }
+    }
+
+    fn finish_hand_back(&self, service: &Service<'_>, lease: Option<LastLease<'_>>) -> io::Result<()> {
+        try_each(service.fenced, async |server| server.hand_back(lease.is_some()).await)
+    }
+
+    fn fence(&self, fenced: &FenceConfig) -> io::Result<()> {
+        try_each(fenced, async |server| server.kill(KILL_WITHIN).await)
+    }
+}
+
+/// The levels of `fenced` with this `recipe`, each by its directory.
+pub(super) fn levels_of<'f>(fenced: &'f FenceConfig, recipe: &str) -> Vec<(&'f Path, &'f Options)> {
+    let all = levels(fenced).into_iter().map(|(directory, (_, options))| (directory, options));
+    all.filter(|(_, options)| options.recipe == recipe).collect()
+}
+
+/// Whether `fenced` has a recipe that is not built in, so that no adoption knows its needs.
+pub(crate) fn has_own_recipe(fenced: &FenceConfig) -> bool {
+    levels(fenced).values().any(|(_, options)| BuiltIn::named(&options.recipe).is_none())
+}
+
+fn try_each(
+    fenced: &FenceConfig,
+    work: impl AsyncFn(&Server) -> sitegate_replica::error::Result<()> + Sync,
+) -> io::Result<()> {
+    let failures =
+        of_each(fenced, async |server| Vec::from_iter(work(server).await.err().map(|it| it.to_string())));
+    Errors::from_iter(failures.into_iter().map(|why| Err(io::Error::other(why)))).into_result()
+}
 
 /// The keys of a replicated ticket in formation.toml.
 pub fn terms() -> String {
@@ -79,7 +122,7 @@ status = {{ replica = {directory}, within = "10s" }}
     )
 }
 
-fn level(Gate { subject, fence_within, .. }: &Gate<'_>, keys: &str) -> String {
+pub(super) fn level(Gate { subject, fence_within, .. }: &Gate<'_>, keys: &str) -> String {
     format!(
         r#"  # Ends a primary, and leaves a standby running. This level also configures the agent (docs/recipes.md, "Settings").
   {{ driver = "replica", directory = {}, {keys}, within = "{fence_within}" }},
@@ -88,7 +131,7 @@ fn level(Gate { subject, fence_within, .. }: &Gate<'_>, keys: &str) -> String {
     )
 }
 
-fn lagging_level(gate: &Gate<'_>, recipe: &str) -> String {
+pub(super) fn lagging_level(gate: &Gate<'_>, recipe: &str) -> String {
     level(gate, &format!("recipe = \"{recipe}\", max-lag = \"{}\"", gate.options.max_lag.unwrap_or(MAX_LAG)))
 }
 

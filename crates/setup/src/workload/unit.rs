@@ -9,6 +9,9 @@ use sitegate_host::diagnostic::{Period, Rejected};
 use super::kind::{FAILOVER_AFTER, Gate, Kind, Pace, quoted};
 use crate::systemctl::UnitState;
 
+pub(super) mod adoption;
+pub(super) mod own;
+
 pub(super) const KIND: Kind = Kind {
     flag: "unit",
     value_name: "UNIT",
@@ -19,6 +22,7 @@ pub(super) const KIND: Kind = Kind {
     failover_after: FAILOVER_AFTER,
     short_outages: "change nothing",
     replicates: false,
+    is_adoptable: true,
     terms: String::new,
     hooks,
     level,

@@ -47,6 +47,20 @@ impl Candidate {
                 .await;
         }
 
+        let lent = snapshot.tickets.into_iter().filter(|(name, ticket)| {
+            ticket.handed_back().is_some()
+                && old.tickets.contains_key(*name)
+                && !new.tickets.contains_key(*name)
+        });
+        let lent = few(lent.map(|(name, _)| name));
+        if !lent.is_empty() {
+            let effect =
+                "their services run on, and `sitegate ticket remove --hand-back --ssh` completes the removal";
+            series
+                .note(format!("this configuration drops tickets that are handed back: {lent}; {effect}"))
+                .await;
+        }
+
         let all: BTreeSet<_> = old.tickets.keys().collect();
         let stops = gate::stops(&series.api, (&before, &after), &all, |_| false).await;
         let (moved, stranded): (Vec<_>, Vec<_>) = stops.iter().partition(|stop| stop.is_safe());

@@ -269,8 +269,15 @@ fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, nam
             let claims =
                 |(_, ticket): &(_, &Arc<Ticket>)| ticket.view.claims.iter().any(|(by, _)| by == site);
             let kept = few(tickets.into_iter().flatten().filter(claims).map(|(name, _)| name.to_string()));
+            let is_lent = |(_, ticket): &(_, &Arc<Ticket>)| {
+                ticket.handed_back().is_some_and(|it| it.to == *site && !it.is_stopped)
+            };
+            let lent = few(tickets.into_iter().flatten().filter(is_lent).map(|(name, _)| name.to_string()));
             let site = names.name(*site);
             match mode {
+                StandbyMode::Vacate if !lent.is_empty() => {
+                    format!("{site} is on standby, but STILL RUNS what is handed back to it: {lent}")
+                }
                 StandbyMode::Online => format!("{site} is online"),
                 StandbyMode::Keep => {
                     format!("{site} is on standby: it keeps its tickets, and takes no new ones")

@@ -1,0 +1,54 @@
+//! A site's part of each stage.
+
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+
+use super::machine::{Done, Gate, Machine, Names};
+use super::take_over::{refuse_unfinished, stop_and_gate};
+use super::undo::{Others, planned, undo};
+use crate::changes::message::{Reply, Request, Stage};
+use crate::changes::record::Entry;
+
+pub(super) async fn carry_out(machine: &impl Machine, request: &Request) -> Done<Reply> {
+    if matches!(request.stage, Stage::Commit | Stage::Undo) {
+        machine.acknowledge()?;
+    }
+    let entries = machine.entries()?;
+    refuse_unfinished(machine)?;
+    let tickets = request.tickets.clone().unwrap_or_default();
+    let is_new = |ticket: &str| request.sources.get(ticket).is_some_and(|it| it.is_new);
+    match request.stage {
+        Stage::Survey => return machine.survey(request).await,
+        Stage::Locate => return machine.locate(request),
+        // The site is then as before its first adoption, except that nothing can start. Its data stays.
+        Stage::Release => {
+            machine.set_gate(&tickets, Gate::Closed).await?;
+            machine.forget(&tickets)?;
+        }
+        Stage::Configure => {
+            // An interrupted run has made some of the changes already. Those from before a removal have served, and stay.
+            let served: Names = planned(&entries);
+            machine.reassign(&request.attempt, &|it| is_new(&it.ticket) && !served.contains(&it.ticket))?;
+            machine.configure(request)?;
+        }
+        Stage::TryKeys => machine.try_keys(request)?,
+        Stage::TakeOver => machine.launch_take_over(request).await?,
+        Stage::Commit if tickets.is_subset(&machine.in_force()) => {}
+        Stage::Commit => {
+            return Err(Failure::new(Exit::Failed, "the take-over has waited too long for the workstation"));
+        }
+        Stage::Follow => stop_and_gate(machine, request).await?,
+        Stage::Grant => machine.grant(&tickets).await?,
+        Stage::Undo => {
+            // The other tickets have served at their source, so their copies here must not start again.
+            let has_served = |it: &Entry| it.attempt == request.attempt && !request.covers(&it.ticket);
+            if entries.iter().any(has_served) {
+                machine.reassign("", &has_served)?;
+            }
+            undo(machine, &request.attempt, Others::Unknown).await?;
+            let kept = machine.in_force().into_iter().filter(|it| is_new(it)).collect();
+            return Ok(Reply { kept, ..Reply::default() });
+        }
+    }
+    Ok(Reply::default())
+}

@@ -1,0 +1,135 @@
+//! The move of one folder to another file system: a copy while it is in use, a short second one, and a link in its place.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::UNIX_EPOCH;
+
+use serde::{Deserialize, Serialize};
+use sitegate_fence::backends::compose::relocated::{name_for_original, replace_by_link};
+use sitegate_host::modes::{PRIVATE_DIRECTORY, ensure_directory};
+
+use super::programs::output;
+
+/// The exit codes of rsync for files that have shrunk or vanished meanwhile. The second copy accepts neither.
+const CHANGED_MEANWHILE: [i32; 2] = [23, 24];
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Relocation {
+    pub(crate) path: PathBuf,
+    pub(crate) target: PathBuf,
+    /// Where the folder stays.
+    pub(crate) original: PathBuf,
+    /// False at a standby, which gets the target with a snapshot.
+    pub(crate) is_copied: bool,
+}
+
+impl Relocation {
+    pub(crate) fn new(path: PathBuf, target: PathBuf) -> Self {
+        Self { original: name_for_original(&path), path, target, is_copied: true }
+    }
+
+    /// The copy until it is complete, so that nothing starts on it. No volume can have this name.
+    pub(crate) fn part(&self) -> PathBuf {
+        self.target.with_added_extension("part~")
+    }
+
+    pub(crate) fn is_linked(&self) -> bool {
+        self.path.read_link().is_ok_and(|it| it == self.target)
+    }
+
+    /// Whether the project would write to the copy.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.is_copied && self.is_linked()
+    }
+
+    /// Copies the folder while it is in use.
+    pub(crate) fn begin(&self) -> io::Result<()> {
+        ensure_directory(&self.part(), PRIVATE_DIRECTORY)?;
+        // A write to a mapped page changes the file's times only if the page is clean.
+        sync(&self.path)?;
+        let done = rsync(&self.path, &self.part()).arg("--delete").stdin(Stdio::null()).output()?;
+        if !done.status.success() && done.status.code().is_none_or(|code| !CHANGED_MEANWHILE.contains(&code))
+        {
+            return Err(io::Error::other(String::from_utf8_lossy(&done.stderr).trim()));
+        }
+        sync(&self.part())
+    }
+
+    /// Completes the copy, and puts it in the folder's place. Nothing may write to the folder any more.
+    pub(crate) fn finish(&self) -> io::Result<()> {
+        if self.is_copied {
+            let began =
+                self.part().metadata()?.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+            mirror(&self.path, &self.part(), began.unwrap_or_default().as_secs().cast_signed())?;
+            fs::rename(self.part(), &self.target)?;
+            sync(&self.target)?;
+        }
+        replace_by_link(&self.path, &self.original, &self.target)
+    }
+
+    /// Brings the folder back, with all that clients have written to the copy. It can be repeated.
+    pub(crate) fn undo(&self) -> io::Result<()> {
+        if self.is_in_use() {
+            let copied = mirror(&self.target, &self.original, self.path.symlink_metadata()?.mtime());
+            copied.and_then(|()| sync(&self.original)).map_err(|error| {
+                io::Error::other(format!(
+                    "{} stays a link to {}: {error}",
+                    self.path.display(),
+                    self.target.display()
+                ))
+            })?;
+        }
+        if self.is_linked() {
+            fs::remove_file(&self.path)?;
+        }
+        if self.path.symlink_metadata().is_err() && self.original.symlink_metadata().is_ok() {
+            fs::rename(&self.original, &self.path)?;
+            sync(self.path.parent().unwrap_or(&self.path))?;
+        }
+        if self.is_copied && self.target.exists() && !self.path.is_symlink() && self.path.exists() {
+            fs::rename(&self.target, self.part())?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the copy after [`undo`](Self::undo). The project need not wait for that.
+    pub(crate) fn discard(&self) -> io::Result<()> {
+        if self.is_copied && self.part().exists() { fs::remove_dir_all(self.part()) } else { Ok(()) }
+    }
+}
+
+/// Makes `to` equal to `from`. A file that has changed since that Unix time is copied even if its size and date are the same.
+fn mirror(from: &Path, to: &Path, since_s: i64) -> io::Result<()> {
+    let list = tempfile::NamedTempFile::new()?;
+    let since = format!("@{}", since_s - 1);
+    output(
+        Command::new("find")
+            .current_dir(from)
+            .args(["-type", "f", "-newerct", &since, "-fprint0"])
+            .arg(list.path()),
+    )?;
+    output(rsync(from, to).args(["--ignore-times", "--force", "--from0", "--files-from"]).arg(list.path()))?;
+    output(rsync(from, to).arg("--delete")).map(drop)
+}
+
+fn rsync(from: &Path, to: &Path) -> Command {
+    let mut command = Command::new("rsync");
+    command.args([
+        "--archive",
+        "--hard-links",
+        "--acls",
+        "--xattrs",
+        "--sparse",
+        "--numeric-ids",
+        "--modify-window=-1",
+    ]);
+    command.args([from.join(""), to.join("")]);
+    command
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(File::open(path)?)?)
+}
