@@ -316,8 +316,7 @@ def mixed_releases(old: tuple[str, ...], lab: Lab) -> None:
     lab.do("$", f"{CREATE} {install_shop(lab, paris)} {WEB} --prepare; sitegate grant db web --site paris")
     lab.do("$", "sitegate ticket add files --files /srv/files --with db --ssh --prepare; sitegate grant files --site paris")
     until("both are in sync", lambda: "2 of 2 standbys" in lab.tiebreak.out("sitegate", "health", check=False), PATIENCE_S)
-    if "desk" not in old:
-        lab.do("$", "sitegate ticket hand-back db", 1, "lacks this command")
+    lab.do("$", "sitegate ticket hand-back db && sitegate ticket adopt db")
     lab.do("$", "sitegate move db --to lyon")
     expect_serving(lab, lyon)
     shell(lyon, "test -e /srv/files/upload")

@@ -155,7 +155,7 @@ pub const RESOURCE: Table<()> = Table {
         key!(
             "withheld",
             "`false`",
-            "Ignore this table: the site cannot get the ticket, and **does not fence** its service. Set only during an \
+            "Ignore this table: the site cannot get the ticket, and **does not fence** its service. Sitegate sets it during an \
             [adoption](adoption.md#the-steps) or a [hand-back](backups.md).",
             []
         ),
