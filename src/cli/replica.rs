@@ -21,7 +21,7 @@ pub(crate) enum ReplicaCommand {
     /// Replace the standby's data by a copy of the primary's
     #[command(after_long_help = REINIT)]
     Reinit(requests::ReinitArgs),
-    /// Copy kept files that the primary lacks back to it, without overwriting any
+    /// Bring back the kept files that the primary lacks
     Restore(requests::RequestArgs),
     /// Promote a standby that is not in sync, and lose what it lacks
     #[command(long_about = force::ABOUT, after_long_help = force::example("replica"))]
