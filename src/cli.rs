@@ -126,7 +126,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Fence(command) => fence::run(command).await,
         Command::Check(args) => host::check(args),
         Command::Reload(args) => reload::run(args).await,
-        Command::Import(ImportCommand::Booth(args)) => booth::import_booth(args),
+        Command::Import(ImportCommand::Booth(args)) => booth::import_booth(args).await,
         Command::Export(ExportCommand::Booth(args)) => booth::export_booth(args),
         Command::Create(args) => adopted::create(args).await,
         Command::Bundle(args) => sitegate_setup::repack::run(args),

@@ -20,7 +20,9 @@ write() {
         # Booth leaves no token: each start is a tenure of its own.
         token=$(date +%s)
     else
-        token=$(crm_ticket --ticket "$OCF_RESKEY_ticket" --get-attr sitegate-token --quiet) || return "$OCF_ERR_GENERIC"
+        # Before an adoption, there is no token.
+        token=$(crm_ticket --ticket "$OCF_RESKEY_ticket" --get-attr sitegate-token --quiet) ||
+            token=$(cat /etc/writer-token) || return "$OCF_ERR_GENERIC"
     fi
     setsid python3 -SEsB "$OCF_RESKEY_writer" "$OCF_RESKEY_writes" "$OCF_RESKEY_ticket" "$OCF_RESKEY_site" "$token" $OCF_RESKEY_database \
         </dev/null >/dev/null 2>&1 &

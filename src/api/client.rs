@@ -1,25 +1,23 @@
 //! The API client of the command line, and the ways in which it reaches a member.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use sitegate_api::{Client, Connect, Connecting, Connection};
-use sitegate_config::{Address, Configuration, attribute_socket};
+use sitegate_config::{Address, attribute_socket};
 use sitegate_member::net::Resolver;
 use sitegate_member::tls::{Credentials, Service, call, handshake};
-use sitegate_site::seat::{SeatCallError, WayToSeat};
-use tokio::net::UnixStream;
+use sitegate_setup::own_site;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::place::{Place, PlaceArgs};
 use sitegate_setup::ssh::args::SshArgs;
 use sitegate_setup::ssh::tunnel;
-use sitegate_terminal::connection::{not_connected, not_connected_tls};
+use sitegate_terminal::connection::not_connected_tls;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -43,9 +41,7 @@ pub(crate) fn client_of(place: Place) -> Client {
     let resolver = Resolver::for_command();
     let client = match place {
         Place::Socket(path) => Client::unix(usable(path)),
-        Place::Here(socket, directory) => {
-            Client::new(OwnSite { socket: usable(socket), directory, resolver })
-        }
+        Place::Here(socket, directory) => own_site::client(usable(socket), directory),
         Place::Member(addresses, credentials, ssh) => {
             Client::new(Remote { addresses, credentials: credentials.into(), resolver, ssh })
         }
@@ -59,45 +55,6 @@ fn usable(socket: PathBuf) -> PathBuf {
     let is_limited =
         access(&socket, Access::WRITE_OK) == Err(Errno::ACCESS) && access(&limited, Access::WRITE_OK).is_ok();
     if is_limited { limited } else { socket }
-}
-
-/// This host's member: at its socket, or else on another node of its site.
-#[derive(Debug)]
-struct OwnSite {
-    socket: PathBuf,
-    directory: PathBuf,
-    resolver: Resolver,
-}
-
-impl OwnSite {
-    async fn open(&self) -> Result<Box<dyn Connection>, Failure> {
-        let error = match UnixStream::connect(&self.socket).await {
-            Ok(stream) => return Ok(Box::new(stream)),
-            Err(error) => error,
-        };
-        let socket = self.socket.display();
-        match call_other_node(&self.directory, &error, &self.resolver).await {
-            Some(Ok(stream)) => Ok(Box::new(stream)),
-            Some(Err(why)) => {
-                let text = format!(
-                    "cannot connect to {socket}: {error}; sitegated does not answer on another node of this site either: {why}"
-                );
-                let hint = "check that sitegated is running (with Pacemaker, crm_mon shows the node), or ask another member with --member";
-                Err(Failure::new(Exit::Unreachable, text).hint(hint))
-            }
-            None => Err(not_connected(&socket, &error)),
-        }
-    }
-}
-
-impl Connect for OwnSite {
-    fn connect(&self) -> Connecting<'_> {
-        Box::pin(async { Ok(self.open().await?) })
-    }
-
-    fn name(&self) -> String {
-        self.socket.display().to_string()
-    }
 }
 
 /// Any member, over TLS. Unlike [`Client::tls`], this tries the addresses of a name side by side, as the
@@ -194,21 +151,4 @@ pub(crate) async fn refresh(place: &PlaceArgs) {
     if let Ok(Ok(config)) = timeout(REFRESH_MAX, client.config(None)).await {
         place.remember(&config);
     }
-}
-
-/// Calls `sitegated` on another node of this site, if the site has several and none listens here.
-async fn call_other_node(
-    directory: &Path,
-    error: &io::Error,
-    resolver: &Resolver,
-) -> Option<Result<impl Connection + 'static, SeatCallError>> {
-    if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) {
-        return None;
-    }
-    let configuration = Configuration::load(directory).ok()?;
-    if configuration.me().addresses.len() < 2 {
-        return None;
-    }
-    // Without the site's key, only this host's member can be asked.
-    Some(WayToSeat::of(&configuration).ok()?.call(resolver).await)
 }

@@ -13,26 +13,32 @@ use sitegate_host::diagnostic::{Period, Rejected, Source};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 use sitegate_host::{durable, errln};
 
+use crate::api::place::PlaceArgs;
+use sitegate_setup::booth::Migration;
 use sitegate_setup::environment::CONFIG_VARIABLE;
+use sitegate_setup::ssh::args::SshArgs;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::print;
+
+const STOP_WITHIN: Period = Period::from_secs(20);
 
 const IMPORT_ABOUT: &str = "\
 Import a booth configuration
 
 Reads booth.conf and shows how each line was converted; `!` marks the lines to review. Prints formation.toml or, with --out, \
 writes every member's files. The timing is chosen so that a lost site has fenced before another site takes over. Running \
-daemons are not affected.";
+daemons are not affected, except with --adopt.";
 
 const IMPORT: &str = "\
 Examples:
+  sitegate import booth --adopt --name 10.0.0.1=paris --name 10.0.0.2=lyon
   sitegate import booth
   sitegate import booth --name 10.0.0.1=paris --name 10.0.0.2=lyon --out acme
 
 docs/from-booth.md describes the next steps.
 
-Exit codes: 0 success, 5 booth.conf is invalid or cannot be converted, 7 a file cannot be written.";
+Exit codes: 0 success, 1 refused, 5 booth.conf is invalid or cannot be converted, 7 a step has failed.";
 
 const EXPORT: &str = "\
 Example:
@@ -64,16 +70,24 @@ pub(crate) struct ImportArgs {
     /// The booth configuration file
     #[arg(default_value = "/etc/booth/booth.conf")]
     file: PathBuf,
-    /// Write every member's files to this new directory, instead of printing formation.toml
+    /// Write every member's files to this new directory, instead of printing formation.toml [default with --adopt: .]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Give the member at this address a name [default: site1, site2, arbitrator1, …]
     #[arg(long = "name", value_name = "ADDRESS=NAME", value_parser = parse_name)]
     names: Vec<(Host, MemberName)>,
     /// The longest time that Pacemaker may take to stop a ticket's resources; after that, the host is
-    /// rebooted
-    #[arg(long, value_name = "TIME", default_value = "20s")]
-    stop_within: Period,
+    /// rebooted [default: 20s; with --adopt, from the clusters' timeouts]
+    #[arg(long, value_name = "TIME")]
+    stop_within: Option<Period>,
+    /// Replace the running booth over ssh, without restarting a resource; if that fails, booth gets the tickets back
+    #[arg(long)]
+    adopt: bool,
+    /// With --adopt: check the hosts and list the changes, but make none
+    #[arg(long, requires = "adopt")]
+    dry_run: bool,
+    #[command(flatten)]
+    ssh: SshArgs,
 }
 
 /// `sitegate export booth`.
@@ -99,12 +113,32 @@ fn parse_name(text: &str) -> Result<(Host, MemberName), Rejected> {
 ///
 /// # Errors
 /// The file is invalid or cannot be converted, or writing fails.
-pub(crate) fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
+pub(crate) async fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
     let source = sitegate_booth::read(&args.file)?;
     let conf = Conf::parse(&source)?;
     let names: BTreeMap<Host, MemberName> = args.names.iter().cloned().collect();
-    let imported = import(&source, &conf, &Choices { names, stop_within: args.stop_within })?;
-    errln!("{}", in_lines(&imported.became).trim_end());
+    let choices = Choices { names, stop_within: args.stop_within.unwrap_or(STOP_WITHIN) };
+    let show = |imported: &Imported| errln!("{}", in_lines(&imported.became).trim_end());
+    if args.adopt {
+        let (directory, mut ssh) = (args.out.clone().unwrap_or_else(|| ".".into()), args.ssh.clone());
+        ssh.imply(true);
+        let ImportArgs { stop_within, dry_run, .. } = *args;
+        let migration = Migration {
+            source: &source,
+            conf: &conf,
+            choices,
+            stop_within,
+            directory: &directory,
+            ssh: &ssh,
+            dry_run,
+        };
+        print(&migration.run(show)?)?;
+        let mut place = PlaceArgs::default();
+        place.setup = Some(directory);
+        return if dry_run { Ok(()) } else { super::adopted::watch(&place, &[], false).await };
+    }
+    let imported = import(&source, &conf, &choices)?;
+    show(&imported);
     match &args.out {
         None => print(&imported.formation),
         Some(out) => write(&imported, out),

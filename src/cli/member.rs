@@ -1,6 +1,6 @@
 //! `sitegate member add`, `remove` and `replace`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use sitegate_api::{MembersChange, MembersRequest, StatusQuery};
@@ -23,12 +23,14 @@ use sitegate_setup::workstation::setup_directory;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
+mod nodes;
+
 /// `sitegate member add`.
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
     /// Whether the new member may hold tickets, or only votes
-    #[arg(long)]
-    role: Role,
+    #[arg(long, required_unless_present = "node", conflicts_with = "node")]
+    role: Option<Role>,
     #[command(flatten)]
     host: HostArgs,
 }
@@ -43,7 +45,7 @@ enum Role {
 #[derive(Debug, Args)]
 pub(crate) struct HostArgs {
     /// The address of the new host; repeat the option for several
-    #[arg(long, value_name = "HOST[:PORT]", required = true)]
+    #[arg(long, value_name = "HOST[:PORT]", required_unless_present = "node")]
     address: Vec<Address>,
     /// Write the new host's bundle in this directory from `sitegate create` [default: the current or the
     /// remembered one]
@@ -60,6 +62,9 @@ pub(crate) struct HostArgs {
 pub(crate) struct MemberArgs {
     /// The member's name
     name: MemberName,
+    /// Only this node of the site's Pacemaker cluster, over ssh; change the cluster first
+    #[arg(long, value_name = "HOST[:PORT]")]
+    node: Option<Address>,
     /// Check the change and show its result, but change nothing
     #[arg(long)]
     dry_run: bool,
@@ -68,9 +73,15 @@ pub(crate) struct MemberArgs {
 }
 
 pub(super) async fn add(args: &AddArgs) -> Result<(), Failure> {
+    let HostArgs { member, address, dir, .. } = &args.host;
     let role = match args.role {
-        Role::Site => sitegate_api::Role::Site,
-        Role::Arbitrator => sitegate_api::Role::Arbitrator,
+        Some(Role::Site) => sitegate_api::Role::Site,
+        Some(Role::Arbitrator) => sitegate_api::Role::Arbitrator,
+        None => {
+            return member
+                .change_nodes(dir.as_deref(), None, &[member.node.as_slice(), address].concat())
+                .await;
+        }
     };
     if role == sitegate_api::Role::Site {
         check_pairs(&args.host).await?;
@@ -102,6 +113,9 @@ async fn check_pairs(args: &HostArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn remove(args: &MemberArgs) -> Result<(), Failure> {
+    if args.node.is_some() {
+        return args.change_nodes(None, args.node.as_ref(), &[]).await;
+    }
     let wait = args.how.wait.around(None, Some(&args.name));
     let mut addresses = Vec::new();
     if wait.place.ssh.is_on() && !args.dry_run && !wait.no_wait {
@@ -119,6 +133,10 @@ pub(super) async fn remove(args: &MemberArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn replace(args: &HostArgs) -> Result<(), Failure> {
+    if let Some(old) = &args.member.node {
+        let new = if args.address.is_empty() { std::slice::from_ref(old) } else { &args.address };
+        return args.member.change_nodes(args.dir.as_deref(), Some(old), new).await;
+    }
     args.give(args.request(MembersChange::Replace)).await
 }
 
@@ -301,6 +319,18 @@ impl HostArgs {
 }
 
 impl MemberArgs {
+    async fn change_nodes(
+        &self,
+        dir: Option<&Path>,
+        old: Option<&Address>,
+        new: &[Address],
+    ) -> Result<(), Failure> {
+        let mut wait = self.how.wait.around(dir, None);
+        wait.place.ssh.imply(true);
+        let reason = self.how.reason.clone();
+        nodes::Change { site: &self.name, old, new, reason, dry_run: self.dry_run }.make(&wait).await
+    }
+
     fn request(&self, change: MembersChange) -> MembersRequest {
         MembersRequest {
             member: Some(self.name.to_string()),

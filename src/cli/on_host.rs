@@ -13,6 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use super::drill;
 use sitegate_setup::adopt::on_host;
+use sitegate_setup::booth::on_host::Order;
+use sitegate_setup::cluster;
 use sitegate_setup::environment::directory;
 use sitegate_setup::rollout::installed::Installed;
 use sitegate_setup::rollout::probe::try_ports;
@@ -58,6 +60,18 @@ pub(crate) enum OnHostCommand {
     /// The program of sitegate-hand-back.service
     #[command(hide = true)]
     WatchHandBack,
+    /// Describe this host's Pacemaker cluster
+    #[command(hide = true)]
+    Cluster,
+    /// Change the list of this site's nodes
+    #[command(hide = true)]
+    Roster,
+    /// Stop the daemons of a node that has left its cluster
+    #[command(hide = true)]
+    LeaveSite,
+    /// Survey, stop or start booth
+    #[command(hide = true)]
+    Booth,
     /// Remove the member of a formation whose creation has failed
     #[command(hide = true)]
     UndoJoin,
@@ -85,6 +99,13 @@ pub(super) async fn run(command: &OnHostCommand) -> Result<(), Failure> {
         OnHostCommand::TakeOver { attempt } => on_host::take_over(&directory(), attempt).await,
         OnHostCommand::HandBack => on_host::hand_back(&directory(), &read_json()?).await,
         OnHostCommand::WatchHandBack => on_host::watch(&directory()).await,
+        OnHostCommand::Cluster => print_json_line(&cluster::describe(&read_json::<Vec<_>>()?)?),
+        OnHostCommand::Roster => {
+            let (nodes, dry_run): (Vec<_>, _) = read_json()?;
+            cluster::nodes::set_roster(&directory(), &nodes, dry_run)
+        }
+        OnHostCommand::LeaveSite => cluster::nodes::leave(&directory()),
+        OnHostCommand::Booth => print_json_line(&read_json::<Order>()?.carry_out(&directory())?),
         OnHostCommand::UndoJoin => sitegate_setup::join::undo::run(&directory(), &read_json::<Vec<_>>()?),
         OnHostCommand::Retire => retire().await,
     }

@@ -425,6 +425,7 @@ pub(crate) const ADD: &str = "\
 Examples:
   sitegate member add rome --role site --address rome.example.net --ssh
   sitegate member add oslo --role arbitrator --address 192.0.2.7 --no-wait
+  sitegate member add paris --node paris3.example.net
 
 Exit codes: 0 the member votes, 1 refused, 3 no member answers, 4 timed out: repeat the command to wait again.";
 
@@ -438,6 +439,7 @@ pub(crate) const REMOVE: &str = "\
 Examples:
   sitegate standby lyon && sitegate member remove lyon
   sitegate member remove tiebreak --dry-run
+  sitegate member remove paris --node paris3.example.net
 
 Exit codes: 0 the member is removed, 1 refused, 3 no member answers, 4 timed out: repeat the command to wait again.";
 
@@ -448,8 +450,9 @@ Removes the member, then adds the new host under a new id. Until the new host vo
 the old host still runs, you can keep the redundancy: add the new host under another name, then remove the old member.";
 
 pub(crate) const REPLACE: &str = "\
-Example:
+Examples:
   sitegate member replace tiebreak --address new.example.net
+  sitegate member replace paris --node paris2.example.net
 
 Run it on any other member. For a new disk at the same address, use `sitegate member readmit`.
 

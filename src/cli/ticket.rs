@@ -7,7 +7,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
-use sitegate_api::{ApplyRequest, Command, CommandRequest, ConfigText, RefusalCode, StatusQuery, Wanted};
+use sitegate_api::{
+    ApplyRequest, Command, CommandRequest, ConfigText, MemberStatus, RefusalCode, StatusQuery, Wanted,
+};
 use sitegate_config::{FORMATION_FILE, Formation, Member, parse_ticket};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
@@ -18,13 +20,14 @@ use crate::api::client::client_of;
 use sitegate_setup::adopt::{
     self as engine, AdoptArgs, Group, Left, Preparation, Removal, Undone, site_with_data,
 };
+use sitegate_setup::cluster::{self, Subject};
 use sitegate_setup::environment::directory;
 use sitegate_setup::gate::tables::check_label;
 use sitegate_setup::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
 use sitegate_setup::risk::RiskArgs;
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::{SiteEdit, without};
-use sitegate_setup::workload::KINDS;
+use sitegate_setup::workload::{KINDS, Workload};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
@@ -120,28 +123,26 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let status = client_of(wait.place.resolve()?)
         .status(&StatusQuery::matching(&[leader.unwrap_or(name).to_string()]))
         .await?;
-    let has_dependencies = leader.is_some() || !workload.options.after.is_empty();
-    has_dependencies.then(|| releases::require(&status.members, (0, 2), "--with and --after")).transpose()?;
-    args.balancer
-        .health_listen
-        .map(|_| releases::require(&status.members, (0, 3), "--health-listen"))
-        .transpose()?;
+    args.require_releases(workload, &status.members)?;
     let mut sites = Sites::find(&old.formation, &wait.place, change.dry_run)?;
     if !releases::all_have(&status.members, (0, 4)) {
         (workload.options.is_critical, workload.options.has_stop_delay) = (false, false);
     }
+    let mut timing = args.timing.clone();
+    let live = workload.cluster_resource().filter(|_| adopts).map(str::to_owned);
+    if live.is_some() {
+        let subject = Subject { ticket: name.to_string(), resource: live.clone() };
+        cluster::fit_added(&wait.place.ssh, &old.formation, subject, workload, &mut timing)?;
+    }
+    let leader = workload.options.with.as_ref();
     let may_run_alone = releases::all_have(&status.members, (0, 2));
     let base =
         Base { file: &old.file, formation: &old.formation, fenced: sites.any_fenced()?, may_run_alone };
-    let mut draft = base.draft(name, workload, &args.timing)?;
+    let mut draft = base.draft(name, workload, &timing)?;
     draft.tables.health_listen = args.balancer.health_listen;
     draft.summary += &args.balancer.described();
-    let edit = SiteEdit {
-        ticket: name.to_string(),
-        tables: Some(draft.tables),
-        is_unprepared: prepares,
-        ..SiteEdit::default()
-    };
+    let (ticket, tables) = (name.to_string(), Some(draft.tables));
+    let edit = SiteEdit { ticket, tables, is_unprepared: prepares, ..SiteEdit::default() };
     let is_new = !old.formation.tickets.contains_key(name);
     let mut is_changed = sites.check(&edit).await? || is_new;
     args.reset.settle(std::mem::take(&mut sites.risks))?;
@@ -158,6 +159,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         let mut preparation = sites.preparation(&edit)?;
         let group = Group { tickets: vec![name.to_string()], site: known.filter(|_| leader.is_some()) };
         preparation.set_leaders(&new);
+        preparation.set_live(live.map(|resource| (name.to_string(), Some(resource))));
         preparation.plan(&[group], &args.preparation, change.dry_run)?;
         is_changed |= preparation.has_work();
         site = preparation.sources().remove(name.as_str());
@@ -195,6 +197,18 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         super::adopted::watch(&wait.place, &replicas, wait.json).await
     } else {
         Ok(())
+    }
+}
+
+impl AddTicketArgs {
+    fn require_releases(&self, workload: &Workload, members: &[MemberStatus]) -> Result<(), Failure> {
+        let has_dependencies = workload.options.with.is_some() || !workload.options.after.is_empty();
+        has_dependencies.then(|| releases::require(members, (0, 2), "--with and --after")).transpose()?;
+        self.balancer
+            .health_listen
+            .map(|_| releases::require(members, (0, 3), "--health-listen"))
+            .transpose()
+            .map(drop)
     }
 }
 
@@ -237,21 +251,27 @@ pub(super) async fn remove(
         return Err(Failure::new(Exit::Refused, format!("{name} is granted; nothing was changed"))
             .hint(format!("stop it first, with `sitegate revoke {name}`; or keep its service running, with --hand-back --ssh")));
     }
-    if let Some(site) = &heir {
-        errln!(
-            "warning: a load balancer that checks /tickets/{name} sends no requests after the hand-back; point it directly at {site} first"
-        );
-    }
     let mut sites = Sites::find(&old.formation, &wait.place, args.dry_run)?;
-    if let Some(heir) = &heir {
+    let is_live = heir.is_some() && sitegate_setup::workload::is_live(&sites.any_fenced()?, name.as_str());
+    if let Some(heir) = heir.as_ref().filter(|_| !is_live) {
+        errln!(
+            "warning: a load balancer that checks /tickets/{name} sends no requests after the hand-back; point it directly at {heir} first"
+        );
         sites.go_on_without(
             |site| site != heir,
             &format!("it starts nothing; when it is back, repeat this command with --hand-back={heir}"),
         );
     }
     let token = status.tickets.first().map_or(0, |ticket| ticket.token);
-    let edit = SiteEdit { ticket: name.to_string(), token, hand_back: heir.clone(), ..SiteEdit::default() };
+    let hand_back = heir.clone().filter(|_| !is_live);
+    let edit = SiteEdit { ticket: name.to_string(), token, hand_back, ..SiteEdit::default() };
     let is_changed = sites.check(&edit).await? || is_listed;
+    if let Some(heir) = heir.as_ref().filter(|_| is_live) {
+        if !args.dry_run {
+            hand_back::announce(name, heir);
+        }
+        sites.preparation(&edit)?.hand_back_live(name.as_str(), heir, args.dry_run)?;
+    }
     if args.dry_run {
         let result = if is_changed { "would be removed" } else { "is removed already" };
         return finish(&wait, &format!("dry run: {name} {result}; nothing was changed"), is_changed, &[]);
@@ -291,7 +311,9 @@ struct Leaving<'a> {
 impl Removal for Leaving<'_> {
     async fn revoke(&self, heir: &str) -> Result<(), Failure> {
         let name = &self.args.ticket;
-        errln!("handing {name} back at {heir}; if this is interrupted, repeat it with --hand-back={heir}");
+        if self.edit.hand_back.is_some() {
+            hand_back::announce(name, heir);
+        }
         hand_back::revoke(name, heir, self.wait).await
     }
 

@@ -160,7 +160,7 @@ fn two_members_and_one_site_are_warned_about() {
 }
 
 #[test]
-fn a_site_of_several_nodes_needs_another_arbitrator() {
+fn one_arbitrator_is_enough_for_a_site_of_several_nodes() {
     let resource = |name: &str| {
         let level = format!("{{ driver = \"pacemaker\", ticket = \"{name}\", within = \"8s\" }}");
         format!("[resource.{name}]\nfence = [{level}, {{ driver = \"reboot\" }}]\n")
@@ -169,7 +169,7 @@ fn a_site_of_several_nodes_needs_another_arbitrator() {
     let fenced = format!("{nodes}{}{}", resource("db"), resource("ledger"));
     let files = [("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", &fenced)];
     let checked = checked(&files);
-    assert!(checked.warnings.iter().any(|warning| warning.contains("second arbitrator")), "{checked}");
+    assert!(checked.warnings.iter().all(|warning| !warning.contains("arbitrator")), "{checked}");
 }
 
 #[test]

@@ -74,6 +74,14 @@ impl Roster {
     }
 }
 
+/// The one of `nodes` that is called `host`. If only one of the two names has a domain, that is ignored.
+#[must_use]
+pub fn node_of<'n>(nodes: &'n [String], host: &str) -> Option<&'n String> {
+    let extends = |long: &str, short: &str| long.split_once('.').is_some_and(|(first, _)| first == short);
+    let mut similar = nodes.iter().filter(|node| extends(node, host) || extends(host, node));
+    nodes.iter().find(|node| *node == host).or(similar.next().filter(|_| similar.next().is_none()))
+}
+
 /// This host's name, as `uname -n` prints it: the default name of its node.
 #[must_use]
 pub fn host_name() -> String {

@@ -350,13 +350,6 @@ impl<'a> Host<'a> {
         let members = formation.members.len();
         let warnings = &mut checked.warnings;
         let is_cluster = self.fence.is_some_and(|fence| fence.roster.is_shared());
-        if is_cluster && members == 3 {
-            warnings.push(
-                "with 3 members sitegated cannot move to another node of this site while another member is down; \
-                 add a second arbitrator to allow that"
-                    .to_owned(),
-            );
-        }
         if members == 1 {
             warnings.push(
                 "the formation has a single member and cannot survive a failure; run `sitegate member add`"

@@ -1,7 +1,7 @@
 //! Finds settings of a cluster that would keep a ticket from gating or a fence from succeeding, and suggests
 //! the fixes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
@@ -66,8 +66,11 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
     let level_of = |resource: &Name| limits.get(resource).copied();
     let starts: BTreeMap<&Name, Duration> =
         usages.iter().filter_map(|usage| Some((usage.resource, usage.start_within?))).collect();
+    let may_be_empty =
+        BTreeSet::from_iter(usages.iter().filter(|it| it.settings.allow_empty).map(|it| it.resource));
     let of_one = |(resource, ticket): (&Name, &Name)| {
         let mut found = of_ticket(&cib, ticket);
+        found.retain(|what| !what.contains(UNGATED) || !may_be_empty.contains(resource));
         found.extend(level_of(resource).and_then(|level| too_slow(&cib, &timeouts, ticket, level)));
         found.extend(level_of(resource).and_then(|level| delayed(&cib, &timeouts, ticket, level)));
         found.extend(starts.get(resource).and_then(|within| impatient(&cib, &timeouts, ticket, *within)));
@@ -88,7 +91,7 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
         .collect()
 }
 
-fn of_cluster(cib: &Cib) -> Option<String> {
+pub(crate) fn of_cluster(cib: &Cib) -> Option<String> {
     cib.fencing_disabled_by.map(|property| {
         format!("stonith is off in this cluster: a node that fails or is cut off is never known to be down, so the level `pacemaker` fails \
          and the next level runs: configure fence devices, then `pcs property set {property}=true` or \
@@ -149,6 +152,9 @@ fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
 /// The settings that would keep the ticket from gating its resources, or a fence from proving that they are
 /// stopped.
 pub(crate) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
+    if cib.is_shielded(ticket) {
+        return Vec::new();
+    }
     let Some(Gated { gates, constraints }) = cib.gated.get(ticket.as_str()) else {
         return vec![format!(
             "ticket {ticket} {UNGATED}: `pcs constraint ticket add {ticket} RESOURCE loss-policy=stop` \

@@ -1,6 +1,6 @@
 //! The cluster information base (CIB), as far as tickets depend on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roxmltree::{Document, Node};
 use sitegate_fence_client::wire::Name;
@@ -15,7 +15,7 @@ use crate::index::{Index, is_true, number};
 use crate::xml;
 
 /// The most elements, attributes and texts: some ten thousand resources on a hundred nodes.
-const NODES_MAX: u32 = 20_000_000;
+pub(crate) const NODES_MAX: u32 = 20_000_000;
 
 /// The property that enables node fencing: its name since Pacemaker 3.0.2, and the older name that still
 /// works.
@@ -48,7 +48,12 @@ pub(crate) struct Cib {
     pub(crate) has_maintenance_mode: bool,
     /// See [`exclusive`].
     pub(crate) exclusive: BTreeMap<String, GatedState>,
+    /// The tickets that gate nothing on purpose, during an [adoption](crate::adoption) or a hand-back.
+    pub(crate) shielded: BTreeSet<String>,
 }
+
+/// The cluster property whose values are the shielded tickets.
+pub(crate) const SHIELDED: &str = "sitegate-shielded";
 
 /// `admin_epoch` and `epoch`. When two halves of a cluster rejoin, the higher one wins.
 pub(crate) type Epoch = (u64, u64);
@@ -129,10 +134,14 @@ impl Cib {
     /// The resources that a ticket gates now, and those that it gated when it was granted.
     pub(crate) fn gates_of(&self, ticket: &Name) -> Gates {
         let mut gates = self.gated_by(ticket);
-        if let Some(state) = self.tickets.get(ticket.as_str()) {
+        if let Some(state) = self.tickets.get(ticket.as_str()).filter(|_| !self.is_shielded(ticket)) {
             gates.join(&state.gates);
         }
         gates
+    }
+
+    pub(crate) fn is_shielded(&self, ticket: &Name) -> bool {
+        self.shielded.contains(ticket.as_str())
     }
 
     pub(crate) fn is_granted(&self, ticket: &Name) -> bool {
@@ -201,6 +210,7 @@ impl Cib {
             skips_probes: !index.property("enable-startup-probes").all(is_true),
             has_maintenance_mode: index.property("maintenance-mode").any(is_true),
             exclusive: exclusive(&index),
+            shielded: index.property(SHIELDED).map(str::to_owned).collect(),
             has_site_agent: index.all("primitive").any(|(_, it)| {
                 it.attribute("provider") == Some("sitegate") && it.attribute("type") == Some("site")
             }),

@@ -146,7 +146,12 @@ fn ineffective(index: &Index<'_, '_>, id: &str, role: Option<&str>, policy: &str
 ///
 /// # Errors
 /// `id`, or a member of the tag `id`, stands for no resource. The other members are added nevertheless.
-fn expand(index: &Index<'_, '_>, id: &str, gate: GatedState, into: &mut Gates) -> Result<(), String> {
+pub(crate) fn expand(
+    index: &Index<'_, '_>,
+    id: &str,
+    gate: GatedState,
+    into: &mut Gates,
+) -> Result<(), String> {
     let mut expanded = Ok(());
     for id in index.untagged(id) {
         let primitives = index.primitives(id);

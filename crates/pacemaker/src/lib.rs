@@ -12,8 +12,10 @@
 //! | judging what was read | `proof`, `settle`, `probe`, `started`, `health`, `maintenance`, `review`, `facts`, `reconcile` |
 //! | writing the CIB | `change`, `writer`, `attributes`, `cfg_name` |
 //! | correcting the CIB | `watch` |
+//! | taking running resources over | [`adoption`] |
 //! | commands for people and hooks | [`commands`] |
 
+pub mod adoption;
 mod agents;
 mod attributes;
 mod backend;

@@ -6,6 +6,7 @@
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_mutant::planted;
 
+use crate::cib::Cib;
 use crate::error::Unproven;
 use crate::gates::{GatedState, Gates, primitive_of};
 use crate::history::{History, NodeState};
@@ -77,8 +78,13 @@ fn has_recorded_stops(view: &View, gates: &Gates, scope: Scope) -> bool {
 
 /// An empty set proves nothing: a constraint may be missing or misspelt, and its resource runs without the
 /// ticket.
-pub(crate) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -> Result<(), Unproven> {
-    if gates.is_empty() && !allow_empty {
+pub(crate) fn gates_something(
+    cib: &Cib,
+    ticket: &Name,
+    gates: &Gates,
+    allow_empty: bool,
+) -> Result<(), Unproven> {
+    if gates.is_empty() && !allow_empty && !cib.is_shielded(ticket) {
         return Err(Unproven::GatesNothing(ticket.clone()));
     }
     Ok(())
@@ -407,9 +413,14 @@ mod tests {
     fn an_empty_set_is_proof_only_if_the_level_allows_it() {
         let ticket = Name::new("T").unwrap();
         let empty = Gates::default();
-        assert!(gates_something(&ticket, &empty, false).unwrap_err().to_string().contains("gates nothing"));
-        assert_eq!(gates_something(&ticket, &empty, true), Ok(()));
-        assert_eq!(gates_something(&ticket, &stopped().1, false), Ok(()));
+        assert!(
+            gates_something(&Cib::default(), &ticket, &empty, false)
+                .unwrap_err()
+                .to_string()
+                .contains("gates nothing")
+        );
+        assert_eq!(gates_something(&Cib::default(), &ticket, &empty, true), Ok(()));
+        assert_eq!(gates_something(&Cib::default(), &ticket, &stopped().1, false), Ok(()));
     }
 
     #[test]

@@ -13,6 +13,12 @@ pub(crate) fn review(cib: &Cib, ticket: &Name, allow_empty: bool) -> Found {
     if let Err(why) = would_prove(cib, ticket, allow_empty) {
         return Found::Failed { why: why.to_string() };
     }
+    if cib.is_shielded(ticket) {
+        let what = format!(
+            "ticket {ticket} stops nothing, because its adoption or hand-back is not finished: repeat that command"
+        );
+        return Found::Untested { what };
+    }
     match cib.constraints_of(ticket).iter().flat_map(|constraint| unenforced(ticket, constraint)).next() {
         Some(what) => Found::Untested { what },
         None => Found::Ready { what: String::new() },
@@ -26,14 +32,14 @@ fn would_prove(cib: &Cib, ticket: &Name, allow_empty: bool) -> Result<(), Unprov
     cib.understands(ticket)?;
     let now = cib.gated_by(ticket);
     if !cib.is_granted(ticket) {
-        return gates_something(ticket, &now, allow_empty);
+        return gates_something(cib, ticket, &now, allow_empty);
     }
     let gates = cib.gates_of(ticket);
     let runs = |id: &str| cib.nodes.iter().flat_map(|node| node.history_of(id)).any(|it| it.state.is_some());
     let released =
         gates.primitives.keys().find(|id| now.of(id).is_none() && cib.agents.contains_key(*id) && runs(id));
     released.map_or_else(
-        || gates_something(ticket, &gates, allow_empty),
+        || gates_something(cib, ticket, &gates, allow_empty),
         |id| Err(Unproven::NoLongerGated(id.clone())),
     )
 }

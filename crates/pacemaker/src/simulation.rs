@@ -52,6 +52,22 @@ impl Simulation {
         Ok(parsed)
     }
 
+    /// The primitives that `before` has in a role on a node, and this simulation has not.
+    pub(crate) fn disturbed_since<'s>(&'s self, before: &'s Self) -> impl Iterator<Item = &'s str> {
+        let is_kept = |id: &str, old: &Resource| {
+            self.instances
+                .get(id)
+                .into_iter()
+                .flatten()
+                .any(|new| (&new.role, &new.on) == (&old.role, &old.on))
+        };
+        let disturbed = before
+            .instances
+            .iter()
+            .filter(move |(id, all)| all.iter().any(|it| it.active && !is_kept(id, it)));
+        disturbed.map(|(id, _)| id.as_str())
+    }
+
     /// Whether any instance of a primitive `is` so.
     pub(crate) fn any(&self, id: &str, is: fn(&Resource) -> bool) -> bool {
         self.instances.get(id).is_some_and(|all| all.iter().any(is))

@@ -19,13 +19,13 @@ use crate::error::ToolError;
 use crate::while_armed::{Armed, TIMED_OUT};
 
 /// The tools' directory in Debian, RHEL and SLES.
-const DIRECTORY: &str = "/usr/sbin";
+pub(crate) const DIRECTORY: &str = "/usr/sbin";
 /// The time limit of a tool. They usually take about 20 ms, but hang if the CIB manager or the DC is frozen.
 const WITHIN: Duration = Duration::from_secs(5);
 /// The most output of a tool, in bytes.
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The exit code of `cibadmin` if the XPath matches nothing (`CRM_EX_NOSUCH`).
-const NO_SUCH: i32 = 105;
+pub(crate) const NO_SUCH: i32 = 105;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Tools {

@@ -20,6 +20,8 @@
 //!   one is attested dead.
 //! - An undo starts nothing after the quorum has refused it.
 //!
+//! A *live* service never stops, and may have several hosts at a site. `sequence/live.rs` shields it while its ticket changes.
+//!
 //! Secrets travel only on standard input and output.
 
 mod args;

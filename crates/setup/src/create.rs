@@ -10,25 +10,26 @@ use sitegate_config::parse_ticket;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
+use crate::cluster::{self, Cluster, Subject};
 use crate::gate::fitted;
 use crate::gate::tables::{MEMBERS_FOR_FAILOVER, check_label, described};
 use crate::pki::SetupDirectory;
 use crate::repack::{bundles_json, bundles_text};
-use crate::workload::Pace;
+use crate::workload::{Pace, Workload};
 use sitegate_terminal::ask::is_interactive;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json};
 
 mod args;
-mod deploy;
+pub(crate) mod deploy;
 mod draft;
 mod interview;
 mod node_tickets;
 mod patroni;
 
 pub use args::CreateArgs;
-use deploy::Deployed;
+use deploy::{Deployed, Deployment};
 use draft::Draft;
 use interview::{Interview, missing};
 
@@ -54,7 +55,7 @@ pub struct Adopted {
 /// The arguments are incomplete or contradict each other, the directory holds other files, or it cannot be
 /// written.
 pub fn run(args: &CreateArgs) -> Result<Option<Adopted>, Failure> {
-    let args = &completed(args.clone())?;
+    let args = &with_clusters(completed(args.clone())?)?;
     let new = args.tickets.iter().zip(&args.workloads.0).collect();
     let ((draft, formation), checked) = fitted(&args.timing, &new, |timers| {
         let draft = Draft::new(args, timers);
@@ -70,7 +71,20 @@ pub fn run(args: &CreateArgs) -> Result<Option<Adopted>, Failure> {
             "--adopt does not apply to --kubernetes, --patroni, --node-tickets or --observe",
         ));
     }
-    let deployed = deploy::run(args, &draft, &formation)?;
+    let deployed = Deployment {
+        formation: &formation,
+        files: &|directory| draft.files(directory),
+        directory: &directory,
+        ssh: &args.ssh,
+        preparation: Some(&args.preparation).filter(|it| it.prepares() && draft.gates_own_hosts()),
+        live: live(args),
+        predecessor: None,
+        reset: args.reset,
+        dry_run: args.dry_run,
+        // A script that asks for JSON selects its own member.
+        is_remembered: !args.json,
+    }
+    .run()?;
     let changed = deployed.is_changed;
     let name = draft.name;
 
@@ -123,6 +137,33 @@ pub fn run(args: &CreateArgs) -> Result<Option<Adopted>, Failure> {
         replicas,
         json: args.json,
     }))
+}
+
+/// The tickets that `--adopt` takes over in a Pacemaker cluster.
+fn live(args: &CreateArgs) -> Vec<Subject> {
+    let gates =
+        args.tickets.iter().zip(&args.workloads.0).filter(|_| args.preparation.adopt && !args.observe);
+    let subject = |(ticket, workload): (_, &Workload)| {
+        Some(Subject {
+            ticket: ToString::to_string(ticket),
+            resource: Some(workload.cluster_resource()?.to_owned()),
+        })
+    };
+    gates.filter_map(subject).collect()
+}
+
+/// `args`, with the nodes and the timers of the clusters that `--adopt` takes over.
+fn with_clusters(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
+    let (subjects, mut clusters) = (live(&args), Vec::new());
+    for site in args.sites.iter_mut().filter(|_| !subjects.is_empty()) {
+        let cluster = Cluster::find(&args.ssh, &site.name, &site.addresses, false, &subjects)?;
+        (site.addresses, site.roster) = (cluster.addresses.clone(), cluster.roster());
+        clusters.push(cluster);
+    }
+    if !clusters.is_empty() {
+        cluster::fit(&mut args.workloads.0, &mut args.timing, &clusters);
+    }
+    Ok(args)
 }
 
 /// `args`, completed by asking the user.

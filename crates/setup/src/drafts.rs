@@ -33,3 +33,9 @@ pub(crate) fn with_crl(member: &Source) -> Result<String, ConfigError> {
     }
     Ok(document.to_string())
 }
+
+/// `address` as a configuration file has it.
+pub(crate) fn without_default_port(address: &sitegate_config::Address) -> String {
+    let text = address.to_string();
+    text.strip_suffix(&format!(":{}", sitegate_config::PORT_DEFAULT)).unwrap_or(&text).to_owned()
+}

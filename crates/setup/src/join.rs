@@ -10,7 +10,7 @@ use sitegate_api::Client;
 use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_fence::backends::registry;
 use sitegate_host::errln;
-use sitegate_member::daemon::init::init;
+use sitegate_member::daemon::init;
 
 use crate::bundle::{Bundle, is_private};
 use crate::drop_ins::DropIns;
@@ -26,7 +26,7 @@ pub(crate) mod error;
 mod host;
 mod install;
 pub(crate) mod kill_is_enough;
-mod running;
+pub(crate) mod running;
 mod summary;
 pub mod undo;
 mod units;
@@ -58,7 +58,7 @@ pub async fn run(args: &JoinArgs) -> Result<(), Failure> {
     if args.dry_run {
         return join.rehearse();
     }
-    join.install()?;
+    join.install().await?;
     join.report.started.iter().try_for_each(|unit| units::start(unit))?;
     join.finish().await
 }
@@ -104,19 +104,24 @@ impl<'a> Join<'a> {
         if last_step >= Step::Start {
             refuse_without_curl(local)?;
         }
-        if fenced.as_ref().is_some_and(|fenced| fenced.roster.is_shared()) && last_step > Step::Install {
-            errln!(
-                "note: Pacemaker starts this site's sitegated; see \"Clusters of several nodes\" in docs/pacemaker.md"
-            );
+        let is_shared = fenced.as_ref().is_some_and(|fenced| fenced.roster.is_shared());
+        if is_shared && !args.is_node() && last_step > Step::Install {
+            errln!("note: this only installs the files; on a node of a cluster, add --first-node or --node");
             last_step = Step::Install;
         }
-        let member = Client::unix(&local.socket);
-        let is_running = member.is_listening().await;
+        let is_node = is_shared && args.is_node();
+        let is_running =
+            Client::unix(if is_node { &local.fence_socket } else { &local.socket }).is_listening().await;
+        let member = if is_node {
+            crate::own_site::client(local.socket.clone(), args.config.clone())
+        } else {
+            Client::unix(&local.socket)
+        };
         let mut started = Vec::new();
         if last_step >= Step::Start {
             started = units::to_start(
                 &args.config,
-                me.role,
+                units::daemons(me.role, is_node),
                 &fenced.as_ref().map(workload::agents).unwrap_or_default(),
                 is_running,
             )?;
@@ -196,7 +201,7 @@ impl<'a> Join<'a> {
     }
 
     /// Writes the files, and runs the equivalent of `check`, `reload` and `init`.
-    fn install(&mut self) -> Result<(), Failure> {
+    async fn install(&mut self) -> Result<(), Failure> {
         let directory = &self.args.config;
         self.installation.write().map_err(failed)?;
         self.drop_ins.install()?;
@@ -235,11 +240,21 @@ impl<'a> Join<'a> {
             errln!("reloaded the daemons");
         }
         if self.report.initialized {
-            let configuration = Configuration::load(directory)?;
-            crate::roll::create_for_new_member(directory, &configuration)?;
-            errln!("{}", init(&configuration).map_err(failed)?);
+            self.create_store().await?;
         }
         Ok(())
+    }
+
+    /// A site has one identity, so only its first node creates one.
+    async fn create_store(&self) -> Result<(), Failure> {
+        let configuration = Configuration::load(&self.args.config)?;
+        let done = if self.args.is_node() && !self.args.first_node {
+            init::join(&configuration, &self.member.site_identity().await?)
+        } else {
+            crate::roll::create_for_new_member(&self.args.config, &configuration)?;
+            init::init(&configuration)
+        };
+        done.map(|done| errln!("{done}")).map_err(failed)
     }
 
     async fn finish(mut self) -> Result<(), Failure> {

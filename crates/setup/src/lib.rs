@@ -3,11 +3,13 @@
 //! [`create`] turns a [`workload`] into configuration files, with the timers and tables of [`gate`]. [`pki`]
 //! issues the certificates and keeps the operator's directory. Each member's files are packed into a bundle,
 //! which [`join`] installs on its host. [`rollout`] does that from a workstation, through [`ssh`]. [`adopt`]
-//! takes running services over, and hands them back.
+//! takes running services over, and hands them back. [`cluster`] finds a site's nodes, and [`booth`] replaces a running booth.
 
 pub mod adopt;
+pub mod booth;
 mod bundle;
 mod changes;
+pub mod cluster;
 pub mod create;
 mod drafts;
 pub mod drop_ins;
@@ -17,6 +19,7 @@ pub mod gate;
 pub mod join;
 pub mod keys;
 pub mod own_directory;
+pub mod own_site;
 pub mod pki;
 pub mod redact;
 pub mod repack;

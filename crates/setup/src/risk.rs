@@ -11,7 +11,7 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
 /// The options that accept a risk.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct RiskArgs {
     /// Go on although a crash of a unit could end in a reset of its host
     #[arg(long)]

@@ -23,6 +23,8 @@ pub struct Reached {
     pub hosts: Vec<Host>,
     /// Each failure, with its member.
     pub failures: Vec<(MemberName, Failure)>,
+    /// Whether the logins are not announced.
+    pub(crate) is_quiet: bool,
     /// The member of each destination that was tried.
     owners: BTreeMap<String, MemberName>,
 }
@@ -48,7 +50,9 @@ impl Reached {
                     format!("{member}: {destination} is also the host of {owner}"),
                 )),
                 None => {
-                    errln!("{member}: connecting to {destination}");
+                    if !self.is_quiet {
+                        errln!("{member}: connecting to {destination}");
+                    }
                     Host::open(member.clone(), has_host(&self.hosts), args.login(&destination))
                 }
             };

@@ -9,9 +9,11 @@ use sitegate_host::instance;
 
 /// A unit's state in systemd.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "these are independent")]
 pub(crate) struct UnitState {
     /// Whether the unit is installed, and not masked.
     pub(crate) is_loaded: bool,
+    pub(crate) is_masked: bool,
     /// Whether the unit starts at boot.
     pub(crate) is_enabled: bool,
     /// Whether the unit is running, starting or stopping.
@@ -28,6 +30,7 @@ impl UnitState {
         let has = |property: &str| shown.lines().any(|line| line == property);
         Ok(Self {
             is_loaded: has("LoadState=loaded"),
+            is_masked: has("LoadState=masked"),
             is_enabled: has("UnitFileState=enabled"),
             is_active: !has("ActiveState=inactive") && !has("ActiveState=failed"),
         })

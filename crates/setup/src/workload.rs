@@ -11,7 +11,7 @@ use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::replica::BuiltIn;
 use sitegate_check::Checked;
 use sitegate_fence::backends::compose::host::{differences, unreplicated};
-use sitegate_host::diagnostic::{ConfigError, Period};
+use sitegate_host::diagnostic::{ConfigError, Period, Source};
 
 use crate::drop_ins::DropIns;
 
@@ -33,7 +33,7 @@ mod snapshots;
 pub(crate) mod unit;
 
 use adoptable::Adoptable;
-pub use kind::{Gate, Kind, Pace, TicketOptions, quoted};
+pub use kind::{Gate, Kind, Pace, StopTime, TicketOptions, quoted};
 
 /// The program that runs an HTTP check.
 pub(crate) const CURL: &str = "/usr/bin/curl";
@@ -53,7 +53,8 @@ pub const KINDS: [&Kind; 9] = [
 
 /// Every workload that can be adopted, in the order of their stops: services before the data that they use. They start
 /// in the reverse order.
-pub(crate) const ADOPTABLE: [&dyn Adoptable; 7] = [
+pub(crate) const ADOPTABLE: [&dyn Adoptable; 8] = [
+    &pacemaker::adoption::Pacemaker,
     &unit::adoption::Units,
     &compose::adoption::Compose,
     &replica::Recipes,
@@ -93,6 +94,12 @@ impl Workload {
         Self { kind, subject, kill_is_enough: Vec::new(), options: TicketOptions::default() }
     }
 
+    /// The name of its resource, if it runs in a Pacemaker cluster.
+    #[must_use]
+    pub fn cluster_resource(&self) -> Option<&str> {
+        (self.kind.flag == pacemaker::KIND.flag).then_some(&self.subject)
+    }
+
     /// The workload under `ticket`. `fence_within` replaces the kind's usual limit.
     pub(crate) fn gate<'a>(
         &'a self,
@@ -107,9 +114,18 @@ impl Workload {
             options: &self.options,
             subject: &self.subject,
             kill_is_enough: &self.kill_is_enough,
-            fence_within: fence_within.unwrap_or((self.kind.fence_within)(pace)),
+            fence_within: fence_within
+                .or(self.options.stop_time.as_ref().map(|it| it.within))
+                .unwrap_or((self.kind.fence_within)(pace)),
         }
     }
+}
+
+/// Whether the plan of `ticket` in a fenced.toml is that of a service which is adopted and handed back without a stop.
+#[must_use]
+pub fn is_live(file: &Source, ticket: &str) -> bool {
+    let plan = crate::fenced_file::resources(file, |name| name == ticket);
+    plan.is_ok_and(|plan| ADOPTABLE.iter().any(|it| it.is_live(&plan)))
 }
 
 /// Why this host is not ready to run the resources of `fenced`; see [`Kind::obstacles`].

@@ -72,9 +72,9 @@ class FromBooth(manual.ManualLab):
 
     def play(self):
         self.follow(README, "conf/systemd/{sitegated")
-        self.go("import booth")
+        self.go("target/dist/sitegate import booth")
         self.go("sitegate init")
-        self.go("systemctl disable --now booth@booth")
+        self.go("root@paris# booth list")
         self.expect_at("paris")
         self.say("booth has ended, and what it granted runs")
         self.go("sitegate grant db --site paris")

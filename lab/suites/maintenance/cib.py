@@ -12,9 +12,9 @@ def pairs(element: str, owner: str, values: Mapping[str, object]) -> str:
     return f'<{element} id="{owner}-{element}">{listed}</{element}>'
 
 
-def primitive(name: str, agent: str, parameters: Mapping[str, object], roles: tuple[str, ...] = ("Started",)) -> str:
+def primitive(name: str, agent: str, parameters: Mapping[str, object], roles: tuple[str, ...] = ("Started",), timeout_s: int = 180) -> str:
     provider, kind = agent.split(":")
-    slow = "".join(f'<op id="{name}-{action}" name="{action}" interval="0" timeout="180s"/>' for action in ("start", "stop"))
+    slow = "".join(f'<op id="{name}-{action}" name="{action}" interval="0" timeout="{timeout_s}s"/>' for action in ("start", "stop"))
     monitors = "".join(f'<op id="{name}-{role}" name="monitor" interval="{10 + n}s" role="{role}"/>' for n, role in enumerate(roles))
     return (
         f'<primitive id="{name}" class="ocf" provider="{provider}" type="{kind}">'
@@ -34,22 +34,36 @@ def constraints(resource: str, role: str, policy: str) -> str:
     )
 
 
-def cib(site: str, slow_s: int) -> str:
-    """`report` is disabled, so that the set-up need not wait for it."""
-    writes = {"ticket": "db", "site": site, "writer": "/srv/lab/writer.py", "writes": "/srv/lab/writes"}
-    ledger = primitive("ledger", "lab:Writer", writes, ("Promoted", "Unpromoted"))
+def writer(name: str, ticket: str, site: str, roles: tuple[str, ...] = ("Started",), timeout_s: int = 180) -> str:
+    parameters = {"ticket": ticket, "site": site, "writer": "/srv/lab/writer.py", "writes": "/srv/lab/writes"}
+    return primitive(name, "lab:Writer", parameters, roles, timeout_s)
+
+
+def ledger(ticket: str, site: str, timeout_s: int = 180, role: str = "Started") -> str:
+    meta = pairs("meta_attributes", "ledger-clone", {"promotable": "true", "target-role": role})
+    return f'<clone id="ledger-clone">{meta}{writer("ledger", ticket, site, ("Promoted", "Unpromoted"), timeout_s)}</clone>'
+
+
+def shop(site: str, slow_s: int, role: str = "Started") -> str:
+    """With `report`, which is disabled, so that the set-up need not wait for it."""
     report = delay("report", slow_s * 8 // 5, 0).replace("<operations>", f"{pairs('meta_attributes', 'report', DISABLED)}<operations>")
-    resources = (
-        f'<primitive id="fence" class="stonith" type="fence_lab">{pairs("instance_attributes", "fence", {"pcmk_host_check": "none"})}'
-        f'</primitive><group id="shop">{primitive("mydb", "lab:Writer", writes)}{delay("web", 0, 0)}</group>'
-        f'<clone id="ledger-clone">{pairs("meta_attributes", "ledger-clone", {"promotable": "true"})}{ledger}</clone>{report}'
-    )
+    meta = pairs("meta_attributes", "shop", {"target-role": role})
+    return f'<group id="shop">{meta}{writer("mydb", "db", site)}{delay("web", 0, 0)}</group>{report}'
+
+
+def cib(site: str, slow_s: int) -> str:
+    gates = constraints("shop", "Started", "stop") + constraints("ledger-clone", "Promoted", "demote")
+    return with_stonith(shop(site, slow_s) + ledger("db", site), gates)
+
+
+def with_stonith(resources: str, gates: str) -> str:
+    parameters = pairs("instance_attributes", "fence", {"pcmk_host_check": "none"})
     # On a busy machine, Pacemaker would run one action at a time.
     properties = pairs("cluster_property_set", "options", {"dc-deadtime": "5s", "load-threshold": "10000%"})
     return (
         '<cib validate-with="pacemaker-3.7" admin_epoch="0" epoch="1" num_updates="0"><configuration>'
-        f"<crm_config>{properties}</crm_config><nodes/><resources>{resources}</resources>"
-        f"<constraints>{constraints('shop', 'Started', 'stop')}{constraints('ledger-clone', 'Promoted', 'demote')}</constraints>"
+        f'<crm_config>{properties}</crm_config><nodes/><resources><primitive id="fence" class="stonith" type="fence_lab">{parameters}'
+        f"</primitive>{resources}</resources><constraints>{gates}</constraints>"
         f"<rsc_defaults>{pairs('meta_attributes', 'defaults', {'resource-stickiness': 100})}</rsc_defaults></configuration><status/></cib>"
     )
 

@@ -5,7 +5,7 @@ import re
 import threading
 import time
 from argparse import Namespace
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ TIMES = Times(1.0, 20.0, 30.0, 3.0)
 SLOW_S = 600
 # The token outlasts the stalls of a busy machine.
 TOTEM = "transport: knet\ntoken: 5000\n"
+LOAD_CIB = "install -o hacluster -g haclient -m 600 /root/cib.xml /var/lib/pacemaker/cib/"
 
 
 class Sites(HostsLab):
@@ -48,22 +49,24 @@ class Sites(HostsLab):
         roster = replaced(PACEMAKER.block("toml", "[pacemaker]"), '["paris1", "paris2"]', json.dumps([it.name for it in self.nodes(site)]))
         return f'{PACEMAKER.block("toml", "[resource.db]")}\nfailover-after = "30s"\n{roster}\n'
 
-    def set_up(self) -> None:
+    def lay_out(self, cib_of: Callable[[str], str]) -> None:
+        """What the nodes have before sitegate."""
         (self.shared / "fence").mkdir()
-        for node in (host for host in self.hosts.values() if host is not self.tiebreak):
+        for node in (host for host in self.hosts.values() if host.site in ("paris", "lyon")):
             node.put("/etc/corosync/corosync.conf", self.corosync(node.site))
             node.put("/usr/lib/ocf/resource.d/lab/Writer", (GUEST / "ocf_writer.sh").read_text(), 0o755)
             node.put("/usr/sbin/fence_lab", (GUEST / "fence_lab.sh").read_text(), 0o755)
-            node.put("/etc/sitegate/fenced.toml", self.fenced(node.site))
-            node.put("/root/cib.xml", cib(node.site, self.options.slow))
-        self.install('[ticket.db]\norder = ["paris", "lyon"]\n')
+            node.put("/root/cib.xml", cib_of(node.site))
         threading.Thread(target=self.shoot, daemon=True).start()
+
+    def set_up(self) -> None:
+        self.lay_out(lambda site: cib(site, self.options.slow))
+        for node in (host for host in self.hosts.values() if host is not self.tiebreak):
+            node.put("/etc/sitegate/fenced.toml", self.fenced(node.site))
+        self.install('[ticket.db]\norder = ["paris", "lyon"]\n')
         for site in ("paris", "lyon"):
             self.nodes(site)[0].sh(f"sitegate init && tar -cf /srv/lab/{site}.tar /var/lib/sitegate")
-        start = (
-            "install -o hacluster -g haclient -m 600 /root/cib.xml /var/lib/pacemaker/cib/ && "
-            "systemctl enable --now sitegate-fenced sitegate-deputy corosync pacemaker"
-        )
+        start = f"{LOAD_CIB} && systemctl enable --now sitegate-fenced sitegate-deputy corosync pacemaker"
         self.on_each(self.nodes("paris") + self.nodes("lyon"), lambda node: node.sh(f"tar -C / -xf /srv/lab/{node.site}.tar && {start}"))
         self.expect_ready()
         self.expect_healthy()
@@ -176,9 +179,9 @@ class Sites(HostsLab):
         self.tiebreak.run("sitegate", "move", "db", "--to", site, f"--timeout={SLOW_S}s", timeout=SLOW_S + 10)
         self.token = self.expect_at(site)
 
-    def revive(self) -> None:
+    def revive(self, site: str = "paris") -> None:
         """Boots the nodes that are off."""
-        off = [node for node in self.nodes("paris") if not node.is_running()]
+        off = [node for node in self.nodes(site) if not node.is_running()]
         self.on_each(off, Host.end)
         self.on_each(off, Host.boot)
         self.shot.clear()

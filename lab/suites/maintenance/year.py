@@ -91,7 +91,7 @@ def pushed_cib(lab: Sites) -> None:
 
 
 def set_nodes(lab: Sites, has_spare: bool) -> None:
-    """Follows "Add or replace a node" on the nodes that stay."""
+    """Follows the steps by hand in "Add, replace or remove a node" on the nodes that stay."""
     staying = [node for node in lab.nodes("paris") if node is not lab.spare]
     before = json.dumps([address(node.place) for node in lab.nodes("paris")])
     lab.has_spare = has_spare

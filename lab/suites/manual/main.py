@@ -242,7 +242,7 @@ class ManualLab:
         self.say("failed over")
         self.follow(page, "rm /run/sitegate/not-active", other, seat)
         self.expect_well()
-        self.follow(page, "sitegate move db", "paris1")
+        self.follow(page, "sitegate move db --to paris", "paris1")
         self.expect_at("paris")
         self.expect_well()
 

@@ -11,8 +11,9 @@ use sitegate_host::durable;
 use sitegate_host::lock::LockError;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 use sitegate_member::daemon::init::{InitError, init};
-use sitegate_member::store::CreateError;
+use sitegate_member::store::{self, CreateError};
 use sitegate_member::tls::Principal;
+use sitegate_pacemaker::adoption::describe;
 
 use super::own::Own;
 use super::settings::Settings;
@@ -24,10 +25,19 @@ use sitegate_terminal::failure::Failure;
 /// Creates the member's files, unless they exist or `booth.toml` does not ask for it.
 ///
 /// # Errors
-/// booth's files are invalid, or writing fails.
+/// booth's files are invalid, the site has several nodes, or writing fails.
 pub(super) fn set_up(own: &Own, directory: &Path) -> Result<(), Failure> {
     let settings = Settings::read(directory)?;
     let Some(settings) = settings.filter(|settings| settings.authfile_is_enough) else { return Ok(()) };
+    let has_store =
+        Configuration::load(directory).is_ok_and(|it| it.local.state_dir.join(store::FILE).exists());
+    if own.peer.is_site && !has_store && describe(&[]).is_ok_and(|cluster| cluster.nodes.len() > 1) {
+        let text = format!(
+            "this cluster has several nodes, and each would get an identity of its own; run `sitegate import booth {} --adopt` instead",
+            own.file.display()
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    }
     if !directory.join(FORMATION_FILE).exists() {
         make_files(own, directory, &settings)?;
         log::info(&format!(

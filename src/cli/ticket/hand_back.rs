@@ -40,6 +40,12 @@ pub(super) fn site(
     }
 }
 
+pub(super) fn announce(ticket: &TicketName, heir: &str) {
+    sitegate_host::errln!(
+        "handing {ticket} back at {heir}; if this is interrupted, repeat it with --hand-back={heir}"
+    );
+}
+
 /// Revokes `ticket`, and fails unless `site` then has all its replicated data.
 pub(super) async fn revoke(ticket: &TicketName, site: &str, wait: &WaitArgs) -> Result<(), Failure> {
     let reason = Some("hand-back".to_owned());

@@ -80,7 +80,12 @@ pub const ROSTER: Table<()> = Table {
             "The [cluster's nodes](pacemaker.md#clusters-of-several-nodes). Every plan then needs a `pacemaker` level.",
             [Restart]
         ),
-        key!("node", "the host name", "This node's name in the cluster.", [Restart]),
+        key!(
+            "node",
+            "the host name",
+            "This node's name in the cluster. It needs no key if only the domain differs.",
+            [Restart]
+        ),
         key!(
             "choose-active",
             "`false`",

@@ -12,7 +12,7 @@ use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, List, Peri
 use sitegate_host::instance::default_path;
 use sitegate_host::log::{Log, LogFormat, parse_filter};
 
-use crate::cluster::host_name;
+use crate::cluster::{host_name, node_of};
 use crate::config::driver_keys;
 use crate::config::file::{
     Config, ContainmentChoice, DEFAULT_CONCURRENCY, DEFAULT_KILL_WITHIN, DEFAULT_LOG_FILTER,
@@ -555,6 +555,8 @@ impl Check<'_> {
                 format!("add a level {} to its `fence`", levels.join(" or ")),
             );
         }
-        Roster { nodes: raw.nodes.into_items(), here: raw.node.unwrap_or_else(host_name) }
+        let nodes = raw.nodes.into_items();
+        let here = raw.node.or_else(|| node_of(&nodes, &host_name()).cloned()).unwrap_or_else(host_name);
+        Roster { nodes, here }
     }
 }

@@ -65,7 +65,7 @@ impl PacemakerCluster {
             let view = self.viewer.look().await?;
             view.cib.understands(ticket)?;
             let gates = view.cib.gates_of(ticket);
-            gates_something(ticket, &gates, rules.allow_empty)?;
+            gates_something(&view.cib, ticket, &gates, rules.allow_empty)?;
             let running: Vec<String> = view.resources.iter().filter(|resource| runs(resource, &gates)).map(shown).collect();
             let running = if running.is_empty() { "none of them is running".to_owned() } else { running.join("; ") };
             let shooting = view.cib.constraints_of(ticket).iter().filter(|it| it.loss_policy == "fence").map(|it| {

@@ -116,7 +116,8 @@ impl PacemakerCluster {
                     continue;
                 }
                 let quiet = is_proven(&view, ticket, &gates, scope);
-                let quiet = quiet.and_then(|()| gates_something(ticket, &gates, rules.allow_empty));
+                let quiet =
+                    quiet.and_then(|()| gates_something(&view.cib, ticket, &gates, rules.allow_empty));
                 let probe = rules.probe || is_unwatched(&view, &gates);
                 // A probe counts if the next view shows no change.
                 if quiet.is_ok() && (!probe || probed == Some(view.cib.epoch)) {

@@ -32,6 +32,11 @@ pub struct AdoptArgs {
 }
 
 impl AdoptArgs {
+    /// As with `--adopt` alone.
+    pub(crate) fn adopting() -> Self {
+        Self { adopt: true, ..Self::default() }
+    }
+
     /// Checks that all `hosts` can withhold a plan, and undo a step.
     ///
     /// # Errors

@@ -1,5 +1,7 @@
 //! Decides at which site a group of tickets starts. No I/O.
 
+use std::collections::BTreeSet;
+
 use crate::changes::message::{Contents, Data, FirstGrant, Product, Service, Site, Source, data, services};
 
 /// Tickets that run at one site.
@@ -32,6 +34,21 @@ impl Group {
     pub(super) fn choose(&self, sites: &[Site], wanted: Option<&str>) -> Result<String, Doubt> {
         let ticket = &self.tickets[0];
         let refuse = |text| Err(Doubt::Obstacle(text));
+        let live =
+            self.services(sites).filter(|(_, it)| it.live.is_some() && it.is_running).map(|(site, _)| site);
+        let wanted = match (&Vec::from_iter(BTreeSet::from_iter(live))[..], wanted) {
+            ([one, other, ..], _) => {
+                return refuse(format!(
+                    "the resources of {ticket} run, or have their ticket, at both {one} and {other}: stop them at one site"
+                ));
+            }
+            ([site], Some(wanted)) if *site != wanted => {
+                return refuse(format!(
+                    "the resources of {ticket} run at {site}: leave --data-from out, and move them later"
+                ));
+            }
+            (running, _) => running.first().copied().or(wanted),
+        };
         let gated =
             Vec::from_iter(self.services(sites).filter_map(|(site, it)| Some((site, it.gated.as_ref()?))));
         let known = gated.iter().find_map(|(_, it)| it.site.as_deref());

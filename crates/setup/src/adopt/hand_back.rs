@@ -152,7 +152,17 @@ async fn serve(machine: &impl Machine, tickets: &Names) -> Done {
 async fn refuse_to_serve(machine: &impl Machine, tickets: &Names, stops_others: bool) -> Done<bool> {
     let (site, in_force, standings) =
         (machine.site()?, machine.in_force(), machine.standings(tickets).await?);
-    let why_not = |it: &Standing| why_not_to_serve(it, &site, in_force.contains(&it.ticket), stops_others);
+    // A host may die before it has all tickets of the group.
+    let is_attested = standings.iter().any(|it| it.is_attested);
+    let why_not = |it: &Standing| {
+        let is_attested = it.is_attested || (is_attested && it.holder.is_none());
+        why_not_to_serve(
+            &Standing { is_attested, ..it.clone() },
+            &site,
+            in_force.contains(&it.ticket),
+            stops_others,
+        )
+    };
     match standings.iter().find_map(why_not) {
         Some(why) => Err(Failure::new(Exit::Refused, why)),
         None => Ok(standings.iter().any(|it| it.handed_back.is_some())),

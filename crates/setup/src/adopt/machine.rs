@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sitegate_terminal::failure::Failure;
 
 use super::standing::Standing;
-use crate::changes::message::{Reply, Request};
+use crate::changes::message::{LiveStep, Reply, Request};
 use crate::changes::record::Entry;
 use crate::workload::adoptable::{Expected, LastLease};
 
@@ -85,6 +85,8 @@ pub(super) trait Services {
     fn tend_lent(&self, tickets: &Names);
     /// Stops as many of the lent services as it can, through their fence plans. Succeeds only with the proof.
     fn stop_lent(&self, tickets: &Names) -> Done;
+    /// Takes one step for the live services of the request that this host has a plan for.
+    async fn live_step(&self, step: LiveStep, request: &Request) -> Done;
     /// The test that ends every command. `entries` tell what ran before.
     fn prove(&self, tickets: &Names, entries: &[Entry], expected: Expected) -> Done;
 }

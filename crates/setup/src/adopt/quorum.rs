@@ -1,6 +1,6 @@
 //! What a site asks of its own daemons while it takes services over.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command as Program;
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub(crate) struct Tickets {
 impl Tickets {
     pub(crate) fn new(directory: &Path, names: BTreeSet<String>) -> Result<Self, Failure> {
         let local = local(directory)?;
-        Ok(Self { member: Client::unix(&local.socket), local, names })
+        Ok(Self { member: crate::own_site::client(local.socket.clone(), directory.into()), local, names })
     }
 
     /// These tickets, and all others.
@@ -126,6 +126,20 @@ impl Tickets {
                 };
                 self.store_mark(&stored, &at.site, Some(mark), is_forgotten).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Gives this site the `attributes` of `ticket`, apart from Pacemaker's and booth's own.
+    pub(super) async fn carry_over(
+        &self,
+        ticket: &str,
+        attributes: &BTreeMap<String, String>,
+    ) -> Result<(), Failure> {
+        for (name, value) in attributes.iter().filter(|(name, _)| !sitegate_protocol::is_foreign(name)) {
+            let write =
+                async || self.write(AttributeWrite::set(ticket, self.local.name.as_str(), name, value)).await;
+            retry(VOTE_WITHIN, write).await?;
         }
         Ok(())
     }

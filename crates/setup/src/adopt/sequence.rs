@@ -21,6 +21,8 @@ use sitegate_terminal::ask::{answer, is_interactive};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
+mod live;
+
 /// One run of a set-up command.
 ///
 /// After [`plan`](Self::plan), call [`configure`](Self::configure), give the formation the tickets with their plans
@@ -36,6 +38,8 @@ pub struct Preparation<'h, R = Host> {
     served: BTreeSet<String>,
     /// Whether the user has already agreed to the whole command.
     is_confirmed: bool,
+    /// The live tickets that this run has begun to take over, by their source.
+    begun: BTreeMap<String, BTreeSet<String>>,
 }
 
 struct Planned<'h, R> {
@@ -137,6 +141,7 @@ impl<'h, R: Remote> Preparation<'h, R> {
             is_shared: false,
             served: BTreeSet::new(),
             is_confirmed: false,
+            begun: BTreeMap::new(),
         })
     }
 
@@ -169,11 +174,14 @@ impl<'h, R: Remote> Preparation<'h, R> {
         for group in groups {
             obstacles.extend(self.choose(group, args.data_from.as_ref().map(MemberName::as_str), dry_run)?);
         }
+        self.keep_idle_tickets_revoked();
+        obstacles.extend(self.unreached_hosts());
         for index in 0..self.hosts.len() {
             self.hosts[index].plan = self.ask(index, Stage::Survey, None)?;
             let Planned { host, plan, .. } = &self.hosts[index];
             obstacles.extend(plan.obstacles.iter().map(|text| format!("{}: {text}", host.member())));
         }
+        obstacles.dedup();
         if !obstacles.is_empty() {
             let text = format!("no host was changed:\n  {}", printable(&obstacles.join("\n  ")));
             return Err(Failure::new(Exit::Refused, text).hint("correct this, and repeat the command"));
@@ -317,6 +325,11 @@ impl<'h, R: Remote> Preparation<'h, R> {
         for (site, tickets) in self.by_source(|it| it.is_new && it.grant == FirstGrant::OnlySource) {
             R::say(&format!("note: the data at {site} counts for {}", few(tickets.iter())));
         }
+        for (site, tickets) in
+            self.unfinished_live().iter().filter(|(site, tickets)| self.runs_at(site, tickets))
+        {
+            R::say(&format!("note: {site} keeps running {}", few(tickets.iter())));
+        }
         if dry_run && self.has_work() {
             R::say(
                 "note: only the real run can try the members' vote and the ssh keys; it does so before it stops anything",
@@ -327,6 +340,10 @@ impl<'h, R: Remote> Preparation<'h, R> {
         }
         let statement = if self.request.is_again() && self.by_source(|it| it.is_new).is_empty() {
             "The services keep running."
+        } else if self.request.sources.keys().all(|it| self.request.live.contains_key(it))
+            && !self.request.live.is_empty()
+        {
+            "The resources keep running. If a step fails, all changes are undone."
         } else if self.request.adopts {
             "The services restart under sitegate. If that fails, all changes are undone."
         } else {
@@ -379,9 +396,11 @@ impl<'h, R: Remote> Preparation<'h, R> {
     pub fn take_over(&mut self) -> Result<(), Failure> {
         let adopts = self.request.adopts;
         let earlier = self.by_source(|it| !it.is_new);
-        self.served.extend(earlier.values().flatten().cloned());
+        let live = BTreeSet::from_iter(self.unfinished_live().into_values().flatten());
+        self.served.extend(earlier.values().flatten().filter(|it| !live.contains(*it)).cloned());
+        self.begin_live()?;
         for (site, tickets) in self.by_source(|it| it.is_new) {
-            let Some(index) = self.host_of(&site) else { continue };
+            let Some(index) = self.host_of(&site).filter(|_| !tickets.is_subset(&live)) else { continue };
             let names = few(tickets.iter());
             R::say(&format!(
                 "{site}: {} {names}",
@@ -390,11 +409,13 @@ impl<'h, R: Remote> Preparation<'h, R> {
             self.ask(index, Stage::TakeOver, Some(&tickets))?;
             if adopts {
                 R::say(&format!("{site}: serves {names}"));
-                self.served.extend(tickets.iter().cloned());
+                self.served.extend(&tickets - &live);
             }
             self.ask(index, Stage::Commit, Some(&tickets))?;
         }
+        self.finish_live()?;
         self.is_shared = true;
+        self.gate_standbys()?;
         (0..self.hosts.len()).try_for_each(|index| self.ask(index, Stage::Follow, None).map(drop))?;
         let grants = adopts && !self.request.is_again();
         for (site, tickets) in earlier.iter().filter(|_| grants) {
@@ -427,7 +448,7 @@ impl<'h, R: Remote> Preparation<'h, R> {
             .partition(|index| sources.contains_key(self.hosts[*index].host.member().as_str()));
         // A source starts its services only once no other site can get their tickets. Otherwise it goes first.
         let order = if is_shared { [elsewhere, at_sources] } else { [at_sources, elsewhere] }.concat();
-        let mut left = Vec::new();
+        let mut left = Vec::from_iter(self.undo_live().err().map(Left::Changes));
         for index in order {
             let Planned { host, plan, .. } = &self.hosts[index];
             let (site, known) = (host.member().to_string(), plan.facts.services.keys());
@@ -450,7 +471,12 @@ impl<'h, R: Remote> Preparation<'h, R> {
                 Err(failure) => left.push(Left::Changes(failure)),
             }
         }
-        self.served.extend(self.by_source(|it| !it.is_new).into_values().flatten());
+        let live = BTreeSet::from_iter(self.unfinished_live().into_values().flatten());
+        let is_undone = |it: &String| live.contains(it) && !self.begun.is_empty();
+        let earlier = Vec::from_iter(
+            self.by_source(|it| !it.is_new).into_values().flatten().filter(|it| !is_undone(it)),
+        );
+        self.served.extend(earlier);
         if !self.served.is_empty() {
             left.push(Left::Served(self.served.clone()));
         }
@@ -478,6 +504,7 @@ impl<'h, R: Remote> Preparation<'h, R> {
     ) -> Result<Reply, Failure> {
         let (Planned { host, fenced, .. }, request) = (&self.hosts[index], &mut self.request);
         (request.stage, request.site) = (stage, host.member().to_string());
+        request.is_further = host.is_further() && !request.live.is_empty();
         (request.fenced, request.tickets) = (fenced.clone(), tickets.or(self.scope.as_ref()).cloned());
         let output =
             host.call(Call::Prepare, &serde_json::to_string(request).expect("its keys are strings"))?;

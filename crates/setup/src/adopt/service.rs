@@ -60,7 +60,9 @@ impl HandBack {
         let found = Self::of(directory, ticket)?;
         let service = found.with(entries);
         // An interrupted adoption has withheld its plan without ever taking the service.
-        let is_untouched = !service.changes.is_empty()
+        // A live service has been handed back before its plan goes.
+        let is_untouched = (!service.changes.is_empty()
+            || ADOPTABLE.iter().any(|it| it.is_live(&found.fenced)))
             && !service.changes.contains(&Change::Plan)
             && Note::of(directory, ticket).port().is_none()
             && parse(&found.file, &registry())?.withheld.iter().any(|name| name.as_str() == ticket);

@@ -3,7 +3,7 @@
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-use super::machine::{Done, Gate, Machine, Names};
+use super::machine::{Done, Gate, Machine, Names, Vote};
 use super::take_over::{refuse_unfinished, stop_and_gate};
 use super::undo::{Others, planned, undo};
 use crate::changes::message::{Reply, Request, Stage};
@@ -39,6 +39,13 @@ pub(super) async fn carry_out(machine: &impl Machine, request: &Request) -> Done
         }
         Stage::Follow => stop_and_gate(machine, request).await?,
         Stage::Grant => machine.grant(&tickets).await?,
+        Stage::Live(step) => machine.live_step(step, request).await?,
+        Stage::Withhold => machine.withdraw(&(&tickets & &machine.in_force()), true).await?,
+        Stage::Withdraw => {
+            // Without a quorum, each host ends its own leases.
+            let is_revoked = !request.is_further && machine.vote(&tickets, Vote::Revoke).await.is_ok();
+            machine.withdraw(&(&tickets & &machine.in_force()), is_revoked).await?;
+        }
         Stage::Undo => {
             // The other tickets have served at their source, so their copies here must not start again.
             let has_served = |it: &Entry| it.attempt == request.attempt && !request.covers(&it.ticket);

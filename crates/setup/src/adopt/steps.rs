@@ -103,7 +103,9 @@ fn subvolumes_of(fenced: &FenceConfig) -> BTreeMap<String, PathBuf> {
 
 /// The kinds of workload that the user has to prepare.
 fn others(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
-    let kinds = workload::KINDS.iter().filter(|kind| !kind.is_adoptable);
+    let kinds = workload::KINDS
+        .iter()
+        .filter(|kind| !kind.is_adoptable && !plan.request.live.contains_key(&plan.ticket));
     let obstacles = Vec::from_iter(kinds.flat_map(|kind| (kind.obstacles)(fenced, !plan.is_gated)));
     if obstacles.is_empty() { Ok(()) } else { Err(io::Error::other(obstacles.join("; "))) }
 }

@@ -65,6 +65,8 @@ pub(super) async fn stop_and_gate(machine: &impl Machine, request: &Request) -> 
     if due.is_empty() {
         return Ok(());
     }
-    machine.record_plans(&due, &request.attempt)?;
+    // Only the workstation can undo a live service, because that needs all hosts of its site.
+    let recorded = due.iter().filter(|it| !request.live.contains_key(*it)).cloned().collect();
+    machine.record_plans(&recorded, &request.attempt)?;
     machine.set_gate(&due, Gate::InForce).await
 }

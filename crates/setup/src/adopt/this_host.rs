@@ -28,7 +28,7 @@ use super::undo::planned;
 use crate::changes::change::Change;
 use crate::changes::errors::Errors;
 use crate::changes::host_file::HostFile;
-use crate::changes::message::{Reply, Request};
+use crate::changes::message::{LiveStep, Reply, Request};
 use crate::changes::note::Note;
 use crate::changes::record::{Entry, Phase, Record, Recorder};
 use crate::fenced_file::{resources, withholding};
@@ -251,6 +251,20 @@ impl Services for ThisHost<'_> {
                 .and(stopped.map_err(|error| Failure::machine(format!("stop {}", service.ticket), &error)));
         }
         result
+    }
+
+    async fn live_step(&self, step: LiveStep, request: &Request) -> Done {
+        let (in_force, plans) = (self.in_force(), resources(&self.file()?, |it| request.covers(it))?);
+        for (ticket, plan) in crate::fenced_file::each(&plans) {
+            let name = request.live.get(ticket).and_then(Option::as_deref);
+            for workload in ADOPTABLE {
+                let taken = workload.live_step(step, &plan, name, in_force.contains(ticket));
+                let attributes = taken
+                    .map_err(|error| Failure::machine(format!("change the gate of {ticket}"), &error))?;
+                self.tickets(&Names::new())?.carry_over(ticket, &attributes).await?;
+            }
+        }
+        Ok(())
     }
 
     fn prove(&self, tickets: &Names, entries: &[Entry], expected: Expected) -> Done {

@@ -36,6 +36,23 @@ pub(crate) enum Stage {
     Grant,
     /// Undo the changes of this attempt.
     Undo,
+    /// A step for [live](Request::live) services.
+    Live(LiveStep),
+    /// Withhold the plans of live services. It fails at their holder.
+    Withhold,
+    /// The same at the site that has shielded them, which gives its leases up first.
+    Withdraw,
+}
+
+/// What one host of a site does to a live service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LiveStep {
+    /// Let it run whatever becomes of its ticket. No other site may have its plan in force.
+    Shield,
+    /// Let it run only with its ticket. A service that is shielded needs the lease first.
+    Gate,
+    /// Once its plan is withheld: let it run on if it is shielded, and else keep it from starting.
+    Ungate,
 }
 
 /// The input of `sitegate on-host prepare`.
@@ -63,6 +80,13 @@ pub(crate) struct Request {
     pub(crate) leaders: BTreeMap<String, String>,
     /// The secrets that the sites share, by what they are for.
     pub(crate) secrets: BTreeMap<String, String>,
+    /// The tickets whose services are adopted without a stop, each with the name of its service. A ticket without one
+    /// comes from another arbiter, and is granted only where it was.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) live: BTreeMap<String, Option<String>>,
+    /// Whether another host speaks for this site.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_further: bool,
 }
 
 /// Why the sites are prepared.
@@ -166,6 +190,16 @@ pub(crate) struct Service {
     #[serde(default)]
     pub(crate) template: Template,
     pub(crate) project: Option<Project>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) live: Option<Live>,
+}
+
+/// A service that is adopted without a stop.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Live {
+    pub(crate) is_shielded: bool,
+    /// How many hosts of the site could run it.
+    pub(crate) hosts: usize,
 }
 
 /// A Compose project that is in a replicated subvolume, or would move there from this site.

@@ -70,6 +70,7 @@ impl<'r> Plan<'r> {
         let texts = |phase| self.steps.iter().filter(move |it| it.phase == phase).map(|it| it.text.clone());
         let steps = keys
             .chain(moves)
+            .chain(self.reply.steps.iter().cloned())
             .chain(Phase::ALL.into_iter().flat_map(texts).filter(|text| !text.is_empty()))
             .collect();
         Reply { steps, ..self.reply }

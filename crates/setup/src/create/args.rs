@@ -70,6 +70,8 @@ pub(super) struct NewMember {
     pub(super) addresses: Vec<Address>,
     /// The addresses as the user typed them.
     written: String,
+    /// The table `[pacemaker]` of a site that has several nodes.
+    pub(super) roster: String,
 }
 
 impl FromStr for NewMember {
@@ -84,7 +86,7 @@ impl FromStr for NewMember {
         })?;
         let written = addresses.to_owned();
         let addresses = addresses.split(',').map(str::parse).collect::<Result<_, _>>()?;
-        Ok(Self { name: name.trim().parse()?, addresses, written })
+        Ok(Self { name: name.trim().parse()?, addresses, written, roster: String::new() })
     }
 }
 

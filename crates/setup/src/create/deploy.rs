@@ -3,164 +3,186 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use sitegate_config::{FENCED_FILE, MEMBER_FILE, Role};
+use sitegate_config::{FORMATION_FILE, Formation};
 use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
 use sitegate_host::errln;
 use sitegate_host::few::few;
 
-use super::args::CreateArgs;
-use super::draft::Draft;
 use crate::adopt::{AdoptArgs, Group, Left, Preparation, Undone};
+use crate::cluster::Subject;
 use crate::environment::is_workstation;
 use crate::join::{failed, undo::remove};
 use crate::pki::{SetupDirectory, Written};
+use crate::risk::RiskArgs;
 use crate::rollout::bundles::{Purpose, Rehearsal};
 use crate::rollout::survey::Survey;
+use crate::ssh::Host;
+use crate::ssh::args::SshArgs;
 use crate::workstation;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
+/// The texts of files, by their paths.
+pub(crate) type Files = Vec<(PathBuf, String)>;
+
+/// A formation to write and to set up.
+pub(crate) struct Deployment<'a> {
+    /// The text of formation.toml.
+    pub(crate) formation: &'a str,
+    /// The members' files for a directory.
+    pub(crate) files: &'a dyn Fn(&SetupDirectory) -> Result<Files, Failure>,
+    pub(crate) directory: &'a SetupDirectory,
+    pub(crate) ssh: &'a SshArgs,
+    /// `None` unless the hosts' services are prepared.
+    pub(crate) preparation: Option<&'a AdoptArgs>,
+    /// The tickets whose services never stop.
+    pub(crate) live: Vec<Subject>,
+    pub(crate) predecessor: Option<&'a dyn Predecessor>,
+    pub(crate) reset: RiskArgs,
+    pub(crate) dry_run: bool,
+    /// Whether a workstation uses the formation from now on.
+    pub(crate) is_remembered: bool,
+}
+
+/// Another arbiter, which has to make way for the members.
+pub(crate) trait Predecessor {
+    /// Lists the changes, and makes none.
+    fn survey(&self, hosts: &[Host], dry_run: bool) -> Result<(), Failure>;
+    /// Stops it on all hosts. The services keep running.
+    fn stop(&self, hosts: &[Host]) -> Result<(), Failure>;
+    /// Gives it the tickets back, once no plan is in force.
+    fn restart(&self, hosts: &[Host]) -> Result<(), Failure>;
+}
+
 /// The result of a real or a dry run.
 #[derive(Default)]
-pub(super) struct Deployed {
-    pub(super) is_changed: bool,
-    pub(super) bundles: Vec<Written>,
+pub(crate) struct Deployed {
+    pub(crate) is_changed: bool,
+    pub(crate) bundles: Vec<Written>,
     /// The site at which each ticket starts, as far as `--prepare` has found that.
-    pub(super) sources: BTreeMap<String, String>,
+    pub(crate) sources: BTreeMap<String, String>,
 }
 
-pub(super) fn run(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<Deployed, Failure> {
-    let directory = SetupDirectory::new(&args.dir);
-    let prepares = args.preparation.prepares() && draft.gates_own_hosts();
-    // A mistyped address should leave no files that the corrected command refuses.
-    if args.dry_run || prepares || args.ssh.is_on() && !directory.is_in_use() {
-        let is_complete = missing_files(&directory, draft, formation)?.is_empty()
-            && draft.members().all(|(member, _)| directory.bundle_file(&member.name).exists());
-        let scratch =
-            tempfile::tempdir().map_err(|error| Failure::machine("create a temporary directory", &error))?;
-        let tried = if is_complete { directory.clone() } else { SetupDirectory::new(scratch.path()) };
-        let mut is_changed = !is_complete && write(&tried, draft, formation)?.0;
-        if args.ssh.is_on() {
-            let survey = Survey::of_listed(&args.ssh, &tried)?;
-            prepares.then(|| AdoptArgs::refuse_old_releases(&survey.reached.hosts)).transpose()?;
-            let purpose = if prepares { Purpose::Withheld } else { Purpose::Join };
-            let mut rehearsal = Rehearsal::new(survey, &tried, purpose)?;
-            args.reset.settle(std::mem::take(&mut rehearsal.risks))?;
-            rehearsal.is_changed |= is_changed;
-            if prepares {
-                return prepare(args, draft, formation, &tried, &rehearsal);
+impl Deployment<'_> {
+    pub(crate) fn run(&self) -> Result<Deployed, Failure> {
+        let (directory, prepares) = (self.directory, self.preparation.is_some());
+        // A mistyped address should leave no files that the corrected command refuses.
+        if self.dry_run || prepares || self.ssh.is_on() && !directory.is_in_use() {
+            let is_complete = self.missing_files(directory)?.is_empty()
+                && self.parsed()?.members.iter().all(|member| directory.bundle_file(&member.name).exists());
+            let scratch = tempfile::tempdir()
+                .map_err(|error| Failure::machine("create a temporary directory", &error))?;
+            let tried = if is_complete { directory.clone() } else { SetupDirectory::new(scratch.path()) };
+            let mut is_changed = !is_complete && self.write(&tried)?.0;
+            if self.ssh.is_on() {
+                let survey = Survey::of_listed(self.ssh, &tried)?;
+                prepares.then(|| AdoptArgs::refuse_old_releases(&survey.reached.hosts)).transpose()?;
+                let purpose = if prepares { Purpose::Withheld } else { Purpose::Join };
+                let mut rehearsal = Rehearsal::new(survey, &tried, purpose)?;
+                self.reset.settle(std::mem::take(&mut rehearsal.risks))?;
+                rehearsal.is_changed |= is_changed;
+                if let Some(args) = self.preparation {
+                    return self.prepare(args, &tried, &rehearsal);
+                }
+                is_changed = rehearsal.is_changed;
             }
-            is_changed = rehearsal.is_changed;
+            if self.dry_run {
+                return Ok(Deployed { is_changed, ..Deployed::default() });
+            }
         }
-        if args.dry_run {
-            return Ok(Deployed { is_changed, ..Deployed::default() });
+        let (mut is_changed, bundles) = self.write(directory)?;
+        self.remember();
+        if self.ssh.is_on() {
+            let rehearsal =
+                Rehearsal::new(Survey::of_listed(self.ssh, directory)?, directory, Purpose::Join)?;
+            is_changed |= rehearsal.is_changed;
+            rehearsal.install(directory)?;
         }
+        Ok(Deployed { is_changed, bundles, ..Deployed::default() })
     }
-    let (mut is_changed, bundles) = write(&directory, draft, formation)?;
-    remember(args, &directory);
-    if args.ssh.is_on() {
-        let rehearsal = Rehearsal::new(Survey::of_listed(&args.ssh, &directory)?, &directory, Purpose::Join)?;
-        is_changed |= rehearsal.is_changed;
-        rehearsal.install(&directory)?;
-    }
-    Ok(Deployed { is_changed, bundles, ..Deployed::default() })
-}
 
-/// Sets the hosts up around their running services. The files in `tried` have passed the `rehearsal`.
-fn prepare(
-    args: &CreateArgs,
-    draft: &Draft<'_>,
-    formation: &str,
-    tried: &SetupDirectory,
-    rehearsal: &Rehearsal,
-) -> Result<Deployed, Failure> {
-    let dependencies = tried.formation()?.dependencies;
-    let mut groups: BTreeMap<_, Group> = BTreeMap::new();
-    for ticket in &args.tickets {
-        groups.entry(dependencies.head(ticket)).or_default().tickets.push(ticket.to_string());
-    }
-    let mut preparation = preparation(args, tried, rehearsal)?;
-    preparation.set_leaders(&tried.formation()?);
-    preparation.plan(&Vec::from_iter(groups.into_values()), &args.preparation, args.dry_run)?;
-    let deployed = Deployed {
-        is_changed: rehearsal.is_changed || preparation.has_work(),
-        bundles: Vec::new(),
-        sources: preparation.sources(),
-    };
-    if args.dry_run {
-        return Ok(deployed);
-    }
-    let directory = SetupDirectory::new(&args.dir);
-    let added = directory.lacking(draft.members().map(|(member, _)| &member.name));
-    let (_, bundles) = write(&directory, draft, formation)?;
-    let Err(failure) = preparation
-        .configure()
-        .and_then(|()| rehearsal.install(&directory))
-        .and_then(|()| preparation.take_over())
-    else {
-        remember(args, &directory);
-        return Ok(Deployed { bundles, ..deployed });
-    };
-    let mut undone = preparation.undo();
-    if matches!(undone, Undone::All) {
+    /// Sets the hosts up around their running services. The files in `tried` have passed the `rehearsal`.
+    fn prepare(
+        &self,
+        args: &AdoptArgs,
+        tried: &SetupDirectory,
+        rehearsal: &Rehearsal,
+    ) -> Result<Deployed, Failure> {
+        let (directory, formation, hosts) = (self.directory, tried.formation()?, &rehearsal.hosts[..]);
+        let mut groups: BTreeMap<_, Group> = BTreeMap::new();
+        for ticket in formation.tickets.keys() {
+            groups.entry(formation.dependencies.head(ticket)).or_default().tickets.push(ticket.to_string());
+        }
+        for (head, group) in &mut groups {
+            group.tickets.sort_by_key(|it| it != head.as_str());
+        }
+        let sites = Vec::from_iter(formation.sites().map(|site| (&site.name, &site.addresses[..])));
+        let mut preparation = Preparation::new(hosts, &sites, |host| tried.fenced_text(&host.member))?;
+        preparation.set_leaders(&formation);
+        preparation.set_live(self.live.iter().map(|it| (it.ticket.clone(), it.resource.clone())));
+        self.predecessor.iter().try_for_each(|it| it.survey(hosts, self.dry_run))?;
+        preparation.plan(&Vec::from_iter(groups.into_values()), args, self.dry_run)?;
+        let deployed = Deployed {
+            is_changed: rehearsal.is_changed || preparation.has_work(),
+            bundles: Vec::new(),
+            sources: preparation.sources(),
+        };
+        if self.dry_run {
+            return Ok(deployed);
+        }
+        let added = directory.lacking(formation.members.iter().map(|member| &member.name));
+        let (_, bundles) = self.write(directory)?;
+        let Err(failure) = preparation
+            .configure()
+            .and_then(|()| self.predecessor.iter().try_for_each(|it| it.stop(hosts)))
+            .and_then(|()| rehearsal.install(directory))
+            .and_then(|()| preparation.take_over())
+        else {
+            self.remember();
+            return Ok(Deployed { bundles, ..deployed });
+        };
+        let mut left = match preparation.undo() {
+            Undone::All => Vec::new(),
+            partly @ Undone::Partly(_) => return Err(partly.explain(&failure)),
+        };
         match rehearsal.uninstall() {
             Ok(true) => added.iter().try_for_each(|path| remove(path)).map_err(failed)?,
-            stays => undone = Undone::Partly(vec![Left::Formation(stays.err())]),
+            stays => left.push(Left::Formation(stays.err())),
+        }
+        left.extend(self.predecessor.and_then(|it| it.restart(hosts).err()).map(Left::Changes));
+        Err(if left.is_empty() { Undone::All } else { Undone::Partly(left) }.explain(&failure))
+    }
+
+    fn remember(&self) {
+        if let Some(Err(error)) =
+            (self.is_remembered && is_workstation()).then(|| workstation::remember(self.directory))
+        {
+            errln!("note: outside this directory, commands need --member: {error}");
         }
     }
-    Err(undone.explain(&failure))
-}
 
-fn remember(args: &CreateArgs, directory: &SetupDirectory) {
-    // A script that asks for JSON selects its own member, so the formation is not remembered.
-    if let Some(Err(error)) = (!args.json && is_workstation()).then(|| workstation::remember(directory)) {
-        errln!("note: outside this directory, commands need --member: {error}");
+    fn parsed(&self) -> Result<Formation, Failure> {
+        Ok(Formation::parse(&Source::new(FORMATION_FILE, self.formation))?)
     }
-}
 
-fn preparation<'h>(
-    args: &CreateArgs,
-    tried: &SetupDirectory,
-    rehearsal: &'h Rehearsal,
-) -> Result<Preparation<'h>, Failure> {
-    let sites = Vec::from_iter(args.sites.iter().map(|site| (&site.name, &site.addresses[..])));
-    Preparation::new(&rehearsal.hosts, &sites, |host| tried.fenced_text(&host.member))
-}
-
-fn write(
-    directory: &SetupDirectory,
-    draft: &Draft<'_>,
-    formation: &str,
-) -> Result<(bool, Vec<Written>), Failure> {
-    let files = missing_files(directory, draft, formation)?;
-    let is_new = directory.create(draft.name, draft.members().map(|(member, _)| &member.name), &files)?;
-    let bundles = directory.write_bundles(&[])?;
-    directory.update_formation(formation)?;
-    Ok((is_new || !files.is_empty() || bundles.iter().any(|bundle| bundle.changed), bundles))
-}
-
-fn missing_files(
-    directory: &SetupDirectory,
-    draft: &Draft<'_>,
-    formation: &str,
-) -> Result<Vec<(PathBuf, String)>, Failure> {
-    let mut files = vec![(directory.formation_file(), formation.to_owned())];
-    for (member, role) in draft.members() {
-        let host = directory.host(&member.name)?;
-        files.push((host.join(MEMBER_FILE), draft.member_toml(member, role)));
-        files.extend((role == Role::Site).then(|| (host.join(FENCED_FILE), draft.fenced_toml(Some(member)))));
-        let on_nodes = draft.node_files(member).into_iter().filter(|_| role == Role::Site);
-        files.extend(on_nodes.map(|(name, text)| (host.join(name), text)));
+    fn write(&self, directory: &SetupDirectory) -> Result<(bool, Vec<Written>), Failure> {
+        let (files, Formation { name, members, .. }) = (self.missing_files(directory)?, self.parsed()?);
+        let is_new = directory.create(&name, members.iter().map(|member| &member.name), &files)?;
+        let bundles = directory.write_bundles(&[])?;
+        directory.update_formation(self.formation)?;
+        Ok((is_new || !files.is_empty() || bundles.iter().any(|bundle| bundle.changed), bundles))
     }
-    // The user completes this file, so it may differ.
-    let settings =
-        draft.patroni_conf().map(|(name, text)| (directory.formation_file().with_file_name(name), text));
-    files.extend(settings.filter(|(path, _)| !path.exists()));
-    only_missing(files)
+
+    fn missing_files(&self, directory: &SetupDirectory) -> Result<Files, Failure> {
+        only_missing(
+            [vec![(directory.formation_file(), self.formation.to_owned())], (self.files)(directory)?]
+                .concat(),
+        )
+    }
 }
 
 /// The `files` that do not exist yet. Refuses if one exists with another text.
-fn only_missing(files: Vec<(PathBuf, String)>) -> Result<Vec<(PathBuf, String)>, Failure> {
+fn only_missing(files: Files) -> Result<Files, Failure> {
     if let Some((path, _)) = files.iter().find(|(_, text)| text.len() as u64 > FILE_BYTES_MAX) {
         let text = format!("{} would be larger than {} MiB", path.display(), FILE_BYTES_MAX >> 20);
         return Err(Failure::new(Exit::Usage, text).hint("use fewer tickets, or shorter commands"));

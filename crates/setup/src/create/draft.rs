@@ -5,14 +5,16 @@ use std::path::{Path, PathBuf};
 
 use sitegate_check::{Checked, check_sources};
 use sitegate_config::{
-    Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, FormationName, PORT_DEFAULT, Role, node_ticket,
+    Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, FormationName, MEMBER_FILE, PORT_DEFAULT, Role,
+    node_ticket,
 };
 use sitegate_host::diagnostic::{ConfigError, Period, Source};
+use sitegate_terminal::failure::Failure;
 
 use super::args::{CreateArgs, NewMember};
 use crate::gate::tables::{self, MEMBERS_FOR_FAILOVER, RUN_IF_ALONE};
 use crate::gate::{ACQUIRE_AFTER_MAX, Timers};
-use crate::pki::{NODES_DIRECTORY, PATRONI_DIRECTORY, member_toml};
+use crate::pki::{NODES_DIRECTORY, PATRONI_DIRECTORY, SetupDirectory, member_toml};
 use crate::workload::{Gate, Kind, Pace, kubernetes, node, patroni, quoted};
 
 /// A formation that is not written yet.
@@ -156,7 +158,7 @@ formation = "{}"
     }
 
     /// The files of a site's nodes, if it has any, by their paths in the site's directory.
-    pub(super) fn node_files(&self, site: &NewMember) -> Vec<(PathBuf, String)> {
+    fn node_files(&self, site: &NewMember) -> Vec<(PathBuf, String)> {
         let resources =
             self.tables("resource", |kind, gate| kind.on_nodes.map(|keys| keys(gate)).unwrap_or_default());
         let name = &site.name;
@@ -189,10 +191,29 @@ formation = "{}"
         self.args.observe
     }
 
+    /// The files for `directory`, apart from formation.toml.
+    pub(super) fn files(&self, directory: &SetupDirectory) -> Result<Vec<(PathBuf, String)>, Failure> {
+        let mut files = Vec::new();
+        for (member, role) in self.members() {
+            let host = directory.host(&member.name)?;
+            files.push((host.join(MEMBER_FILE), self.member_toml(member, role)));
+            files.extend(
+                (role == Role::Site).then(|| (host.join(FENCED_FILE), self.fenced_toml(Some(member)))),
+            );
+            let on_nodes = self.node_files(member).into_iter().filter(|_| role == Role::Site);
+            files.extend(on_nodes.map(|(name, text)| (host.join(name), text)));
+        }
+        // The user completes this file, so it may differ.
+        let settings =
+            self.patroni_conf().map(|(name, text)| (directory.formation_file().with_file_name(name), text));
+        files.extend(settings.filter(|(path, _)| !path.exists()));
+        Ok(files)
+    }
+
     /// The fenced.toml of `site`, or one with the plans of all sites.
     pub(super) fn fenced_toml(&self, site: Option<&NewMember>) -> String {
         if !self.observes() {
-            return self.plans(site);
+            return self.plans(site) + site.map_or("", |it| &it.roster);
         }
         // A `status` hook would find the service that another arbiter runs, and fence it.
         let head = "# /etc/sitegate/fenced.toml: these tickets only observe, so nothing is started, checked or fenced.\n";
@@ -213,7 +234,7 @@ formation = "{}"
         format!("{head}{containment}{kill}{watchdog}{}", self.tables_of(is_here, "resource", resource))
     }
 
-    pub(super) fn member_toml(&self, member: &NewMember, role: Role) -> String {
+    fn member_toml(&self, member: &NewMember, role: Role) -> String {
         let has_checks = role == Role::Site
             && !self.observes()
             && self.gates.iter().any(|(kind, gate)| !tables::checks(kind, gate).is_empty());
@@ -252,7 +273,6 @@ formation = "{}"
 
 /// The items of a TOML list, without the default port.
 fn listed(addresses: &[Address]) -> String {
-    let default_port = format!(":{PORT_DEFAULT}");
-    let items = addresses.iter().map(|address| quoted(address.to_string().trim_end_matches(&default_port)));
+    let items = addresses.iter().map(|address| quoted(&crate::drafts::without_default_port(address)));
     items.collect::<Vec<_>>().join(", ")
 }

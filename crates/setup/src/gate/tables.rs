@@ -138,8 +138,9 @@ pub(crate) fn described(
             kind.failover_after.map_or(0, |after| after.get().as_secs())
         ),
     };
-    let TicketOptions { with, after, http_check, .. } = gate.options;
+    let TicketOptions { with, after, http_check, stop_time, .. } = gate.options;
     let remarks: String = [
+        stop_time.as_ref().map(|it| format!("Timeouts  {}", it.cause)),
         http_check.as_ref().map(|url| format!("Check     three failures of {url} in a row, 10 s apart, count as down")),
         with.as_ref().map(|leader| format!("With      it runs only where {leader} has started")),
         (!after.is_empty()).then(|| format!("After     it starts only once {} has started", few(after.iter()))),

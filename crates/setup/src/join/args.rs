@@ -43,6 +43,12 @@ pub struct JoinArgs {
     /// On a new host, withhold the plans, so that its services keep running
     #[arg(long)]
     pub(super) withhold: bool,
+    /// On a node of a cluster with `choose-active`: start the deputy, with the identity of the site's active node
+    #[arg(long)]
+    node: bool,
+    /// The same on the first node of a new site, which creates that identity
+    #[arg(long, conflicts_with = "node")]
+    pub(super) first_node: bool,
     /// Do not reload daemons that are running
     #[arg(long)]
     pub(super) no_reload: bool,
@@ -70,6 +76,10 @@ pub(super) enum Step {
 }
 
 impl JoinArgs {
+    pub(super) const fn is_node(&self) -> bool {
+        self.node || self.first_node
+    }
+
     pub(super) fn last_step(&self) -> Step {
         let stops =
             [(self.files_only, Step::Install), (self.no_start, Step::Init), (self.no_wait, Step::Start)];

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use sitegate_api::Client;
 use sitegate_backend::config::{load, parse};
-use sitegate_config::{Local, Role};
+use sitegate_config::Local;
 use sitegate_fence::backends::registry;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
@@ -98,9 +98,8 @@ pub(crate) async fn edit_site(
     }
     let agents = workload::agents(&resources);
     if is_running && !agents.is_empty() {
-        let units = units::to_start(directory, Role::Site, &agents, true)?;
-        let is_agent = |unit: &&String| agents.iter().any(|agent| unit.starts_with(agent));
-        units.iter().filter(is_agent).try_for_each(|unit| units::start(unit))?;
+        let units = units::to_start(directory, &[], &agents, true)?;
+        units.iter().try_for_each(|unit| units::start(unit))?;
     }
     Ok((!writes.is_empty(), Vec::new()))
 }

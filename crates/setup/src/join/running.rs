@@ -36,7 +36,7 @@ struct DaemonResult {
 ///
 /// This runs a separate process, because `reload` finds the daemons through the environment and prints its
 /// own result.
-pub(super) fn reload(directory: &Path, needs_plans: bool) -> Result<bool, Failure> {
+pub(crate) fn reload(directory: &Path, needs_plans: bool) -> Result<bool, Failure> {
     let mut reload = Command::new(std::env::current_exe().map_err(failed)?);
     reload.args(["reload", "--json"]).env(CONFIG_VARIABLE, directory).env_remove(SOCKET_VARIABLE);
     if !needs_plans {

@@ -13,11 +13,20 @@ use crate::workload::{agents, all_agents};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
+/// The daemons that a host starts at boot. On a node, the deputies start `sitegated`.
+pub(super) const fn daemons(role: Role, is_node: bool) -> &'static [&'static str] {
+    match role {
+        Role::Site if is_node => &["sitegate-fenced", "sitegate-deputy"],
+        Role::Site => &["sitegate-fenced", "sitegated"],
+        Role::Arbitrator => &["sitegate-arbitrator"],
+    }
+}
+
 /// The units for `directory` that are not both enabled and running. A member that `is_running` needs no
 /// systemd.
 pub(super) fn to_start(
     directory: &Path,
-    role: Role,
+    daemons: &[&str],
     agents: &[&str],
     is_running: bool,
 ) -> Result<Vec<String>, Failure> {
@@ -27,10 +36,6 @@ pub(super) fn to_start(
         _ if is_running => return Ok(Vec::new()),
         Some(_) => return Err(refused("systemd is not running on this host", BY_HAND)),
         None => return Err(refused(format!("no systemd unit reads {}", directory.display()), BY_HAND)),
-    };
-    let daemons: &[&str] = match role {
-        Role::Site => &["sitegate-fenced", "sitegated"],
-        Role::Arbitrator => &["sitegate-arbitrator"],
     };
     let mut units = Vec::new();
     for unit in daemons.iter().chain(agents).map(|daemon| format!("{daemon}{suffix}.service")) {
@@ -51,7 +56,7 @@ pub fn stop_all(directory: &Path) -> Result<Vec<String>, Failure> {
     };
     let mut stopped = Vec::new();
     for daemon in
-        all_agents().chain(["sitegate-arbitrator", "sitegated", "sitegate-deputy", "sitegate-fenced"])
+        all_agents().chain(["sitegate-arbitrator", "sitegate-deputy", "sitegated", "sitegate-fenced"])
     {
         let unit = format!("{daemon}{suffix}.service");
         let state = UnitState::of(&unit).map_err(failed)?;

@@ -1,5 +1,6 @@
 //! Installs bundles with `sitegate join` on their hosts.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::Deserialize;
@@ -24,6 +25,12 @@ pub enum Purpose {
     Unprepared,
     /// Like `Join`, but a new site's plans are withheld.
     Withheld,
+    /// Like `Withheld`, on the node that creates the identity of its site.
+    FirstNode,
+    /// Like `Withheld`, on any other node.
+    FurtherNode,
+    /// Like `Join`, on a node of a site that runs.
+    AddedNode,
     /// Also replace the host's configuration files.
     Overwrite,
     /// Only replace the host's certificate.
@@ -37,6 +44,8 @@ pub enum Purpose {
 pub struct Preview {
     changed: bool,
     written: Vec<PathBuf>,
+    #[serde(default)]
+    initialized: bool,
     #[serde(default)]
     kept: Vec<PathBuf>,
     #[serde(default)]
@@ -80,6 +89,9 @@ impl Host {
             (Purpose::Join, false) => join!("--no-wait"),
             (Purpose::Withheld, false) => join!("--no-wait --withhold"),
             (Purpose::Withheld, true) => join!("--files-only --withhold"),
+            (Purpose::FirstNode, _) => join!("--no-wait --withhold --first-node"),
+            (Purpose::FurtherNode, _) => join!("--no-wait --withhold --node"),
+            (Purpose::AddedNode, _) => join!("--timeout 1m --node"),
             (Purpose::Unprepared, _) => join!("--no-start"),
             (Purpose::Overwrite, false) => join!("--no-wait --overwrite"),
             (Purpose::Overwrite, true) => join!("--files-only --overwrite"),
@@ -99,6 +111,8 @@ pub(crate) struct Rehearsal {
     pub(crate) risks: Vec<Risk>,
     /// For each host that has no configuration yet, the files that it will get.
     fresh: Vec<Vec<PathBuf>>,
+    /// The hosts that are nodes of a cluster, by their destination, each with whether it has a store.
+    nodes: BTreeMap<String, bool>,
 }
 
 impl Rehearsal {
@@ -116,9 +130,12 @@ impl Rehearsal {
         let mut is_changed = false;
         let mut risks = Vec::new();
         let mut fresh = Vec::new();
+        let mut nodes = BTreeMap::new();
         reached.on_each(|host| {
             let bundle = read(directory, host)?;
-            let preview = host.try_bundle(&bundle, purpose)?;
+            let is_node = purpose == Purpose::Withheld && directory.is_shared(&host.member);
+            let preview = host.try_bundle(&bundle, if is_node { Purpose::FurtherNode } else { purpose })?;
+            nodes.extend(is_node.then(|| (host.destination().to_owned(), !preview.initialized)));
             if purpose == Purpose::Overwrite {
                 show_replaced(host, survey.installed(host), &bundle, &preview);
             }
@@ -138,14 +155,33 @@ impl Rehearsal {
         let unreached =
             probing.filter_map(|host| Some((host.member.clone(), probe::check(host, &peers).err()?)));
         reached.failures.extend(unreached);
-        Ok(Self { hosts: reached.ready()?, purpose, is_changed, is_whole, risks, fresh })
+        // Any node may become the active one.
+        let of_node = |host| {
+            let Member { name, addresses, .. } =
+                survey.members.iter().find(|it| it.name == *Host::member(host))?;
+            let own = addresses.iter().find(|it| host.is_at(it))?;
+            Some(Peer { name, addresses: std::slice::from_ref(own), host })
+        };
+        let each = Vec::from_iter(
+            reached.hosts.iter().filter(|it| nodes.contains_key(it.destination())).filter_map(of_node),
+        );
+        let probing = reached.hosts.iter().filter(|_| !each.is_empty() && reached.failures.is_empty());
+        let unreached = Vec::from_iter(
+            probing.filter_map(|host| Some((host.member.clone(), probe::check_all(host, &each).err()?))),
+        );
+        reached.failures.extend(unreached);
+        Ok(Self { hosts: reached.ready()?, purpose, is_changed, is_whole, risks, fresh, nodes })
     }
 
     /// # Errors
     /// A host fails. The later ones are left alone.
     pub(crate) fn install(&self, directory: &SetupDirectory) -> Result<(), Failure> {
-        let installed =
-            self.hosts.iter().try_for_each(|host| host.install_bundle(&read(directory, host)?, self.purpose));
+        let install = |host: &Host| host.install_bundle(&read(directory, host)?, self.purpose_at(host));
+        // A further node gets its identity from one that votes.
+        let (late, early): (Vec<_>, Vec<_>) = (self.hosts.iter()).partition(|host| {
+            self.purpose_at(host) == Purpose::FurtherNode && !self.nodes[host.destination()]
+        });
+        let installed = early.iter().try_for_each(|host| install(host));
         // The directory keeps the files as they are once the plans are in force.
         if self.purpose != Purpose::Withheld {
             record(directory, &self.hosts);
@@ -153,16 +189,26 @@ impl Rehearsal {
         installed?;
         // Voting begins once all members have connected.
         let is_new = matches!(self.purpose, Purpose::Join | Purpose::Withheld) && self.is_whole;
-        for host in self.hosts.iter().filter(|host| is_new && !host.is_further) {
-            let words = if self.purpose == Purpose::Join {
-                "join - --timeout 1m"
-            } else {
-                "join - --timeout 1m --withhold"
+        for host in early.iter().filter(|host| is_new && !host.is_further) {
+            let words = match self.purpose_at(host) {
+                Purpose::Join => "join - --timeout 1m",
+                Purpose::Withheld => "join - --timeout 1m --withhold",
+                _ => "join - --timeout 1m --withhold --node",
             };
             host.run(words, &read(directory, host)?)?;
             host.tell("votes");
         }
-        Ok(())
+        late.into_iter().try_for_each(install)
+    }
+
+    fn purpose_at(&self, host: &Host) -> Purpose {
+        let has_store =
+            |it: &Host| it.member == host.member && self.nodes.get(it.destination()) == Some(&true);
+        match self.nodes.get(host.destination()) {
+            None => self.purpose,
+            Some(_) if host.is_further || self.hosts.iter().any(has_store) => Purpose::FurtherNode,
+            Some(_) => Purpose::FirstNode,
+        }
     }
 
     /// Removes the formation from its hosts, unless one of them had a configuration before. Returns whether it has.
@@ -205,6 +251,12 @@ pub fn read(directory: &SetupDirectory, host: &Host) -> Result<Vec<u8>, Failure>
 }
 
 impl SetupDirectory {
+    /// Whether the fenced.toml of `member` lists nodes.
+    fn is_shared(&self, member: &sitegate_config::MemberName) -> bool {
+        let table = self.fenced_text(member).and_then(|text| text.parse::<toml::Table>().ok());
+        table.is_some_and(|it| it.get("pacemaker").is_some_and(|it| it.get("nodes").is_some()))
+    }
+
     /// The text of the fenced.toml that is kept here for `member`.
     #[must_use]
     pub fn fenced_text(&self, member: &sitegate_config::MemberName) -> Option<String> {

@@ -32,7 +32,11 @@ pub struct Peer<'a> {
 /// # Errors
 /// The host reaches none of the addresses of a peer.
 pub fn check(host: &Host, peers: &[Peer<'_>]) -> Result<(), Failure> {
-    let peers = Vec::from_iter(peers.iter().filter(|peer| *peer.name != host.member));
+    check_all(host, &Vec::from_iter(peers.iter().filter(|peer| *peer.name != host.member).copied()))
+}
+
+/// Like [`check`], also for peers of the host's own member.
+pub(crate) fn check_all(host: &Host, peers: &[Peer<'_>]) -> Result<(), Failure> {
     let addresses = Vec::from_iter(peers.iter().flat_map(|peer| peer.addresses).map(ToString::to_string));
     let input = serde_json::to_vec(&addresses).expect("it has only strings");
     let Some(errors) = host.ask::<Vec<Option<String>>>("on-host probe", &input)? else { return Ok(()) };

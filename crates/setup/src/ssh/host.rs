@@ -62,6 +62,12 @@ impl Host {
         &self.login.destination
     }
 
+    /// Whether the login has used this address.
+    #[must_use]
+    pub fn is_at(&self, address: &sitegate_config::Address) -> bool {
+        address.host.to_string() == self.destination()
+    }
+
     /// The member that this is a host of.
     #[must_use]
     pub fn member(&self) -> &MemberName {

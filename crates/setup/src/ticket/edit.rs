@@ -162,6 +162,7 @@ impl SiteEdit {
         if let Some((tables, present)) = tables.zip(table(&editable(&fenced.0)?, "resource", &self.ticket))
             && tables.on_nodes.is_none()
             && !names(present, &tables.subject)
+            && !self.checks_name_subject(directory, tables, present)?
         {
             let text = format!("in {}, {} already gates something else", path.display(), self.ticket);
             return Err(Failure::new(Exit::Refused, text)
@@ -186,6 +187,18 @@ impl SiteEdit {
             text = with_health_listen(&Source::new(member.file(), text), address)?;
         }
         Ok([(member, text), fenced])
+    }
+
+    /// The `plan` for a cluster's resource names only its ticket, so its checks tell what it gates.
+    fn checks_name_subject(
+        &self,
+        directory: &Path,
+        tables: &Tables,
+        plan: &Item,
+    ) -> Result<bool, ConfigError> {
+        let member = editable(&Source::read(&directory.join(MEMBER_FILE))?)?;
+        let is_named = table(&member, "ticket", &self.ticket).is_none_or(|it| names(it, &tables.subject));
+        Ok(is_named && names(plan, "pacemaker") && tables.resource.contains("driver = \"pacemaker\""))
     }
 
     fn edited(&self, path: &Path, parent: &str, keys: Option<&str>) -> Result<(Source, String), ConfigError> {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use sitegate_backend::config::Config as FenceConfig;
 
 use crate::changes::change::Change;
+use crate::changes::message::LiveStep;
 use crate::changes::plan::Plan;
 
 /// One ticket's service at this host.
@@ -146,6 +147,25 @@ pub(crate) trait Adoptable: Sync {
     /// Runs the level of the service's plan, and fails without its proof.
     fn fence(&self, _fenced: &FenceConfig) -> io::Result<()> {
         Ok(())
+    }
+
+    // A live service.
+
+    /// Whether the service is adopted and handed back without a stop. It then has no entries in the record.
+    fn is_live(&self, _fenced: &FenceConfig) -> bool {
+        false
+    }
+
+    /// Takes one step for the service of that `name`, whose plan may be `in_force` here. Returns the attributes that
+    /// another arbiter has left for its ticket.
+    fn live_step(
+        &self,
+        _step: LiveStep,
+        _fenced: &FenceConfig,
+        _name: Option<&str>,
+        _in_force: bool,
+    ) -> io::Result<BTreeMap<String, String>> {
+        Ok(BTreeMap::new())
     }
 
     // The end of every command.

@@ -100,6 +100,16 @@ pub struct TicketOptions {
     pub(crate) http_check: Option<String>,
     /// How old a copy of files may be for its site to take over.
     pub(crate) max_lag: Option<Period>,
+    pub(crate) stop_time: Option<StopTime>,
+}
+
+/// How long a stop may take, according to the service's own timeouts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StopTime {
+    /// The time limit for the first fence level.
+    pub within: Period,
+    /// What decides it, as a clause.
+    pub cause: String,
 }
 
 /// `text` as a TOML string.

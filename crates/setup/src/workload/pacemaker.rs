@@ -7,7 +7,9 @@ use sitegate_host::diagnostic::{Period, Rejected};
 
 use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};
 
-pub(super) const KIND: Kind = Kind {
+pub(super) mod adoption;
+
+pub(crate) const KIND: Kind = Kind {
     flag: "pacemaker",
     value_name: "RESOURCE",
     what: "a Pacemaker resource, group or clone",
@@ -25,8 +27,8 @@ pub(super) const KIND: Kind = Kind {
     checks,
     preparation: |Gate { ticket, subject, .. }| {
         format!(
-            "run `pcs constraint ticket add {ticket} {subject} loss-policy=stop`; docs/pacemaker.md has the command for crmsh, and the \
-             steps for a cluster of several nodes"
+            "run `pcs constraint ticket add {ticket} {subject} loss-policy=stop`, which stops it; --adopt needs no stop, and also \
+             sets up clusters of several nodes"
         )
     },
     obstacles,

@@ -16,7 +16,7 @@ use crate::adopt::{site, take_over};
 use crate::changes::change::Change;
 use crate::changes::host_file::HostFile;
 use crate::changes::message::{
-    Contents, Data, FirstGrant, Gated, Occasion, Product, Reply, Request, Service,
+    Contents, Data, FirstGrant, Gated, LiveStep, Occasion, Product, Reply, Request, Service,
 };
 use crate::changes::record::{Entry, Phase};
 use crate::workload::adoptable::{Expected, LastLease};
@@ -346,6 +346,10 @@ impl Services for FakeHost<'_> {
 
     fn stop_lent(&self, _tickets: &Names) -> Done {
         self.change(|site| site.runs = Runs::No)
+    }
+
+    async fn live_step(&self, _step: LiveStep, _request: &Request) -> Done {
+        unreachable!("`clusters` has the live services")
     }
 
     fn prove(&self, tickets: &Names, entries: &[Entry], expected: Expected) -> Done {

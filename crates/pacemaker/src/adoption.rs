@@ -1,0 +1,201 @@
+//! Puts running resources under a ticket, and takes them out again, without stopping them (docs/dev/internals.md,
+//! "Adopting a cluster").
+//!
+//! While a ticket is *shielded*, its constraints name an interim ticket that is granted by hand. Sitegate can then grant,
+//! revoke and fence its own ticket without any effect. The CIB holds all that an undo needs, and each step can be repeated.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+pub mod booth;
+mod edits;
+mod reading;
+mod store;
+
+use reading::Reading;
+pub use reading::Subject;
+use store::Store;
+
+use crate::check::of_cluster;
+
+/// How long the nodes may take to report that they keep the deadlines.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+const POLL_EVERY: Duration = Duration::from_millis(300);
+
+/// A cluster, as one of its nodes sees it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Description {
+    /// The name of that node.
+    pub here: String,
+    /// All nodes, each with its address in Corosync. Remote nodes are left out.
+    pub nodes: BTreeMap<String, Option<String>>,
+    /// The longest stop of a gated resource in seconds, and that resource.
+    pub slowest_stop: Option<(u64, String)>,
+    /// The same for a start that exceeds the default timeout. No stop begins while it runs.
+    pub slow_start: Option<(u64, String)>,
+}
+
+/// What the adoption of one ticket would do to this cluster.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// Whether the resources run here, or the ticket is granted here.
+    pub is_active: bool,
+    /// Whether an earlier command has left the ticket shielded.
+    pub is_shielded: bool,
+    /// How many nodes the cluster has.
+    pub nodes: usize,
+    /// The changes, each to follow "will".
+    pub steps: Vec<String>,
+    /// What would keep a failover from working.
+    pub warnings: Vec<String>,
+    /// What the user has to correct first.
+    pub obstacles: Vec<String>,
+}
+
+/// Describes this host's cluster.
+///
+/// # Errors
+/// Pacemaker does not answer, or lacks one of the resources.
+pub fn describe(subjects: &[Subject]) -> io::Result<Description> {
+    let store = Store::live();
+    let here = store.run("crm_node", &["-n"], "")?.trim().to_owned();
+    let addresses =
+        ring_addresses(&store.run("corosync-cmapctl", &["nodelist.node."], "").unwrap_or_default());
+    store.read(|reading| {
+        let seconds =
+            |(time, id): (Duration, String)| (time.as_secs() + u64::from(time.subsec_nanos() > 0), id);
+        let stops = subjects.iter().map(|it| reading.slowest_stop(it)).collect::<io::Result<Vec<_>>>()?;
+        Ok(Description {
+            here,
+            nodes: reading.nodes().map(|(_, name)| (name.to_owned(), addresses.get(name).cloned())).collect(),
+            slowest_stop: stops.into_iter().flatten().max().map(seconds),
+            slow_start: reading.timeouts.slow_start.clone().map(seconds),
+        })
+    })
+}
+
+/// The first address of each node, from lines such as `nodelist.node.0.name (str) = paris1`.
+fn ring_addresses(listed: &str) -> BTreeMap<String, String> {
+    let value = |key: &str| listed.lines().find_map(|line| Some(line.strip_prefix(key)?.split_once("= ")?.1));
+    let node = |index: usize| {
+        let address = value(&format!("nodelist.node.{index}.ring0_addr "))?;
+        Some((
+            value(&format!("nodelist.node.{index}.name ")).unwrap_or(address).to_owned(),
+            address.to_owned(),
+        ))
+    };
+    (0..).map_while(node).collect()
+}
+
+/// Tries the adoption on a copy of the CIB. The ticket's plan may be `in_force` here already.
+///
+/// # Errors
+/// Pacemaker does not answer, or lacks the resource.
+pub fn survey(subject: &Subject, in_force: bool) -> io::Result<Findings> {
+    let (mut found, gates, granted, edits) = Store::live().read(|reading| {
+        let Reading { cib, .. } = reading;
+        let edits = edits::gate(reading, subject, in_force)?;
+        let mut found = Findings {
+            is_active: reading.is_active(subject)?,
+            is_shielded: cib.shielded.contains(&subject.ticket),
+            nodes: reading.nodes().count(),
+            steps: edits.iter().flat_map(|it| it.steps.clone()).collect(),
+            warnings: Vec::from_iter(of_cluster(cib)),
+            ..Findings::default()
+        };
+        let offline = reading.nodes().filter(|(_, name)| !cib.is_online(name));
+        found
+            .obstacles
+            .extend(offline.map(|(_, name)| format!("node {name} is offline: start the cluster there")));
+        found.obstacles.extend((!cib.has_quorum).then(|| "the cluster has no quorum".to_owned()));
+        found
+            .obstacles
+            .extend(cib.has_maintenance_mode.then(|| "the cluster is in maintenance-mode".to_owned()));
+        Ok((found, reading.gated(subject)?.gates, edits::as_if_granted(reading, &subject.ticket), edits))
+    })?;
+    let copy = Store::live().copy()?;
+    let before = copy.simulate()?;
+    copy.apply(&[granted]).and_then(|()| copy.apply(&edits))?;
+    let after = copy.simulate()?;
+    if found.is_active {
+        let disturbed = after.disturbed_since(&before);
+        found.obstacles.extend(disturbed.map(|id| {
+            format!(
+                "the constraints would stop or move {id}; set this cluster up by hand (docs/pacemaker.md)"
+            )
+        }));
+    } else {
+        found.warnings.extend(gates.primitives.iter().filter_map(|(id, state)| after.why_not(id, *state)));
+    }
+    Ok(found)
+}
+
+/// Makes the resources run without `ticket`. Unless its plan is `in_force`, the earlier grant is cleared.
+///
+/// # Errors
+/// Pacemaker refuses a change.
+pub fn shield(ticket: &str, in_force: bool) -> io::Result<()> {
+    let store = Store::live();
+    store.apply(&store.read(|reading| Ok(edits::shield(reading, ticket, in_force)))?)
+}
+
+/// Ties the resources to their ticket. A shielded ticket must be granted by sitegate.
+///
+/// # Errors
+/// The resources would stop, or Pacemaker refuses a change.
+pub fn gate(subject: &Subject, in_force: bool) -> io::Result<()> {
+    let store = Store::live();
+    let decide = |reading: &Reading<'_, '_>| {
+        let edits = edits::gate(reading, subject, in_force)?;
+        let is_at_risk = edits.iter().any(|it| !it.steps.is_empty()) && reading.is_active(subject)?;
+        Ok((edits, reading.unready_node().filter(|_| is_at_risk)))
+    };
+    let until = Instant::now() + READY_WITHIN;
+    loop {
+        match store.read(decide)? {
+            (edits, None) => return store.apply(&edits),
+            (_, Some(node)) if Instant::now() > until => {
+                let text =
+                    format!("{node} does not keep the deadlines: see `journalctl -u sitegate-deputy` there");
+                return Err(io::Error::other(text));
+            }
+            _ => std::thread::sleep(POLL_EVERY),
+        }
+    }
+}
+
+/// Removes what [`gate`] has added. Shielded resources keep running, and others cannot start.
+///
+/// # Errors
+/// The resources would stop, or Pacemaker refuses a change.
+pub fn ungate(ticket: &str) -> io::Result<()> {
+    let store = Store::live();
+    store.apply(&store.read(|reading| edits::ungate(reading, ticket))?)
+}
+
+/// The attributes that `ticket` had in the CIB before sitegate came, such as those of booth's `geostore`.
+///
+/// # Errors
+/// Pacemaker does not answer.
+pub fn attributes(ticket: &str) -> io::Result<BTreeMap<String, String>> {
+    Store::live().read(|reading| {
+        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+        Ok(reading.foreign_state(ticket).into_iter().map(owned).collect())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_without_a_name_is_known_by_its_address() {
+        let listed = "nodelist.node.0.name (str) = a\nnodelist.node.0.ring0_addr (str) = 10.0.0.1\nnodelist.node.1.ring0_addr (str) = b\n";
+        let expected =
+            [("a", "10.0.0.1"), ("b", "b")].map(|(name, address)| (name.to_owned(), address.to_owned()));
+        assert_eq!(ring_addresses(listed), expected.into());
+    }
+}

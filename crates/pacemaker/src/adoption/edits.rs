@@ -1,0 +1,301 @@
+//! The changes to the CIB of each step of an adoption. No I/O.
+//!
+//! One merge is atomic, but cannot delete. So each step has one merge that decides, and its deletions change nothing for
+//! the resources.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use roxmltree::Node;
+
+use super::reading::{Reading, Subject, interim, own_id};
+use crate::cib::SHIELDED;
+use crate::constraints::READY;
+use crate::gates::GatedState;
+use crate::xml::escaped;
+
+/// One change, with the steps that the user is told of.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Edit {
+    pub(super) action: Action,
+    pub(super) steps: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Merges XML into the element at a path. It fails if there is none.
+    Merge { path: String, xml: String },
+    /// Deletes the element at a path, if there is one.
+    Delete(String),
+    /// Sets or removes a resource's own `target-role`.
+    TargetRole { resource: String, role: Option<&'static str> },
+}
+
+impl From<Action> for Edit {
+    fn from(action: Action) -> Self {
+        Self { action, steps: Vec::new() }
+    }
+}
+
+/// The parts of one merge into the whole CIB.
+#[derive(Default)]
+struct Merge {
+    properties: String,
+    nodes: String,
+    constraints: String,
+    tickets: String,
+    steps: Vec<String>,
+}
+
+impl Merge {
+    fn mark(&mut self, ticket: &str, is_shielded: bool) {
+        let (id, value) = (own_id(ticket, "shield"), if is_shielded { ticket } else { "" });
+        self.properties = format!(
+            r#"<cluster_property_set id="{id}"><nvpair id="{id}-ticket" name="{SHIELDED}" value="{value}"/></cluster_property_set>"#
+        );
+    }
+
+    fn point(&mut self, constraints: &[Node<'_, '_>], ticket: &str) {
+        let ids = constraints.iter().filter_map(|it| it.attribute("id"));
+        self.constraints.extend(ids.map(|id| format!(r#"<rsc_ticket id="{id}" ticket="{ticket}"/>"#)));
+    }
+
+    fn grant(&mut self, ticket: &str, attributes: &[(&str, &str)]) {
+        let more =
+            Vec::from_iter(attributes.iter().map(|(name, value)| format!(r#" {name}="{}""#, escaped(value))));
+        self.tickets = format!(r#"<ticket_state id="{ticket}" granted="true"{}/>"#, more.concat());
+    }
+
+    /// The edit, which takes effect only if the CIB meets the XPath `condition`.
+    fn provided(self, condition: &str) -> Edit {
+        let Self { properties, nodes, constraints, tickets, steps } = self;
+        let status = if tickets.is_empty() {
+            tickets
+        } else {
+            format!("<status><tickets>{tickets}</tickets></status>")
+        };
+        let xml = format!(
+            "<cib><configuration><crm_config>{properties}</crm_config><nodes>{nodes}</nodes>\
+             <constraints>{constraints}</constraints></configuration>{status}</cib>"
+        );
+        Edit { action: Action::Merge { path: format!("/cib{condition}"), xml }, steps }
+    }
+}
+
+fn state_path(ticket: &str) -> String {
+    format!("status/tickets/ticket_state[@id='{ticket}']")
+}
+
+fn clear(ticket: &str) -> Edit {
+    Action::Delete(format!("/cib/{}", state_path(ticket))).into()
+}
+
+/// Deletes what is left of a shield that is over.
+fn leftovers(reading: &Reading<'_, '_>, ticket: &str) -> Vec<Edit> {
+    let id = own_id(ticket, "shield");
+    if reading.index.get("cluster_property_set", &id).is_none() {
+        return Vec::new();
+    }
+    vec![clear(&interim(ticket)), Action::Delete(format!("//cluster_property_set[@id='{id}']")).into()]
+}
+
+pub(super) fn shield(reading: &Reading<'_, '_>, ticket: &str, in_force: bool) -> Vec<Edit> {
+    let mut merge = Merge::default();
+    merge.mark(ticket, true);
+    merge.point(&reading.constraints_of(ticket), &interim(ticket));
+    merge.grant(&interim(ticket), &reading.foreign_state(ticket));
+    [merge.provided("")].into_iter().chain((!in_force).then(|| clear(ticket))).collect()
+}
+
+/// For a simulation: sitegate has granted the ticket, and all nodes keep its deadline.
+pub(super) fn as_if_granted(reading: &Reading<'_, '_>, ticket: &str) -> Edit {
+    let mut merge = Merge::default();
+    merge.grant(ticket, &[("sitegate-token", "1"), ("standby", "false")]);
+    merge.nodes.extend(reading.nodes().map(|(id, _)| {
+        format!(
+            r#"<node id="{id}"><instance_attributes id="{READY}-{id}"><nvpair id="{READY}-{id}-value" name="{READY}" value="1"/></instance_attributes></node>"#
+        )
+    }));
+    merge.provided("")
+}
+
+pub(super) fn gate(reading: &Reading<'_, '_>, subject: &Subject, in_force: bool) -> io::Result<Vec<Edit>> {
+    let (ticket, [promoted, _]) = (&subject.ticket, reading.roles());
+    let (mut merge, mut condition) = (Merge::default(), String::new());
+    let ungated = reading.ungated(subject)?;
+    if let Some((id, state)) = ungated {
+        let (role, policy) = match state {
+            GatedState::Promoted => (format!(r#" rsc-role="{promoted}""#), "demote"),
+            GatedState::Running => (String::new(), "stop"),
+        };
+        let own = own_id(ticket, &format!("gates-{id}"));
+        merge.constraints =
+            format!(r#"<rsc_ticket id="{own}" ticket="{ticket}" rsc="{id}"{role} loss-policy="{policy}"/>"#);
+        merge.steps.push(format!("tie {id} to the ticket {ticket}, with loss-policy={policy}"));
+    }
+    for (id, state) in unready(reading, subject)? {
+        let role =
+            if state == GatedState::Promoted { format!(r#" role="{promoted}""#) } else { String::new() };
+        let own = own_id(ticket, &format!("ready-{id}"));
+        merge.constraints.extend([format!(
+            r#"<rsc_location id="{own}" rsc="{id}"><rule id="{own}-rule" score="-INFINITY"{role}><expression id="{own}-test" attribute="{READY}" operation="not_defined"/></rule></rsc_location>"#
+        )]);
+        merge.steps.push(format!("keep {id} off nodes that do not track the deadlines"));
+    }
+    let is_shielded = reading.cib.shielded.contains(ticket);
+    if is_shielded {
+        merge.mark(ticket, false);
+        merge.point(&reading.constraints_of(&interim(ticket)), ticket);
+        merge.steps.push(format!("finish the adoption of {ticket}"));
+        condition =
+            format!("[{}[@granted='true' and @sitegate-token and not(@standby='true')]]", state_path(ticket));
+    }
+    let mut edits = Vec::from_iter((!merge.steps.is_empty()).then(|| merge.provided(&condition)));
+    // Until its constraint exists, only `target-role` keeps a standby from running.
+    if !in_force && !reading.is_active(subject)? {
+        let tied = added(reading, ticket).into_iter().filter(|it| it.has_tag_name("rsc_ticket"));
+        let resources = tied.filter_map(|it| it.attribute("rsc")).chain(ungated.map(|(id, _)| id));
+        edits.extend(resources.flat_map(|id| enable(reading, id)));
+    }
+    edits.extend(leftovers(reading, ticket));
+    Ok(edits)
+}
+
+/// The gated resources that could start on a node without a deputy, each with the state to keep it from.
+fn unready<'a>(reading: &Reading<'a, '_>, subject: &Subject) -> io::Result<BTreeMap<&'a str, GatedState>> {
+    let mut found = BTreeMap::new();
+    let is_free = |id: &str| reading.nodes().count() > 1 && reading.cib.waiting.of(id).is_none();
+    for (id, state) in reading.gated(subject)?.gates.primitives.into_iter().filter(|(id, _)| is_free(id)) {
+        // A bundle's primitive runs on a guest node, which has no deputy.
+        let outermost = reading.outermost(&id).filter(|id| reading.index.get("bundle", id).is_none());
+        if let Some(id) = outermost {
+            found.entry(id).and_modify(|known| *known = state.max(*known)).or_insert(state);
+        }
+    }
+    Ok(found)
+}
+
+fn enable(reading: &Reading<'_, '_>, id: &str) -> Vec<Edit> {
+    let holds_back = |it: &Node<'_, '_>| {
+        let is_role = |role: &str| ["stopped", "unpromoted", "slave"].contains(&&*role.to_ascii_lowercase());
+        it.attribute("name") == Some("target-role") && it.attribute("value").is_some_and(is_role)
+    };
+    let edit = |pair: Node<'_, '_>| {
+        let (pair, owner) = (pair.attribute("id")?, pair.parent()?.parent()?.attribute("id")?);
+        let xml = format!(r#"<nvpair id="{pair}" value="Started"/>"#);
+        Some(Edit {
+            action: Action::Merge { path: format!("//nvpair[@id='{pair}']"), xml },
+            steps: vec![format!("enable {owner}, which then waits for the ticket")],
+        })
+    };
+    reading.resource(id).iter().flat_map(Node::descendants).filter(holds_back).filter_map(edit).collect()
+}
+
+/// The constraints that sitegate has added for `ticket`.
+fn added<'a, 'input>(reading: &Reading<'a, 'input>, ticket: &str) -> Vec<Node<'a, 'input>> {
+    let prefixes = ["gates-", "ready-"].map(|it| own_id(ticket, it));
+    let is_own =
+        |it: &Node<'_, '_>| it.attribute("id").is_some_and(|id| prefixes.iter().any(|it| id.starts_with(it)));
+    reading
+        .index
+        .constraints("rsc_ticket")
+        .chain(reading.index.constraints("rsc_location"))
+        .filter(is_own)
+        .collect()
+}
+
+pub(super) fn ungate(reading: &Reading<'_, '_>, ticket: &str) -> io::Result<Vec<Edit>> {
+    let (added, is_shielded) = (added(reading, ticket), reading.cib.shielded.contains(ticket));
+    let mut edits = Vec::new();
+    for constraint in added.iter().filter(|it| it.has_tag_name("rsc_ticket") && !is_shielded) {
+        if reading.is_granted(ticket) {
+            return Err(io::Error::other(format!("the ticket {ticket} is still granted in the CIB")));
+        }
+        let role = if constraint.has_attribute("rsc-role") { reading.roles()[1] } else { "Stopped" };
+        let resource = constraint.attribute("rsc").unwrap_or_default().to_owned();
+        let steps = vec![format!("set target-role={role} for {resource}")];
+        edits.push(Edit { action: Action::TargetRole { resource, role: Some(role) }, steps });
+    }
+    let ids = added.iter().filter_map(|it| it.attribute("id"));
+    edits.extend(ids.map(|id| Action::Delete(format!("//constraints/*[@id='{id}']")).into()));
+    if is_shielded {
+        let mut kept = reading.constraints_of(&interim(ticket));
+        kept.retain(|it| !added.contains(it));
+        let (mut merge, foreign) = (Merge::default(), reading.foreign_state(ticket));
+        merge.mark(ticket, false);
+        merge.point(&kept, ticket);
+        if reading.is_granted(&interim(ticket)) && !(kept.is_empty() && foreign.is_empty()) {
+            merge.grant(ticket, &foreign);
+        }
+        edits.extend([clear(ticket), merge.provided("")]);
+    }
+    edits.extend(leftovers(reading, ticket));
+    Ok(edits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::adoption::reading::read;
+
+    const DISABLED: &str =
+        "<meta_attributes id='m'><nvpair id='role' name='target-role' value='Stopped'/></meta_attributes>";
+
+    fn cib(resources: &str, constraints: &str, tickets: &str) -> String {
+        format!(
+            "<cib validate-with='pacemaker-3.5'><configuration><nodes><node id='1' uname='a'/><node id='2' uname='b'/></nodes>\
+             <resources>{resources}</resources><constraints>{constraints}</constraints></configuration>\
+             <status><tickets>{tickets}</tickets></status></cib>"
+        )
+    }
+
+    fn gating(cib: &str, resource: &str) -> io::Result<Vec<Edit>> {
+        let subject = Subject { ticket: "a/b".to_owned(), resource: Some(resource.to_owned()) };
+        read(cib, |reading| gate(reading, &subject, false))
+    }
+
+    #[test]
+    fn a_standby_is_enabled_only_after_its_constraint_exists() {
+        let edits = gating(
+            &cib(&format!("<group id='g'><primitive id='db'>{DISABLED}</primitive></group>"), "", ""),
+            "g",
+        );
+        let steps = Vec::from_iter(edits.unwrap().into_iter().flat_map(|it| it.steps));
+        let expected = [
+            "tie g to the ticket a/b, with loss-policy=stop",
+            "keep g off nodes that do not track the deadlines",
+            "enable db, which then waits for the ticket",
+        ];
+        assert_eq!(steps, expected);
+    }
+
+    #[test]
+    fn a_resource_that_was_disabled_under_its_own_constraint_stays_so() {
+        let own = "<rsc_ticket id='own' ticket='a/b' rsc='db'/>";
+        let edits =
+            gating(&cib(&format!("<primitive id='db'>{DISABLED}</primitive>"), own, ""), "db").unwrap();
+        assert_eq!(edits.into_iter().flat_map(|it| it.steps).count(), 1);
+    }
+
+    #[test]
+    fn a_promotable_clone_is_gated_as_a_whole_in_the_words_of_its_schema() {
+        let clone = "<master id='ms'><primitive id='db'/></master>";
+        let edits = format!("{:?}", gating(&cib(clone, "", ""), "db").unwrap()).replace("\\\"", "'");
+        assert!(
+            edits.contains(
+                "id='sitegate-a.2Fb.gates-ms' ticket='a/b' rsc='ms' rsc-role='Master' loss-policy='demote'"
+            ),
+            "{edits}"
+        );
+        assert!(gating(&cib(clone, "", ""), "other").unwrap_err().to_string().contains("no resource other"));
+    }
+
+    #[test]
+    fn a_constraint_is_not_removed_from_a_holder_that_is_not_shielded() {
+        let added = "<rsc_ticket id='sitegate-T.gates-db' ticket='T' rsc='db'/>";
+        let ungating = |tickets| read(&cib("<primitive id='db'/>", added, tickets), |it| ungate(it, "T"));
+        assert!(ungating("<ticket_state id='T' granted='true'/>").is_err());
+        let disable = Action::TargetRole { resource: "db".to_owned(), role: Some("Stopped") };
+        assert_eq!(ungating("").unwrap()[0].action, disable);
+    }
+}

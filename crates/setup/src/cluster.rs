@@ -1,0 +1,222 @@
+//! Asks a Pacemaker cluster for its nodes, and for the timeouts from which its timers follow.
+
+use std::net::ToSocketAddrs;
+
+use sitegate_backend::cluster::{host_name, node_of};
+use sitegate_config::{Address, Formation, Host as HostName, MemberName};
+use sitegate_host::diagnostic::Period;
+use sitegate_pacemaker::adoption::Description;
+pub use sitegate_pacemaker::adoption::Subject;
+use sitegate_terminal::exit::Exit;
+use sitegate_terminal::failure::Failure;
+
+use crate::gate::TimingArgs;
+use crate::ssh::args::SshArgs;
+use crate::ssh::{Host, Reached};
+use crate::workload::{StopTime, Workload, quoted};
+
+pub mod nodes;
+
+/// The lease, which outlasts a move of the active node.
+const EXPIRE: Period = Period::from_secs(20);
+/// Pacemaker's timeout for an operation that has none, and its own time for a transition, in seconds.
+const DEFAULT_TIMEOUT_S: u64 = 20;
+const TRANSITION_S: u64 = 5;
+
+/// A site's cluster.
+#[derive(Debug)]
+pub struct Cluster {
+    description: Description,
+    /// The addresses that were given, and one for each node that had none.
+    pub addresses: Vec<Address>,
+}
+
+/// The host's part.
+///
+/// # Errors
+/// Pacemaker does not answer or lacks a resource, or this node's daemons could not tell its name.
+pub fn describe(subjects: &[Subject]) -> Result<Description, Failure> {
+    let refused = |text| Failure::new(Exit::Refused, text);
+    let found = sitegate_pacemaker::adoption::describe(subjects)
+        .map_err(|error| refused(format!("cannot survey the cluster: {error}")))?;
+    let (host, nodes) = (host_name(), Vec::from_iter(found.nodes.keys().cloned()));
+    if nodes.len() > 1 && node_of(&nodes, &host) != Some(&found.here) {
+        let text = format!("the node {} has the host name {host}", found.here);
+        return Err(refused(text)
+            .hint("give it the node's name, or set the site up by hand, with `node` (docs/pacemaker.md)"));
+    }
+    Ok(found)
+}
+
+fn ask(host: &Host, subjects: &[Subject]) -> Result<Description, Failure> {
+    let found = host.ask("on-host cluster", &serde_json::to_vec(subjects).expect("it has only strings"))?;
+    found.ok_or_else(|| host.failure(Exit::Refused, "upgrade sitegate there to the workstation's release"))
+}
+
+impl Cluster {
+    /// Logs in at the `given` addresses of `site`, and then at every other node. A floating address only leads to the nodes.
+    ///
+    /// # Errors
+    /// A node cannot be reached, lacks sitegate, or belongs to another cluster.
+    pub fn find(
+        ssh: &SshArgs,
+        site: &MemberName,
+        given: &[Address],
+        is_floating: bool,
+        subjects: &[Subject],
+    ) -> Result<Self, Failure> {
+        let visit = |addresses: &[Address]| {
+            let mut reached = Reached::default();
+            reached.is_quiet = true;
+            reached.reach(ssh, site, addresses)?;
+            reached.ready()?.iter().map(|host| ask(host, subjects)).collect::<Result<Vec<_>, _>>()
+        };
+        let mut seen = visit(given)?;
+        let description = seen[0].clone();
+        let mut addresses = given.to_vec();
+        if is_floating {
+            (seen, addresses) = Default::default();
+        }
+        let refused = |text: String| {
+            let hint = format!("list the addresses of all nodes of {site}, with commas between them");
+            let failure = Failure::new(Exit::Refused, format!("{site}: {text}; nothing was changed"));
+            failure.maybe_hint((!is_floating).then_some(hint))
+        };
+        for (node, ring) in &description.nodes {
+            if seen.iter().all(|it| it.here != *node) {
+                let resolves = |it: &Address| (it.host.to_string(), it.port).to_socket_addrs().is_ok();
+                let address = candidates(&given[0], node, ring.as_deref()).find(resolves);
+                let address = address
+                    .ok_or_else(|| refused(format!("the name of the node {node} does not resolve here")))?;
+                let found = visit(std::slice::from_ref(&address))?.remove(0);
+                if found.here != *node {
+                    return Err(refused(format!(
+                        "{} is the node {}, and not {node}",
+                        address.host, found.here
+                    )));
+                }
+                seen.push(found);
+                addresses.push(address);
+            }
+        }
+        match seen.iter().find(|it| !it.nodes.keys().eq(description.nodes.keys())) {
+            Some(stranger) => {
+                Err(refused(format!("{} and {} are in different clusters", stranger.here, description.here)))
+            }
+            None => Ok(Self { description, addresses }),
+        }
+    }
+
+    /// The names of the nodes.
+    #[must_use]
+    pub fn nodes(&self) -> Vec<String> {
+        self.description.nodes.keys().cloned().collect()
+    }
+
+    /// The table for the end of the site's fenced.toml. A single node needs none.
+    #[must_use]
+    pub fn roster(&self) -> String {
+        let nodes = Vec::from_iter(self.description.nodes.keys().map(|it| quoted(it)));
+        if nodes.len() < 2 {
+            return String::new();
+        }
+        format!(
+            "\n# Every node keeps the deadlines, and their deputies choose the one that runs sitegated.\n[pacemaker]\nnodes = [{}]\nchoose-active = true\n",
+            nodes.join(", ")
+        )
+    }
+}
+
+/// The possible addresses of `node`, the most like the `known` address of another node first.
+fn candidates(known: &Address, node: &str, ring: Option<&str>) -> impl Iterator<Item = Address> {
+    let names = match &known.host {
+        HostName::Ip(_) => [ring.map(str::to_owned), Some(node.to_owned()), None],
+        HostName::Name(name) => {
+            let domain = name.split_once('.').filter(|_| !node.contains('.'));
+            [
+                domain.map(|(_, domain)| format!("{node}.{domain}")),
+                Some(node.to_owned()),
+                ring.map(str::to_owned),
+            ]
+        }
+    };
+    let port = known.port;
+    names.into_iter().flatten().filter_map(move |name| Some(Address { port, ..name.parse().ok()? }))
+}
+
+/// The time that the slowest of `clusters` needs. Tickets that are lost together wait for each other, so all get the same.
+pub fn stop_time<'c>(clusters: impl IntoIterator<Item = &'c Cluster>) -> StopTime {
+    let of_one = |Cluster { description, .. }: &Cluster| {
+        let (mut seconds, mut cause) = match &description.slowest_stop {
+            Some((seconds, id)) => (*seconds, format!("{id} may take {seconds} s to stop")),
+            None => (DEFAULT_TIMEOUT_S, format!("a stop may take {DEFAULT_TIMEOUT_S} s")),
+        };
+        if let Some((start, id)) = &description.slow_start {
+            (seconds, cause) =
+                (seconds + start, format!("{cause}, after waiting {start} s for a start of {id}"));
+        }
+        (seconds, cause)
+    };
+    let (seconds, cause) = clusters.into_iter().map(of_one).max().unwrap_or_default();
+    StopTime { within: Period::from_secs(seconds + TRANSITION_S), cause }
+}
+
+/// Gives the Pacemaker resources among `workloads` the timers that `clusters` need, unless `timing` has others.
+pub(crate) fn fit(workloads: &mut [Workload], timing: &mut TimingArgs, clusters: &[Cluster]) {
+    for workload in workloads.iter_mut().filter(|it| it.cluster_resource().is_some()) {
+        workload.options.stop_time = Some(stop_time(clusters));
+        if workload.options.with.is_none() && timing.failover_within.is_none() {
+            timing.expire = timing.expire.or(Some(EXPIRE));
+        }
+    }
+}
+
+/// Like [`fit`], for a ticket that is added to `formation`.
+///
+/// # Errors
+/// As [`Cluster::find`].
+pub fn fit_added(
+    ssh: &SshArgs,
+    formation: &Formation,
+    subject: Subject,
+    workload: &mut Workload,
+    timing: &mut TimingArgs,
+) -> Result<(), Failure> {
+    let subjects = [subject];
+    let clusters =
+        formation.sites().map(|site| Cluster::find(ssh, &site.name, &site.addresses, false, &subjects));
+    fit(std::slice::from_mut(workload), timing, &clusters.collect::<Result<Vec<_>, _>>()?);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_addressed_like_its_peer() {
+        let first = |known: &str| {
+            candidates(&known.parse().unwrap(), "b", Some("10.0.0.2")).next().unwrap().to_string()
+        };
+        assert_eq!(
+            ["a.example.net:1", "a:2", "10.0.0.1:3"].map(first),
+            ["b.example.net:1", "b:2", "10.0.0.2:3"]
+        );
+    }
+
+    #[test]
+    fn the_slowest_cluster_decides_and_a_slow_start_delays_its_stop() {
+        let cluster = |stop, start: Option<u64>| Cluster {
+            description: Description {
+                here: String::new(),
+                nodes: [].into(),
+                slowest_stop: Some((stop, "db".to_owned())),
+                slow_start: start.map(|it| (it, "report".to_owned())),
+            },
+            addresses: Vec::new(),
+        };
+        let StopTime { within, cause } = stop_time(&[cluster(60, None), cluster(20, Some(90))]);
+        assert_eq!(within, Period::from_secs(115));
+        assert_eq!(cause, "db may take 20 s to stop, after waiting 90 s for a start of report");
+    }
+}

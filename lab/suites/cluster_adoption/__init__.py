@@ -1,0 +1,19 @@
+"""`--adopt` for Pacemaker clusters, and `import booth --adopt`. No resource may stop during a command."""
+
+from lab.suite import CLUSTER_NEEDS, HOST_NEEDS, PACKAGE, RUNS, SSH_NEEDS, STACK, Suite, at_once, option
+from lab.suites.cluster_adoption import main
+
+SUITE = Suite(
+    main.run,
+    main.inside,
+    main.SCENARIOS,
+    [
+        RUNS,
+        PACKAGE,
+        STACK,
+        at_once(1),
+        option("--slow", "seconds that the database takes to start in `year`", type=int, default=50),
+    ],
+    CLUSTER_NEEDS | HOST_NEEDS | SSH_NEEDS | {"pcs": "pcs"},
+    whole=[f"--runs 1 --scenarios {name}{stack}" for name in main.SCENARIOS for stack in ("", " --cluster-stack {pacemaker}")],
+)

@@ -1,0 +1,73 @@
+"""Debian's booth, set up by `pcs booth`, with a ticket at each site."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+from lab import ROOT
+from lab.rig.bare_hosts import DESK
+from lab.rig.hosts import PATIENCE_S, expect
+from lab.rig.machine import until
+from lab.rig.network import address
+from lab.rig.page import Page
+from lab.suites.cluster_adoption.clusters import Clusters
+
+FROM_BOOTH = Page(ROOT / "docs/from-booth.md")
+FLOATING = {"paris": address(101), "lyon": address(102)}
+HOLDERS = {"db": "paris", "books": "lyon"}
+EXPIRE_S = 30
+
+
+def download(directory: Path) -> None:
+    """booth, and the libraries that this machine lacks."""
+    directory.mkdir(parents=True)
+    dry_run = ["apt-get", "install", "--simulate", "--reinstall", "--no-install-recommends", "booth", "booth-pacemaker"]
+    lines = subprocess.run(dry_run, capture_output=True, text=True, check=True).stdout.splitlines()
+    names = [line.split()[1] for line in lines if line.startswith("Inst ")]
+    subprocess.run(["apt-get", "download", "-qq", *names], cwd=directory, capture_output=True, check=True)
+
+
+def set_up(lab: Clusters) -> None:
+    first, members = lab.hosts["paris1"], [*lab.all_nodes(), lab.tiebreak]
+    shutil.copytree(lab.options.directory.parent / "booth-packages", lab.shared / "booth")
+    lab.on_each(members, lambda host: host.sh("dpkg --install /srv/lab/booth/*.deb"))
+    first.sh(f"pcs booth setup sites {' '.join(FLOATING.values())} arbitrators {address(lab.tiebreak.place)} --force")
+    first.sh(f"pcs booth ticket add db expire={EXPIRE_S} timeout=1 'attr-prereq=auto replica eq ok'")
+    first.sh(f"pcs booth ticket add books expire={EXPIRE_S} timeout=1 'before-acquire-handler=/bin/true'")
+    first.sh(f"tar -cf /srv/lab/booth.tar /etc/booth && cp /etc/booth/booth.conf {DESK}")
+    lab.on_each(members, lambda host: host.sh("tar -C / -xf /srv/lab/booth.tar"))
+    # Debian enables both units on every host. The second runs an instance for each configuration.
+    lab.on_each(members, lambda host: host.sh("systemctl disable --now booth-arbitrator booth"))
+    lab.tiebreak.sh("systemctl daemon-reload && systemctl enable --now booth")
+    for site, floating in FLOATING.items():
+        lab.nodes(site)[0].sh(f"pcs booth create ip {floating} && crm_resource --wait")
+    for ticket, site in HOLDERS.items():
+        grant = f"booth grant -s {FLOATING[site]} {ticket}"
+        until(f"booth grants {ticket}", lambda grant=grant: first.run("sh", "-c", grant, check=False).returncode == 0, PATIENCE_S)
+    for floating in FLOATING.values():
+        first.sh(f"geostore set -s {floating} -t db replica ok")
+
+
+def expect_booth(lab: Clusters) -> None:
+    """booth renews both leases."""
+    lab.hold(EXPIRE_S + 5)
+    listed = lab.tiebreak.sh("booth list")
+    expect(all(f"{ticket}, leader: {FLOATING[site]}" in listed for ticket, site in HOLDERS.items()), f"booth has the tickets: {listed}")
+
+
+def replaced(lab: Clusters) -> None:
+    set_up(lab)
+    names = {"10.0.0.21": FLOATING["paris"], "10.0.0.22": FLOATING["lyon"], "10.0.0.3": address(lab.tiebreak.place)}
+    command = FROM_BOOTH.commands("--adopt")[-1][1]
+    for example, real in names.items():
+        command = command.replace(f"{example}=", f"{real}=")
+    with lab.without_gap(**HOLDERS):
+        lab.do("$", f"{command} --dry-run", says="would stop and disable booth-booth-service")
+        lab.do("$", "sed -i.good 's|/bin/true|/bin/false|' booth.conf")
+        lab.do("$", f"{command} || test $? -gt 0", says="all changes are undone")
+        expect_booth(lab)
+        lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="SITEGATE OK")
+        lab.do("$", command, says="Nothing was changed")
+        lab.do("$", "sitegate attr get db replica --site lyon", says="ok")
+    lab.expect_healthy()
+    lab.move_and_cut(*HOLDERS)

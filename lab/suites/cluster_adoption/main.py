@@ -1,0 +1,24 @@
+"""`--suite cluster-adoption`: each scenario gets clusters that sitegate has never seen."""
+
+from argparse import Namespace
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from lab.rig.hosts import Say, chosen, start_parts
+from lab.suites.cluster_adoption import booth, scenarios
+from lab.suites.cluster_adoption.clusters import Clusters
+
+SCENARIOS = scenarios.SCENARIOS | {"booth": booth.replaced}
+
+
+def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
+    tickets = ["db"] if options.scenarios == "year" else ["db", "books"]
+    return Clusters(options, ground, say).play(Clusters.set_up, SCENARIOS, tickets)
+
+
+def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:
+    names = chosen(options, list(SCENARIOS), say)
+    if "booth" in names:
+        booth.download(directory / "booth-packages")
+    return start_parts(options, directory, spawn, wait, {name: [name] for name in names}) if names else 2

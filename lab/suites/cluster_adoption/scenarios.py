@@ -1,0 +1,164 @@
+"""Clusters that have had no arbiter."""
+
+from collections.abc import Callable
+
+from lab.rig.bare_hosts import DESK
+from lab.rig.hosts import PATIENCE_S, Host, expect
+from lab.rig.machine import until
+from lab.suites.cluster_adoption.clusters import Clusters
+from lab.suites.maintenance import year
+from lab.suites.maintenance.sites import SLOW_S
+from lab.suites.manual.files import PACEMAKER
+
+CREATE = PACEMAKER.commands("sitegate create")[0][1]
+ADD = "sitegate ticket add books --pacemaker ledger-clone --adopt"
+UNDONE = "all changes are undone"
+AT_PARIS = {"db": "paris", "books": "paris"}
+
+
+def create(lab: Clusters) -> None:
+    before = lab.configuration()
+    with lab.without_gap(**AT_PARIS):
+        lab.do("$", CREATE.replace("mydb", "mydbb"), 1, "the cluster has no resource mydbb")
+        lab.do("$", f"{CREATE} --dry-run", says="lyon: would enable mydb")
+        lab.do("$", f"{CREATE} --data-from lyon", 1, "run at paris")
+        expect(lab.configuration() == before, "the CIBs are as they were")
+        lab.follow(PACEMAKER, "sitegate create")
+        lab.do("$", CREATE, says="Nothing was changed")
+        lab.do("$", ADD, says="loss-policy=demote")
+    lab.expect_accepted()
+    lab.move_and_cut("db", "books")
+    with lab.without_gap(**AT_PARIS):
+        for ticket in AT_PARIS:
+            lab.do("$", f"sitegate ticket remove {ticket} --hand-back --ssh", says="runs at paris without sitegate")
+        lab.hold(lab.times.lease_s / 2)
+    expect(lab.configuration() == before, f"the CIBs are as they were: {lab.configuration()}")
+
+
+def undone(lab: Clusters) -> None:
+    """paris cannot take the ticket, which gates one resource already and is granted by hand."""
+    for site, grant in (("paris", "crm_ticket --ticket db --grant --force &&"), ("lyon", "")):
+        lab.nodes(site)[0].sh(f"{grant} pcs constraint ticket add db mydb loss-policy=stop && pcs resource enable mydb")
+    before = lab.configuration()
+    lab.on_each(lab.nodes("paris"), lambda node: node.sh("mount --bind /bin/false /usr/sbin/sitegate-runnable"))
+    with lab.without_gap(**AT_PARIS):
+        lab.do("$", f"{CREATE} --ticket books --pacemaker ledger || test $? -gt 0", says=UNDONE)
+        lab.hold(lab.times.lease_s / 2)
+        expect(lab.configuration() == before, f"the CIBs are as they were: {lab.configuration()}")
+        lab.on_each(lab.nodes("paris"), lambda node: node.sh("umount /usr/sbin/sitegate-runnable"))
+        lab.do("$", f"{CREATE} --ticket books --pacemaker ledger", says="SITEGATE OK")
+    lab.expect_accepted()
+
+
+def interrupt(lab: Clusters, strike: Callable[[Clusters], None]) -> None:
+    """Strikes once the members run, once the resource is shielded, and once it has the ticket."""
+    node = lab.hosts["paris2"]
+    moments = [
+        (CREATE, "systemctl is-active sitegate-deputy"),
+        (CREATE, "cibadmin --query | grep -q 'name=\"sitegate-shielded\" value=\"db\"'"),
+        (ADD, "crm_ticket --ticket books --get-attr sitegate-token"),
+    ]
+    for number, (command, sign) in enumerate(moments):
+        lab.desk.run("systemd-run", "--unit=command", "--collect", f"--working-directory={DESK}", "--setenv=HOME=/root", "sh", "-c", command)
+        node.sh(f"for n in $(seq 3000); do {sign} >/dev/null 2>&1 && exit; sleep 0.02; done; exit 1", timeout=2 * PATIENCE_S)
+        strike(lab)
+        until("the command has ended", lambda: not lab.desk.is_active("command"), 3 * PATIENCE_S)
+        if number:
+            lab.do("$", command, says="SITEGATE ")
+
+
+def expect_finished(lab: Clusters) -> None:
+    lab.expect_healthy()
+    lab.do("$", "sitegate move db books --to lyon")
+    for ticket in AT_PARIS:
+        lab.expect_at("lyon", ticket)
+    lab.expect_accepted()
+
+
+def killed(lab: Clusters) -> None:
+    def kill(lab: Clusters) -> None:
+        lab.desk.run("systemctl", "kill", "--signal=KILL", "command")
+        lab.hold(lab.times.expire_s + 5)
+
+    with lab.without_gap(**AT_PARIS):
+        interrupt(lab, kill)
+    expect_finished(lab)
+
+
+def power_cut(lab: Clusters) -> None:
+    def cut(lab: Clusters) -> None:
+        node = lab.hosts["paris1"]
+        node.end()
+        until("Pacemaker has fenced the node", lambda: node.name in lab.shot, PATIENCE_S)
+        for ticket in AT_PARIS:
+            lab.expect_at("paris", ticket)
+        until("the command has ended", lambda: not lab.desk.is_active("command"), 3 * PATIENCE_S)
+        node.boot()
+        lab.shot.clear()
+        lab.expect_online()
+
+    interrupt(lab, cut)
+    expect_finished(lab)
+
+
+def set_members(lab: Clusters, has_spare: bool) -> None:
+    """What `pcs cluster node add` and `remove` do."""
+    lab.has_spare = has_spare
+    lab.on_each(lab.nodes("paris"), lambda node: node.write("/etc/corosync/corosync.conf", lab.corosync("paris")))
+    lab.hosts["paris1"].run("corosync-cfgtool", "-R")
+
+
+def nodes(lab: Clusters) -> None:
+    spare, name = lab.spare, f"{lab.spare.name}.example.net"
+    lab.do("$", f"{CREATE} --ticket books --pacemaker ledger")
+
+    def expect_usable(node: Host) -> None:
+        lab.expect_joined([node])
+        node.run("sitegate", "site", "take")
+        lab.expect_healthy()
+
+    with lab.without_gap(**AT_PARIS):
+        lab.do("$", f"sitegate member add paris --node {name}", 1)
+        set_members(lab, has_spare=True)
+        spare.sh("systemctl enable --now corosync pacemaker")
+        lab.expect_online()
+        for _ in range(2):
+            lab.follow(PACEMAKER, "member add")
+        expect_usable(spare)
+        lab.do("$", f"sitegate member remove paris --node {name}", 1, "remove it from the cluster first")
+        spare.run("pcs", "cluster", "stop", timeout=SLOW_S)
+        spare.sh(f"apt-get purge -y sitegate; rm -rf /etc/sitegate /var/lib/sitegate*; dpkg --install {DESK}/packages/sitegate_*.deb")
+        spare.sh("systemctl start corosync pacemaker")
+        lab.expect_online()
+        lab.do("$", f"sitegate member replace paris --node {name}")
+        expect_usable(spare)
+        spare.run("pcs", "cluster", "stop", timeout=SLOW_S)
+        set_members(lab, has_spare=False)
+        lab.active().run("crm_node", "--force", "--remove", spare.name)
+        lab.do("$", f"sitegate member remove paris --node {name}", says="paris has the nodes paris1, paris2")
+        expect(not spare.is_active("sitegate-deputy"), "the old node's daemons are stopped")
+    lab.expect_accepted()
+
+
+def administrators_year(lab: Clusters) -> None:
+    with lab.without_gap(db="paris"):
+        lab.do("$", CREATE.replace("mydb", "shop"), says="mydb may take 360 s to stop")
+    for node in lab.all_nodes():
+        node.sh(f"cp {DESK}/packages/sitegate_*.deb /opt/sitegate.deb")
+    # The writer gets a token only when it starts.
+    lab.move_to("lyon")
+    lab.move_to("paris")
+    for name, work in year.SCENARIOS.items():
+        if work is not year.node_added_and_removed:
+            work(lab)
+            lab.say(f"  {name}")
+
+
+SCENARIOS: dict[str, Callable[[Clusters], None]] = {
+    "create": create,
+    "undone": undone,
+    "killed": killed,
+    "power-cut": power_cut,
+    "nodes": nodes,
+    "year": administrators_year,
+}
