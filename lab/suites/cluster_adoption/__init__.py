@@ -1,6 +1,6 @@
 """`--adopt` for Pacemaker clusters, and `import booth --adopt`. No resource may stop during a command."""
 
-from lab.suite import CLUSTER_NEEDS, HOST_NEEDS, PACKAGE, RUNS, SSH_NEEDS, STACK, Suite, at_once, option
+from lab.suite import BOOTH, CLUSTER_NEEDS, HOST_NEEDS, PACKAGE, RUNS, SSH_NEEDS, STACK, Suite, at_once, option
 from lab.suites.cluster_adoption import main
 
 SUITE = Suite(
@@ -11,9 +11,10 @@ SUITE = Suite(
         RUNS,
         PACKAGE,
         STACK,
+        BOOTH,
         at_once(1),
         option("--slow", "seconds that the database takes to start in `year`", type=int, default=50),
     ],
     CLUSTER_NEEDS | HOST_NEEDS | SSH_NEEDS | {"pcs": "pcs"},
-    whole=[f"--runs 1 --scenarios {name}{stack}" for name in main.SCENARIOS for stack in ("", " --cluster-stack {pacemaker}")],
+    whole=[f"--runs 1 --booth {{booth}} --scenarios {name}{stack}" for name in main.SCENARIOS for stack in ("", " --cluster-stack {pacemaker}")],
 )

@@ -1,8 +1,6 @@
 """Debian's booth, set up by `pcs booth`, with a ticket at each site."""
 
 import shutil
-import subprocess
-from pathlib import Path
 
 from lab import ROOT
 from lab.rig.bare_hosts import DESK
@@ -16,28 +14,22 @@ FROM_BOOTH = Page(ROOT / "docs/from-booth.md")
 FLOATING = {"paris": address(101), "lyon": address(102)}
 HOLDERS = {"db": "paris", "books": "lyon"}
 EXPIRE_S = 30
-
-
-def download(directory: Path) -> None:
-    """booth, and the libraries that this machine lacks."""
-    directory.mkdir(parents=True)
-    dry_run = ["apt-get", "install", "--simulate", "--reinstall", "--no-install-recommends", "booth", "booth-pacemaker"]
-    lines = subprocess.run(dry_run, capture_output=True, text=True, check=True).stdout.splitlines()
-    names = [line.split()[1] for line in lines if line.startswith("Inst ")]
-    subprocess.run(["apt-get", "download", "-qq", *names], cwd=directory, capture_output=True, check=True)
+INSTALL = """for name in booth boothd geostore; do
+    printf '#!/bin/sh\\nexec /srv/lab/booth/%s "$@"\\n' $name >/usr/sbin/$name; chmod 755 /usr/sbin/$name
+done
+cd /srv/lab/booth/root && cp --parents usr/lib/systemd/system*/booth* usr/lib/ocf/resource.d/pacemaker/booth-site / && mkdir -p /etc/booth"""
 
 
 def set_up(lab: Clusters) -> None:
     first, members = lab.hosts["paris1"], [*lab.all_nodes(), lab.tiebreak]
-    shutil.copytree(lab.options.directory.parent / "booth-packages", lab.shared / "booth")
-    lab.on_each(members, lambda host: host.sh("dpkg --install /srv/lab/booth/*.deb"))
+    shutil.copytree(lab.options.booth, lab.shared / "booth", symlinks=True)
+    lab.on_each(members, lambda host: host.sh(INSTALL))
     first.sh(f"pcs booth setup sites {' '.join(FLOATING.values())} arbitrators {address(lab.tiebreak.place)} --force")
     first.sh(f"pcs booth ticket add db expire={EXPIRE_S} timeout=1 'attr-prereq=auto replica eq ok'")
     first.sh(f"pcs booth ticket add books expire={EXPIRE_S} timeout=1 'before-acquire-handler=/bin/true'")
     first.sh(f"tar -cf /srv/lab/booth.tar /etc/booth && cp /etc/booth/booth.conf {DESK}")
     lab.on_each(members, lambda host: host.sh("tar -C / -xf /srv/lab/booth.tar"))
-    # Debian enables both units on every host. The second runs an instance for each configuration.
-    lab.on_each(members, lambda host: host.sh("systemctl disable --now booth-arbitrator booth"))
+    # Debian's unit runs an instance for each configuration.
     lab.tiebreak.sh("systemctl daemon-reload && systemctl enable --now booth")
     for site, floating in FLOATING.items():
         lab.nodes(site)[0].sh(f"pcs booth create ip {floating} && crm_resource --wait")

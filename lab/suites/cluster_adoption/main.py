@@ -19,6 +19,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
 
 def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:
     names = chosen(options, list(SCENARIOS), say)
-    if "booth" in names:
-        booth.download(directory / "booth-packages")
+    if "booth" in names and not options.booth:
+        say("error: the scenario booth needs --booth")
+        return 2
     return start_parts(options, directory, spawn, wait, {name: [name] for name in names}) if names else 2

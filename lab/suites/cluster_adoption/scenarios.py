@@ -113,7 +113,7 @@ def nodes(lab: Clusters) -> None:
     lab.do("$", f"{CREATE} --ticket books --pacemaker ledger")
 
     def expect_usable(node: Host) -> None:
-        lab.expect_joined([node])
+        until("the new node tracks the deadlines", node.is_well, PATIENCE_S)
         node.run("sitegate", "site", "take")
         lab.expect_healthy()
 

@@ -12,6 +12,7 @@ use sitegate_terminal::failure::Failure;
 use super::machine::{Done, Gate};
 use super::{AdoptArgs, Group, GroupCommand, GroupState, Preparation, Undone, remove};
 
+mod clusters;
 mod host;
 mod world;
 
