@@ -161,6 +161,48 @@ def shut_down(shop: Shop) -> None:
     shop.standby.boot()
 
 
+def typed(shop: Shop, has: str, changes: dict[str, str] | None = None) -> None:
+    shop.follow(MANUAL.with_holder(shop.holder.name), has, changes)
+
+
+def restore(shop: Shop) -> None:
+    """The project loses exactly what it has written since the backup."""
+    before = {name for name, _ in shop.acknowledged()}
+    typed(shop, "subvolume snapshot")
+    shop.await_writes()
+    later = {name for name, _ in shop.acknowledged()[-2:]}
+    typed(shop, "tar -C /srv/shop/data")
+    shop.await_writes()
+    found = set(shop.check()["names"])
+    expect(before - shop.lost <= found and not later & found, "the project serves the backup")
+    shop.judge(PATIENCE_S)
+    shop.delete_kept()
+
+
+def cold_backup(shop: Shop) -> None:
+    """It outlasts `failover-after`."""
+    slow = "--network none -v /usr:/usr:ro localhost/shop sh -c 'sleep 50; exec \"$0\" \"$@\"' tar"
+    typed(shop, "busybox", {"busybox tar": slow})
+    shell(shop.holder, "tar -tf /srv/pg.tar | grep -q PG_VERSION")
+
+
+def major_upgrade(shop: Shop) -> None:
+    typed(shop, "pg_dumpall")
+    shop.delete_kept()
+
+
+def sidecar(shop: Shop) -> None:
+    """A permanent container that uses a volume holds no move up, and none of its later writes vanishes."""
+    old = shop.holder
+    shell(old, "docker run -d --name sidecar --restart always --network none -v /usr:/usr:ro -v git:/git localhost/shop sleep 999")
+    shop.swap()
+    shop.do("$", f"sitegate move data --to {shop.holder.name}")
+    shop.do(f"root@{old.name}#", "docker exec sidecar touch /git/late", 1, "Read-only")
+    expect_problem(shop, "sleep (PID")
+    shell(old, "docker rm -f sidecar")
+    shop.delete_kept()
+
+
 def reinit(shop: Shop) -> None:
     before = received(shop, shop.standby)
     shop.do("$", f"sitegate replica reinit data --site {shop.standby.name}")
@@ -280,6 +322,10 @@ SCENARIOS: dict[str, Callable[[Shop], None]] = {
     "reset-holder": reset_holder,
     "hung-holder": hung_holder,
     "shutdown": shut_down,
+    "restore": restore,
+    "cold-backup": cold_backup,
+    "major-upgrade": major_upgrade,
+    "sidecar": sidecar,
     "reinit": reinit,
     "full-standby": full_standby,
     "full-holder": full_holder,

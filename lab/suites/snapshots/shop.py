@@ -112,11 +112,16 @@ class Shop(InstallLab):
 
         until(f"the shop writes at {self.holder.name}", has_written, 3 * PATIENCE_S)
 
+    def check(self) -> dict[str, list[str]]:
+        """The names that the holder has stored, and any damage."""
+        found: dict[str, list[str]] = json.loads(shell(self.holder, "docker exec shop-web-1 python3 /shared/busy_store.py check"))
+        return found
+
     def judge(self, may_lose_s: float = 0) -> None:
         """Waits for writes at the holder, and checks all data there."""
         self.await_writes()
         writes = self.acknowledged()
-        found = json.loads(shell(self.holder, "docker exec shop-web-1 python3 /shared/busy_store.py check"))
+        found = self.check()
         damage = sorted(set(found["damage"]) - {f"the upload {name} is not whole" for name in self.unsynced})
         expect(not damage, f"the data is sound: {damage[:5]}")
         turns = [site for site, _ in itertools.groupby(site for _, site in writes)]

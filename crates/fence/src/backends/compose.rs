@@ -22,6 +22,7 @@ use crate::helper::exit_with;
 mod containers;
 mod docker;
 mod drift;
+mod engine;
 mod events;
 pub(crate) mod facts;
 mod health;
@@ -31,6 +32,7 @@ mod needs;
 mod project;
 pub mod relocated;
 mod verbs;
+mod visitors;
 mod volumes;
 
 use docker::Docker;
@@ -123,7 +125,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
         Verb::Fence => verbs::fence(docker, &project).map(|what| (what, 0)),
         Verb::Status => verbs::running(docker, &project)
             .map(|what| what.map_or(("no container runs".to_owned(), NOT_RUNNING), |what| (what, 0))),
-        Verb::Monitor => verbs::health(docker, &project).map(|health| match health {
+        Verb::Monitor => verbs::monitor(docker, &project).map(|health| match health {
             Health::Up => ("up".to_owned(), 0),
             Health::Changing(why) => (why, CHANGING),
             Health::Down(why) | Health::Ended(why) | Health::Crashed(why) => (why, NOT_RUNNING),
@@ -132,6 +134,18 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             gap.map_or_else(|| ("would kill the project's containers".to_owned(), 0), |why| (why, UNPROVEN))
         }),
     };
-    let (line, code) = done.unwrap_or_else(|error| (error.to_string(), 1));
+    let (line, code) = done.unwrap_or_else(|error| {
+        // A fence has removed the pass, so a Docker that returns starts nothing.
+        let code = match verb {
+            Verb::Status | Verb::Monitor => NOT_RUNNING,
+            Verb::Stop | Verb::Fence => 0,
+            Verb::Start | Verb::Test => 1,
+        };
+        if code != 1 && engine::is_gone(&error) {
+            ("Docker does not run, and no process of a container is left".to_owned(), code)
+        } else {
+            (error.to_string(), 1)
+        }
+    });
     exit_with(&line, code)
 }

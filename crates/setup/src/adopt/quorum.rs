@@ -195,7 +195,9 @@ impl Tickets {
         for words in
             own.flat_map(|(_, it)| &it.checks).map(|it| &it.hook.command).filter(|words| words[0] == CURL)
         {
-            let fetch = || output(Program::new(CURL).args(&words[1..]).args(["--max-time", "5"]));
+            // The first answer after a start may be slow.
+            let limit = ANSWER_WITHIN.as_secs().to_string();
+            let fetch = || output(Program::new(CURL).args(&words[1..]).args(["--max-time", &limit]));
             retry(ANSWER_WITHIN, async || {
                 fetch().map_err(|error| Failure::machine("pass the HTTP check", &error))
             })

@@ -210,6 +210,9 @@ pub(crate) struct Project {
     /// The size of what has to move.
     pub(crate) bytes: u64,
     pub(crate) images: BTreeSet<String>,
+    /// The named volumes that have to move.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) volumes: BTreeSet<String>,
 }
 
 /// The configuration of a database that `--adopt` gives a fresh standby.

@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
-use sitegate_fence::backends::compose::relocated::{name_for_original, replace_by_link};
+use sitegate_backend::drivers::replica::{COPIES, SUBVOLUME};
+use sitegate_fence::backends::compose::relocated::{name_for_original, rearm, replace_by_link};
 use sitegate_host::modes::{PRIVATE_DIRECTORY, ensure_directory};
 
 use super::programs::output;
@@ -70,10 +71,22 @@ impl Relocation {
         replace_by_link(&self.path, &self.original, &self.target)
     }
 
+    /// Where this host has what the project has written to the copy. Its site may have become the standby meanwhile, and
+    /// then has an older copy in the target's place. That counts only if the project `has_served`.
+    fn newest(&self, has_served: bool) -> Option<PathBuf> {
+        let is_link =
+            |it: &&Path| it.ends_with(SUBVOLUME) && it.is_symlink() && it.with_file_name(COPIES).exists();
+        let Some(link) = self.target.ancestors().find(is_link) else { return Some(self.target.clone()) };
+        let own = link.with_file_name(COPIES).with_file_name("").read_dir().into_iter().flatten().flatten();
+        let kept = own.filter(|it| it.file_name().as_encoded_bytes().starts_with(b"diverged-"));
+        let inside = kept.filter_map(|it| Some(it.path().join(self.target.strip_prefix(link).ok()?)));
+        has_served.then(|| inside.filter(|it| it.exists()).max().unwrap_or_else(|| self.target.clone()))
+    }
+
     /// Brings the folder back, with all that clients have written to the copy. It can be repeated.
-    pub(crate) fn undo(&self) -> io::Result<()> {
-        if self.is_in_use() {
-            let copied = mirror(&self.target, &self.original, self.path.symlink_metadata()?.mtime());
+    pub(crate) fn undo(&self, has_served: bool) -> io::Result<()> {
+        if let Some(newest) = self.newest(has_served).filter(|_| self.is_in_use()) {
+            let copied = mirror(&newest, &self.original, self.path.symlink_metadata()?.mtime());
             copied.and_then(|()| sync(&self.original)).map_err(|error| {
                 io::Error::other(format!(
                     "{} stays a link to {}: {error}",
@@ -86,19 +99,30 @@ impl Relocation {
             fs::remove_file(&self.path)?;
         }
         if self.path.symlink_metadata().is_err() && self.original.symlink_metadata().is_ok() {
+            rearm(&self.original)?;
             fs::rename(&self.original, &self.path)?;
             sync(self.path.parent().unwrap_or(&self.path))?;
         }
         if self.is_copied && self.target.exists() && !self.path.is_symlink() && self.path.exists() {
-            fs::rename(&self.target, self.part())?;
+            unless_read_only(fs::rename(&self.target, self.part()))?;
         }
         Ok(())
     }
 
     /// Deletes the copy after [`undo`](Self::undo). The project need not wait for that.
     pub(crate) fn discard(&self) -> io::Result<()> {
-        if self.is_copied && self.part().exists() { fs::remove_dir_all(self.part()) } else { Ok(()) }
+        if self.is_copied && self.part().exists() {
+            unless_read_only(fs::remove_dir_all(self.part()))
+        } else {
+            Ok(())
+        }
     }
+}
+
+/// What is in a standby's copy stays.
+fn unless_read_only(result: io::Result<()>) -> io::Result<()> {
+    result
+        .or_else(|error| if error.kind() == io::ErrorKind::ReadOnlyFilesystem { Ok(()) } else { Err(error) })
 }
 
 /// Makes `to` equal to `from`. A file that has changed since that Unix time is copied even if its size and date are the same.
@@ -132,4 +156,26 @@ fn rsync(from: &Path, to: &Path) -> Command {
 
 fn sync(path: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(File::open(path)?)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undo_never_takes_a_standbys_older_copy_for_the_data() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |path: &str| top.path().join(path);
+        for folder in [COPIES, ".sitegate/diverged-1/app", ".sitegate/diverged-2/app", ".sitegate/diverged-3"]
+        {
+            fs::create_dir_all(at(folder)).unwrap();
+        }
+        let relocation = Relocation::new(at("app"), at(SUBVOLUME).join("app"));
+        assert_eq!(relocation.newest(false), Some(at(SUBVOLUME).join("app")));
+        std::os::unix::fs::symlink(COPIES, at(SUBVOLUME)).unwrap();
+        assert_eq!(
+            [false, true].map(|it| relocation.newest(it)),
+            [None, Some(at(".sitegate/diverged-2/app"))]
+        );
+    }
 }

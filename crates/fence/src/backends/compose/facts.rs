@@ -11,7 +11,7 @@ use sitegate_backend::{Fact, Facts};
 use super::docker::Docker;
 use super::model::Model;
 use super::project::Project;
-use super::{containers, health, volumes};
+use super::{containers, health, relocated, volumes};
 
 const WITHIN: Duration = Duration::from_secs(14);
 
@@ -24,6 +24,20 @@ pub(crate) fn of(file: &Path) -> io::Result<Facts> {
     }
     let mut images = docker.inspect("image", &model.images())?;
     let mut facts = volumes::hazards(docker, &model, &images)?;
+    let originals = relocated::startable_originals(&project).into_iter().map(|file| {
+        let shown = file.display();
+        (
+            shown.to_string(),
+            format!(
+                "`docker compose up` beside {shown} would start the project on its old data; rename that file"
+            ),
+        )
+    });
+    facts.extend(
+        volumes::sockets(&model)
+            .chain(originals)
+            .map(|(name, text)| (name, Fact::Hazard { text, path: None })),
+    );
     let services = model.active().map(|(name, _)| (format!("service {name}"), model.image(name)));
     let values = services.chain([("project".to_owned(), model.name.clone())]).collect();
     let cure = "deploy the same files and .env at both sites".to_owned();

@@ -156,6 +156,16 @@ pub fn differences(config: &Config) -> Vec<String> {
     files(config).into_iter().filter(|file| !Project::at(file).awaits_copy()).flat_map(of).collect()
 }
 
+/// A line for each service of the projects of `config` that can start containers of its own.
+#[must_use]
+pub fn sockets(config: &Config) -> Vec<String> {
+    let is_open = |name: &str| config.resources.values().all(|it| !is_accepted(&it.accepted, name));
+    let models = files(config).into_iter().filter_map(|file| Model::of(docker(), &Project::at(file)).ok());
+    let found =
+        models.flat_map(|model| Vec::from_iter(volumes::sockets(&model))).filter(|(name, _)| is_open(name));
+    found.map(|(name, text)| format!("{text}; if it starts none, pass --accept '{name}'")).collect()
+}
+
 /// A line for each writable volume in the projects of `config` that is neither `replicated` nor accepted.
 #[must_use]
 pub fn unreplicated(config: &Config, replicated: &BTreeSet<PathBuf>) -> Vec<String> {

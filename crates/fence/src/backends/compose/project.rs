@@ -20,7 +20,8 @@ const HEADER: &str =
 /// An override that changes nothing.
 const EMPTY: &str = "services: {}\n";
 /// The files that Compose reads without `-f`. It takes the first of each list that exists.
-const USUAL_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+pub(super) const USUAL_FILES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 const USUAL_OVERRIDES: [&str; 4] = [
     "compose.override.yml",
     "compose.override.yaml",

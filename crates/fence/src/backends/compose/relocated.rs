@@ -17,10 +17,12 @@ use super::containers;
 use super::docker::Docker;
 use super::model::Model;
 pub use super::model::VOLUMES;
-use super::project::Project;
+use super::project::{Project, USUAL_FILES};
 pub use crate::facts::replicated::resolved;
 
 const WITHIN: Duration = Duration::from_secs(60);
+/// The ending of what an adoption leaves behind.
+const ORIGINAL: &str = "before-sitegate";
 
 /// What Docker has of a project at this host.
 #[derive(Debug)]
@@ -52,9 +54,12 @@ impl Belongings {
             let mut mounts =
                 model.active().filter(|(_, it)| it.replicas() > 0).flat_map(|(_, it)| &it.volumes);
             match existing.get(name) {
-                _ if is_accepted(accepted, &format!("volume {key}"))
-                    || model.relocated.contains_key(name) => {}
-                Some(volume) => volumes.extend(folder(volume).map(|path| (name.to_owned(), path))),
+                _ if is_accepted(accepted, &format!("volume {key}")) => {}
+                Some(volume) => {
+                    let is_due = |path: &PathBuf| !model.relocated.contains_key(name) || is_filled(path);
+                    volumes.extend(folder(volume).filter(is_due).map(|path| (name.to_owned(), path)));
+                }
+                None if model.relocated.contains_key(name) => {}
                 None => missing.extend(mounts.any(|it| it.source == key).then(|| name.to_owned())),
             }
         }
@@ -98,7 +103,77 @@ fn folder(volume: &Value) -> Option<PathBuf> {
     volume["Mountpoint"].as_str().filter(|_| is_plain(volume)).map(PathBuf::from)
 }
 
-/// Makes Docker use the relocated volumes. Every start does so, so a standby needs none of them beforehand.
+/// Whether `path` is a real folder with data, rather than a link.
+fn is_filled(path: &Path) -> bool {
+    !path.is_symlink() && path.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+}
+
+/// The folders of those of the volumes `names` that have data at this host, and are no links.
+///
+/// # Errors
+/// Docker does not answer.
+pub fn filled(names: &BTreeSet<String>) -> io::Result<BTreeMap<String, PathBuf>> {
+    filled_in(Docker::within(WITHIN), names)
+}
+
+fn filled_in(docker: Docker, names: &BTreeSet<String>) -> io::Result<BTreeMap<String, PathBuf>> {
+    let existing = docker.inspect("volume", names)?.into_iter();
+    Ok(existing.filter_map(|(name, it)| Some((name, folder(&it).filter(|path| is_filled(path))?))).collect())
+}
+
+/// Fails if a relocated volume has other data in the place of its link. Only the operator knows which counts.
+pub(super) fn refuse_rivals(docker: Docker, model: &Model) -> io::Result<()> {
+    filled_in(docker, &model.relocated.keys().cloned().collect())?.pop_first().map_or(Ok(()), |(name, path)| {
+        Err(io::Error::other(format!(
+            "the volume {name} has data in {}, which is not the replicated data: move that folder away, or see \"Restore\" in docs/snapshots.md",
+            path.display()
+        )))
+    })
+}
+
+/// The folders that adoptions have left beside the project, and from which Compose would still start it.
+pub(super) fn startable_originals(project: &Project) -> Vec<PathBuf> {
+    let prefix = project.folder().with_added_extension(ORIGINAL).into_os_string();
+    let beside = project
+        .folder()
+        .parent()
+        .into_iter()
+        .flat_map(Path::read_dir)
+        .flatten()
+        .flatten()
+        .map(|it| it.path());
+    let originals =
+        beside.filter(|it| it.as_os_str().as_encoded_bytes().starts_with(prefix.as_encoded_bytes()));
+    originals.filter_map(|it| Some(it.join(project.file.file_name()?)).filter(|file| file.exists())).collect()
+}
+
+/// Renames the files from which Compose could start the project of `file` in its `original` folder.
+///
+/// # Errors
+/// The file system refuses.
+pub fn disarm(original: &Path, file: &Path) -> io::Result<()> {
+    let own = file.file_name().map(|name| original.join(name));
+    for path in USUAL_FILES.iter().map(|name| original.join(name)).chain(own).filter(|it| it.exists()) {
+        fs::rename(&path, path.with_added_extension(ORIGINAL))?;
+        durable::sync_parent(&path).map_err(io::Error::other)?;
+    }
+    Ok(())
+}
+
+/// Undoes [`disarm`].
+///
+/// # Errors
+/// The file system refuses.
+pub fn rearm(original: &Path) -> io::Result<()> {
+    let files =
+        original.read_dir().into_iter().flatten().flatten().map(|it| it.path()).filter(|it| it.is_file());
+    let renamed =
+        files.filter(|it| it.extension().is_some_and(|it| it == ORIGINAL) && !it.with_extension("").exists());
+    Vec::from_iter(renamed).iter().try_for_each(|path| fs::rename(path, path.with_extension("")))
+}
+
+/// Makes Docker use the relocated volumes, apart from those that have data of their own. Every start does so, so a
+/// standby needs none of them beforehand.
 pub(super) fn link_volumes(docker: Docker, project: &Project, model: &Model) -> io::Result<()> {
     if project.is_copy() {
         let folder = project.folder().display();
@@ -117,8 +192,8 @@ pub(super) fn link_volumes(docker: Docker, project: &Project, model: &Model) -> 
             )?;
             existing.append(&mut docker.inspect("volume", &[name.to_owned()].into())?);
         }
-        if let Some(path) = existing.get(name).and_then(folder).filter(|path| resolved(path) != *target) {
-            // Only an empty folder goes.
+        let is_due = |path: &PathBuf| resolved(path) != *target && !is_filled(path);
+        if let Some(path) = existing.get(name).and_then(folder).filter(is_due) {
             let _ = fs::remove_dir(&path);
             replace_by_link(&path, &name_for_original(&path), target)?;
         }
@@ -129,11 +204,11 @@ pub(super) fn link_volumes(docker: Docker, project: &Project, model: &Model) -> 
 /// An unused name beside `path`.
 #[must_use]
 pub fn name_for_original(path: &Path) -> PathBuf {
-    let mut name = path.with_added_extension("before-sitegate");
+    let mut name = path.with_added_extension(ORIGINAL);
     let mut number = 1;
     while name != path && name.symlink_metadata().is_ok() {
         number += 1;
-        name = path.with_added_extension(format!("before-sitegate-{number}"));
+        name = path.with_added_extension(format!("{ORIGINAL}-{number}"));
     }
     name
 }
@@ -148,4 +223,23 @@ pub fn replace_by_link(path: &Path, original: &Path, target: &Path) -> io::Resul
     }
     symlink(target, path)?;
     durable::sync_parent(path).map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_original_cannot_be_started_until_it_is_needed_again() {
+        let top = tempfile::tempdir().unwrap();
+        let (original, file) = (top.path().join("shop.before-sitegate-2"), top.path().join("shop/prod.yaml"));
+        fs::create_dir(&original).unwrap();
+        ["prod.yaml", "compose.yaml"].iter().for_each(|name| fs::write(original.join(name), "").unwrap());
+        let found = || startable_originals(&Project::at(&file));
+        assert_eq!(found(), [original.join("prod.yaml")]);
+        disarm(&original, &file).unwrap();
+        assert!(found().is_empty() && !original.join("compose.yaml").exists());
+        rearm(&original).unwrap();
+        assert!(found().len() == 1 && original.join("compose.yaml").exists());
+    }
 }

@@ -17,7 +17,7 @@ use super::events::has_ended_by_itself;
 use super::health::{Memory, judge, may_recover, millis};
 use super::model::Model;
 use super::project::{Outline, Project};
-use super::{needs, relocated};
+use super::{needs, relocated, visitors};
 
 const POLL: Duration = Duration::from_millis(100);
 /// `docker stop` ends with a kill. A container that has survived that for so long waits for a hung disk, and the rest of the
@@ -28,6 +28,7 @@ const UNKILLABLE_AFTER: Duration = Duration::from_secs(20);
 pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
     docker.require_original()?;
     let model = Model::of(docker, project)?;
+    relocated::refuse_rivals(docker, &model)?;
     relocated::link_volumes(docker, project, &model)?;
     write_override(project, &model.outline())?;
     let pass = project.pass();
@@ -135,6 +136,18 @@ pub(super) fn health(docker: Docker, project: &Project) -> io::Result<Health> {
     Ok(judge(&all, &started, project.outline().as_ref(), &memory))
 }
 
+/// Like [`health`], but a project that is down for somebody's backup or restore gets no verdict, and so stays at its site.
+pub(super) fn monitor(docker: Docker, project: &Project) -> io::Result<Health> {
+    let health = health(docker, project)?;
+    let is_down = !matches!(health, Health::Up);
+    match is_down.then(|| visitors::find(docker, project).ok().flatten()).flatten() {
+        Some(name) => Err(io::Error::other(format!(
+            "the project is stopped, and the container {name} has used its data since; nothing moves until that ends"
+        ))),
+        None => Ok(health),
+    }
+}
+
 fn memory_file(project: &Project) -> std::path::PathBuf {
     project.pass().with_added_extension("seen")
 }
@@ -162,6 +175,7 @@ pub(super) fn test(docker: Docker, project: &Project) -> io::Result<Option<Strin
             }
             if !is_holder {
                 docker.require_original().and_then(|()| needs::require(docker, &model))?;
+                relocated::refuse_rivals(docker, &model)?;
             }
         }
     }

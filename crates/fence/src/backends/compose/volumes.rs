@@ -77,8 +77,22 @@ pub(super) fn hazards(docker: Docker, model: &Model, images: &BTreeMap<String, V
     Ok(facts)
 }
 
+/// A hazard for each service that can start containers of its own, by the name that accepts it.
+pub(super) fn sockets(model: &Model) -> impl Iterator<Item = (String, String)> {
+    let is_socket = |it: &Mount| {
+        it.kind == "bind"
+            && (it.source.ends_with("/docker.sock") || resolved(it.source.as_ref()) == Path::new("/run"))
+    };
+    model.active().filter(move |(_, it)| it.volumes.iter().any(is_socket)).map(|(service, _)| {
+        let text = format!(
+            "{service} mounts Docker's socket; sitegate neither stops nor copies the containers that it may start, so those could run at both sites"
+        );
+        (format!("socket {service}"), text)
+    })
+}
+
 /// `source`, unless it is a socket, a device, or in memory.
-fn data_at(source: &str) -> Option<PathBuf> {
+pub(super) fn data_at(source: &str) -> Option<PathBuf> {
     let path = resolved(source.as_ref());
     let is_special = path.metadata().is_ok_and(|it| !it.is_dir() && !it.is_file());
     let is_in_memory = rustix::fs::statfs(&path).is_ok_and(|it| it.f_type == TMPFS_MAGIC);

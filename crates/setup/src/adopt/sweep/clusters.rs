@@ -51,7 +51,13 @@ struct World {
 impl World {
     fn new(constraint: Constraint) -> Self {
         let is_own = constraint == Constraint::Own;
-        let lyon = Cluster { constraint, is_shielded: false, is_granted_by_hand: false, is_enabled: is_own, in_force: [false; 2] };
+        let lyon = Cluster {
+            constraint,
+            is_shielded: false,
+            is_granted_by_hand: false,
+            is_enabled: is_own,
+            in_force: [false; 2],
+        };
         let paris = Cluster { is_granted_by_hand: is_own, is_enabled: true, ..lyon };
         Self { clusters: [paris, lyon], holder: None, steps: 0, fault: None, violation: None }
     }
@@ -82,7 +88,8 @@ impl World {
             Stage::Live(LiveStep::Shield) => (it.is_shielded, it.is_granted_by_hand) = (true, false),
             Stage::Live(LiveStep::Gate) if it.is_shielded && !holds => return Err(failure("no grant")),
             Stage::Live(LiveStep::Gate) => {
-                it.constraint = if it.constraint == Constraint::None { Constraint::Added } else { it.constraint };
+                it.constraint =
+                    if it.constraint == Constraint::None { Constraint::Added } else { it.constraint };
                 (it.is_shielded, it.is_enabled) = (false, true);
             }
             Stage::Live(LiveStep::Ungate) => {
@@ -92,7 +99,9 @@ impl World {
                 it.is_granted_by_hand |= it.is_shielded && it.constraint == Constraint::Own;
                 it.is_shielded = false;
             }
-            Stage::Follow if it.constraint == Constraint::None && !it.is_shielded => return Err(failure("it gates nothing")),
+            Stage::Follow if it.constraint == Constraint::None && !it.is_shielded => {
+                return Err(failure("it gates nothing"));
+            }
             Stage::Follow => it.in_force[node] = true,
             Stage::Grant if it.in_force == [true; 2] => self.holder = self.holder.or(Some(site)),
             Stage::Grant => return Err(failure("a node does not keep the deadline")),
@@ -118,7 +127,8 @@ impl World {
         let it = &self.clusters[site];
         let service = Service {
             is_running: self.runs(site),
-            gated: it.in_force[node].then(|| Gated { site: self.holder.map(|it| SITES[it].to_owned()), is_recorded: false }),
+            gated: it.in_force[node]
+                .then(|| Gated { site: self.holder.map(|it| SITES[it].to_owned()), is_recorded: false }),
             live: Some(Live { is_shielded: it.is_shielded, hosts: 2 }),
             ..Service::default()
         };
@@ -169,7 +179,10 @@ fn run(world: &RefCell<World>, adopts: bool) -> Result<(), bool> {
     preparation.set_live([(TICKET.to_owned(), Some("mydb".to_owned()))]);
     let group = Group { tickets: vec![TICKET.to_owned()], site: None };
     preparation.plan(&[group], &AdoptArgs::adopting(), false).map_err(|_| false)?;
-    preparation.configure().and_then(|()| preparation.take_over()).map_err(|_| matches!(preparation.undo(), Undone::All))
+    preparation
+        .configure()
+        .and_then(|()| preparation.take_over())
+        .map_err(|_| matches!(preparation.undo(), Undone::All))
 }
 
 /// Runs the `commands`, each with its fault. Returns the number of steps in the last.
@@ -182,7 +195,9 @@ fn play(constraint: Constraint, commands: &[(bool, Option<(u32, Fault)>)]) -> u3
         let now = world.borrow();
         assert_eq!(now.violation, None, "{constraint:?}, {commands:?}");
         let is_right = match result {
-            Ok(()) if adopts => !now.is_free(PARIS) && now.clusters.iter().all(|it| it.in_force == [true; 2] && it.is_enabled),
+            Ok(()) if adopts => {
+                !now.is_free(PARIS) && now.clusters.iter().all(|it| it.in_force == [true; 2] && it.is_enabled)
+            }
             Ok(()) => now.clusters == untouched,
             Err(is_undone) => fault.is_some() && (!is_undone || [before, untouched].contains(&now.clusters)),
         };
@@ -193,8 +208,17 @@ fn play(constraint: Constraint, commands: &[(bool, Option<(u32, Fault)>)]) -> u3
 
 #[test]
 fn no_fault_at_any_step_stops_a_live_service_or_lets_a_second_site_have_it() {
-    let faults = [Fault::Fails, Fault::Killed, Fault::Lost(PARIS, 0), Fault::Lost(PARIS, 1), Fault::Lost(LYON, 0), Fault::Lost(LYON, 1)];
-    for (constraint, first) in [Constraint::None, Constraint::Own].into_iter().flat_map(|it| [(it, true), (it, false)]) {
+    let faults = [
+        Fault::Fails,
+        Fault::Killed,
+        Fault::Lost(PARIS, 0),
+        Fault::Lost(PARIS, 1),
+        Fault::Lost(LYON, 0),
+        Fault::Lost(LYON, 1),
+    ];
+    for (constraint, first) in
+        [Constraint::None, Constraint::Own].into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
         let earlier = Vec::from_iter((!first).then_some((true, None)));
         let steps = play(constraint, &[&earlier[..], &[(first, None)]].concat());
         for fault in (1..=steps).flat_map(|step| faults.map(|fault| Some((step, fault)))) {
@@ -204,8 +228,10 @@ fn no_fault_at_any_step_stops_a_live_service_or_lets_a_second_site_have_it() {
             }
         }
         // The repeat of a command that was killed fails too.
-        for (one, other) in (1..=steps).step_by(2).flat_map(|one| (1..=steps).map(move |other| (one, other))) {
-            let twice = [(first, Some((one, Fault::Killed))), (first, Some((other, Fault::Fails))), (first, None)];
+        for (one, other) in (1..=steps).step_by(2).flat_map(|one| (1..=steps).map(move |other| (one, other)))
+        {
+            let twice =
+                [(first, Some((one, Fault::Killed))), (first, Some((other, Fault::Fails))), (first, None)];
             play(constraint, &[&earlier[..], &twice].concat());
         }
     }

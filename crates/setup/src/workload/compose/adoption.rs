@@ -22,11 +22,11 @@ impl Adoptable for Compose {
         plan_project(plan, fenced)
     }
 
-    fn begin_undo(&self, change: &Change, fenced: &FenceConfig, _was_gated: bool) -> io::Result<()> {
+    fn begin_undo(&self, change: &Change, fenced: &FenceConfig, was_gated: bool) -> io::Result<()> {
         let Change::Relocated(relocation) = change else { return Ok(()) };
         // An earlier undo may have started the project.
         relocation.is_in_use().then(|| host::stop(fenced)).transpose()?;
-        relocation.undo()
+        relocation.undo(was_gated)
     }
 
     fn finish_undo(&self, change: &Change, fenced: &FenceConfig, _was_gated: bool) -> io::Result<()> {
@@ -80,6 +80,9 @@ fn plan_project(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
     }
     if is_source && request.adopts && !request.is_again() {
         host::unreplicated(fenced, &plan.replicated).iter().for_each(|text| plan.obstacle(text));
+    }
+    if is_source {
+        host::sockets(fenced).into_iter().for_each(|text| plan.note(text));
     }
     if state != State::default() {
         let fenced = fenced.clone();

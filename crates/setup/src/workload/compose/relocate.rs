@@ -7,7 +7,7 @@ use std::process::Command;
 use sitegate_api::postgres::size;
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_fence::backends::compose::host;
-use sitegate_fence::backends::compose::relocated::{Belongings, VOLUMES, lacking, resolved};
+use sitegate_fence::backends::compose::relocated::{Belongings, VOLUMES, disarm, filled, lacking, resolved};
 use sitegate_host::few::few;
 use sitegate_host::modes::{PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
 
@@ -40,11 +40,13 @@ pub(super) struct Relocated {
     /// Whether this site gets the project's files from another.
     pub(super) arrives: bool,
     folders: Vec<Relocation>,
+    /// The Compose file.
+    file: PathBuf,
 }
 
 impl Relocated {
     pub(super) fn finish(self, plan: &mut Plan<'_>) {
-        self.folders.into_iter().for_each(|folder| link(plan, Phase::Stop, folder));
+        self.folders.into_iter().for_each(|folder| link(plan, Phase::Stop, folder, &self.file));
     }
 }
 
@@ -83,7 +85,12 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<Relo
         let contents = if belongings.has_run { Contents::Filled } else { Contents::Retired };
         plan.service().data =
             (!folders.is_empty()).then(|| Data { product: Product::Project, contents, ..Data::default() });
-        plan.service().project = Some(Project { home, bytes, images: belongings.images.clone() });
+        plan.service().project = Some(Project {
+            home,
+            bytes,
+            images: belongings.images.clone(),
+            volumes: belongings.volumes.keys().cloned().collect(),
+        });
         if source == Some(&request.site) && !folders.is_empty() {
             require(&[("rsync", "rsync")])?;
             require_room(&subvolume, bytes.saturating_sub(bytes_in(folders.iter().map(Relocation::part))?))?;
@@ -95,7 +102,9 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<Relo
     }
     refuse_unfit(&folders, &belongings, folder)?;
     plan.replicated.extend(folders.iter().map(|it| resolved(&it.path)));
-    plan.note(format!("a backup that does not follow links has to include {}", subvolume.display()));
+    if folders.iter().any(|it| it.path == folder) {
+        habits(file, &subvolume).into_iter().for_each(|text| plan.note(text));
+    }
     if matches!(request.stage, Stage::Survey | Stage::Configure) {
         for it in folders.clone() {
             let (subvolume, [path, target]) =
@@ -105,7 +114,28 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<Relo
             });
         }
     }
-    Ok(Relocated { arrives: false, folders })
+    Ok(Relocated { arrives: false, folders, file: file.into() })
+}
+
+/// What works differently once the folder of `file` is a link into `subvolume`.
+fn habits(file: &Path, subvolume: &Path) -> Vec<String> {
+    let (folder, text) =
+        (file.parent().unwrap_or(file).display(), std::fs::read_to_string(file).unwrap_or_default());
+    let has =
+        |part: &str| text.lines().any(|line| !line.trim_start().starts_with('#') && line.contains(part));
+    let effect = if has("../") {
+        "would not find the paths that begin with ../"
+    } else {
+        "would create the containers again"
+    };
+    let backups = format!(
+        "take backups at the holder, of {}: `tar` or `rsync` of {folder} would save only a link, and a standby's volumes may be empty",
+        subvolume.display()
+    );
+    let sudo = format!(
+        "`sudo docker compose` follows the link {folder}, and {effect}: add `--project-directory {folder}`"
+    );
+    [backups].into_iter().chain(has("./").then_some(sudo)).collect()
 }
 
 /// The subvolume in which `folder` is, or to which `--adopt` brings it, and its path there.
@@ -136,12 +166,18 @@ fn receive(plan: &mut Plan<'_>, file: &Path, project: &Project) -> io::Result<Re
     let path = file.parent().unwrap_or(file);
     let folder = Relocation { is_copied: false, ..Relocation::new(path.to_owned(), project.home.clone()) };
     let mut folders = Vec::new();
+    if let Some(subvolume) = plan.subvolumes.values().find(|it| project.home.starts_with(it)) {
+        let own = filled(&project.volumes)?
+            .into_iter()
+            .map(|(name, path)| Relocation::new(path, subvolume.join(VOLUMES).join(name)));
+        folders.extend(own.map(|it| Relocation { is_copied: false, ..it }));
+    }
     if !folder.is_linked() && resolved(path) != resolved(&project.home) {
         refuse_immovable(&folder)?;
         // Its containers are found by its files.
-        if file.exists() { folders.push(folder) } else { link(plan, Phase::Configure, folder) }
+        if file.exists() { folders.push(folder) } else { link(plan, Phase::Configure, folder, file) }
     }
-    Ok(Relocated { arrives: !file.exists(), folders })
+    Ok(Relocated { arrives: !file.exists(), folders, file: file.into() })
 }
 
 fn copy(host: &mut Recorder<'_>, subvolume: &Path, folder: &Relocation) -> io::Result<()> {
@@ -167,7 +203,8 @@ fn copy(host: &mut Recorder<'_>, subvolume: &Path, folder: &Relocation) -> io::R
     folder.begin()
 }
 
-fn link(plan: &mut Plan<'_>, phase: Phase, folder: Relocation) {
+fn link(plan: &mut Plan<'_>, phase: Phase, folder: Relocation, file: &Path) {
+    let own_file = Some(file.to_owned()).filter(|it| it.parent() == Some(&folder.path));
     let [path, target, original] = [&folder.path, &folder.target, &folder.original].map(|it| it.display());
     let text = match (folder.is_copied, folder.path.exists()) {
         (true, _) => format!("update the copy of {path}, link to it, and keep the original as {original}"),
@@ -177,7 +214,9 @@ fn link(plan: &mut Plan<'_>, phase: Phase, folder: Relocation) {
     plan.step(phase, text, move |host| {
         host.create_directory(folder.path.parent().unwrap_or(&folder.path), PUBLIC_DIRECTORY)?;
         host.announce(Change::Relocated(folder.clone()))?;
-        folder.finish()
+        folder.finish()?;
+        // A terminal that was open in the folder is now in the original.
+        own_file.map_or(Ok(()), |file| disarm(&folder.original, &file))
     });
 }
 
@@ -197,7 +236,7 @@ fn refuse_unfit(folders: &[Relocation], belongings: &Belongings, project: &Path)
         }
         if it.target.exists() {
             return refuse(format!(
-                "{path} would move to {}, which exists already: move that away",
+                "{path} would move to {0}, which has other data: if that is outdated, run `mv {0} {0}.old`",
                 it.target.display()
             ));
         }
