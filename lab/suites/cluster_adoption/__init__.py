@@ -2,6 +2,7 @@
 
 from lab.suite import BOOTH, CLUSTER_NEEDS, HOST_NEEDS, PACKAGE, RUNS, SSH_NEEDS, STACK, Suite, at_once, option
 from lab.suites.cluster_adoption import main
+from lab.suites.maintenance import STACKS
 
 SUITE = Suite(
     main.run,
@@ -16,5 +17,5 @@ SUITE = Suite(
         option("--slow", "seconds that the database takes to start in `year`", type=int, default=50),
     ],
     CLUSTER_NEEDS | HOST_NEEDS | SSH_NEEDS | {"pcs": "pcs"},
-    whole=[f"--runs 1 --booth {{booth}} --scenarios {name}{stack}" for name in main.SCENARIOS for stack in ("", " --cluster-stack {pacemaker}")],
+    whole=[f"--runs 1 --booth {{booth}} --scenarios {name}{stack}" for name in main.SCENARIOS for stack in STACKS],
 )

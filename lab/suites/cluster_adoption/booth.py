@@ -17,7 +17,8 @@ EXPIRE_S = 30
 INSTALL = """for name in booth boothd geostore; do
     printf '#!/bin/sh\\nexec /srv/lab/booth/%s "$@"\\n' $name >/usr/sbin/$name; chmod 755 /usr/sbin/$name
 done
-cd /srv/lab/booth/root && cp --parents usr/lib/systemd/system*/booth* usr/lib/ocf/resource.d/pacemaker/booth-site / && mkdir -p /etc/booth"""
+cd /srv/lab/booth/root && cp --parents usr/lib/systemd/system*/booth* usr/lib/ocf/resource.d/pacemaker/booth-site /
+mkdir -p /etc/booth"""
 
 
 def set_up(lab: Clusters) -> None:

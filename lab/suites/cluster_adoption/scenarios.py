@@ -59,7 +59,7 @@ def interrupt(lab: Clusters, strike: Callable[[Clusters], None]) -> None:
         (ADD, "crm_ticket --ticket books --get-attr sitegate-token"),
     ]
     for number, (command, sign) in enumerate(moments):
-        lab.desk.run("systemd-run", "--unit=command", "--collect", f"--working-directory={DESK}", "--setenv=HOME=/root", "sh", "-c", command)
+        lab.desk.run("systemd-run", "--unit=command", "--collect", "--setenv=HOME=/root", "sh", "-c", f"cd {DESK}; {command}")
         node.sh(f"for n in $(seq 3000); do {sign} >/dev/null 2>&1 && exit; sleep 0.02; done; exit 1", timeout=2 * PATIENCE_S)
         strike(lab)
         until("the command has ended", lambda: not lab.desk.is_active("command"), 3 * PATIENCE_S)

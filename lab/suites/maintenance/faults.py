@@ -25,7 +25,8 @@ def second_daemon(lab: Sites) -> None:
     """sitegated refuses to start on a second node. One that has started behind a cut stops by itself."""
     active, other = lab.active(), lab.other()
     expect(other.run("systemctl", "start", "sitegated", check=False).returncode != 0, "sitegated refuses to start")
-    lab.network.drop("twins", [f"{rule.removesuffix(' drop')} ip protocol tcp drop" for rule in lab.network.one_way(other.place, active.place)])
+    rules = lab.network.one_way(other.place, active.place)
+    lab.network.drop("twins", [f"{rule.removesuffix(' drop')} ip protocol tcp drop" for rule in rules])
     other.run("systemctl", "start", "sitegated")
     lab.network.heal("twins")
     until("one daemon is left", lambda: sum(node.is_active("sitegated") for node in lab.nodes("paris")) == 1, PATIENCE_S)

@@ -200,7 +200,8 @@ def customised_postgres(lab: PostgresLab) -> None:
     lab.do("$", "sitegate grant db --site paris", 1, "postgres force db --to paris")
     lab.do("$", f"{command} --adopt", says="2 of 2 standbys in sync")
     expect(ask(lab, lyon, "TABLE carts") == "7", "the first grant keeps unlogged tables")
-    expect(paris.out("sh", "-c", f"cat {files}/upload {files}/.sitegate/diverged-*/other/upload").split() == ["lyon", "paris"], "both are kept")
+    versions = paris.out("sh", "-c", f"cat {files}/upload {files}/.sitegate/diverged-*/other/upload")
+    expect(versions.split() == ["lyon", "paris"], "both are kept")
     shell(paris, f"rm -r {files}/.sitegate/diverged-*")
     for site in ("paris", "lyon"):
         lab.expect_healthy()

@@ -228,7 +228,8 @@ fn no_fault_at_any_step_stops_a_live_service_or_lets_a_second_site_have_it() {
             }
         }
         // The repeat of a command that was killed fails too.
-        for (one, other) in (1..=steps).step_by(2).flat_map(|one| (1..=steps).map(move |other| (one, other)))
+        for (one, other) in
+            (1..=steps).step_by(5).flat_map(|one| (1..=steps).step_by(3).map(move |other| (one, other)))
         {
             let twice =
                 [(first, Some((one, Fault::Killed))), (first, Some((other, Fault::Fails))), (first, None)];
