@@ -144,7 +144,12 @@ impl Booth<'_> {
             action,
             instance: self.instance.clone(),
             port: self.port,
-            tickets: self.formation.tickets.keys().map(ToString::to_string).collect(),
+            tickets: self
+                .formation
+                .tickets
+                .iter()
+                .map(|(name, terms)| (name.to_string(), terms.expire))
+                .collect(),
             edits_cluster: self.is_site(host) && !host.is_further,
         };
         host.read(&host.run("on-host booth", &serde_json::to_vec(&order).expect("its keys are strings"))?)

@@ -1,7 +1,11 @@
 //! The resource that runs booth's daemon. Its grants stay in the CIB when it stops.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::time::Duration;
+
+use sitegate_host::clock::unix_ms;
 
 use super::edits::{Action, Edit};
 use super::reading::Reading;
@@ -52,10 +56,28 @@ pub fn set_enabled(instance: &str, is_enabled: bool) -> io::Result<()> {
     set_role(&Store::live(), instance, (!is_enabled).then_some("Stopped")).map(drop)
 }
 
+/// Extends each lease that the CIB knows of by its length in `leases`. Booth would revoke one that has ended while it was stopped.
+///
+/// # Errors
+/// Pacemaker refuses the change.
+pub fn extend_leases(leases: &BTreeMap<String, Duration>) -> io::Result<()> {
+    let store = Store::live();
+    store.apply(&store.read(|reading| {
+        let has_owner =
+            |ticket| reading.state(ticket).and_then(|it| it.attribute("owner")).is_some_and(|it| it != "-1");
+        let extend = |(ticket, lease): (&String, &Duration)| {
+            let xml =
+                format!(r#"<ticket_state id="{ticket}" expires="{}"/>"#, unix_ms() / 1000 + lease.as_secs());
+            Edit::from(Action::Merge { path: format!("//ticket_state[@id='{ticket}']"), xml })
+        };
+        Ok(Vec::from_iter(leases.iter().filter(|(ticket, _)| has_owner(ticket)).map(extend)))
+    })?)
+}
+
 /// Whether the CIB has granted one of `tickets`.
 ///
 /// # Errors
 /// Pacemaker does not answer.
-pub fn holds_any(tickets: &[String]) -> io::Result<bool> {
-    Store::live().read(|reading| Ok(tickets.iter().any(|it| reading.is_granted(it))))
+pub fn holds_any(tickets: &BTreeMap<String, Duration>) -> io::Result<bool> {
+    Store::live().read(|reading| Ok(tickets.keys().any(|it| reading.is_granted(it))))
 }

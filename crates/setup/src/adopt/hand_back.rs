@@ -152,10 +152,11 @@ async fn serve(machine: &impl Machine, tickets: &Names) -> Done {
 async fn refuse_to_serve(machine: &impl Machine, tickets: &Names, stops_others: bool) -> Done<bool> {
     let (site, in_force, standings) =
         (machine.site()?, machine.in_force(), machine.standings(tickets).await?);
-    // A host may die before it has all tickets of the group.
-    let is_attested = standings.iter().any(|it| it.is_attested);
+    // A host may die while it acquires the group, and the attestation then covers only some of its tickets.
+    let dead = standings.iter().find(|it| it.is_attested).map(|it| &it.holder);
     let why_not = |it: &Standing| {
-        let is_attested = it.is_attested || (is_attested && it.holder.is_none());
+        let is_attested =
+            it.is_attested || dead.is_some_and(|dead| it.holder.is_none() || it.holder == *dead);
         why_not_to_serve(
             &Standing { is_attested, ..it.clone() },
             &site,

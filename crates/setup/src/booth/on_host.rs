@@ -1,5 +1,6 @@
 //! A host's part in the replacement of booth.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -27,7 +28,8 @@ pub struct Order {
     /// The name of booth's configuration.
     pub(super) instance: String,
     pub(super) port: u16,
-    pub(super) tickets: Vec<String>,
+    /// Each ticket, with the length of its lease.
+    pub(super) tickets: BTreeMap<String, Duration>,
     /// Whether this host speaks for a cluster.
     pub(super) edits_cluster: bool,
 }
@@ -98,6 +100,10 @@ impl Order {
                 stop_daemons(directory)?;
             }
             Action::Start { units } => {
+                self.edits_cluster
+                    .then(|| booth::extend_leases(&self.tickets))
+                    .transpose()
+                    .map_err(failed)?;
                 set_enabled(true).map_err(failed)?;
                 for (unit, _) in self.units()?.iter().filter(|(_, state)| state.is_masked) {
                     systemctl(&["unmask", "--quiet", unit]).map_err(failed)?;
