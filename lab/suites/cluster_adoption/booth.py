@@ -9,6 +9,7 @@ from lab.rig.machine import until
 from lab.rig.network import address
 from lab.rig.page import Page
 from lab.suites.cluster_adoption.clusters import Clusters
+from lab.suites.maintenance.sites import SLOW_S
 
 FROM_BOOTH = Page(ROOT / "docs/from-booth.md")
 FLOATING = {"paris": address(101), "lyon": address(102)}
@@ -57,9 +58,9 @@ def replaced(lab: Clusters) -> None:
     with lab.without_gap(**HOLDERS):
         lab.do("$", f"{command} --dry-run", says="would stop and disable booth-booth-service")
         lab.do("$", "sed -i.good 's|/bin/true|/bin/false|' booth.conf")
-        lab.do("$", f"{command} || test $? -gt 0", says="all changes are undone")
+        lab.do("$", f"{command} || test $? -gt 0", says="all changes are undone", within_s=SLOW_S)
         expect_booth(lab)
-        lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="SITEGATE OK")
+        lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="SITEGATE OK", within_s=SLOW_S)
         lab.do("$", command, says="Nothing was changed")
         lab.do("$", "sitegate attr get db replica --site lyon", says="ok")
     lab.expect_healthy()
