@@ -186,8 +186,8 @@ def customised_postgres(lab: PostgresLab) -> None:
     """The data is at the second site, on a volume. Paths have special characters. sshd has another port, and refuses root."""
     paris, lyon = lab.sites
     data, files = "/srv/volume", shlex.quote("/srv/files/it's 100%d")
-    harden_sshd(lab)
     install_shop(lab)
+    harden_sshd(lab)
     for host in lab.sites:
         shell(host, f"pg_dropcluster --stop {lab.version} main; mkdir -p {data} {files}; mount -t tmpfs -o mode=700 none {data}")
         shell(host, f"pg_createcluster {lab.version} main --locale=C.UTF-8 -d {data} -o wal_level=minimal -o max_wal_senders=0 --start")
