@@ -141,7 +141,8 @@ def lose_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
         lab.do("$", f"sitegate attest-dead {holder.name} --reason off --yes-i-have-seen-it-dead", says="OFF THE NETWORK")
         follow(wiki, "--data-from", holder)
         wiki.expect_served(PATIENCE_S)
-    until("the host has stopped its services", lambda: not holder.out("ls", "/etc/sitegate/handed-back"), PATIENCE_S)
+    closed = ["db.closed", "files.closed", "web.closed"]
+    until("the host has stopped its services", lambda: holder.out("ls", "/etc/sitegate/handed-back").split() == closed, PATIENCE_S)
     expect(holder.run("pgrep", "apache2|^postgres|mariadbd", check=False).returncode, "nothing runs there")
     wiki.newly_lost()
     lab.do("$", "sitegate ticket adopt db")
