@@ -21,8 +21,6 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::print;
 
-const STOP_WITHIN: Period = Period::from_secs(20);
-
 const IMPORT_ABOUT: &str = "\
 Import a booth configuration
 
@@ -77,8 +75,8 @@ pub(crate) struct ImportArgs {
     #[arg(long = "name", value_name = "ADDRESS=NAME", value_parser = parse_name)]
     names: Vec<(Host, MemberName)>,
     /// The longest time that Pacemaker may take to stop a ticket's resources; after that, the host is
-    /// rebooted [default: 20s; with --adopt, from the clusters' timeouts]
-    #[arg(long, value_name = "TIME")]
+    /// rebooted; with --adopt, it follows from the clusters' timeouts
+    #[arg(long, value_name = "TIME", default_value = "20s", default_value_if("adopt", "true", None))]
     stop_within: Option<Period>,
     /// Replace the running booth over ssh, without restarting a resource; if that fails, booth gets the tickets back
     #[arg(long)]
@@ -117,7 +115,8 @@ pub(crate) async fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
     let source = sitegate_booth::read(&args.file)?;
     let conf = Conf::parse(&source)?;
     let names: BTreeMap<Host, MemberName> = args.names.iter().cloned().collect();
-    let choices = Choices { names, stop_within: args.stop_within.unwrap_or(STOP_WITHIN) };
+    // Only --adopt has no limit yet, and it sets one before it writes a file.
+    let choices = Choices { names, stop_within: args.stop_within.unwrap_or(Period::from_secs(1)) };
     let show = |imported: &Imported| errln!("{}", in_lines(&imported.became).trim_end());
     if args.adopt {
         let (directory, mut ssh) = (args.out.clone().unwrap_or_else(|| ".".into()), args.ssh.clone());
