@@ -70,7 +70,14 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
         BTreeSet::from_iter(usages.iter().filter(|it| it.settings.allow_empty).map(|it| it.resource));
     let of_one = |(resource, ticket): (&Name, &Name)| {
         let mut found = of_ticket(&cib, ticket);
-        found.retain(|what| !what.contains(UNGATED) || !may_be_empty.contains(resource));
+        // Still a warning, since a misspelt constraint looks the same, but none that forbids a start.
+        for what in found.iter_mut().filter(|what| what.contains(UNGATED) && may_be_empty.contains(resource))
+        {
+            *what = format!(
+                "ticket {ticket} gates nothing, which `allow-empty` permits. If it should gate a resource, look for a missing or \
+                 misspelt constraint: `pcs constraint ticket` or `crm configure show type:rsc_ticket`"
+            );
+        }
         found.extend(level_of(resource).and_then(|level| too_slow(&cib, &timeouts, ticket, level)));
         found.extend(level_of(resource).and_then(|level| delayed(&cib, &timeouts, ticket, level)));
         found.extend(starts.get(resource).and_then(|within| impatient(&cib, &timeouts, ticket, *within)));
