@@ -90,7 +90,8 @@ class SnapshotsRecipe(unittest.TestCase):
     def test_three_diverged_states_are_kept_and_the_problem_deletes_one(self):
         self.swap()
         for number in range(4):
-            shell(self.standby, f"echo {number} >data/file")
+            # `rejoin` makes the data read-only, and a promotion between two divergences undoes that.
+            shell(self.standby, f"btrfs property set -ts data ro false; echo {number} >data/file")
             self.assertEqual(self.standby.attempt("rejoin").returncode, 3)
             for attempt in "ab":
                 self.standby.run("keep", f"x.diverged-{number}{attempt}")
